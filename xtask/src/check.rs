@@ -1,21 +1,11 @@
 //! `cargo xtask check`: checks formatting, lints, documentation, licences and repository conventions. Changes
 //! no tracked file.
 
-use std::path::PathBuf;
-
 use anyhow::Result;
 use clap::Args;
-use shardloom_harness::artefacts;
 
 use crate::test::{SDK_MANIFESTS, SDK_TARGET};
-use crate::{lint, step};
-
-/// The cargo-deny version to build if none is installed. It is pinned, so that a new release cannot break old
-/// commits.
-const CARGO_DENY: &str = "0.20.2";
-
-/// The prebuilt version on conda-forge, which micromamba installs in seconds.
-const CARGO_DENY_PREBUILT: &str = "0.19.0";
+use crate::{cargo_tool, lint, step};
 
 /// Check formatting, lints, documentation, dependencies and tidiness.
 #[derive(Args)]
@@ -75,30 +65,5 @@ fn install_components() -> Result<()> {
 }
 
 fn deny(checks: &[&str]) -> Result<()> {
-    step::program(cargo_deny()?, ["--workspace", "--locked", "check"].iter().chain(checks)).run()
-}
-
-fn cargo_deny() -> Result<PathBuf> {
-    let root = artefacts::workspace().join("target").join("tools");
-    let [built, prebuilt] = [root.clone(), root.join("cargo-deny")].map(|root| root.join("bin/cargo-deny"));
-    for candidate in [PathBuf::from("cargo-deny"), prebuilt.clone(), built.clone()] {
-        if step::program(&candidate, ["--version"]).succeeds() {
-            return Ok(candidate);
-        }
-    }
-    let (prefix, wanted) =
-        (root.join("cargo-deny").display().to_string(), format!("cargo-deny={CARGO_DENY_PREBUILT}"));
-    let fetch = ["create", "--yes", "--quiet", "--prefix", &prefix, "--channel", "conda-forge", &wanted];
-    if step::program("micromamba", ["--version"]).succeeds()
-        && step::program("micromamba", fetch).run().is_ok()
-    {
-        return Ok(prebuilt);
-    }
-    eprintln!("cargo-deny is not installed: it is built once, into target/tools (about two minutes)");
-    let root = root.display().to_string();
-    // cargo-deny runs for only seconds, so an optimised build would cost more time than it saves.
-    step::cargo(["install", "cargo-deny", "--debug", "--locked", "--version", CARGO_DENY, "--root", &root])
-        .env("CARGO_PROFILE_DEV_DEBUG", "false")
-        .run()?;
-    Ok(built)
+    step::program(cargo_tool::DENY.ensure()?, ["--workspace", "--locked", "check"].iter().chain(checks)).run()
 }

@@ -2,6 +2,7 @@
 
 mod bench;
 mod c_guest;
+mod cargo_tool;
 mod check;
 mod conformance;
 mod dashboard;
@@ -15,23 +16,22 @@ mod guest_build;
 mod guests;
 mod javascript_guest;
 mod lint;
+mod nextest;
 mod package;
 mod package_checks;
 mod parallel;
 mod python_guest;
 mod record;
-mod retry;
 mod simulate;
 mod step;
 mod test;
-mod test_binaries;
 mod wasm_target;
 
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// What this repository can do with itself.
+/// Development tasks for Shardloom.
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct Xtask {

@@ -15,24 +15,25 @@ use crate::string_enum::{string_enum, string_newtype};
 
 /// Returns the token that authenticated the request.
 pub const ME: Endpoint<(), (), Holder> =
-    Endpoint::new(Verb::Get, "/v1/me", (Reader, Shared), "Get the current token's name and permissions");
+    Endpoint::new(Verb::Get, "/v1/me", Reader, Shared, "Get the current token's name and permissions");
 /// Lists API tokens.
 pub const LIST: Endpoint<(), (), Vec<AccessToken>> =
-    Endpoint::new(Verb::Get, "/v1/admin/access", (Admin, Cluster), "List API tokens, without their secrets");
+    Endpoint::new(Verb::Get, "/v1/admin/access", Admin, Cluster, "List API tokens, without their secrets");
 /// Creates an API token.
 pub const CREATE: Endpoint<(), NewAccessToken, AccessSecret> = Endpoint::new(
     Verb::Post,
     "/v1/admin/access",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Create an API token with a role, and an optional workload scope and expiry",
 )
 .creates();
 /// Revokes an API token.
 pub const REVOKE: Endpoint<(), (), Revoked> =
-    Endpoint::new(Verb::Delete, "/v1/admin/access/{name}", (Admin, Cluster), "Revoke an API token");
+    Endpoint::new(Verb::Delete, "/v1/admin/access/{name}", Admin, Cluster, "Revoke an API token");
 /// Creates a join token.
 pub const JOIN_TOKEN: Endpoint<(), NewJoinToken, JoinToken> =
-    Endpoint::new(Verb::Post, "/v1/admin/tokens", (Admin, Cluster), "Create a join token");
+    Endpoint::new(Verb::Post, "/v1/admin/tokens", Admin, Cluster, "Create a join token");
 
 string_newtype! {
     /// A token's role. Each role includes the permissions of the roles before it.

@@ -10,7 +10,7 @@ use crate::string_enum::string_enum;
 
 /// Reads the audit log.
 pub const AUDIT: Endpoint<AuditQuery, (), Audit> =
-    Endpoint::new(Verb::Get, "/v1/audit", (Reader, Cluster), "Read the audit log");
+    Endpoint::new(Verb::Get, "/v1/audit", Reader, Cluster, "Read the audit log");
 
 /// Filters for the audit log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]

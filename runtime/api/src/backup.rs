@@ -14,35 +14,40 @@ use crate::endpoint::{Content, Endpoint, Verb};
 pub const NAMES: Endpoint<(), (), BTreeMap<String, Kept>> = Endpoint::new(
     Verb::Get,
     "/v1/admin/backup/names",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "List deployed and undeployed workloads with their retained versions",
 );
 /// Lists the workloads whose state was deleted, each with the Raft log index of its latest deletion.
 pub const DELETIONS: Endpoint<(), (), BTreeMap<String, u64>> = Endpoint::new(
     Verb::Get,
     "/v1/admin/backup/deletions",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "List workloads whose state was deleted, with the Raft log index of the deletion",
 );
 /// Makes senders retain their messages after delivery, because shards are copied at different times.
 pub const RETAIN: Endpoint<BackupQuery, (), Retained> = Endpoint::new(
     Verb::Post,
     "/v1/admin/backup/messages",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Retain delivered messages for 15 minutes so that a backup includes them",
 );
 /// Releases the retained messages, unless another backup needs them.
 pub const RELEASE: Endpoint<BackupQuery, (), Retained> = Endpoint::new(
     Verb::Delete,
     "/v1/admin/backup/messages",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Release the messages retained for a backup",
 );
 /// Downloads a shard's state in the [`shard_file`](shardloom_protocol::shard_file) format.
 pub const SHARD: Endpoint = Endpoint::new(
     Verb::Get,
     "/v1/admin/backup/shards/{shard}",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Download a snapshot of a shard while it stays online",
 )
 .with_response_content(Content::Bytes("application/octet-stream"));

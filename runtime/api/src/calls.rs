@@ -19,13 +19,13 @@ pub const REPLY_HEADERS: [&str; 5] = [
 ];
 
 /// Calls a handler.
-pub const CALL: Endpoint<CallQuery> =
+pub const CALL: Endpoint<CallParams> =
     Endpoint::public(Verb::Post, "/v1/call/{workload}/{key}", "Call a workload's handler")
         .with_request_content(Content::Bytes("application/octet-stream"))
         .with_response_content(Content::Bytes("application/octet-stream"));
 /// Queries a handler. Opens a feed with `accept: text/event-stream`, or a WebSocket with
 /// `upgrade: websocket`.
-pub const QUERY: Endpoint<CallQuery> = Endpoint::public(
+pub const QUERY: Endpoint<CallParams> = Endpoint::public(
     Verb::Get,
     "/v1/call/{workload}/{key}",
     "Run a read-only query, or subscribe to a feed over server-sent events or a WebSocket",
@@ -41,9 +41,9 @@ pub const WEB: Endpoint = Endpoint::public(
 .with_response_content(Content::Bytes("*/*"));
 
 /// The prefix that a client adds to a request path to find its protected resource metadata (RFC 9728).
-pub const LOGIN_PREFIX: &str = "/.well-known/oauth-protected-resource";
+pub const RESOURCE_METADATA_PREFIX: &str = "/.well-known/oauth-protected-resource";
 /// Returns the token issuer for a workload's callers.
-pub const LOGIN: Endpoint<(), (), Login> = Endpoint::public(
+pub const RESOURCE_METADATA: Endpoint<(), (), ResourceMetadata> = Endpoint::public(
     Verb::Get,
     "/.well-known/oauth-protected-resource/{path}",
     "Get the token issuer for a path",
@@ -52,7 +52,8 @@ pub const LOGIN: Endpoint<(), (), Login> = Endpoint::public(
 /// OAuth protected resource metadata (RFC 9728).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct Login {
+#[schemars(rename = "Login")]
+pub struct ResourceMetadata {
     /// The resource URL, as requested by the client.
     pub resource: String,
     /// The token issuer.
@@ -64,7 +65,8 @@ pub struct Login {
 /// The parameters of a call.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct CallQuery {
+#[schemars(rename = "CallQuery")]
+pub struct CallParams {
     /// The method to call. Defaults to the empty string.
     pub method: String,
     /// The key, if the path ends with a slash. Use this for the keys `.` and `..`, which URL parsers remove

@@ -14,14 +14,16 @@ use crate::string_enum::string_enum;
 pub const CERTIFICATES: Endpoint<(), (), Certificates> = Endpoint::new(
     Verb::Get,
     "/v1/certificates",
-    (Reader, Cluster),
+    Reader,
+    Cluster,
     "Get certificate authorities, node certificates and rotation progress",
 );
 /// Starts a rotation, which then continues automatically.
 pub const ROTATE: Endpoint<(), (), Certificates> = Endpoint::new(
     Verb::Post,
     "/v1/admin/certificates/rotate",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Start rotating all node keys and certificates to a new certificate authority",
 );
 

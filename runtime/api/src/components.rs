@@ -10,17 +10,13 @@ use crate::endpoint::{Content, Endpoint, Verb};
 const WASM: Content = Content::Bytes("application/wasm");
 
 /// Uploads a component.
-pub const UPLOAD: Endpoint<UploadQuery, (), Uploaded> = Endpoint::new(
-    Verb::Put,
-    "/v1/components/{sha256}",
-    (Deployer, Shared),
-    "Upload a component by its digest",
-)
-.with_request_content(WASM)
-.creates();
+pub const UPLOAD: Endpoint<UploadQuery, (), Uploaded> =
+    Endpoint::new(Verb::Put, "/v1/components/{sha256}", Deployer, Shared, "Upload a component by its digest")
+        .with_request_content(WASM)
+        .creates();
 /// Downloads a component.
 pub const DOWNLOAD: Endpoint =
-    Endpoint::new(Verb::Get, "/v1/components/{sha256}", (Reader, Cluster), "Download a component")
+    Endpoint::new(Verb::Get, "/v1/components/{sha256}", Reader, Cluster, "Download a component")
         .with_response_content(WASM);
 
 /// Upload options.

@@ -112,12 +112,13 @@ impl<Q, B, R> Endpoint<Q, B, R> {
     pub const fn new(
         verb: Verb,
         path: &'static str,
-        (role, scope): (TokenRole, EndpointScope),
+        role: TokenRole,
+        scope: EndpointScope,
         summary: &'static str,
     ) -> Self {
         assert!(
             is_workload_path(path) == matches!(scope, EndpointScope::Workload),
-            "its path names a workload, or does not"
+            "the path must name a workload if and only if the scope is `Workload`"
         );
         Endpoint { role: Some(role), scope, ..Endpoint::public(verb, path, summary) }
     }
@@ -260,12 +261,8 @@ mod tests {
 
     #[test]
     fn target_includes_parameter_and_query() {
-        let endpoint: Endpoint<Query> = Endpoint::new(
-            Verb::Post,
-            "/v1/things/{name}/turn",
-            (TokenRole::Admin, EndpointScope::Cluster),
-            "",
-        );
+        let endpoint: Endpoint<Query> =
+            Endpoint::new(Verb::Post, "/v1/things/{name}/turn", TokenRole::Admin, EndpointScope::Cluster, "");
         let target = endpoint.target("a/b", &Query { to: None, name: "x&y" });
         assert_eq!(target, "/v1/things/a%2Fb/turn?name=x%26y");
         let plain: Endpoint = Endpoint::public(Verb::Get, "/healthz", "");

@@ -22,7 +22,8 @@ pub const LAST_EVENT_ID: &str = "last-event-id";
 pub const EVENTS: Endpoint<EventQuery, (), Event> = Endpoint::new(
     Verb::Get,
     "/v1/events",
-    (Reader, Cluster),
+    Reader,
+    Cluster,
     "Stream cluster events as server-sent events, with Raft log indexes as event IDs",
 )
 .with_response_content(Content::Events);

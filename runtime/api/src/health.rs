@@ -15,7 +15,8 @@ pub const READYZ: Endpoint =
 pub const METRICS: Endpoint = Endpoint::new(
     Verb::Get,
     "/metrics",
-    (shardloom_control::TokenRole::Reader, EndpointScope::Cluster),
+    shardloom_control::TokenRole::Reader,
+    EndpointScope::Cluster,
     "Get Prometheus metrics",
 )
 .with_response_content(Content::Bytes("application/openmetrics-text"));

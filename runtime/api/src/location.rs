@@ -12,7 +12,8 @@ use crate::string_enum::string_enum;
 pub const LOCATION: Endpoint<PlaceQuery, (), ObjectPlace> = Endpoint::new(
     Verb::Get,
     "/v1/workloads/{name}/object",
-    (Admin, Workload),
+    Admin,
+    Workload,
     "Get a key's shard, owner and recent calls",
 );
 

@@ -12,7 +12,8 @@ use crate::location::CallCause;
 pub const LOGS: Endpoint<LogQuery, (), LogNews> = Endpoint::new(
     Verb::Get,
     "/v1/logs",
-    (Reader, WorkloadInQuery),
+    Reader,
+    WorkloadInQuery,
     "Stream component logs as one JSON object per line",
 )
 .with_response_content(Content::JsonLines);

@@ -4,14 +4,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Admin;
 
-use crate::calls::CallQuery;
+use crate::calls::CallParams;
 use crate::endpoint::EndpointScope::Workload;
 use crate::endpoint::{Content, Endpoint, Verb};
-use crate::string_enum::string_enum;
+pub use crate::timers::Act;
 use crate::timers::WaitsFor;
 
 /// Sends a message to a workload.
-pub const SEND: Endpoint<CallQuery, (), Sent> = Endpoint::public(
+pub const SEND: Endpoint<CallParams, (), Sent> = Endpoint::public(
     Verb::Post,
     "/v1/send/{workload}/{key}",
     "Send a message for exactly-once processing, and return its ID",
@@ -25,24 +25,22 @@ pub const RESULT: Endpoint<FateQuery> = Endpoint::public(
 )
 .with_response_content(Content::Bytes("application/octet-stream"));
 /// Lists the messages for a workload.
-pub const LIST: Endpoint<ListQuery, (), Messages> = Endpoint::new(
+pub const LIST: Endpoint<MessageListQuery, (), Messages> = Endpoint::new(
     Verb::Get,
     "/v1/workloads/{name}/messages",
-    (Admin, Workload),
+    Admin,
+    Workload,
     "List a workload's incoming messages, ordered by key and number",
 );
 /// Retries or deletes a message.
-pub const CHANGE: Endpoint<(), Change, Acted> = Endpoint::new(
-    Verb::Post,
-    "/v1/workloads/{name}/messages",
-    (Admin, Workload),
-    "Retry or delete a message",
-);
+pub const CHANGE: Endpoint<(), MessageChange, MessageAck> =
+    Endpoint::new(Verb::Post, "/v1/workloads/{name}/messages", Admin, Workload, "Retry or delete a message");
 /// Retries or deletes several messages.
 pub const CHANGE_MANY: Endpoint<(), ManyMessages, MessagesChanged> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/messages/many",
-    (Admin, Workload),
+    Admin,
+    Workload,
     "Retry or delete several messages, in the given order",
 );
 
@@ -69,7 +67,8 @@ pub struct FateQuery {
 /// Filters and pagination for listing messages.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct ListQuery {
+#[schemars(rename = "ListQuery")]
+pub struct MessageListQuery {
     /// Return only messages for this key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
@@ -126,8 +125,8 @@ pub struct Message {
 /// A request to retry or delete a message.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(inline)]
-pub struct Change {
+#[schemars(inline, rename = "Change")]
+pub struct MessageChange {
     /// The destination key.
     pub key: String,
     /// The message's sequence number.
@@ -141,7 +140,7 @@ pub struct Change {
 #[serde(deny_unknown_fields)]
 pub struct ManyMessages {
     /// Up to 100 changes. Messages that no longer exist are skipped, so the request is safe to retry.
-    pub changes: Vec<Change>,
+    pub changes: Vec<MessageChange>,
 }
 
 /// The result of retrying or deleting several messages.
@@ -152,18 +151,8 @@ pub struct MessagesChanged {
     pub changed: usize,
 }
 
-string_enum! {
-    /// An operator's action on a message.
-    Act {
-        /// Retries the message. A dead letter runs after all other messages for its key, and any other
-        /// message keeps its position.
-        Run = "run",
-        /// Deletes the message.
-        Drop = "drop",
-    }
-}
-
 /// An empty response that indicates success.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct Acted {}
+#[schemars(rename = "Acted")]
+pub struct MessageAck {}

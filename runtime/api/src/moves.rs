@@ -13,7 +13,8 @@ use crate::string_enum::{string_enum, string_newtype};
 pub const MOVES: Endpoint<(), (), Moves> = Endpoint::new(
     Verb::Get,
     "/v1/moves",
-    (Reader, Cluster),
+    Reader,
+    Cluster,
     "List active shard moves, with progress and estimated time remaining",
 );
 

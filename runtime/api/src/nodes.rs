@@ -12,40 +12,43 @@ use crate::string_enum::string_enum;
 
 /// Lists the members.
 pub const NODES: Endpoint<(), (), Vec<Node>> =
-    Endpoint::new(Verb::Get, "/v1/nodes", (Reader, Cluster), "List nodes");
+    Endpoint::new(Verb::Get, "/v1/nodes", Reader, Cluster, "List nodes");
 /// Lists the members' addresses.
 pub const ADDRESSES: Endpoint<(), (), Vec<Address>> =
-    Endpoint::new(Verb::Get, "/v1/endpoints", (Reader, Shared), "List the addresses of all nodes");
+    Endpoint::new(Verb::Get, "/v1/endpoints", Reader, Shared, "List the addresses of all nodes");
 /// Admits a pending node, or reactivates a drained one.
-pub const ADD: Endpoint<(), (), Changed> =
-    Endpoint::new(Verb::Post, "/v1/admin/nodes/{id}/add", (Admin, Cluster), "Admit a pending node");
+pub const ADD: Endpoint<(), (), ChangedNode> =
+    Endpoint::new(Verb::Post, "/v1/admin/nodes/{id}/add", Admin, Cluster, "Admit a pending node");
 /// Moves all shards and replicas off a node.
-pub const DRAIN: Endpoint<(), (), Changed> =
-    Endpoint::new(Verb::Post, "/v1/admin/nodes/{id}/drain", (Admin, Cluster), "Drain a node");
+pub const DRAIN: Endpoint<(), (), ChangedNode> =
+    Endpoint::new(Verb::Post, "/v1/admin/nodes/{id}/drain", Admin, Cluster, "Drain a node");
 /// Removes a node permanently.
-pub const REMOVE: Endpoint<Removal, (), Changed> = Endpoint::new(
+pub const REMOVE: Endpoint<Removal, (), ChangedNode> = Endpoint::new(
     Verb::Post,
     "/v1/admin/nodes/{id}/remove",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Remove a node from the cluster",
 );
 /// Prevents a node from owning shards.
-pub const QUARANTINE: Endpoint<(), Quarantine, Changed> = Endpoint::new(
+pub const QUARANTINE: Endpoint<(), Quarantine, ChangedNode> = Endpoint::new(
     Verb::Post,
     "/v1/admin/nodes/{id}/quarantine",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Quarantine a node: it keeps its replicas and its vote, but cannot own shards",
 );
 /// Ends a node's quarantine.
-pub const RELEASE: Endpoint<(), (), Changed> = Endpoint::new(
+pub const RELEASE: Endpoint<(), (), ChangedNode> = Endpoint::new(
     Verb::Post,
     "/v1/admin/nodes/{id}/release",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Release a node from quarantine",
 );
 /// Transfers leadership to another node.
 pub const STEP_DOWN: Endpoint<(), (), SteppedDown> =
-    Endpoint::new(Verb::Post, "/v1/admin/step-down", (Admin, Cluster), "Make the leader step down");
+    Endpoint::new(Verb::Post, "/v1/admin/step-down", Admin, Cluster, "Make the leader step down");
 
 string_enum! {
     /// The state of a node.
@@ -148,8 +151,7 @@ pub struct Address {
 /// The result of a membership change.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[schemars(rename = "ChangedNode")]
-pub struct Changed {
+pub struct ChangedNode {
     /// The node ID.
     pub id: String,
     /// The node's state.

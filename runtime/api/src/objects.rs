@@ -8,35 +8,39 @@ use crate::endpoint::EndpointScope::Workload;
 use crate::endpoint::{Content, Endpoint, Verb};
 
 /// Lists the objects of a workload.
-pub const LIST: Endpoint<ListQuery, (), Objects> = Endpoint::new(
+pub const LIST: Endpoint<ObjectListQuery, (), Objects> = Endpoint::new(
     Verb::Get,
     "/v1/workloads/{name}/objects",
-    (Admin, Workload),
+    Admin,
+    Workload,
     "List a workload's objects, ordered by key",
 );
 /// Lists an object's rows.
 pub const ROWS: Endpoint<RowsQuery, (), Rows> =
-    Endpoint::new(Verb::Get, "/v1/workloads/{name}/rows", (Admin, Workload), "List an object's rows");
+    Endpoint::new(Verb::Get, "/v1/workloads/{name}/rows", Admin, Workload, "List an object's rows");
 
 /// Sets or deletes an object's rows.
-pub const EDIT_ROWS: Endpoint<(), Mend, Mended> = Endpoint::new(
+pub const EDIT_ROWS: Endpoint<(), RowPatch, RowPatchResult> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/rows",
-    (Admin, Workload),
+    Admin,
+    Workload,
     "Set or delete an object's rows in one transaction",
 );
 /// Erases an object.
 pub const ERASE: Endpoint<(), Erase, Erased> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/erase",
-    (Admin, Workload),
+    Admin,
+    Workload,
     "Erase an object's values, timers, incoming messages and stored replies",
 );
 /// Replaces an object's state with rows from a backup.
-pub const REPLACE: Endpoint<ObjectQuery, (), Mended> = Endpoint::new(
+pub const REPLACE: Endpoint<ObjectQuery, (), RowPatchResult> = Endpoint::new(
     Verb::Put,
     "/v1/workloads/{name}/rows",
-    (Admin, Workload),
+    Admin,
+    Workload,
     "Replace the values, timers, messages and idempotency records of one object, atomically",
 )
 .with_request_content(Content::Bytes("application/octet-stream"));
@@ -45,7 +49,8 @@ pub const REPLACE: Endpoint<ObjectQuery, (), Mended> = Endpoint::new(
 pub const QUERY_ALL: Endpoint<AskQuery, (), AskLine> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/ask",
-    (Admin, Workload),
+    Admin,
+    Workload,
     "Query every object in a workload, and return one line per non-empty reply",
 )
 .with_request_content(Content::Bytes("application/octet-stream"))
@@ -127,7 +132,8 @@ pub struct Erased {
 /// Filters and pagination for listing objects.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct ListQuery {
+#[schemars(rename = "ListQuery")]
+pub struct ObjectListQuery {
     /// Return only keys with this prefix.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub prefix: String,
@@ -175,7 +181,8 @@ pub struct Rows {
 /// A request to change an object's rows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Mend {
+#[schemars(rename = "Mend")]
+pub struct RowPatch {
     /// The object's key.
     pub key: String,
     /// The changes, applied in order.
@@ -200,7 +207,8 @@ pub struct RowChange {
 /// The result of changing an object's rows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct Mended {
+#[schemars(rename = "Mended")]
+pub struct RowPatchResult {
     /// The number of rows set or deleted. Deleting a row that does not exist is not counted.
     pub changes: usize,
 }

@@ -177,8 +177,8 @@ impl Schemas {
     fn request(&mut self, schema_fn: SchemaFn) -> Value {
         let schema = schema_fn(&mut self.requests).to_value();
         let named = schema["$ref"].as_str().and_then(|name| name.rsplit('/').next());
-        let found = named.and_then(|name| self.requests.definitions().get(name).cloned());
-        let mut schema = Schema::try_from(found.unwrap_or(schema)).unwrap_or_default();
+        let definition = named.and_then(|name| self.requests.definitions().get(name).cloned());
+        let mut schema = Schema::try_from(definition.unwrap_or(schema)).unwrap_or_default();
         WithoutNull.transform(&mut schema);
         schema.to_value()
     }
@@ -284,20 +284,20 @@ mod tests {
 
     #[test]
     fn references_resolve_and_ids_are_unique() {
-        fn references(value: &Value, found: &mut BTreeSet<String>) {
+        fn references(value: &Value, names: &mut BTreeSet<String>) {
             match value {
                 Value::Object(fields) => fields.iter().for_each(|(name, value)| match value {
-                    Value::String(target) if name == "$ref" => drop(found.insert(target.clone())),
-                    value => references(value, found),
+                    Value::String(target) if name == "$ref" => drop(names.insert(target.clone())),
+                    value => references(value, names),
                 }),
-                Value::Array(all) => all.iter().for_each(|value| references(value, found)),
+                Value::Array(all) => all.iter().for_each(|value| references(value, names)),
                 _ => {}
             }
         }
         let api = sample_description();
-        let mut found = BTreeSet::new();
-        references(&api, &mut found);
-        for reference in &found {
+        let mut names = BTreeSet::new();
+        references(&api, &mut names);
+        for reference in &names {
             assert!(api.pointer(reference.trim_start_matches('#')).is_some(), "{reference}");
         }
         let operations =

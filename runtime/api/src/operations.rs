@@ -12,23 +12,24 @@ const PATH: &str = "/v1/admin/operations";
 
 /// Lists operations. Only admins see their `token`, `directory` and `options`.
 pub const LIST: Endpoint<(), (), OperationList> =
-    Endpoint::new(Verb::Get, PATH, (Reader, Cluster), "List running and recently ended operations");
+    Endpoint::new(Verb::Get, PATH, Reader, Cluster, "List running and recently ended operations");
 
 /// Starts a backup or a conversion. A restore starts with `POST /v1/admin/restore`.
 pub const START: Endpoint<(), StartOperation, AdminOperation> =
-    Endpoint::new(Verb::Post, PATH, (Admin, Cluster), "Start a backup, or a conversion to objects");
+    Endpoint::new(Verb::Post, PATH, Admin, Cluster, "Start a backup, or a conversion to objects");
 
 /// Completes a backup.
 pub const COMPLETE: Endpoint<(), (), Completed> = Endpoint::new(
     Verb::Post,
     "/v1/admin/operations/{id}/complete",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Complete a backup; fails if state was deleted or restored since it started",
 );
 
 /// Aborts an operation.
 pub const ABORT: Endpoint<(), (), Aborted> =
-    Endpoint::new(Verb::Delete, "/v1/admin/operations/{id}", (Admin, Cluster), "Abort an operation");
+    Endpoint::new(Verb::Delete, "/v1/admin/operations/{id}", Admin, Cluster, "Abort an operation");
 
 string_enum! {
     /// The type of an operation.

@@ -16,14 +16,16 @@ use crate::weigher::BuiltInWeigher;
 pub const PLAN: Endpoint<PlanQuery, (), Plan> = Endpoint::new(
     Verb::Get,
     "/v1/admin/plan",
-    (Reader, Cluster),
+    Reader,
+    Cluster,
     "Preview rebalancing, optionally with hypothetical nodes or weights",
 );
 /// Applies a plan.
 pub const REBALANCE: Endpoint<(), Order, Ordered> = Endpoint::new(
     Verb::Post,
     "/v1/admin/rebalance",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Apply the given `plan`, or rebalance all shards now if it is omitted",
 );
 

@@ -11,14 +11,16 @@ use crate::endpoint::{Endpoint, Verb};
 pub const DAMAGED: Endpoint<(), (), Vec<Damage>> = Endpoint::new(
     Verb::Get,
     "/v1/admin/repair/shards",
-    (Reader, Cluster),
+    Reader,
+    Cluster,
     "List shards that have lost too many replicas",
 );
 /// Recovers damaged shards from their surviving replicas.
 pub const REPAIR: Endpoint<(), Repair, Vec<Damage>> = Endpoint::new(
     Verb::Post,
     "/v1/admin/repair/shards",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Recover shards from their surviving replicas, accepting data loss",
 );
 

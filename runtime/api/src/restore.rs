@@ -20,27 +20,30 @@ const PATH: &str = "/v1/admin/restore";
 pub const SHOW: Endpoint<(), (), Restores> = Endpoint::new(
     Verb::Get,
     PATH,
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Get the restore in progress and the last finished restore",
 );
 /// Starts or resumes a restore.
 pub const BEGIN: Endpoint<(), Begin, Restore> =
-    Endpoint::new(Verb::Post, PATH, (Admin, Cluster), "Start or resume a restore");
+    Endpoint::new(Verb::Post, PATH, Admin, Cluster, "Start or resume a restore");
 /// Aborts the restore.
 pub const ABORT: Endpoint<(), (), GivenUp> =
-    Endpoint::new(Verb::Delete, PATH, (Admin, Cluster), "Abort the restore and delete the restored data");
+    Endpoint::new(Verb::Delete, PATH, Admin, Cluster, "Abort the restore and delete the restored data");
 /// Uploads a workload's metadata from the backup.
 pub const PUT_METADATA: Endpoint<Which, Kept, Done> = Endpoint::new(
     Verb::Put,
     "/v1/admin/restore/names/{name}",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Upload a workload's metadata from the backup, unchanged",
 );
 /// Writes rows into a shard.
-pub const ROWS: Endpoint<Step, (), Shard> = Endpoint::new(
+pub const ROWS: Endpoint<Step, (), RestoredShard> = Endpoint::new(
     Verb::Post,
     "/v1/admin/restore/shards/{shard}",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Write rows from the backup to a shard",
 )
 .with_request_content(Content::Bytes("application/octet-stream"));
@@ -48,7 +51,8 @@ pub const ROWS: Endpoint<Step, (), Shard> = Endpoint::new(
 pub const END: Endpoint<Which, (), Done> = Endpoint::new(
     Verb::Post,
     "/v1/admin/restore/end",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Finish the restore and start its workloads, after all rows are written",
 );
 
@@ -146,8 +150,7 @@ string_enum! {
 /// The result of writing rows to a shard.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[schemars(rename = "RestoredShard")]
-pub struct Shard {
+pub struct RestoredShard {
     /// The shard number.
     pub shard: u32,
     /// The shard's restore stage.

@@ -15,10 +15,10 @@ const PATH: &str = "/v1/workloads/{name}/secrets";
 
 /// Lists a workload's secrets.
 pub const LIST: Endpoint<(), (), Vec<Secret>> =
-    Endpoint::new(Verb::Get, PATH, (Deployer, Workload), "List a workload's secrets, without their values");
+    Endpoint::new(Verb::Get, PATH, Deployer, Workload, "List a workload's secrets, without their values");
 /// Sets and removes secrets.
-pub const CHANGE: Endpoint<(), Change, Changed> =
-    Endpoint::new(Verb::Post, PATH, (Deployer, Workload), "Set and remove a workload's secrets atomically");
+pub const CHANGE: Endpoint<(), SecretsChange, ChangedSecrets> =
+    Endpoint::new(Verb::Post, PATH, Deployer, Workload, "Set and remove a workload's secrets atomically");
 
 /// A workload secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -34,7 +34,8 @@ pub struct Secret {
 /// A request to set and remove secrets.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct Change {
+#[schemars(rename = "Change")]
+pub struct SecretsChange {
     /// The secrets to set, as a map from name to value.
     pub set: BTreeMap<String, String>,
     /// The names of the secrets to remove.
@@ -42,17 +43,16 @@ pub struct Change {
 }
 
 /// Omits the values, so that they cannot end up in a log.
-impl fmt::Debug for Change {
+impl fmt::Debug for SecretsChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Change").field("set", &self.set.keys()).field("remove", &self.remove).finish()
+        f.debug_struct("SecretsChange").field("set", &self.set.keys()).field("remove", &self.remove).finish()
     }
 }
 
 /// The result of changing secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[schemars(rename = "ChangedSecrets")]
-pub struct Changed {
+pub struct ChangedSecrets {
     /// The names of the secrets that were set.
     pub set: Vec<String>,
     /// The names of the secrets that were removed.

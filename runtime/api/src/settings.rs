@@ -11,12 +11,13 @@ use crate::endpoint::{Endpoint, Verb};
 
 /// Lists the settings.
 pub const SHOW: Endpoint<(), (), Vec<Setting>> =
-    Endpoint::new(Verb::Get, "/v1/admin/settings", (Reader, Cluster), "List cluster settings");
+    Endpoint::new(Verb::Get, "/v1/admin/settings", Reader, Cluster, "List cluster settings");
 /// Changes settings atomically.
 pub const SET: Endpoint<(), BTreeMap<String, Value>, Vec<Setting>> = Endpoint::new(
     Verb::Put,
     "/v1/admin/settings",
-    (Admin, Cluster),
+    Admin,
+    Cluster,
     "Change cluster settings, given as a JSON object of names and values",
 );
 

@@ -10,7 +10,7 @@ use crate::string_enum::string_enum;
 
 /// Lists the shards.
 pub const SHARDS: Endpoint<ShardQuery, (), Vec<Shard>> =
-    Endpoint::new(Verb::Get, "/v1/shards", (Reader, Cluster), "List shards with their owners and replicas");
+    Endpoint::new(Verb::Get, "/v1/shards", Reader, Cluster, "List shards with their owners and replicas");
 
 /// Filters for listing shards.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]

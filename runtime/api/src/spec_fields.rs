@@ -35,7 +35,7 @@ impl SpecFields {
 
     fn all(spec: &WorkloadSpec) -> SpecFields {
         let fields = serde_json::to_vec(spec).and_then(|text| serde_json::from_slice(&text));
-        fields.expect("a spec is an object, and all its maps have text for keys")
+        fields.expect("a spec serializes to a JSON object")
     }
 }
 

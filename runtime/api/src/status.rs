@@ -17,7 +17,7 @@ use crate::tolerance::FaultTolerance;
 
 /// Returns the cluster status.
 pub const STATUS: Endpoint<(), (), Status> =
-    Endpoint::new(Verb::Get, "/v1/status", (Reader, Cluster), "Get cluster status");
+    Endpoint::new(Verb::Get, "/v1/status", Reader, Cluster, "Get cluster status");
 
 string_enum! {
     /// The overall health of a cluster.

@@ -39,8 +39,8 @@ pub fn confusable_hint(text: &str) -> String {
         _ => None,
     };
     let lines = text.lines().zip(1..).filter(|(line, _)| !line.trim_start().starts_with('#'));
-    let mut found = lines.filter_map(|(line, number)| Some((number, line.chars().find_map(kind)?)));
-    found.next().map_or_else(String::new, |(number, kind)| {
+    let mut matches = lines.filter_map(|(line, number)| Some((number, line.chars().find_map(kind)?)));
+    matches.next().map_or_else(String::new, |(number, kind)| {
         format!(" (line {number} has {kind}, possibly from pasted text; retype it)")
     })
 }

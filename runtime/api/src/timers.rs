@@ -10,45 +10,51 @@ use crate::endpoint::{Endpoint, Verb};
 use crate::string_enum::{string_enum, string_newtype};
 
 /// Lists the timers of a workload.
-pub const LIST: Endpoint<ListQuery, (), Timers> = Endpoint::new(
+pub const LIST: Endpoint<TimerListQuery, (), Timers> = Endpoint::new(
     Verb::Get,
     "/v1/workloads/{name}/timers",
-    (Admin, Workload),
+    Admin,
+    Workload,
     "List a workload's timers, ordered by key and name",
 );
 /// Fires a timer now, or deletes it.
-pub const CHANGE: Endpoint<(), Change, Acted> = Endpoint::new(
+pub const CHANGE: Endpoint<(), TimerChange, TimerAck> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/timers",
-    (Admin, Workload),
+    Admin,
+    Workload,
     "Run a timer now, or delete it",
 );
 /// Runs or deletes several timers, with one audit entry.
 pub const CHANGE_MANY: Endpoint<(), ManyTimers, TimersChanged> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/timers/many",
-    (Admin, Workload),
+    Admin,
+    Workload,
     "Run or delete several timers, in the given order",
 );
 /// Pauses a workload's timers and incoming messages.
-pub const PAUSE: Endpoint<(), (), Acted> = Endpoint::new(
+pub const PAUSE: Endpoint<(), (), TimerAck> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/pause",
-    (Deployer, Workload),
+    Deployer,
+    Workload,
     "Pause a workload's timers and incoming messages",
 );
 /// Resumes a workload's timers and incoming messages.
-pub const RESUME: Endpoint<(), (), Acted> = Endpoint::new(
+pub const RESUME: Endpoint<(), (), TimerAck> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/resume",
-    (Deployer, Workload),
+    Deployer,
+    Workload,
     "Resume a workload's timers and incoming messages",
 );
 
 /// Filters and pagination for listing timers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct ListQuery {
+#[schemars(rename = "ListQuery")]
+pub struct TimerListQuery {
     /// Return only timers for this key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
@@ -115,8 +121,8 @@ string_newtype! {
 /// A request to run or delete a timer.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(inline)]
-pub struct Change {
+#[schemars(inline, rename = "Change")]
+pub struct TimerChange {
     /// The key that the timer calls.
     pub key: String,
     /// The timer name.
@@ -134,7 +140,7 @@ pub struct Change {
 #[serde(deny_unknown_fields)]
 pub struct ManyTimers {
     /// Up to 100 changes. Timers that are not found are skipped.
-    pub changes: Vec<Change>,
+    pub changes: Vec<TimerChange>,
 }
 
 /// The result of running or deleting several timers.
@@ -146,11 +152,12 @@ pub struct TimersChanged {
 }
 
 string_enum! {
-    /// An operator's action on a timer.
+    /// An operator's action on a timer or message.
     Act {
-        /// Fires the timer now.
+        /// Fires the timer now, or retries the message. A dead-lettered message runs after all other messages
+        /// for its key, and any other message keeps its position.
         Run = "run",
-        /// Deletes the timer.
+        /// Deletes the timer or message.
         Drop = "drop",
     }
 }
@@ -158,4 +165,5 @@ string_enum! {
 /// An empty response that indicates success.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct Acted {}
+#[schemars(rename = "Acted")]
+pub struct TimerAck {}

@@ -11,7 +11,8 @@ use crate::endpoint::{Endpoint, Verb};
 pub const TRAFFIC: Endpoint<TrafficQuery, (), Traffic> = Endpoint::new(
     Verb::Get,
     "/v1/traffic",
-    (Reader, Cluster),
+    Reader,
+    Cluster,
     "Get recent call counts, error counts and latencies for the cluster",
 );
 

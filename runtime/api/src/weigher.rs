@@ -18,22 +18,24 @@ const PATH: &str = "/v1/admin/weigher";
 
 /// Returns the configured weigher.
 pub const SHOW: Endpoint<(), (), Weigher> =
-    Endpoint::new(Verb::Get, PATH, (Reader, Cluster), "Get the weigher and the result of its last run");
+    Endpoint::new(Verb::Get, PATH, Reader, Cluster, "Get the weigher and the result of its last run");
 /// Sets the weigher and runs it.
 pub const SET: Endpoint<(), Choice, Run> = Endpoint::new(
     Verb::Post,
     PATH,
-    (Deployer, Cluster),
+    Deployer,
+    Cluster,
     "Set and run the weigher, given as a `component` digest or a `built_in` name",
 );
 /// Unsets the weigher.
 pub const UNSET: Endpoint<(), (), Done> =
-    Endpoint::new(Verb::Delete, PATH, (Deployer, Cluster), "Unset the weigher and its weights");
+    Endpoint::new(Verb::Delete, PATH, Deployer, Cluster, "Unset the weigher and its weights");
 /// Runs the weigher.
 pub const RUN: Endpoint<RunQuery, Choice, Run> = Endpoint::new(
     Verb::Post,
     "/v1/admin/weigher/run",
-    (Deployer, Cluster),
+    Deployer,
+    Cluster,
     "Run the weigher now; a dry run changes nothing and can test a different weigher",
 );
 

@@ -13,7 +13,7 @@ use crate::string_enum::string_enum;
 
 /// Explains a shard's placement.
 pub const WHY: Endpoint<(), (), Why> =
-    Endpoint::new(Verb::Get, "/v1/shards/{shard}/why", (Reader, Cluster), "Explain a shard's placement");
+    Endpoint::new(Verb::Get, "/v1/shards/{shard}/why", Reader, Cluster, "Explain a shard's placement");
 
 /// A shard's current placement and its history.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -40,7 +40,7 @@ pub struct Why {
     /// The cause and suggested action, if the shard is not being served.
     pub not_served: Option<String>,
     /// Recent placement changes, oldest first.
-    pub history: Vec<Change>,
+    pub history: Vec<ShardChange>,
 }
 
 /// A replica and the node that stores it.
@@ -84,8 +84,7 @@ pub struct Proposed {
 /// A change of owner or replicas.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[schemars(rename = "ShardChange")]
-pub struct Change {
+pub struct ShardChange {
     /// The Raft log entry that committed the change.
     #[serde(flatten)]
     pub entry: Entry,

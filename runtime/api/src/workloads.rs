@@ -16,47 +16,53 @@ const PATH: &str = "/v1/workloads/{name}";
 
 /// Lists the workloads.
 pub const LIST: Endpoint<(), (), Vec<Workload>> =
-    Endpoint::new(Verb::Get, "/v1/workloads", (Reader, EndpointScope::Shared), "List deployed workloads");
+    Endpoint::new(Verb::Get, "/v1/workloads", Reader, EndpointScope::Shared, "List deployed workloads");
 /// Returns a workload with its versions.
 pub const SHOW: Endpoint<(), (), WorkloadDetails> = Endpoint::new(
     Verb::Get,
     PATH,
-    (Reader, EndpointScope::Workload),
+    Reader,
+    EndpointScope::Workload,
     "Get a workload's versions and their call statistics",
 );
 /// Deploys a workload.
 pub const DEPLOY: Endpoint<(), Manifest, Deploy> = Endpoint::new(
     Verb::Put,
     PATH,
-    (Deployer, EndpointScope::Workload),
+    Deployer,
+    EndpointScope::Workload,
     "Deploy a workload on all nodes at once",
 );
 /// Undeploys a workload.
 pub const UNDEPLOY: Endpoint<UndeployQuery, (), Undeployed> = Endpoint::new(
     Verb::Delete,
     PATH,
-    (Deployer, EndpointScope::Workload),
+    Deployer,
+    EndpointScope::Workload,
     "Undeploy a workload, and optionally delete its state",
 );
 /// Returns the size of a workload's state.
 pub const STATE: Endpoint<(), (), State> = Endpoint::new(
     Verb::Get,
     "/v1/workloads/{name}/state",
-    (Reader, EndpointScope::Workload),
+    Reader,
+    EndpointScope::Workload,
     "Get the state size of a deployed or undeployed workload",
 );
 /// Promotes the canary to all shards.
 pub const PROMOTE: Endpoint<(), (), VersionChange> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/promote",
-    (Deployer, EndpointScope::Workload),
+    Deployer,
+    EndpointScope::Workload,
     "Promote the canary to all shards",
 );
 /// Rolls back to an earlier version.
 pub const ROLL_BACK: Endpoint<RollBackQuery, (), VersionChange> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/rollback",
-    (Deployer, EndpointScope::Workload),
+    Deployer,
+    EndpointScope::Workload,
     "Cancel the canary, or roll back to an earlier version",
 );
 
@@ -74,7 +80,7 @@ pub struct Workload {
     /// The labels that a node must have to own shards.
     pub require_labels: Option<BTreeMap<String, String>>,
     /// The active canary, if any.
-    pub canary: Option<Canary>,
+    pub canary: Option<WorkloadCanary>,
     /// Whether the workload's timers and incoming messages are paused.
     pub paused: bool,
     /// When the version became current.
@@ -86,7 +92,7 @@ pub struct Workload {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(rename = "CanaryOfWorkload")]
-pub struct Canary {
+pub struct WorkloadCanary {
     /// The canary's version number.
     pub version: u64,
     /// The requested percentage of shards, such as `5%`.

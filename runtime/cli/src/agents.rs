@@ -12,7 +12,7 @@ use shardloom_transport::pem::{missing_block_message, normalize};
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig};
 use ureq::{Agent, Proxy, ProxyBuilder, ProxyProtocol};
 
-use super::client_error::ClientError;
+use crate::client_error::ClientError;
 
 /// How long to wait for a connection before the next server is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -23,7 +23,7 @@ const TLS_ALERT: u8 = 21;
 
 /// The HTTP agents for each kind of server. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Agents {
+pub(crate) struct Agents {
     /// The certificates from `--ca-cert`.
     trusted: Option<TlsConfig>,
     plain: Agent,
@@ -36,7 +36,7 @@ pub(super) struct Agents {
 impl Agents {
     /// Creates agents that trust the certificates in the given PEM file, or [`system_tls_config`] if there is
     /// none.
-    pub(super) fn new(ca_file: Option<&Path>) -> Result<Agents, ClientError> {
+    pub(crate) fn new(ca_file: Option<&Path>) -> Result<Agents, ClientError> {
         let trusted = ca_file.map(tls_config_from_pem).transpose()?;
         Ok(Agents {
             trusted,
@@ -48,7 +48,7 @@ impl Agents {
 
     /// Returns the URL of the node that listens on a local address, and accepts any certificate from it. The
     /// certificate is issued for the node's external names, and the traffic does not leave the machine.
-    pub(super) fn register_local_node(&mut self, address: SocketAddr) -> String {
+    pub(crate) fn register_local_node(&mut self, address: SocketAddr) -> String {
         if !speaks_tls(address) {
             return format!("http://{address}");
         }
@@ -59,7 +59,7 @@ impl Agents {
     }
 
     /// Returns the agent to use for `server`.
-    pub(super) fn for_server(&self, server: &str) -> &Agent {
+    pub(crate) fn for_server(&self, server: &str) -> &Agent {
         match &self.local {
             Some((local, agent)) if local == server => agent,
             _ if !server.starts_with("https://") => &self.plain,
@@ -73,7 +73,7 @@ impl Agents {
 }
 
 /// Returns whether the server's URL names this machine.
-pub(super) fn is_loopback(server: &str) -> bool {
+pub(crate) fn is_loopback(server: &str) -> bool {
     let authority = server.split_once("://").map_or(server, |(_, rest)| rest);
     let authority = authority.split('/').next().unwrap_or_default();
     let host = match authority.rsplit_once(':') {

@@ -1,27 +1,26 @@
 //! Tracks the active progress bars, so that messages are printed above them and are not overwritten.
 
-use std::sync::{Mutex, PoisonError};
-
 use indicatif::{ProgressBar, WeakProgressBar};
+use parking_lot::Mutex;
 
-use super::output;
+use crate::output;
 
 /// The registered bars. Finished bars are removed when the next one is registered.
 static BARS: Mutex<Vec<WeakProgressBar>> = Mutex::new(Vec::new());
 
-pub(super) fn register(bar: &ProgressBar) {
-    let mut bars = BARS.lock().unwrap_or_else(PoisonError::into_inner);
+pub(crate) fn register(bar: &ProgressBar) {
+    let mut bars = BARS.lock();
     bars.retain(|bar| upgrade_if_active(bar).is_some());
     bars.push(bar.downgrade());
 }
 
 /// Returns whether progress is being reported, as a bar or as text.
-pub(super) fn is_active() -> bool {
+pub(crate) fn is_active() -> bool {
     newest().is_some()
 }
 
 /// Prints a message to standard error, above the active bar.
-pub(super) fn print_above(message: String) {
+pub(crate) fn print_above(message: String) {
     match newest().filter(|bar| !bar.is_hidden()) {
         Some(bar) => bar.println(message),
         None => output::print_stderr(message),
@@ -29,10 +28,10 @@ pub(super) fn print_above(message: String) {
 }
 
 /// Returns the bar if it has not finished.
-pub(super) fn upgrade_if_active(bar: &WeakProgressBar) -> Option<ProgressBar> {
+pub(crate) fn upgrade_if_active(bar: &WeakProgressBar) -> Option<ProgressBar> {
     bar.upgrade().filter(|bar| !bar.is_finished())
 }
 
 fn newest() -> Option<ProgressBar> {
-    BARS.lock().unwrap_or_else(PoisonError::into_inner).iter().rev().find_map(upgrade_if_active)
+    BARS.lock().iter().rev().find_map(upgrade_if_active)
 }

@@ -3,9 +3,10 @@
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -14,17 +15,17 @@ use shardloom_api::health::HEALTHZ;
 use ureq::http::{HeaderMap, Method, Request, Response};
 use ureq::{AsSendBody, Body, RequestExt, SendBody};
 
-use super::agents::Agents;
-pub use super::client_error::ClientError;
-use super::client_error::{
+use crate::agents::Agents;
+pub use crate::client_error::ClientError;
+use crate::client_error::{
     NO_NODE_HINT, can_retry_elsewhere, not_sent, parse, parse_error_response, transport_hint,
 };
-use super::plain_http::{self, PlainHttp};
-use super::request::TokenPolicy;
-pub use super::request::{LONG_TIMEOUT, OutgoingRequest, SHORT_TIMEOUT};
-use super::slow_request;
-use super::waiting::WaitReporter;
 use crate::credentials::Credentials;
+use crate::plain_http::{self, PlainHttp};
+use crate::request::TokenPolicy;
+pub use crate::request::{LONG_TIMEOUT, OutgoingRequest, SHORT_TIMEOUT};
+use crate::slow_request;
+use crate::waiting::WaitReporter;
 
 /// The status with which a server asks for a token.
 const UNAUTHENTICATED: u16 = 401;
@@ -346,7 +347,7 @@ impl Client {
         let (agents, current_server) = (self.agents.clone(), Arc::clone(&server));
         let token = self.token.clone().filter(|_| outgoing.authorized == TokenPolicy::Always);
         let wait = WaitReporter::with_diagnosis(move |probe_timeout| {
-            let server = current_server.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let server = current_server.lock().clone();
             slow_request::diagnose(agents.for_server(&server), token.as_deref(), &server, probe_timeout)
         });
         InFlightRequest { server, _wait: wait }
@@ -413,7 +414,7 @@ struct InFlightRequest {
 impl InFlightRequest {
     /// Records the server that is handling the request.
     fn set_server(&self, server: &str) {
-        server.clone_into(&mut self.server.lock().unwrap_or_else(PoisonError::into_inner));
+        server.clone_into(&mut self.server.lock());
     }
 }
 

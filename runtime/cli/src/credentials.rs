@@ -169,7 +169,9 @@ impl Credentials {
         match fs::metadata(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(CredentialsFile::default()),
             Err(error) => return Err(self.io_error(error)),
-            Ok(found) if found.len() > FILE_BYTES_MAX => return Err(malformed("too large".into())),
+            Ok(file_metadata) if file_metadata.len() > FILE_BYTES_MAX => {
+                return Err(malformed("too large".into()));
+            }
             Ok(_) => {}
         }
         let text = fs::read(&self.path).map_err(|error| self.io_error(error))?;
@@ -208,10 +210,10 @@ impl Credentials {
 }
 
 /// The maximum token size. A longer input is not a token.
-pub(super) const TOKEN_BYTES_MAX: u64 = 16 << 10;
+pub(crate) const TOKEN_BYTES_MAX: u64 = 16 << 10;
 
 /// Reads a token from a file in any supported encoding.
-pub(super) fn read_token_file(path: &Path) -> anyhow::Result<String> {
+pub(crate) fn read_token_file(path: &Path) -> anyhow::Result<String> {
     let display_path = || path.display().to_string();
     let (file, mut token) = (std::fs::File::open(path).with_context(display_path)?, Vec::new());
     file.take(TOKEN_BYTES_MAX).read_to_end(&mut token).with_context(display_path)?;
@@ -300,7 +302,7 @@ mod tests {
         }
         let unknown_server = ["http://b:1".to_owned()];
         credentials.add_servers(&unknown_server, "c", &unknown_server).unwrap();
-        assert_eq!(token(&credentials, "http://b:1"), None, "a stranger names the cluster");
+        assert_eq!(token(&credentials, "http://b:1"), None, "an unknown server claims the cluster ID");
     }
 
     #[test]

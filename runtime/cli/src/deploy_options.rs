@@ -20,12 +20,12 @@ use shardloom_protocol::workload::{
     BodyMode, HttpSpec, InstanceReuse, StateScope, WorkloadLimits, WorkloadSpec,
 };
 
-use super::timeout::Timeout;
+use crate::duration::Timeout;
 
 /// Deploy options shared by the command line and `shardloom.toml`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
-pub(super) struct DeployOptions {
+pub(crate) struct DeployOptions {
     /// Part of the request that holds the key. Applies to `wasi:http` components.
     ///
     /// One of `path:N`, `header:NAME`, `query:NAME`, `cookie:NAME` or `whole-path`. `path:N` is the Nth path
@@ -37,30 +37,30 @@ pub(super) struct DeployOptions {
     /// request that has no session ID, and appends that key to the ID in the response.
     #[arg(long, value_name = "SOURCE")]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) key_from: Option<KeyFrom>,
+    pub(crate) key_from: Option<KeyFrom>,
     /// Reuse instances of a `wasi:http` component across requests.
     #[arg(long)]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) reuse: bool,
+    pub(crate) reuse: bool,
     /// Stream request and response bodies of any size instead of buffering them.
     ///
     /// The handler can access state until the response starts.
     #[arg(long, conflicts_with = "reuse")]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) stream: bool,
+    pub(crate) stream: bool,
     /// Scope of the state that a call can access. The default is `shard`.
     ///
     /// With `shard`, a call sees all of the workload's state on its shard. With `object`, each key has its
     /// own state.
     #[arg(long, value_name = "shard|object")]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) state_scope: Option<StateScope>,
+    pub(crate) state_scope: Option<StateScope>,
     /// Run calls to this method as read-only queries. Can be repeated.
     ///
     /// Queries do not wait for other calls. Use `GET` for a `wasi:http` component. Requires object scope.
     #[arg(long, value_name = "METHOD")]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) read_only: Vec<String>,
+    pub(crate) read_only: Vec<String>,
     /// Authentication required to call the workload. The default is `open`.
     ///
     /// `open` allows any client that can reach a node. `token` requires a cluster token, such as one from
@@ -68,14 +68,14 @@ pub(super) struct DeployOptions {
     /// token's audience must be the workload name. Use `jwt:ISSUER#AUDIENCE` for a different audience.
     #[arg(long, value_name = "open|token|jwt:ISSUER")]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) callers: Option<AuthMode>,
+    pub(crate) callers: Option<AuthMode>,
     /// Reject client calls to this method or path. Can be repeated.
     ///
     /// Timers can still call it, and so can messages that workloads send. For a `wasi:http` component, a path
     /// includes everything below it, and `*` matches one segment, as in `/rooms/*/release`.
     #[arg(long = "host-only", value_name = "METHOD|PATH")]
     #[serde(rename = "host_only", skip_deserializing, skip_serializing_if = "is_unset")]
-    pub(super) host_only_flag: Vec<String>,
+    pub(crate) host_only_flag: Vec<String>,
     /// Rate or concurrency limit shared by all keys with a given prefix. Can be repeated.
     ///
     /// `tenant-a/=100/s` and `tenant-a/=600/min` limit the call rate. `tenant-a/=8` limits concurrent calls.
@@ -85,61 +85,61 @@ pub(super) struct DeployOptions {
     /// the text before their first slash. Other separators also work.
     #[arg(long = "key-limit", value_name = "KEYS=CALLS")]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) key_limits: Vec<KeyLimit>,
+    pub(crate) key_limits: Vec<KeyLimit>,
     /// Default call timeout, such as `500ms`, `60s` or `1m`. Used if a call does not set its own.
     ///
     /// The node setting `timings.call_max_ms` is the upper limit.
     #[arg(long, value_name = "TIME")]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) timeout: Option<Timeout>,
+    pub(crate) timeout: Option<Timeout>,
     /// Hostname to route to a `wasi:http` component. Can be repeated.
     ///
     /// Requests to `http://HOST/...` are handled like requests to `/w/NAME/...`.
     #[arg(long = "host", value_name = "HOST")]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) hosts: Vec<HostName>,
+    pub(crate) hosts: Vec<HostName>,
     /// `--host-only` as read from the file. The flag has its own field, because the help and the file's
     /// errors list the options in different orders.
     #[arg(skip)]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) host_only: Vec<String>,
+    pub(crate) host_only: Vec<String>,
     /// Allowed CORS origin, such as `https://shop.example`, or `*` for any. Can be repeated.
     ///
     /// Applies to `wasi:http` components. Nodes answer preflight requests from this origin, and add CORS
     /// headers to their own error responses. The component must set CORS headers on its own responses.
     #[arg(long = "origin", value_name = "ORIGIN")]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) origins: Vec<Origin>,
+    pub(crate) origins: Vec<Origin>,
     /// Allow access to an external server or another workload. Can be repeated.
     ///
     /// `http:HOST` and `http:HOST:PORT` allow outgoing HTTP requests. `call:WORKLOAD` allows sending messages
     /// to a workload, and `ask:WORKLOAD` allows querying it.
     #[arg(long = "grant", value_name = "http:HOST|call:WORKLOAD|ask:WORKLOAD")]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) grants: Vec<Grant>,
+    pub(crate) grants: Vec<Grant>,
     /// Whether the component may have imports that the runtime does not provide.
     #[arg(skip)]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) allow_missing_imports: bool,
+    pub(crate) allow_missing_imports: bool,
     /// Values that the handler reads through `wasi:config`.
     #[arg(skip)]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) config: BTreeMap<String, String>,
+    pub(crate) config: BTreeMap<String, String>,
     /// Limits that differ from the defaults.
     #[arg(skip)]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(super) limits: BTreeMap<String, u64>,
+    pub(crate) limits: BTreeMap<String, u64>,
 }
 
 /// Returns whether an option has its default value.
-pub(super) fn is_unset<T: Default + PartialEq>(option: &T) -> bool {
+pub(crate) fn is_unset<T: Default + PartialEq>(option: &T) -> bool {
     *option == T::default()
 }
 
 impl DeployOptions {
     /// Merges `overrides` into these options. Lists and tables are extended, and other values are replaced.
     /// Fails if an option does not round-trip through JSON.
-    pub(super) fn merge(self, overrides: DeployOptions) -> anyhow::Result<DeployOptions> {
+    pub(crate) fn merge(self, overrides: DeployOptions) -> anyhow::Result<DeployOptions> {
         let mut all = serde_json::to_value(self)?;
         for (name, value) in serde_json::Map::deserialize(serde_json::to_value(overrides)?)? {
             match (&mut all[name], value) {
@@ -153,7 +153,7 @@ impl DeployOptions {
 
     /// Builds the workload spec for `component`. Fails on an unknown limit, or if a `wasi:http` option is set
     /// without `key_from`.
-    pub(super) fn into_spec(mut self, component: Digest) -> anyhow::Result<WorkloadSpec> {
+    pub(crate) fn into_spec(mut self, component: Digest) -> anyhow::Result<WorkloadSpec> {
         // Take out the options that have a different form in the spec, or no counterpart.
         let limits = WorkloadLimits::deserialize(json!(take(&mut self.limits))).context("invalid limit")?;
         let reuse = if take(&mut self.reuse) { InstanceReuse::Always } else { InstanceReuse::Never };

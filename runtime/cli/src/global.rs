@@ -9,10 +9,10 @@ use clap::Args;
 use clap::builder::TypedValueParser;
 use shardloom_api::text::trim_token;
 
-use super::client::{Client, ClientError};
-use super::credentials::read_token_file;
-use super::output::Output;
-use super::plain_http::PlainHttp;
+use crate::client::{Client, ClientError};
+use crate::credentials::read_token_file;
+use crate::output::Output;
+use crate::plain_http::PlainHttp;
 
 /// The URL of a node that was started without flags.
 const SERVER_DEFAULT: &str = "http://127.0.0.1:7080";
@@ -34,7 +34,7 @@ pub struct Global {
         value_name = "FILE",
         help_heading = "Global options"
     )]
-    pub(super) ca_cert: Option<PathBuf>,
+    pub(crate) ca_cert: Option<PathBuf>,
     /// Do not warn when sending a token to another machine over plain HTTP. Use only on a trusted network.
     #[arg(
         long,
@@ -49,7 +49,7 @@ pub struct Global {
     json: bool,
     /// The definition of the whole command line. The flag's value is ignored.
     #[arg(long, hide = true, default_value = "", value_parser = DefinitionParser)]
-    pub(super) definition: CliDefinition,
+    pub(crate) definition: CliDefinition,
 }
 
 impl Global {
@@ -68,7 +68,7 @@ impl Global {
     }
 
     /// Returns a client that uses `token`, or else the token in the user's credentials.
-    pub(super) fn client_with_token(&self, token: Option<String>) -> Result<Client, ClientError> {
+    pub(crate) fn client_with_token(&self, token: Option<String>) -> Result<Client, ClientError> {
         let plain_http = if self.plain_http { PlainHttp::Allowed } else { PlainHttp::Warn };
         Ok(self.client_at(ADDRESS_DEFAULT, token)?.plain_http(plain_http))
     }
@@ -88,7 +88,7 @@ impl Global {
 
     /// Returns a client for calls. It uses the token in `token_file`, or else the same token as
     /// [`Global::client`].
-    pub(super) fn caller_client(&self, token_file: Option<&Path>) -> anyhow::Result<Client> {
+    pub(crate) fn caller_client(&self, token_file: Option<&Path>) -> anyhow::Result<Client> {
         let Some(path) = token_file else { return Ok(self.client()?) };
         Ok(self.client_with_token(Some(read_token_file(path)?))?.with_fallback_nodes())
     }
@@ -109,7 +109,7 @@ impl Global {
 /// Only the parser has the definition, and it passes it to value parsers. So it is captured as the default
 /// value of a hidden flag.
 #[derive(Clone)]
-pub(super) struct CliDefinition(pub(super) Arc<clap::Command>);
+pub(crate) struct CliDefinition(pub(crate) Arc<clap::Command>);
 
 /// A value parser that ignores its input and returns the enclosing command's definition.
 #[derive(Clone)]

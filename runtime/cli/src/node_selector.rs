@@ -3,13 +3,13 @@
 use anyhow::bail;
 use shardloom_api::nodes::{NODES, Node};
 
-use super::client::Client;
+use crate::client::Client;
 
 /// Number of digits in a full node ID.
 const ID_DIGITS: usize = 16;
 
 /// Returns the ID of the node that `text` refers to. Fails unless exactly one node matches.
-pub(super) fn resolve(client: &Client, text: &str) -> anyhow::Result<String> {
+pub(crate) fn resolve(client: &Client, text: &str) -> anyhow::Result<String> {
     if text.len() == ID_DIGITS && text.chars().all(|digit| digit.is_ascii_hexdigit()) {
         return Ok(text.to_ascii_lowercase());
     }

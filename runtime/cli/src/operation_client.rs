@@ -9,16 +9,16 @@ use shardloom_api::operations::{
     ABORT, Aborted, AdminOperation, Invocation, LIST, OperationList, OperationType, START, StartOperation,
 };
 
-use super::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT};
-use super::global::Global;
-use super::output;
-use super::prompt::{self, PromptMode};
-use super::shard_work::with_retry;
+use crate::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT};
+use crate::global::Global;
+use crate::output;
+use crate::prompt::{self, PromptMode};
+use crate::shard_work::with_retry;
 
 /// Reads the list of operations. It is empty, and has no index, if the cluster is below format level 10.
 ///
 /// A command reads it before anything else: the index tells the cluster which state the command has seen.
-pub(super) fn list(client: &Client) -> Result<OperationList, ClientError> {
+pub(crate) fn list(client: &Client) -> Result<OperationList, ClientError> {
     match client.read(&LIST) {
         Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
             Ok(OperationList::default())
@@ -28,24 +28,24 @@ pub(super) fn list(client: &Client) -> Result<OperationList, ClientError> {
 }
 
 /// Describes a command for the cluster. Returns `None` if the cluster does not record operations.
-pub(super) fn invocation(seen: &OperationList, directory: &Path, options: Vec<String>) -> Option<Invocation> {
+pub(crate) fn invocation(seen: &OperationList, directory: &Path, options: Vec<String>) -> Option<Invocation> {
     let directory = path::absolute(directory).ok().and_then(|path| path.into_os_string().into_string().ok());
     seen.index.map(|since| Invocation { since, directory, options })
 }
 
 /// Returns a random token that JSON parsers with 53-bit integers read exactly.
-pub(super) fn random_token() -> anyhow::Result<u64> {
+pub(crate) fn random_token() -> anyhow::Result<u64> {
     Ok(getrandom::u64().map_err(|error| anyhow::anyhow!("cannot generate a random number: {error}"))? >> 11)
 }
 
 /// Starts an operation, and returns its ID.
-pub(super) fn start(client: &Client, request: &StartOperation) -> anyhow::Result<u64> {
+pub(crate) fn start(client: &Client, request: &StartOperation) -> anyhow::Result<u64> {
     let start = || Ok(client.request(&START, "", &(), request, LONG_TIMEOUT)?.value.summary.id);
     with_retry(&format!("starting {}", request.kind), start)
 }
 
 /// Shows an operator at a terminal how to continue after an interruption, which may leave no time to print.
-pub(super) fn announce(id: u64) {
+pub(crate) fn announce(id: u64) {
     if io::stderr().is_terminal() {
         output::print_stderr(format!(
             "shardloom: running as operation {id}. If this command is interrupted, calls fail until you run \
@@ -55,13 +55,13 @@ pub(super) fn announce(id: u64) {
 }
 
 /// Aborts an operation.
-pub(super) fn abort(client: &Client, id: u64) -> Result<ApiResponse<Aborted>, ClientError> {
+pub(crate) fn abort(client: &Client, id: u64) -> Result<ApiResponse<Aborted>, ClientError> {
     client.request(&ABORT, &id.to_string(), &(), &(), LONG_TIMEOUT)
 }
 
 /// Aborts an operation for an operator, and prints the state that this leaves. Prompts first if that is a
 /// workload without state.
-pub(super) fn confirm_and_abort(
+pub(crate) fn confirm_and_abort(
     global: &Global,
     client: &Client,
     operation: &AdminOperation,

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use shardloom_api::text::escape_multiline;
 
-use super::terminal::{LineStyle, colorize};
+use crate::terminal::{LineStyle, colorize};
 
 /// How long an exiting process waits for its final message to be written.
 const FINAL_MESSAGE_WAIT: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ impl Output {
     }
 
     /// Like [`Output::print`], but colours each line by its severity.
-    pub(super) fn print_colored(
+    pub(crate) fn print_colored(
         &self,
         value: &Value,
         text: impl FnOnce() -> String,

@@ -3,16 +3,16 @@
 use std::sync::Once;
 use std::time::Duration;
 
-use super::agents::{Agents, is_loopback};
-use super::bars;
-use super::waiting::WaitReporter;
+use crate::agents::{Agents, is_loopback};
+use crate::bars;
+use crate::waiting::WaitReporter;
 
 /// Timeout for probing whether a node has a certificate.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Policy for sending a token unencrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PlainHttp {
+pub(crate) enum PlainHttp {
     /// Send it, with a warning.
     Warn,
     /// The user has declared the network trusted.
@@ -23,7 +23,7 @@ pub(super) enum PlainHttp {
 static WARNED: Once = Once::new();
 
 /// Warns if a token sent to `server` would be unencrypted.
-pub(super) fn warn_if_unencrypted(server: &str) {
+pub(crate) fn warn_if_unencrypted(server: &str) {
     if is_unencrypted_remote(server) {
         WARNED.call_once(|| {
             bars::print_above(format!(
@@ -41,7 +41,7 @@ fn is_unencrypted_remote(server: &str) -> bool {
 
 /// Adds a scheme to `server` if it has none. Uses HTTPS for a remote node that has a certificate, whether or
 /// not it is trusted.
-pub(super) fn with_scheme(agents: &Agents, server: &str) -> String {
+pub(crate) fn with_scheme(agents: &Agents, server: &str) -> String {
     let server = server.trim().trim_end_matches('/');
     if server.contains("://") || is_loopback(server) || !has_certificate(agents, server) {
         return crate::credentials::normalize_url(server);

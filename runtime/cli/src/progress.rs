@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::bars;
-use super::waiting::report_hidden_bar;
+use crate::bars;
+use crate::waiting::report_hidden_bar;
 
 /// Interval between spinner frames.
 const TICK: Duration = Duration::from_millis(120);

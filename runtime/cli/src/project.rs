@@ -8,27 +8,27 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use shardloom_api::text::{confusable_hint, decode};
 
-use super::deploy_options::{DeployOptions, is_unset};
+use crate::deploy_options::{DeployOptions, is_unset};
 
 /// Name of the project's manifest file.
-pub(super) const PROJECT_FILE: &str = "shardloom.toml";
+pub(crate) const PROJECT_FILE: &str = "shardloom.toml";
 
 /// Contents of the project's manifest file.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Project {
+pub(crate) struct Project {
     /// Name of the workload and of its component.
-    pub(super) name: String,
-    pub(super) language: Language,
+    pub(crate) name: String,
+    pub(crate) language: Language,
     /// Default deploy options.
     #[serde(default, skip_serializing_if = "is_unset")]
-    pub(super) deploy: DeployOptions,
+    pub(crate) deploy: DeployOptions,
 }
 
 /// A language that `shardloom build` supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Language {
+pub(crate) enum Language {
     /// Rust, built with Cargo.
     Rust,
     /// TypeScript, built with npm.
@@ -51,7 +51,7 @@ pub(super) enum Language {
 
 impl Project {
     /// Reads and validates the manifest of the project in `directory`.
-    pub(super) fn open(directory: &Path) -> anyhow::Result<Project> {
+    pub(crate) fn open(directory: &Path) -> anyhow::Result<Project> {
         let path = directory.join(PROJECT_FILE);
         let text = match std::fs::read(&path) {
             Ok(text) => text,
@@ -70,13 +70,13 @@ impl Project {
     }
 
     /// Returns the path of the built component.
-    pub(super) fn component_path(&self, directory: &Path) -> PathBuf {
+    pub(crate) fn component_path(&self, directory: &Path) -> PathBuf {
         directory.join(format!("{}.wasm", self.name))
     }
 }
 
 /// Checks that `name` is valid as a workload, package and file name.
-pub(super) fn check_name(name: &str) -> anyhow::Result<()> {
+pub(crate) fn check_name(name: &str) -> anyhow::Result<()> {
     const NAME_BYTES_MAX: usize = 64;
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if name.len() > NAME_BYTES_MAX

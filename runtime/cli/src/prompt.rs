@@ -4,11 +4,11 @@ use std::io::{self, IsTerminal};
 
 use anyhow::ensure;
 
-use super::output;
+use crate::output;
 
 /// Whether to prompt the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PromptMode {
+pub(crate) enum PromptMode {
     /// A user is at a terminal.
     Interactive,
     /// A script is running the command, or `--yes` was given.
@@ -17,14 +17,14 @@ pub(super) enum PromptMode {
 
 impl PromptMode {
     /// Determines the mode from the terminal and the `--yes` flag.
-    pub(super) fn detect(yes: bool) -> Self {
+    pub(crate) fn detect(yes: bool) -> Self {
         let is_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
         if is_terminal && !yes { Self::Interactive } else { Self::NonInteractive }
     }
 }
 
 /// Describes the consequences and asks for confirmation. Fails if the user declines.
-pub(super) fn confirm(consequences: &str) -> anyhow::Result<()> {
+pub(crate) fn confirm(consequences: &str) -> anyhow::Result<()> {
     output::print_stderr(format!(
         "{consequences}\nContinue? Type y or yes to confirm, or anything else to cancel:"
     ));

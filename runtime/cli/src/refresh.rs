@@ -7,8 +7,8 @@ use serde_json::Value;
 use shardloom_api::calendar::{format_utc, now_unix_ms};
 use shardloom_api::text::escape_multiline;
 
-use super::output::{Output, print_stderr};
-use super::terminal::{self, LineStyle, TerminalSize, colorize};
+use crate::output::{Output, print_stderr};
+use crate::terminal::{self, LineStyle, TerminalSize, colorize};
 
 /// Moves the cursor to the top of the terminal without clearing it.
 const CURSOR_HOME: &str = "\x1b[H";
@@ -18,7 +18,7 @@ const CLEAR_LINE_END: &str = "\x1b[K";
 const CLEAR_BELOW: &str = "\x1b[J";
 
 /// The result of one poll.
-pub(super) enum PollResult {
+pub(crate) enum PollResult {
     /// The JSON output and the human-readable output.
     Success(Value, String),
     /// The reason for the failure.
@@ -27,7 +27,7 @@ pub(super) enum PollResult {
 
 /// Calls `poll` at each interval and prints the result, until interrupted. JSON output has one value per
 /// line. A failed poll does not end the loop.
-pub(super) fn refresh_loop(
+pub(crate) fn refresh_loop(
     output: &Output,
     interval: Duration,
     poll: impl Fn() -> PollResult,

@@ -13,7 +13,7 @@ pub const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// When a request carries the token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TokenPolicy {
+pub(crate) enum TokenPolicy {
     Always,
     /// Only after a node has rejected the request without it.
     OnChallenge,
@@ -22,14 +22,14 @@ pub(super) enum TokenPolicy {
 
 /// A request to a node.
 pub struct OutgoingRequest<'a> {
-    pub(super) method: Method,
-    pub(super) path: String,
-    pub(super) headers: Vec<(&'static str, String)>,
-    pub(super) body: &'a [u8],
-    pub(super) deadline: Option<Duration>,
-    pub(super) idle_timeout: Option<Duration>,
-    pub(super) authorized: TokenPolicy,
-    pub(super) progress: Option<indicatif::ProgressBar>,
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    pub(crate) headers: Vec<(&'static str, String)>,
+    pub(crate) body: &'a [u8],
+    pub(crate) deadline: Option<Duration>,
+    pub(crate) idle_timeout: Option<Duration>,
+    pub(crate) authorized: TokenPolicy,
+    pub(crate) progress: Option<indicatif::ProgressBar>,
 }
 
 impl<'a> OutgoingRequest<'a> {

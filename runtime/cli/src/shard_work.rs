@@ -1,21 +1,21 @@
 //! Runs work on every shard with limited concurrency, and retries it because shards may change owners
 //! meanwhile.
 
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use parking_lot::Mutex;
 
-use super::client::ClientError;
-use super::waiting::WaitReporter;
+use crate::client::ClientError;
+use crate::waiting::WaitReporter;
 
 /// Number of shards processed concurrently, so that one can wait for the disk or a handover while others
 /// proceed.
 const CONCURRENCY: usize = 4;
 /// Idle timeout for downloading a state or component. A node sends each part within half of this time, or not
 /// at all.
-pub(super) const PART_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const PART_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to retry a shard that currently cannot be read or written.
 const RETRY_FOR: Duration = Duration::from_secs(120);
 /// An attempt that lasted this long had started and was interrupted. Its retry may take just as long.
@@ -27,7 +27,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Retries `attempt` while it fails with transient errors, such as after an owner dies. Returns the first
 /// permanent error, or the last transient one.
-pub(super) fn with_retry<T>(what: &str, mut attempt: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub(crate) fn with_retry<T>(what: &str, mut attempt: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let (end, mut interrupted) = (Instant::now() + RETRY_FOR, 0);
     let mut wait = None;
     loop {
@@ -54,7 +54,7 @@ pub(super) fn with_retry<T>(what: &str, mut attempt: impl FnMut() -> anyhow::Res
 }
 
 /// Returns whether a later attempt may succeed.
-pub(super) fn is_transient(error: &anyhow::Error) -> bool {
+pub(crate) fn is_transient(error: &anyhow::Error) -> bool {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Rejected { problem, .. }) => problem.retryable,
         Some(ClientError::Lost { .. } | ClientError::Unreachable { .. }) => true,
@@ -64,29 +64,29 @@ pub(super) fn is_transient(error: &anyhow::Error) -> bool {
 
 /// Runs `work` on each shard, several at a time, and returns the results in shard order. After an error,
 /// starts no further shard and returns the first error.
-pub(super) fn map_shards<T: Send, S: Send>(
+pub(crate) fn map_shards<T: Send, S: Send>(
     shards: impl IntoIterator<Item = S, IntoIter: Send>,
     work: impl Fn(S) -> anyhow::Result<T> + Sync,
 ) -> anyhow::Result<Vec<T>> {
     // Set to `None` after a failure.
     let remaining = Mutex::new(Some(shards.into_iter().enumerate()));
     let done: Mutex<Vec<(usize, anyhow::Result<T>)>> = Mutex::default();
-    let next = || remaining.lock().unwrap_or_else(PoisonError::into_inner).as_mut()?.next();
+    let next = || remaining.lock().as_mut()?.next();
     thread::scope(|scope| {
         for _ in 0..CONCURRENCY {
             scope.spawn(|| {
                 while let Some((number, shard)) = next() {
                     let result = work(shard);
                     let failed = result.is_err();
-                    done.lock().unwrap_or_else(PoisonError::into_inner).push((number, result));
+                    done.lock().push((number, result));
                     if failed {
-                        *remaining.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                        *remaining.lock() = None;
                     }
                 }
             });
         }
     });
-    let mut done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut done = done.into_inner();
     done.sort_by_key(|(number, _)| *number);
     done.into_iter().map(|(_, result)| result).collect()
 }
@@ -104,11 +104,11 @@ mod tests {
         const MANY: u32 = 100_000_000;
         let started = Mutex::new(0);
         let failed = map_shards(0..MANY, |shard| {
-            *started.lock().unwrap() += 1;
+            *started.lock() += 1;
             ensure!(shard != 3, "three");
             Ok(())
         });
         assert_eq!(failed.unwrap_err().to_string(), "three");
-        assert!(*started.lock().unwrap() < MANY);
+        assert!(*started.lock() < MANY);
     }
 }

@@ -5,15 +5,15 @@ use std::time::Duration;
 use shardloom_api::health::READYZ;
 use shardloom_api::status::{Health, STATUS, Status};
 
-use super::bars;
-use super::waiting::WaitReason;
+use crate::bars;
+use crate::waiting::WaitReason;
 
 /// The maximum size of a status response.
 const RESPONSE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Explains why `server` has not responded yet. Reports nothing if the cluster is healthy and progress is
 /// already being shown.
-pub(super) fn diagnose(
+pub(crate) fn diagnose(
     agent: &ureq::Agent,
     token: Option<&str>,
     server: &str,

@@ -9,15 +9,15 @@ const EXCLUDED: [&str; 6] =
 
 /// A source file of a project.
 #[derive(Debug)]
-pub(super) struct SourceFile {
-    pub(super) path: PathBuf,
-    pub(super) metadata: Metadata,
+pub(crate) struct SourceFile {
+    pub(crate) path: PathBuf,
+    pub(crate) metadata: Metadata,
 }
 
 /// Returns all source files, unordered. Files that are created or removed concurrently may or may not be
 /// included.
-pub(super) fn files(directory: &Path) -> Vec<SourceFile> {
-    let (mut found, mut pending) = (Vec::new(), vec![directory.to_owned()]);
+pub(crate) fn files(directory: &Path) -> Vec<SourceFile> {
+    let (mut source_files, mut pending) = (Vec::new(), vec![directory.to_owned()]);
     while let Some(current) = pending.pop() {
         let Ok(entries) = fs::read_dir(current) else { continue };
         for entry in entries.flatten() {
@@ -30,9 +30,9 @@ pub(super) fn files(directory: &Path) -> Vec<SourceFile> {
             if metadata.is_dir() {
                 pending.push(path);
             } else {
-                found.push(SourceFile { path, metadata });
+                source_files.push(SourceFile { path, metadata });
             }
         }
     }
-    found
+    source_files
 }

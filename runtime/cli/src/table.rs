@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use shardloom_api::text::escape_line;
 
-use super::terminal;
+use crate::terminal;
 
 /// Separates columns, and indents continuation lines.
 const GAP: &str = "  ";
@@ -16,7 +16,7 @@ const COLUMN_WIDTH_MAX: usize = 256;
 
 /// Column alignment.
 #[derive(Clone, Copy)]
-pub(super) enum Align {
+pub(crate) enum Align {
     /// For text.
     Left,
     /// For numbers.
@@ -24,19 +24,19 @@ pub(super) enum Align {
 }
 
 /// A table under construction.
-pub(super) struct Table {
+pub(crate) struct Table {
     columns: Vec<(&'static str, Align)>,
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
     /// Creates an empty table with these columns.
-    pub(super) fn new(columns: &[(&'static str, Align)]) -> Self {
+    pub(crate) fn new(columns: &[(&'static str, Align)]) -> Self {
         Self { columns: columns.to_vec(), rows: Vec::new() }
     }
 
     /// Adds a row. Empty cells are shown as a dash.
-    pub(super) fn row<const N: usize>(&mut self, cells: [String; N]) {
+    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
         debug_assert_eq!(N, self.columns.len());
         let dashed = |cell: String| match escape_line(&cell) {
             Cow::Borrowed("") => "-".to_owned(),

@@ -14,15 +14,15 @@ static IS_TERMINAL: AtomicBool = AtomicBool::new(false);
 
 /// The terminal's size, which may change at any time.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct TerminalSize {
-    pub(super) columns: usize,
+pub(crate) struct TerminalSize {
+    pub(crate) columns: usize,
     /// `None` if the terminal does not report it.
-    pub(super) rows: Option<usize>,
+    pub(crate) rows: Option<usize>,
 }
 
 /// The style of a line, by importance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LineStyle {
+pub(crate) enum LineStyle {
     Plain,
     /// Needs attention.
     Warning,
@@ -39,7 +39,7 @@ pub fn detect() {
 }
 
 /// Returns the terminal's size, if stdout is a terminal.
-pub(super) fn size() -> Option<TerminalSize> {
+pub(crate) fn size() -> Option<TerminalSize> {
     IS_TERMINAL.load(Ordering::Relaxed).then(|| {
         let (columns, rows) = tcgetwinsize(stdout()).map_or((0, 0), |size| (size.ws_col, size.ws_row));
         let rows = Some(usize::from(rows)).filter(|rows| *rows > 0);
@@ -54,7 +54,7 @@ fn has_colours() -> bool {
 }
 
 /// Colours each line by its style, if colour is enabled.
-pub(super) fn colorize(text: &str, style: impl Fn(&str) -> LineStyle) -> String {
+pub(crate) fn colorize(text: &str, style: impl Fn(&str) -> LineStyle) -> String {
     if has_colours() { apply_styles(text, style) } else { text.to_owned() }
 }
 

@@ -3,12 +3,12 @@
 use shardloom_api::nodes::NodeState;
 
 /// Returns the display name of a node state.
-pub(super) fn node_state(state: NodeState) -> &'static str {
+pub(crate) fn node_state(state: NodeState) -> &'static str {
     if state == NodeState::Silent { "unreachable" } else { state.name() }
 }
 
 /// Returns the display name of the reason why a timer or message is waiting.
-pub(super) fn waits_for(value: &str) -> &str {
+pub(crate) fn waits_for(value: &str) -> &str {
     match value {
         "person" => "operator",
         "date" => "due time",
@@ -21,6 +21,6 @@ pub(super) fn waits_for(value: &str) -> &str {
 }
 
 /// Returns the display name of a failed benchmark call's code.
-pub(super) fn bench_failure(code: &str) -> &str {
+pub(crate) fn bench_failure(code: &str) -> &str {
     if code == "given-up" { "canceled" } else { code }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::WeakProgressBar;
 
-use super::bars;
+use crate::bars;
 
 /// How long a wait lasts before its cause is first diagnosed.
 const REPORT_DELAY: Duration = Duration::from_millis(900);
@@ -23,7 +23,7 @@ const REPEAT_INTERVAL_MAX: Duration = Duration::from_secs(60);
 static IS_BLOCKED: AtomicBool = AtomicBool::new(false);
 
 /// The diagnosis of a wait.
-pub(super) enum WaitReason {
+pub(crate) enum WaitReason {
     /// Another reporter covers this wait.
     Suppressed,
     /// The thing being waited for.
@@ -35,19 +35,19 @@ pub(super) enum WaitReason {
 }
 
 /// Reports a wait on stderr until dropped.
-pub(super) struct WaitReporter {
+pub(crate) struct WaitReporter {
     _alive: SyncSender<()>,
 }
 
 impl WaitReporter {
     /// Starts a wait with a fixed description.
-    pub(super) fn new(message: impl Into<String>) -> Self {
+    pub(crate) fn new(message: impl Into<String>) -> Self {
         let message = message.into();
         Self::with_diagnosis(move |_| WaitReason::Cause(message.clone()))
     }
 
     /// Starts a wait. `diagnose` returns the reason for it within the given timeout.
-    pub(super) fn with_diagnosis(mut reason: impl FnMut(Duration) -> WaitReason + Send + 'static) -> Self {
+    pub(crate) fn with_diagnosis(mut reason: impl FnMut(Duration) -> WaitReason + Send + 'static) -> Self {
         let (alive, ended) = sync_channel(1);
         let reason = move |probe_timeout| {
             let reason = reason(probe_timeout);
@@ -65,7 +65,7 @@ impl WaitReporter {
 
 /// Reports the progress of a hidden bar until it finishes. A problem that blocks the underlying request takes
 /// precedence.
-pub(super) fn report_hidden_bar(bar: WeakProgressBar) {
+pub(crate) fn report_hidden_bar(bar: WeakProgressBar) {
     let watched = bar.clone();
     let is_over = move |pause| {
         thread::sleep(pause);

@@ -1,9 +1,9 @@
 //! The leader's record of which boot of each node is alive, and which nodes are shutting down.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_sharding::ids::{Boot, NodeId};
 use shardloom_sharding::protocol::timing::Time;
 
@@ -43,7 +43,7 @@ impl BootTracker {
     }
 
     fn lock_nodes(&self) -> MutexGuard<'_, BTreeMap<NodeId, BootRecord>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.nodes.lock()
     }
 
     pub fn record_renewal(&self, node: NodeId, boot: Boot) {

@@ -163,7 +163,7 @@ impl ClusterHandle {
     /// Creates a join token that is valid for `life`, in whole seconds. Only the digest of its secret is
     /// stored.
     pub async fn create_token(&self, by: Author, life: Duration) -> Result<JoinToken, CreateTokenError> {
-        create_join_token(&self.writer, (&self.applied, &self.tokens), by, life).await
+        create_join_token(&self.writer, &self.applied, &self.tokens, by, life).await
     }
 
     /// Previews the leader's plan for the current or a hypothetical situation. Fails if this node is not the

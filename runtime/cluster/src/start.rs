@@ -226,7 +226,7 @@ async fn assemble(
     let readmission = identity.pending_rejoin()?;
     let voting_right = Arc::new(VotingRight::new(readmission.is_none()));
     let mut group =
-        start_raft_group(options, node, &wal, (&snapshots, mark), peers.clone(), &voting_right).await?;
+        start_raft_group(options, node, &wal, &snapshots, mark, peers.clone(), &voting_right).await?;
     if let StartMode::Bootstrap { .. } = options.start_mode
         && identity.cluster().is_none()
     {
@@ -239,7 +239,8 @@ async fn assemble(
     let tokens = Arc::new(JoinTokenTracker::default());
     let leavers = Arc::new(PendingEvictions::default());
     let watch = FreshnessMonitor::new(
-        (node, group.startup_log_index),
+        node,
+        group.startup_log_index,
         group.applied.clone(),
         serving.clone(),
         status.clone(),
@@ -254,7 +255,8 @@ async fn assemble(
         leavers.clone(),
     ));
     let step_down = LeadershipTransfer::new(
-        (group.raft.clone(), group.pause.clone()),
+        group.raft.clone(),
+        group.pause.clone(),
         peers.clone(),
         observer.clone(),
         group.applied.clone(),
@@ -368,8 +370,9 @@ async fn assemble(
     });
     let (applied, identity) = (group.applied.clone(), SharedIdentity::new(identity));
     if let Some(awaited) = readmission {
-        let (raft, disks) = (group.raft.clone(), (awaited, me.disk));
-        let candidacy = ElectionGate::new(node, disks, raft, applied.clone(), identity.clone(), voting_right);
+        let raft = group.raft.clone();
+        let candidacy =
+            ElectionGate::new(node, awaited, me.disk, raft, applied.clone(), identity.clone(), voting_right);
         tasks.spawn(candidacy.run());
     }
     let renewals = CertificateRenewer::new(node, applied.clone(), writer.clone(), net, identity.clone());

@@ -14,10 +14,6 @@ use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkload;
 
-use crate::level::FormatLevel;
-
-/// The format level from which the control state has the table.
-pub const OPERATIONS_SINCE: FormatLevel = FormatLevel(10);
 /// Maximum number of running operations that hold locks. An interrupted one stays until an operator resumes
 /// or aborts it.
 pub const LOCKING_OPERATIONS_MAX: usize = 64;

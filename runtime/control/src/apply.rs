@@ -6,14 +6,10 @@ use crate::admin_operations::Invocation;
 use crate::audit::AuditEntry;
 use crate::command::ControlCommand;
 use crate::events::Event;
-use crate::level::FormatLevel;
+use crate::features;
 use crate::operation::ApplyContext;
 use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::{ChangedShards, ControlState};
-
-/// From this format level, a node's lease is valid only after the node has applied the latest access change.
-/// Older builds would wait forever for a proposal at the index of such an entry.
-const ACCESS_IN_LEASES_SINCE: FormatLevel = FormatLevel(9);
 
 impl ControlState {
     /// Applies one entry. `state` is `None` until the cluster is bootstrapped. Deterministic, so every node
@@ -45,8 +41,10 @@ impl ControlState {
             (None, _) => Err(ControlRejection::NotFounded),
             (Some(state), command) => state.execute(command, &mut entry),
         };
-        if let (Some(state), Some(by), Some(summary)) = (state, by, command.operation().audit_summary()) {
-            state.audit.add(AuditEntry::new(index, by, summary, &outcome));
+        if let (Some(state), Some((by, at_unix_ms)), Some((what, digest))) =
+            (state, by, command.operation().audit_summary())
+        {
+            state.audit.add(AuditEntry::new(index, by, at_unix_ms, what, digest, &outcome));
         }
         (outcome, entry.changed)
     }
@@ -65,7 +63,7 @@ impl ControlState {
             self.admin_operations.check_unlocked(name)?;
         }
         let outcome = command.operation().apply(self, entry)?;
-        if active >= ACCESS_IN_LEASES_SINCE && command.operation().changes_access() {
+        if active >= features::ACCESS_IN_LEASES && command.operation().changes_access() {
             self.shards.gate_leases_on(entry.index);
         }
         Ok(outcome)
@@ -76,6 +74,7 @@ impl ControlState {
 mod tests {
     use std::collections::BTreeMap;
 
+    use crate::level::FormatLevel;
     use shardloom_protocol::digest::Digest;
     use shardloom_protocol::workload::WorkloadSpec;
     use shardloom_sharding::ids::NodeId;

@@ -85,8 +85,10 @@ impl AuditEntry {
     /// Creates an entry from a command's author, time, description, related digest and outcome.
     pub fn new(
         index: u64,
-        (by, at_unix_ms): (Author, u64),
-        (what, digest): (String, Option<Digest>),
+        by: Author,
+        at_unix_ms: u64,
+        what: String,
+        digest: Option<Digest>,
         outcome: &Result<ControlOutcome, ControlRejection>,
     ) -> AuditEntry {
         let outcome = outcome.as_ref().copied().map_err(|rejection| truncate(rejection.to_string()));
@@ -119,8 +121,8 @@ mod tests {
     use super::*;
 
     fn entry(index: u64, what: &str) -> AuditEntry {
-        let by = (Author::Token("ci".into()), 1_000 * index);
-        AuditEntry::new(index, by, (what.to_owned(), None), &Ok(ControlOutcome::Done))
+        let by = Author::Token("ci".into());
+        AuditEntry::new(index, by, 1_000 * index, what.to_owned(), None, &Ok(ControlOutcome::Done))
     }
 
     #[test]
@@ -169,10 +171,10 @@ mod tests {
 
     #[test]
     fn records_rejection_and_truncates_text() {
-        let by = (Author::Token("ci".into()), 7);
+        let by = Author::Token("ci".into());
         let long = "ü".repeat(AUDIT_TEXT_BYTES_MAX);
         let rejection = Err(ControlRejection::UnknownWorkload { name: long.clone() });
-        let entry = AuditEntry::new(1, by, (long, None), &rejection);
+        let entry = AuditEntry::new(1, by, 7, long, None, &rejection);
         assert!(entry.what.len() <= AUDIT_TEXT_BYTES_MAX + '…'.len_utf8());
         assert!(entry.outcome.unwrap_err().starts_with("no workload"));
     }

@@ -212,7 +212,7 @@ mod tests {
             cluster.members.insert(member.node, member);
         }
         if let Some(state) = &mut state {
-            state.later.level = crate::level::LEVEL;
+            state.level = crate::level::LEVEL;
         }
         state
     }
@@ -238,7 +238,7 @@ mod tests {
         apply(&mut state, 2, quarantine(3)).unwrap();
         apply(&mut state, 3, quarantine(4)).unwrap();
         let record = |state: &Option<ControlState>, node| {
-            let quarantine = state.as_ref().unwrap().later.exclusions.quarantine(NodeId(node)).cloned();
+            let quarantine = state.as_ref().unwrap().exclusions.quarantine(NodeId(node)).cloned();
             quarantine.map(|quarantine| (quarantine.since, quarantine.reason))
         };
         assert_eq!(record(&state, 3), Some((2, "it ends again and again".into())));
@@ -290,8 +290,7 @@ mod tests {
         };
         let ineligible = |state: &Option<ControlState>| {
             let state = state.as_ref().unwrap();
-            let lacks =
-                |member: &&Member| state.later.exclusions.missing_labels(&member.labels).next().is_some();
+            let lacks = |member: &&Member| state.exclusions.missing_labels(&member.labels).next().is_some();
             state.members.values().filter(lacks).map(|member| member.node.0).collect::<Vec<_>>()
         };
         let rejection = apply(&mut state, 2, deploy("w", 0, label("disk", "tape"))).unwrap_err().to_string();

@@ -243,7 +243,7 @@ mod tests {
 
     /// Returns the reasons for moving a shard of nodes 1 to 3, after applying `change` to members 1 to 4.
     fn why(
-        (before, after): (Assignment, Assignment),
+        assignments: [Assignment; 2],
         absent: &[(u64, AbsenceReason)],
         change: impl FnOnce(&mut BTreeMap<NodeId, Member>),
     ) -> Vec<ChangeReason> {
@@ -259,12 +259,13 @@ mod tests {
         let (exclusions, repair) = (&exclusions, false);
         let context =
             ProposalContext { members: &members, newcomers: &newcomers, absent: &absent, exclusions, repair };
+        let [before, after] = assignments;
         reasons(&before, &after, &context)
     }
 
     #[test]
     fn departing_node_is_primary_reason() {
-        let change = || (assignment(1, &[1, 2, 3]), assignment(2, &[2, 3, 4]));
+        let change = || [assignment(1, &[1, 2, 3]), assignment(2, &[2, 3, 4])];
         let nothing = |_: &mut BTreeMap<NodeId, Member>| {};
         assert_eq!(why(change(), &[(1, AbsenceReason::Silent)], nothing), [ChangeReason::Silent(NodeId(1))]);
         assert_eq!(
@@ -283,7 +284,7 @@ mod tests {
         };
         assert_eq!(why(change(), &[], another), [ChangeReason::NewDisk(NodeId(1))]);
         // Only the ownership moves. The log stays where it is.
-        let owner = (assignment(1, &[1, 2, 3]), assignment(2, &[1, 2, 3]));
+        let owner = [assignment(1, &[1, 2, 3]), assignment(2, &[1, 2, 3])];
         assert_eq!(
             why(owner, &[(1, AbsenceReason::Silent), (3, AbsenceReason::Silent)], nothing),
             [ChangeReason::Silent(NodeId(1))]
@@ -292,14 +293,14 @@ mod tests {
 
     #[test]
     fn quarantine_explains_owner_change() {
-        let change = || (assignment(2, &[1, 2, 3]), assignment(1, &[1, 2, 3]));
+        let change = || [assignment(2, &[1, 2, 3]), assignment(1, &[1, 2, 3])];
         assert_eq!(why(change(), &[], |_| {}), [ChangeReason::Quarantined(NodeId(2))]);
         assert_eq!(why(change(), &[(2, AbsenceReason::Silent)], |_| {}), [ChangeReason::Silent(NodeId(2))]);
     }
 
     #[test]
     fn other_changes_cite_newcomer_or_balance() {
-        let why = |before, after| why((before, after), &[], |_| {});
+        let why = |before, after| why([before, after], &[], |_| {});
         let three = || assignment(1, &[1, 2, 3]);
         assert_eq!(why(three(), assignment(4, &[2, 3, 4])), [ChangeReason::Newcomer(NodeId(4))]);
         assert_eq!(why(three(), assignment(2, &[1, 2, 3])), [ChangeReason::Levelled]);
@@ -315,7 +316,7 @@ mod tests {
         let shard = ShardId(3);
         for index in 0..CHANGES_PER_SHARD_MAX as u64 + 2 {
             history.record_proposal(shard, vec![ChangeReason::Levelled]);
-            let (before, after) = (assignment(1, &[1, 2]), assignment(2, &[2, 3]));
+            let [before, after] = [assignment(1, &[1, 2]), assignment(2, &[2, 3])];
             history.record_commit(index, shard, &before, &after);
         }
         assert_eq!(history.changes(shard).count(), CHANGES_PER_SHARD_MAX);

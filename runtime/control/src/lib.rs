@@ -6,8 +6,8 @@
 //! - [`operations`]: one file per operation, with its validation, effect, event and audit summary.
 //!   [`ControlCommand`] lists them all in wire order.
 //! - [`ControlState`]: the replicated state, and the code that applies an entry.
-//! - [`level`]: format levels, which determine the formats that nodes can read. [`Later`] and its successors
-//!   hold the state that each level added.
+//! - [`level`]: format levels, which determine the formats that nodes can read. [`features`] lists the
+//!   level that introduced each feature.
 //! - The parts of the state: members ([`member`]), workloads ([`versions`]), [`exclusions`],
 //!   [`certificates`], [`admin_operations`], [`restores`], [`settings`], and API [`access`].
 //! - Records for operators: [`events`], the [`audit`] log, and the [`history`] of each shard.
@@ -23,9 +23,9 @@ mod command;
 mod erasures;
 pub mod events;
 pub mod exclusions;
+pub mod features;
 pub mod history;
 pub mod level;
-pub mod level_fields;
 pub mod member;
 mod members;
 mod operation;
@@ -53,7 +53,6 @@ pub use events::{Event, EventPage, EventRing, ShardMove, ShardRange};
 pub use exclusions::{Exclusions, Labels, LabelsError, QuarantineError, QuarantineRecord, RequiredLabel};
 pub use history::{AbsenceReason, ChangeReason, EpochChange, ShardHistory};
 pub use level::FormatLevel;
-pub use level_fields::{Later, Level3, Level4, Level5, Level6, Level7, Level8};
 pub use member::{Addresses, JoinCredentials, JoinMember, JoinRecords, Member, MembershipState};
 pub use outcome::{ControlOutcome, ControlRejection, ControlReply};
 pub use restores::{Restore, RestoreChange, RestoreError, Restores};

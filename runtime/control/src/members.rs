@@ -6,15 +6,11 @@ use shardloom_protocol::digest::Digest;
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{NodeId, Replica, ShardId};
 
-use crate::level::{self, FormatLevel};
+use crate::features;
+use crate::level;
 use crate::member::{JoinCredentials, Member, MembershipState};
 use crate::outcome::ControlRejection;
 use crate::state::ControlState;
-
-/// From this level, operators' membership changes are checked when their entry is applied.
-pub(crate) const MEMBER_CHECKS_SINCE: FormatLevel = FormatLevel(4);
-/// From this level, a drained member stays empty, regardless of earlier plans.
-const STAYS_DRAINED_SINCE: FormatLevel = FormatLevel(9);
 
 impl ControlState {
     pub(crate) fn member_mut(&mut self, node: NodeId) -> Result<&mut Member, ControlRejection> {
@@ -24,14 +20,14 @@ impl ControlState {
     /// Returns whether this node has already joined with this key, and is retrying with its original token or
     /// another valid one.
     pub fn has_joined(&self, node: NodeId, by: &JoinCredentials) -> bool {
-        let known = self.level_4.joined.get(&node).filter(|known| known.key == by.key);
+        let known = self.joined.get(&node).filter(|known| known.key == by.key);
         known.is_some_and(|known| known.token == by.token || self.tokens.contains_key(&by.token))
     }
 
     /// Returns whether a token could admit the node. That is the case if it is not a member, or if it joined
     /// with a token and is retrying.
     pub fn may_join(&self, node: NodeId) -> bool {
-        !self.members.contains_key(&node) || self.level_4.joined.contains_key(&node)
+        !self.members.contains_key(&node) || self.joined.contains_key(&node)
     }
 
     pub(crate) fn add_member(&mut self, member: Member, token: Digest) -> Result<(), ControlRejection> {
@@ -108,7 +104,7 @@ impl ControlState {
     pub(crate) fn drop_changes_to_drained(&self, changes: &mut Vec<Change>) {
         let draining = self.members.values().filter(|member| member.standing == MembershipState::Draining);
         for member in draining {
-            if self.level() >= STAYS_DRAINED_SINCE
+            if self.level() >= features::STAYS_DRAINED
                 && self.committed_or_pending_replica_count(member.node) == 0
             {
                 changes.retain(|change| change.replicas.iter().all(|replica| replica.node != member.node));
@@ -125,7 +121,8 @@ impl ControlState {
             change.shard.0 < map.shard_count() && map.replicas(change.shard).any(|held| held == *replica)
         };
         let known = |replica: &Replica| is_member(replica.node) || has(replica);
-        self.level() < MEMBER_CHECKS_SINCE || (is_member(change.owner) && change.replicas.iter().all(known))
+        self.level() < features::MEMBER_CHECKS
+            || (is_member(change.owner) && change.replicas.iter().all(known))
     }
 }
 
@@ -133,6 +130,7 @@ impl ControlState {
 mod tests {
     use std::collections::BTreeMap;
 
+    use crate::level::FormatLevel;
     use shardloom_sharding::ids::{DiskId, Epoch, Term};
     use shardloom_sharding::map_codec::encode_changes;
 

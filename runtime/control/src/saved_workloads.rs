@@ -12,14 +12,14 @@ use crate::versions::{Workload, WorkloadVersion};
 impl ControlState {
     /// Returns the metadata that a backup saves for each workload name.
     pub fn saved_names(&self) -> BTreeMap<String, SavedName> {
-        let labels = |name: &String| self.later.exclusions.required_by(name).cloned().unwrap_or_default();
+        let labels = |name: &String| self.exclusions.required_by(name).cloned().unwrap_or_default();
         let deployed = self
             .workloads
             .iter()
             .map(|(name, workload)| (name.clone(), SavedName::Deployed(workload.to_saved(labels(name)))));
         let undeployed = self.left_by.iter().map(|(name, function)| {
             let newest = self.retired.get(name).copied().unwrap_or(0);
-            let key_from = self.level_3.keys_left_by.get(name).cloned();
+            let key_from = self.keys_left_by.get(name).cloned();
             let undeployed = UndeployedWorkload { newest, shard_function: *function, key_from };
             (name.clone(), SavedName::undeployed(undeployed, self.undeployed_scope(name)))
         });

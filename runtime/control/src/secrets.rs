@@ -69,7 +69,8 @@ impl Secrets {
     /// exist, or if a limit would be exceeded.
     pub(crate) fn change(
         &mut self,
-        (workload, index): (&str, u64),
+        workload: &str,
+        index: u64,
         set: BTreeMap<String, SealedValue>,
         remove: &BTreeSet<String>,
     ) -> Result<(), ControlRejection> {
@@ -119,7 +120,7 @@ mod tests {
     }
 
     fn set(secrets: &mut Secrets, name: &str, bytes: usize) -> Result<(), ControlRejection> {
-        secrets.change(("w", 7), BTreeMap::from([(name.to_owned(), sealed(bytes))]), &BTreeSet::new())
+        secrets.change("w", 7, BTreeMap::from([(name.to_owned(), sealed(bytes))]), &BTreeSet::new())
     }
 
     #[test]
@@ -129,9 +130,9 @@ mod tests {
         let before = secrets.clone();
         assert!(set(&mut secrets, "b", SECRETS_BYTES_MAX).is_err());
         let gone = BTreeSet::from(["a".to_owned(), "x".to_owned()]);
-        assert!(secrets.change(("w", 8), BTreeMap::new(), &gone).is_err());
+        assert!(secrets.change("w", 8, BTreeMap::new(), &gone).is_err());
         assert_eq!(secrets, before);
-        secrets.change(("w", 8), BTreeMap::new(), &BTreeSet::from(["a".to_owned()])).unwrap();
+        secrets.change("w", 8, BTreeMap::new(), &BTreeSet::from(["a".to_owned()])).unwrap();
         assert_eq!(secrets, Secrets::default());
     }
 

@@ -6,84 +6,133 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::key_from::KeyFrom;
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::map_codec::decode_changes;
 use shardloom_sharding::protocol::control::ShardControl;
+use shardloom_sharding::protocol::lease::LeaseBound;
 
 use crate::access::AccessTokens;
 use crate::admin_operations::AdminOperations;
 use crate::audit::AuditLog;
 use crate::bootstrap::BootstrapConfig;
+use crate::certificates::Certificates;
+use crate::erasures::Erasures;
 use crate::events::{Event, EventRing};
+use crate::exclusions::Exclusions;
 use crate::history::{self, AbsenceReason, ProposalContext, ShardHistory};
 use crate::level::FormatLevel;
-use crate::level_fields::{Later, Level3, Level4, Level5, Level6, Level7, Level8};
-use crate::member::Member;
+use crate::member::{JoinRecords, Member};
 use crate::outcome::ControlRejection;
+use crate::restores::Restores;
+use crate::secrets::Secrets;
 use crate::settings::Settings;
 use crate::versions::Workload;
 use crate::weigher::WeigherState;
 
 /// All state that the control log determines, for a bootstrapped cluster.
+///
+/// The derived encoding is the level 1 part of a snapshot. It is positional, so the fields without
+/// `#[serde(skip)]` must keep their order, and no other field may join them. The snapshot codec appends the
+/// skipped fields, which have their default values below the format level that introduced them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ControlState {
     /// The properties that were fixed at bootstrap.
     pub founding: BootstrapConfig,
+    /// The cluster's active format level.
+    #[serde(skip)]
+    pub level: FormatLevel,
+
+    // Membership.
     /// All members, including pending ones.
     pub members: BTreeMap<NodeId, Member>,
     /// The ids of removed nodes, which can never rejoin.
     pub removed: BTreeSet<NodeId>,
+    /// The members that do not respond to the leader.
+    #[serde(skip)]
+    pub unreachable: BTreeSet<NodeId>,
+    /// The index of the latest operator decision about each member.
+    #[serde(skip)]
+    pub decided: BTreeMap<NodeId, u64>,
     /// The lifetime in seconds of each outstanding join token, by the digest of its secret.
     pub tokens: BTreeMap<Digest, u32>,
+    /// The index of the entry that created each join token, if this node applied that entry. Not stored in
+    /// snapshots.
+    #[serde(skip)]
+    pub token_entries: BTreeMap<Digest, u64>,
+    /// The credentials that nodes joined with, so that a node whose reply was lost can be admitted again.
+    #[serde(skip)]
+    pub joined: JoinRecords,
+    /// The current CA, and any rotation in progress.
+    #[serde(skip)]
+    pub certificates: Certificates,
+
+    // Workloads.
     /// Deployed workloads.
     pub workloads: BTreeMap<String, Workload>,
     /// The last version of each undeployed workload, so that version numbers are never reused.
     pub retired: BTreeMap<String, u64>,
+    /// The workloads whose timers and incoming messages are paused.
+    #[serde(skip)]
+    pub paused: BTreeSet<String>,
+    /// The workloads whose keys a deploy may map to other shards, each with the index of the entry that
+    /// marked it. Nothing is written for these workloads.
+    #[serde(skip)]
+    pub movable: BTreeMap<String, u64>,
+    /// Workload secrets, which only guests can read.
+    #[serde(skip)]
+    pub secrets: Secrets,
+
+    // Shard placement.
     /// The weigher, if one is set.
     pub weigher: Option<WeigherState>,
     /// One weight per shard.
     pub weights: Vec<u32>,
     /// The committed and pending shard maps.
     pub shards: ShardControl,
+    /// The members that must not own shards.
+    #[serde(skip)]
+    pub exclusions: Exclusions,
+    /// The maximum lease duration.
+    #[serde(skip)]
+    pub leases: LeaseBound,
+
     pub settings: Settings,
+
+    // The state of undeployed workloads.
     /// The shard function of each undeployed workload (`None` for the built-in one), which determines where
     /// its remaining state is.
     pub left_by: BTreeMap<String, Option<Digest>>,
+    /// The key source of each undeployed workload, which determines where its remaining state is.
+    #[serde(skip)]
+    pub keys_left_by: BTreeMap<String, KeyFrom>,
+    /// The undeployed workloads that used object scope.
+    #[serde(skip)]
+    pub objects_left: BTreeSet<String>,
+    /// The workloads whose state was deleted, and when.
+    #[serde(skip)]
+    pub erasures: Erasures,
+
+    // Backups, restores and other operations of several steps.
+    /// The running backups, each with the time until which it needs delivered messages.
+    #[serde(skip)]
+    pub backups: BTreeMap<u64, u64>,
+    /// The time until which senders retain acknowledged messages, in milliseconds since 1970.
+    #[serde(skip)]
+    pub messages_retained_until: u64,
+    #[serde(skip)]
+    pub restores: Arc<Restores>,
+    #[serde(skip)]
+    pub admin_operations: Arc<AdminOperations>,
+
+    // API access, and records for operators.
     /// The API tokens.
     pub access: AccessTokens,
     pub audit: AuditLog,
     pub events: EventRing,
     /// The recent placement changes of each shard.
     pub history: ShardHistory,
-    /// The fields added by level 2. Once the cluster is at that level, snapshots store them after all of the
-    /// above.
-    #[serde(skip)]
-    pub later: Later,
-    /// The fields added by level 3. Snapshots store this and the following levels in order.
-    #[serde(skip)]
-    pub level_3: Level3,
-    #[serde(skip)]
-    pub level_4: Level4,
-    #[serde(skip)]
-    pub level_5: Level5,
-    #[serde(skip)]
-    pub level_6: Level6,
-    #[serde(skip)]
-    pub level_7: Level7,
-    #[serde(skip)]
-    pub level_8: Level8,
-    /// The running backups, each with the time until which it needs delivered messages. Stored in its own
-    /// snapshot section.
-    #[serde(skip)]
-    pub backups: BTreeMap<u64, u64>,
-    /// Multi-step admin operations, from level 10. Stored in its own snapshot section.
-    #[serde(skip)]
-    pub admin_operations: Arc<AdminOperations>,
-    /// The index of the entry that created each join token, if this node applied that entry. Not stored in
-    /// snapshots.
-    #[serde(skip)]
-    pub token_entries: BTreeMap<Digest, u64>,
 }
 
 /// The shards whose assignment an entry changed. The protocol's shells consume this.
@@ -93,37 +142,45 @@ impl ControlState {
     pub(crate) fn bootstrap(index: u64, founding: BootstrapConfig) -> ControlState {
         let founder = founding.founder.clone();
         ControlState {
+            level: FormatLevel::default(),
             members: BTreeMap::from([(founder.node, founder)]),
             removed: BTreeSet::new(),
+            unreachable: BTreeSet::new(),
+            decided: BTreeMap::new(),
             tokens: BTreeMap::new(),
+            token_entries: BTreeMap::new(),
+            joined: JoinRecords::default(),
+            certificates: Certificates::default(),
             workloads: BTreeMap::new(),
             retired: BTreeMap::new(),
+            paused: BTreeSet::new(),
+            movable: BTreeMap::new(),
+            secrets: Secrets::default(),
             weigher: None,
             weights: vec![1; founding.shard_count as usize],
             shards: ShardControl::new(founding.shard_count),
+            exclusions: Exclusions::default(),
+            leases: LeaseBound::default(),
             settings: Settings::bootstrap(founding.replicas),
             left_by: BTreeMap::new(),
+            keys_left_by: BTreeMap::new(),
+            objects_left: BTreeSet::new(),
+            erasures: Erasures::default(),
+            backups: BTreeMap::new(),
+            messages_retained_until: 0,
+            restores: Arc::default(),
+            admin_operations: Arc::default(),
             access: AccessTokens::bootstrap(founding.admin_token, index),
             audit: AuditLog::default(),
             events: EventRing::default(),
             history: ShardHistory::default(),
-            later: Later::default(),
-            level_3: Level3::default(),
-            level_4: Level4::default(),
-            level_5: Level5::default(),
-            level_6: Level6::default(),
-            level_7: Level7::default(),
-            level_8: Level8::default(),
-            backups: BTreeMap::new(),
-            admin_operations: Arc::default(),
-            token_entries: BTreeMap::new(),
             founding,
         }
     }
 
     /// Returns the cluster's active format level.
     pub fn level(&self) -> FormatLevel {
-        self.later.level
+        self.level
     }
 
     /// Records an event, unless it requires a newer format level than the cluster's.
@@ -151,7 +208,7 @@ impl ControlState {
         repair: bool,
     ) {
         let newcomers = history::newcomers(&self.members, self.shards.committed());
-        let (members, exclusions) = (&self.members, &self.later.exclusions);
+        let (members, exclusions) = (&self.members, &self.exclusions);
         let context = ProposalContext { members, newcomers: &newcomers, absent, exclusions, repair };
         for shard in changed {
             let row = self.shards.row(*shard);

@@ -183,7 +183,8 @@ impl Workload {
         name: &str,
         index: u64,
         spec: WorkloadSpec,
-        (share, shards): (CanaryShare, Vec<ShardId>),
+        share: CanaryShare,
+        shards: Vec<ShardId>,
     ) -> Result<u64, VersionError> {
         self.check_no_canary(name)?;
         check_canary(name, &self.current.spec, &spec)?;
@@ -295,8 +296,12 @@ mod tests {
         WorkloadSpec::new(Digest([component; 32]))
     }
 
-    fn half() -> (CanaryShare, Vec<ShardId>) {
-        ("50%".parse().unwrap(), vec![ShardId(1), ShardId(3)])
+    fn half() -> CanaryShare {
+        "50%".parse().unwrap()
+    }
+
+    fn odd_shards() -> Vec<ShardId> {
+        vec![ShardId(1), ShardId(3)]
     }
 
     fn retained_numbers(workload: &Workload) -> Vec<u64> {
@@ -341,7 +346,7 @@ mod tests {
         assert_eq!(workload.roll_back("w", 11, Some(1)), Ok(1));
         assert_eq!(workload.deploy("w", 12, spec(11)), Ok(11));
         assert_eq!(retained_numbers(&workload), [1, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
-        workload.start_canary("w", 13, spec(12), half()).unwrap();
+        workload.start_canary("w", 13, spec(12), half(), odd_shards()).unwrap();
         assert_eq!(retained_numbers(&workload).len(), VERSIONS_RETAINED_MAX);
         assert_eq!((workload.roll_back("w", 14, None), workload.roll_back("w", 15, None)), (Ok(11), Ok(1)));
         assert_eq!(retained_numbers(&workload).len(), VERSIONS_RETAINED_MAX);
@@ -351,20 +356,20 @@ mod tests {
     fn canary_blocks_other_version_changes() {
         let mut workload = Workload::new(0, 10, spec(1));
         assert!(matches!(workload.promote("w", 11), Err(VersionError::NoCanary { .. })));
-        assert_eq!(workload.start_canary("w", 11, spec(2), half()), Ok(2));
+        assert_eq!(workload.start_canary("w", 11, spec(2), half(), odd_shards()), Ok(2));
         assert_eq!((workload.current.version, workload.since, workload.activation), (1, 10, 11));
         let before = workload.clone();
         assert!(matches!(
             workload.deploy("w", 12, spec(3)),
             Err(VersionError::CanaryRunning { version: 2, .. })
         ));
-        assert!(workload.start_canary("w", 12, spec(3), half()).is_err());
+        assert!(workload.start_canary("w", 12, spec(3), half(), odd_shards()).is_err());
         assert!(workload.roll_back("w", 12, Some(2)).is_err());
         assert_eq!(workload, before);
 
         assert_eq!(workload.roll_back("w", 13, None), Ok(1));
         assert_eq!((&workload.canary, workload.since, workload.activation), (&None, 10, 13));
-        assert_eq!(workload.start_canary("w", 14, spec(3), half()), Ok(3));
+        assert_eq!(workload.start_canary("w", 14, spec(3), half(), odd_shards()), Ok(3));
         assert_eq!(workload.promote("w", 15), Ok(3));
         assert_eq!((&workload.canary, workload.since, workload.activation), (&None, 15, 15));
         assert_eq!(workload.roll_back("w", 16, None), Ok(1));

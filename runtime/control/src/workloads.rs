@@ -6,17 +6,12 @@ use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use crate::events::Event;
 use crate::exclusions::Labels;
+use crate::features;
 use crate::level::FormatLevel;
 use crate::operation::ApplyContext;
 use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
 use crate::versions::Workload;
-
-/// From this level, a pause applies to a workload's state, whether or not the workload is deployed.
-pub(crate) const STATES_PAUSE_SINCE: FormatLevel = FormatLevel(9);
-
-/// From this level, the control log rejects a hostname that another workload uses.
-const UNIQUE_HOSTS_SINCE: FormatLevel = FormatLevel(10);
 
 impl ControlState {
     pub(crate) fn deploy(
@@ -27,10 +22,10 @@ impl ControlState {
         replaces: u64,
         labels: Labels,
     ) -> Result<ControlOutcome, ControlRejection> {
-        self.level_4.restores.check_deploy(name)?;
+        self.restores.check_deploy(name)?;
         // Dropping all required labels needs no check. There may be no node left that has them.
         if !labels.is_empty() {
-            self.later.exclusions.check_required_labels(name, &labels, &self.members)?;
+            self.exclusions.check_required_labels(name, &labels, &self.members)?;
         }
         let index = entry.index;
         let existing = self.workloads.get(name);
@@ -54,8 +49,8 @@ impl ControlState {
                 version
             }
         };
-        self.level_5.movable.remove(name);
-        self.later.exclusions.set_required_labels(name, labels);
+        self.movable.remove(name);
+        self.exclusions.set_required_labels(name, labels);
         self.record_event(
             index,
             Event::Deployed { name: name.to_owned(), version, component: spec.component },
@@ -77,7 +72,7 @@ impl ControlState {
         {
             return Ok(());
         }
-        let movable = movable_since.is_some_and(|since| self.level_5.movable.get(name) == Some(&since));
+        let movable = movable_since.is_some_and(|since| self.movable.get(name) == Some(&since));
         if movable { Ok(()) } else { Err(ControlRejection::KeysStay { name: name.to_owned() }) }
     }
 
@@ -88,7 +83,7 @@ impl ControlState {
         name: &str,
         spec: &WorkloadSpec,
     ) -> Result<(), ControlRejection> {
-        if self.level() < UNIQUE_HOSTS_SINCE {
+        if self.level() < features::UNIQUE_HOSTS {
             return Ok(());
         }
         let held = self.workloads.get(name).map(|own| &own.current.spec.hosts);
@@ -105,7 +100,7 @@ impl ControlState {
                 return Err(ControlRejection::Version { reason });
             }
             // An operation deploys these when it ends, and must not fail at that point.
-            let restores = self.level_4.restores.under_way.iter().flat_map(|restore| &restore.names);
+            let restores = self.restores.under_way.iter().flat_map(|restore| &restore.names);
             let restored = restores.filter_map(|(other, saved)| match saved {
                 SavedName::Deployed(workload) => Some((other, workload)),
                 _ => None,
@@ -129,21 +124,21 @@ impl ControlState {
         }
         Some(KeyPlacement {
             shard_function: *self.left_by.get(name)?,
-            key_from: self.level_3.keys_left_by.get(name),
+            key_from: self.keys_left_by.get(name),
             state_scope: self.undeployed_scope(name),
         })
     }
 
     /// Returns the state scope that an undeployed workload had.
     pub fn undeployed_scope(&self, name: &str) -> StateScope {
-        if self.level_5.objects_left.contains(name) { StateScope::Object } else { StateScope::Shard }
+        if self.objects_left.contains(name) { StateScope::Object } else { StateScope::Shard }
     }
 
     /// Drops the recorded placement of an undeployed workload.
     pub(crate) fn clear_undeployed_placement(&mut self, name: &str) {
         self.left_by.remove(name);
-        self.level_3.keys_left_by.remove(name);
-        self.level_5.objects_left.remove(name);
+        self.keys_left_by.remove(name);
+        self.objects_left.remove(name);
     }
 
     /// Undeploys a workload, and retains its state.
@@ -151,17 +146,17 @@ impl ControlState {
         let Some(workload) = self.workloads.remove(name) else {
             return Err(ControlRejection::UnknownWorkload { name: name.to_owned() });
         };
-        self.later.exclusions.set_required_labels(name, Labels::new());
-        if self.level() < STATES_PAUSE_SINCE {
-            self.level_6.paused.remove(name);
+        self.exclusions.set_required_labels(name, Labels::new());
+        if self.level() < features::STATES_PAUSE {
+            self.paused.remove(name);
         }
         self.retired.insert(name.to_owned(), workload.newest);
         let spec = &workload.current.spec;
         if let Some(http) = spec.http.as_ref().filter(|_| self.level() >= FormatLevel(3)) {
-            self.level_3.keys_left_by.insert(name.to_owned(), http.key_from.clone());
+            self.keys_left_by.insert(name.to_owned(), http.key_from.clone());
         }
         if spec.state_scope == StateScope::Object {
-            self.level_5.objects_left.insert(name.to_owned());
+            self.objects_left.insert(name.to_owned());
         }
         self.left_by.insert(name.to_owned(), spec.shard_function);
         self.record_event(index, Event::Undeployed { name: name.to_owned() });
@@ -174,10 +169,10 @@ impl ControlState {
         let _ = self.undeploy(index, name);
         // No state remains, so the next deploy may use any placement.
         self.clear_undeployed_placement(name);
-        self.level_5.movable.remove(name);
-        self.level_6.paused.remove(name);
-        self.level_8.secrets.remove_workload(name);
-        self.level_3.erasures.erase(name.to_owned(), index);
+        self.movable.remove(name);
+        self.paused.remove(name);
+        self.secrets.remove_workload(name);
+        self.erasures.erase(name.to_owned(), index);
         self.supersede_backups(index);
     }
 }
@@ -262,7 +257,7 @@ mod tests {
         assert_eq!(apply(&mut state, 5, delete()), Ok(ControlOutcome::Done));
         let found = state.as_ref().unwrap();
         assert!(found.workloads.is_empty() && found.left_by.is_empty());
-        assert_eq!(found.level_3.erasures.namespace("w"), "w:5");
+        assert_eq!(found.erasures.namespace("w"), "w:5");
         let undeployed = (5, Event::Undeployed { name: "w".into() });
         assert_eq!(found.events.after(4, usize::MAX).events, [undeployed]);
 
@@ -274,7 +269,7 @@ mod tests {
             "none comes twice"
         );
         let found = state.as_ref().unwrap();
-        assert_eq!(found.level_3.erasures.namespace("w"), "w:6");
+        assert_eq!(found.erasures.namespace("w"), "w:6");
         assert_eq!(found.events.after(5, usize::MAX).events.len(), 1);
     }
 
@@ -284,7 +279,7 @@ mod tests {
 
         let mut state = None;
         apply(&mut state, 1, ControlCommand::Found(Box::new(BootstrapConfig::example()))).unwrap();
-        for level in 2..=UNIQUE_HOSTS_SINCE.0 {
+        for level in 2..=features::UNIQUE_HOSTS.0 {
             let raise = RaiseLevel { level: FormatLevel(level), proven: vec![NodeId(1)] };
             apply(&mut state, level.into(), ControlCommand::RaiseLevel(raise)).unwrap();
         }

@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use mdns_sd::{Receiver, ServiceDaemon, ServiceEvent, ServiceInfo};
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 const SERVICE: &str = "_shardloom._udp.local.";
 /// The TXT record that names the group in which a node is looking for peers.
@@ -38,14 +39,14 @@ impl LanDiscovery {
 
     /// Processes pending announcements, and returns the addresses of the group's nodes discovered so far.
     pub(crate) fn poll_addresses(&self) -> Vec<SocketAddr> {
-        let mut discovered = self.discovered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut discovered = self.discovered.lock();
         while let Ok(event) = self.events.try_recv() {
             match event {
-                ServiceEvent::ServiceResolved(found)
-                    if found.txt_properties.get_property_val_str(GROUP) == Some(self.group.as_str()) =>
+                ServiceEvent::ServiceResolved(service)
+                    if service.txt_properties.get_property_val_str(GROUP) == Some(self.group.as_str()) =>
                 {
-                    let addresses = found.addresses.iter().map(|ip| (ip.to_ip_addr(), found.port).into());
-                    discovered.insert(found.fullname.clone(), addresses.collect());
+                    let addresses = service.addresses.iter().map(|ip| (ip.to_ip_addr(), service.port).into());
+                    discovered.insert(service.fullname.clone(), addresses.collect());
                 }
                 ServiceEvent::ServiceRemoved(_, name) => drop(discovered.remove(&name)),
                 _ => {}

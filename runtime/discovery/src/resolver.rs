@@ -12,6 +12,9 @@ use tokio::time::timeout;
 use crate::lan::LanDiscovery;
 use crate::seed_source::SeedSource;
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_discovery::places";
+
 /// Timeout for looking up one source. The lookup is repeated later.
 const LOOKUP_MAX: Duration = Duration::from_secs(3);
 /// How often a node that has joined a cluster drains the announcements from the local network.
@@ -40,7 +43,7 @@ impl SeedResolver {
         let lan = sources.contains(&SeedSource::Lan).then(|| LanDiscovery::join(port, group));
         let lan = lan.and_then(|joined| {
             joined
-                .inspect_err(|error| tracing::warn!(%error, "multicast DNS is unavailable on this machine"))
+                .inspect_err(|error| tracing::warn!(target: LOG_TARGET, %error, "multicast DNS is unavailable on this machine"))
                 .ok()
         });
         SeedResolver { sources, port, lan }
@@ -82,8 +85,8 @@ impl SeedResolver {
 }
 
 async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
-    let found = tokio::net::lookup_host((host, port)).await;
-    found.map(Iterator::collect).map_err(|error| error.to_string())
+    let lookup = tokio::net::lookup_host((host, port)).await;
+    lookup.map(Iterator::collect).map_err(|error| error.to_string())
 }
 
 /// Resolves SRV records, which the system resolver does not support.
@@ -91,14 +94,14 @@ async fn look_up_service(name: &str) -> Result<Vec<SocketAddr>, String> {
     let resolver = TokioResolver::builder_tokio().and_then(|builder| builder.build());
     let resolver = resolver.map_err(|error| format!("/etc/resolv.conf: {error}"))?;
     let services = resolver.srv_lookup(name).await.map_err(|error| error.to_string())?;
-    let mut found = Vec::new();
+    let mut addresses = Vec::new();
     for record in services.answers() {
         if let RData::SRV(service) = &record.data {
             let host = service.target.to_utf8();
-            found.extend(resolve(host.trim_end_matches('.'), service.port).await?);
+            addresses.extend(resolve(host.trim_end_matches('.'), service.port).await?);
         }
     }
-    Ok(found)
+    Ok(addresses)
 }
 
 #[cfg(test)]
@@ -109,10 +112,10 @@ mod tests {
     async fn deduplicates_addresses_and_reports_failures() {
         let sources = ["127.0.0.1", "127.0.0.1:7", "127.0.0.2:9", "no-such-host.invalid"];
         let sources = sources.iter().map(|source| source.parse().unwrap()).collect();
-        let found = SeedResolver::new(sources, 7, "x").resolve().await;
+        let seeds = SeedResolver::new(sources, 7, "x").resolve().await;
         let expected = ["127.0.0.1:7", "127.0.0.2:9"].map(|address| address.parse().unwrap());
-        assert_eq!(found.addresses, BTreeSet::from(expected));
-        assert_eq!(found.failed.len(), 1);
-        assert!(found.failed[0].starts_with("no-such-host.invalid: "), "{:?}", found.failed);
+        assert_eq!(seeds.addresses, BTreeSet::from(expected));
+        assert_eq!(seeds.failed.len(), 1);
+        assert!(seeds.failed[0].starts_with("no-such-host.invalid: "), "{:?}", seeds.failed);
     }
 }

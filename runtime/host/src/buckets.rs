@@ -107,7 +107,8 @@ impl Buckets {
     }
 
     pub(crate) fn find_cursor(&self, cursor: u64) -> Result<String, String> {
-        let found = self.cursors.get(&cursor).cloned();
-        found.ok_or_else(|| "unknown cursor: a cursor is valid only in the call that created it".to_owned())
+        let position = self.cursors.get(&cursor).cloned();
+        position
+            .ok_or_else(|| "unknown cursor: a cursor is valid only in the call that created it".to_owned())
     }
 }

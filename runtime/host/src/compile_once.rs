@@ -2,8 +2,9 @@
 //! `shardloom dev`. Later callers wait for the first caller's result.
 
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::compile_child::CompileOutput;
@@ -26,7 +27,7 @@ pub(crate) async fn deduplicate<E>(
     compile: impl Future<Output = Result<SharedOutput, E>>,
 ) -> Result<SharedOutput, E> {
     let cell = {
-        let mut in_flight = IN_FLIGHT.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut in_flight = IN_FLIGHT.lock();
         in_flight.retain(|_, cell| cell.strong_count() > 0);
         let shared = in_flight.get(&job).and_then(Weak::upgrade);
         shared.unwrap_or_else(|| {

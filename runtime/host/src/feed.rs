@@ -30,7 +30,7 @@ impl wit::Host for Guest {
         let result = to_feed_result(self.transaction.with(|_| Ok(checked))?);
         if let (Ok(()), Some(gateway)) = (&result, &self.gateway) {
             let object = ObjectName { workload: self.info.workload.to_string(), key: self.key.clone() };
-            gateway.send_ephemeral((self.info.shard, self.info.epoch), object, event);
+            gateway.send_ephemeral(self.info.shard, self.info.epoch, object, event);
         }
         Ok(result)
     }

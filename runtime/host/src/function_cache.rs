@@ -10,8 +10,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest as _, Sha256};
 use wasmtime::CacheStore;
 
@@ -79,7 +79,7 @@ impl FunctionCache {
     }
 
     fn lock_new(&self) -> MutexGuard<'_, NewFunctions> {
-        self.new.lock().unwrap_or_else(PoisonError::into_inner)
+        self.new.lock()
     }
 }
 

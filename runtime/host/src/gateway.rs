@@ -41,5 +41,5 @@ pub trait ObjectGateway: Send + Sync {
 
     /// Sends an ephemeral event to the subscribers of an object on this shard. The event is dropped if there
     /// are no subscribers or no capacity.
-    fn send_ephemeral(&self, shard: (ShardId, Epoch), object: ObjectName, event: FeedEvent);
+    fn send_ephemeral(&self, shard: ShardId, epoch: Epoch, object: ObjectName, event: FeedEvent);
 }

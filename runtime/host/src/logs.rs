@@ -2,8 +2,10 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::limits::Limits;
 
@@ -69,7 +71,7 @@ impl SharedLog {
     }
 
     pub(crate) fn write(&self, now: Instant, level: LogLevel, context: &str, message: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).write(now, level, context, message);
+        self.0.lock().write(now, level, context, message);
     }
 }
 
@@ -106,7 +108,7 @@ impl InstanceLog {
     }
 
     fn lock(&self) -> MutexGuard<'_, InstanceLogState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Clears the error tail of the previous call.
@@ -202,7 +204,6 @@ fn truncate(text: &str, bytes_max: usize) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
     use std::time::Duration;
 
     use super::*;
@@ -211,8 +212,7 @@ mod tests {
     fn excess_lines_are_dropped_and_counted() {
         let lines = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&lines);
-        let sink =
-            LogSink::new(move |line| seen.lock().unwrap().push((line.message.to_owned(), line.dropped)));
+        let sink = LogSink::new(move |line| seen.lock().push((line.message.to_owned(), line.dropped)));
         let limits = Limits { log_bytes_per_s: 10, log_line_bytes: 4, ..Limits::default() };
         let mut log = GuestLog::new(sink, &limits);
         let start = Instant::now();
@@ -221,6 +221,6 @@ mod tests {
         }
         log.write(start + Duration::from_secs(9), LogLevel::Info, "", "e");
         let line = |text: &str, dropped| (text.to_owned(), dropped);
-        assert_eq!(*lines.lock().unwrap(), [line("aéa", 0), line("b", 0), line("d", 1), line("e", 0)]);
+        assert_eq!(*lines.lock(), [line("aéa", 0), line("b", 0), line("d", 1), line("e", 0)]);
     }
 }

@@ -1,4 +1,4 @@
-//! `shardloom:shard/questions`: sends [queries](shardloom_objects::questions) from the current call to other
+//! `shardloom:shard/questions`: sends [queries](shardloom_objects::queries) from the current call to other
 //! objects.
 
 use shardloom_objects::queries;

@@ -10,11 +10,12 @@
 //! need many. Under overload, the oldest calls still finish in time, instead of all calls finishing late.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 /// The length of a time slice when other calls are waiting. Most CPU-bound calls finish within one slice. If
@@ -107,7 +108,7 @@ impl<T> WaitQueue<T> {
 
 impl Scheduler {
     fn queue(&self) -> MutexGuard<'_, WaitQueue<CpuPermit>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Waits for a permit.
@@ -177,7 +178,7 @@ impl TimeSlice {
     }
 
     fn lock_permit(&self) -> MutexGuard<'_, Option<CpuPermit>> {
-        self.permit.lock().unwrap_or_else(PoisonError::into_inner)
+        self.permit.lock()
     }
 }
 
@@ -197,9 +198,9 @@ mod tests {
         let mut next = Box::pin(last.yield_now());
         tokio::task::yield_now().await;
         assert!((&mut next).now_or_never().is_none());
-        assert!((&mut next).now_or_never().is_none(), "all have their turns");
+        assert!((&mut next).now_or_never().is_none(), "all permits are in use");
         first[0].yield_now().await;
-        assert!((&mut next).now_or_never().is_none(), "a tick does not end a turn");
+        assert!((&mut next).now_or_never().is_none(), "a tick must not end the time slice");
         first[0].suspend();
         next.await;
     }
@@ -222,6 +223,6 @@ mod tests {
             served.push(waiting.remove(index).0);
         }
         assert_eq!(served, ["first", "new", "second", "newer", "third"]);
-        assert!(queue.next().is_none() && queue.try_acquire(), "it is free again");
+        assert!(queue.next().is_none() && queue.try_acquire(), "the permit must be released");
     }
 }

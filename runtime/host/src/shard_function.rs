@@ -1,8 +1,9 @@
 //! Runs shard functions, which map a key to a shard. They are fuel-metered and callable from any thread.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
@@ -93,14 +94,14 @@ impl ShardFunction {
 
     /// Returns the shard for `key`, which is less than `count`. An error does not affect later calls.
     pub fn shard_of(&self, key: &str, count: u32) -> Result<u32, ShardFunctionError> {
-        let warm = self.0.warm.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let warm = self.0.warm.lock().pop();
         let mut instance = match warm {
             Some(instance) => instance,
             None => self.instantiate()?,
         };
         // On an error, the instance is dropped here.
         let shard = self.evaluate(&mut instance, key, count)?;
-        let mut warm = self.0.warm.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warm = self.0.warm.lock();
         if warm.len() < self.0.warm_max {
             warm.push(instance);
         }

@@ -24,8 +24,10 @@ impl wit::Host for Guest {
             wit::Due::At(time) => TimerSpec::At(time),
             wit::Due::Every(ms) => TimerSpec::Every(ms),
         };
-        let (name, when) = (TimerName { key: &self.key, name: &name }, (due, self.clock.now()));
-        Ok(to_timer_result(self.transaction.with(|call| call.set_timer(name, when, method, body.into()))?))
+        let (name, now) = (TimerName { key: &self.key, name: &name }, self.clock.now());
+        Ok(to_timer_result(
+            self.transaction.with(|call| call.set_timer(name, due, now, method, body.into()))?,
+        ))
     }
 
     fn cancel(&mut self, name: String) -> wasmtime::Result<Result<bool, TimerError>> {
@@ -58,8 +60,10 @@ impl calendar::Host for Guest {
     ) -> wasmtime::Result<Result<(), TimerError>> {
         let due =
             TimerSpec::Calendar(CalendarSpec { every: &dates.every, first: &dates.first, zone: &dates.zone });
-        let (name, when) = (TimerName { key: &self.key, name: &name }, (due, self.clock.now()));
-        Ok(to_timer_result(self.transaction.with(|call| call.set_timer(name, when, method, body.into()))?))
+        let (name, now) = (TimerName { key: &self.key, name: &name }, self.clock.now());
+        Ok(to_timer_result(
+            self.transaction.with(|call| call.set_timer(name, due, now, method, body.into()))?,
+        ))
     }
 }
 

@@ -1,8 +1,9 @@
 //! Holds the transaction of the current call. The slot is shared with the code that ends the transaction,
 //! because a streamed call's transaction ends before its guest does.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_objects::StateError;
 use shardloom_objects::transaction::Transaction;
 
@@ -36,7 +37,7 @@ pub(crate) struct TransactionClosed;
 
 impl TransactionSlot {
     fn lock(&self) -> MutexGuard<'_, TransactionState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Opens a call's transaction.

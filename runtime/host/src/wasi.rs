@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Instant;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use shardloom_objects::queries::InvocationKind;
 use tokio::io::AsyncWrite;
 use wasmtime::component::ResourceTable;
@@ -104,7 +105,7 @@ impl LogStream {
     }
 
     fn append(&self, bytes: &[u8]) {
-        let mut partial_line = self.partial_line.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut partial_line = self.partial_line.lock();
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             let (line, ends) = match part.strip_suffix(b"\n") {
                 Some(line) => (line, true),
@@ -133,7 +134,7 @@ impl Drop for LogStream {
     fn drop(&mut self) {
         // The last handle writes the incomplete line.
         if let Some(partial_line) = Arc::get_mut(&mut self.partial_line) {
-            let mut line = std::mem::take(partial_line.get_mut().unwrap_or_else(PoisonError::into_inner));
+            let mut line = std::mem::take(partial_line.get_mut());
             if !line.is_empty() {
                 self.write_line(&mut line);
             }
@@ -215,16 +216,16 @@ mod tests {
         let logged = Arc::new(Mutex::new(Vec::new()));
         let sink = {
             let logged = Arc::clone(&logged);
-            LogSink::new(move |line| logged.lock().unwrap().push(line.message.to_owned()))
+            LogSink::new(move |line| logged.lock().push(line.message.to_owned()))
         };
         let limits = Limits { log_line_bytes: 4, ..Limits::default() };
         let log = InstanceLog::new(SharedLog::new(sink, &limits));
         let lines = LogStream::new("stdout", &log, &limits);
         lines.append(b"a\nb");
         lines.clone().append(b"c\r\n\nlonger\nre");
-        assert_eq!(*logged.lock().unwrap(), ["a", "bc", "", "long", "er"]);
+        assert_eq!(*logged.lock(), ["a", "bc", "", "long", "er"]);
         drop(lines);
-        assert_eq!(logged.lock().unwrap().last().unwrap(), "re");
+        assert_eq!(logged.lock().last().unwrap(), "re");
     }
 
     #[test]

@@ -99,7 +99,8 @@ impl Transaction {
     pub fn set_timer(
         &mut self,
         TimerName { key, name }: TimerName<'_>,
-        (due, now): (TimerSpec<'_>, u64),
+        due: TimerSpec<'_>,
+        now: u64,
         method: String,
         body: Bytes,
     ) -> ImportResult<()> {

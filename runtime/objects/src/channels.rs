@@ -34,7 +34,7 @@ pub struct ChannelId {
 pub enum BlockReason {
     #[error("the receiving workload is not deployed")]
     NotDeployed,
-    /// The origin of restored rows is unknown until the restore ends.
+    /// Until the restore ends, restored messages cannot be distinguished from new ones.
     #[error("a restore is in progress")]
     Restoring,
     /// The receiver's shard function failed for a key.
@@ -93,8 +93,8 @@ pub enum DeliveryProgress {
     /// The channel had no messages.
     Empty,
     /// Some messages left the channel, and more may remain.
-    Made,
-    /// Like `Made`, but the messages are retained for a backup.
+    Delivered,
+    /// Like `Delivered`, but the messages are retained for a backup.
     Retained,
 }
 
@@ -110,10 +110,11 @@ pub struct Blockage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ChannelPhase {
     Queued,
-    /// Records the notifications received during the delivery, which may have read the state before them.
+    /// A delivery is running. The flags record notifications since it started, whose changes it may have
+    /// missed.
     InFlight {
-        is_written: bool,
-        is_deployed: bool,
+        write_notified: bool,
+        deploy_notified: bool,
         is_retry: bool,
     },
     Paused,
@@ -159,7 +160,7 @@ impl DeliveryScheduler {
                 self.enqueue(channel);
                 return true;
             }
-            Some(ChannelPhase::InFlight { is_written, .. }) => *is_written = true,
+            Some(ChannelPhase::InFlight { write_notified, .. }) => *write_notified = true,
             Some(ChannelPhase::Queued | ChannelPhase::Paused) => {}
         }
         false
@@ -168,8 +169,8 @@ impl DeliveryScheduler {
     /// Resumes all paused channels, after a workload was deployed or deleted, or a restore ended.
     pub fn notify_deploy(&mut self) {
         for phase in self.phases.values_mut() {
-            if let ChannelPhase::InFlight { is_deployed, .. } = phase {
-                *is_deployed = true;
+            if let ChannelPhase::InFlight { deploy_notified, .. } = phase {
+                *deploy_notified = true;
             }
         }
         std::mem::take(&mut self.pauses).into_iter().for_each(|(_, channel)| self.enqueue(channel));
@@ -192,6 +193,7 @@ impl DeliveryScheduler {
     pub fn start_next(&mut self, now: u64) -> Option<ChannelId> {
         while self.next_wakeup().is_some_and(|time| time <= now) {
             let (_, channel) = self.pauses.pop_first()?;
+            debug_assert!(self.blocked.contains_key(&channel), "{channel:?} was paused without a reason");
             self.enqueue(channel);
         }
         let free_slots = self.free_slots.checked_sub(1)?;
@@ -202,16 +204,16 @@ impl DeliveryScheduler {
         self.free_slots = free_slots;
         self.free_retry_slots -= usize::from(is_retry);
         self.last_was_retry = is_retry;
-        self.phases.insert(
-            channel.clone(),
-            ChannelPhase::InFlight { is_written: false, is_deployed: false, is_retry },
-        );
+        let phase = ChannelPhase::InFlight { write_notified: false, deploy_notified: false, is_retry };
+        let previous = self.phases.insert(channel.clone(), phase);
+        debug_assert_eq!(previous, Some(ChannelPhase::Queued), "{channel:?} started without being queued");
         Some(channel)
     }
 
     /// Records the outcome of a delivery. A delivery on a shard that another node now owns counts as empty.
     pub fn finish(&mut self, now: u64, channel: ChannelId, outcome: Result<DeliveryProgress, BlockReason>) {
-        let Some(ChannelPhase::InFlight { is_written, is_deployed, is_retry }) = self.phases.remove(&channel)
+        let Some(ChannelPhase::InFlight { write_notified, deploy_notified, is_retry }) =
+            self.phases.remove(&channel)
         else {
             return;
         };
@@ -219,11 +221,11 @@ impl DeliveryScheduler {
         self.free_retry_slots += usize::from(is_retry);
         let since = self.blocked.remove(&channel).map_or(now, |blockage| blockage.since);
         match outcome {
-            Ok(DeliveryProgress::Empty) if !is_written => {}
+            Ok(DeliveryProgress::Empty) if !write_notified => {}
             Ok(_) => self.enqueue(channel),
             Err(reason) => {
-                let is_slow_retry =
-                    matches!(reason.waits_for(), WaitReason::Deploy | WaitReason::Upgrade) && !is_deployed;
+                let is_slow_retry = matches!(reason.waits_for(), WaitReason::Deploy | WaitReason::Upgrade)
+                    && !deploy_notified;
                 let until = now + if is_slow_retry { SLOW_RETRY_MS } else { RETRY_MS };
                 self.blocked.insert(channel.clone(), Blockage { since, reason });
                 self.pauses.insert((until, channel.clone()));
@@ -242,7 +244,11 @@ impl DeliveryScheduler {
     }
 
     fn enqueue(&mut self, channel: ChannelId) {
-        self.phases.insert(channel.clone(), ChannelPhase::Queued);
+        let previous = self.phases.insert(channel.clone(), ChannelPhase::Queued);
+        debug_assert!(
+            matches!(previous, None | Some(ChannelPhase::Paused)),
+            "{channel:?} is already queued or in flight"
+        );
         let queue = if self.blocked.contains_key(&channel) { &mut self.retries } else { &mut self.queue };
         queue.push_back(channel);
     }
@@ -267,8 +273,8 @@ mod tests {
         channels.retain(|shard| shard != ShardId(1));
         let turns = [(); 4].map(|()| {
             let channel = channels.start_next(0).unwrap();
-            assert_eq!(channels.start_next(0), None, "there is room for one");
-            channels.finish(0, channel.clone(), Ok(DeliveryProgress::Made));
+            assert_eq!(channels.start_next(0), None, "only one slot is free");
+            channels.finish(0, channel.clone(), Ok(DeliveryProgress::Delivered));
             channel.from.shard.0
         });
         assert_eq!(turns, [3, 2, 3, 2]);
@@ -306,7 +312,7 @@ mod tests {
         assert_eq!(channels.start_next(RETRY_MS), Some(channel_id(99)));
 
         // A channel that recovers returns its slot, and no longer counts as a retry.
-        channels.finish(RETRY_MS, stuck[0].clone(), Ok(DeliveryProgress::Made));
+        channels.finish(RETRY_MS, stuck[0].clone(), Ok(DeliveryProgress::Delivered));
         let next: Vec<ChannelId> = std::iter::from_fn(|| channels.start_next(RETRY_MS)).collect();
         assert_eq!(next, [channel_id(2), stuck[0].clone()]);
     }

@@ -91,11 +91,11 @@ impl<'a> Erasure<'a> {
             if start >= rows.end {
                 continue;
             }
-            let found = view.scan_keys(&start, Some(&rows.end), STEP.0, STEP.1)?;
-            let Some((last, _)) = found.last() else { continue };
+            let page = view.scan_keys(&start, Some(&rows.end), STEP.0, STEP.1)?;
+            let Some((last, _)) = page.last() else { continue };
             self.from = next_key(last);
-            let waiting = if last[0] == PENDING { -(found.len() as isize) } else { 0 };
-            let writes = found.into_iter().map(|(key, _)| Write { key, value: None }).collect();
+            let waiting = if last[0] == PENDING { -(page.len() as isize) } else { 0 };
+            let writes = page.into_iter().map(|(key, _)| Write { key, value: None }).collect();
             return Ok(Some(InboxUpdate { writes, pending_delta: waiting }));
         }
         let mut writes = replies::strip_replies(view, key, u64::from_be_bytes(*reply))?;
@@ -161,7 +161,7 @@ mod tests {
         writes.push(Write { key: ttl_row(&row(7)), value: Some(99_u64.to_be_bytes().to_vec().into()) });
         writes.push(TimerName { key, name: "remind" }.write(Some(&Timer::internal(50))).unwrap());
         let reply = GuestReply { status: 200, headers: Vec::new(), body: word.into() };
-        writes.extend(call(key).record_reply(rows, 1 << 30, (1, &reply), Duration::ZERO).unwrap());
+        writes.extend(call(key).record_reply(rows, 1 << 30, 1, &reply, Duration::ZERO).unwrap());
         write(rows, writes);
         arrive(rows, key, word);
     }

@@ -138,9 +138,11 @@ pub fn create(
 pub fn resolve_staged(
     rules: impl Rules,
     view: &dyn StateView,
-    (key, staged): (&str, Write),
+    key: &str,
+    staged: Write,
     nonce: u32,
 ) -> Result<(Vec<Write>, Option<FeedNotification>), StateError> {
+    debug_assert!(is_staged(&staged), "the write is not a staged feed row");
     let head = head(view, key)?;
     let Some(entries) = staged.value else {
         let calls = 1..=head.map_or(0, |head| head.call.min(CALLS_RETAINED));
@@ -189,16 +191,23 @@ pub fn read_backlog(
         entries.drain(..=cursor.number as usize);
         PublishedEntries { after: cursor, last, entries }
     });
-    let mut at = rest.as_ref().map_or(cursor, |rest| rest.last);
+    let mut position = rest.as_ref().map_or(cursor, |rest| rest.last);
     let (mut calls, mut bytes) = (Vec::from_iter(rest), 0);
-    while at != head && bytes < BACKLOG_BYTES_MAX {
-        let Some(next) = read(at.call.wrapping_add(1))?.filter(|next| next.after == at) else { break };
-        (at, bytes) = (next.last, bytes + next.bytes());
+    while position != head && bytes < BACKLOG_BYTES_MAX {
+        let Some(next) = read(position.call.wrapping_add(1))?.filter(|next| next.after == position) else {
+            break;
+        };
+        (position, bytes) = (next.last, bytes + next.bytes());
         calls.push(next);
     }
+    debug_assert!(
+        calls.first().is_none_or(|first| first.after == cursor)
+            && calls.windows(2).all(|pair| pair[0].last == pair[1].after),
+        "a backlog must continue from the cursor without gaps"
+    );
     Ok(match calls.is_empty() {
         true => FeedBacklog::Gap,
-        false if at == head => FeedBacklog::All(calls),
+        false if position == head => FeedBacklog::All(calls),
         false => FeedBacklog::Some(calls),
     })
 }
@@ -208,7 +217,8 @@ pub fn read_backlog(
 pub fn resume_cursor(
     rules: impl Rules,
     view: &dyn StateView,
-    (key, head): (&str, EventId),
+    key: &str,
+    head: EventId,
     after: Option<EventId>,
 ) -> Result<EventId, StateError> {
     match after {
@@ -298,7 +308,7 @@ mod tests {
     }
 
     fn write(rows: &mut MemoryState, staged: Write) -> Option<FeedNotification> {
-        let (writes, notification) = resolve_staged(AllRules, rows, ("b7", staged), 7).unwrap();
+        let (writes, notification) = resolve_staged(AllRules, rows, "b7", staged, 7).unwrap();
         rows.apply(with_index(rows, writes).unwrap());
         notification
     }
@@ -349,7 +359,7 @@ mod tests {
                 SubscriberPresence::None,
                 SubscriberPresence::None,
             ] {
-                let timer = cleanup_timer("b7").read(&rows).unwrap().expect("the feed is there");
+                let timer = cleanup_timer("b7").read(&rows).unwrap().expect("the feed exists");
                 match handle_cleanup_timer("b7", &timer, subscribers, 0).unwrap() {
                     removal if is_staged(&removal) => {
                         assert_eq!(write(&mut rows, removal), Some(FeedNotification::Removed))
@@ -370,7 +380,7 @@ mod tests {
         }
         while call.publish("b7", event("a", "")).is_ok() {}
         let (mut rows, _) = new_feed();
-        write(&mut rows, call.into_writes().remove(0)).expect("somebody follows");
+        write(&mut rows, call.into_writes().remove(0)).expect("the feed exists");
         assert!(rows.0.values().all(|row| row.len() < 60 << 10));
     }
 }

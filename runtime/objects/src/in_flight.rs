@@ -48,7 +48,8 @@ impl OutgoingMessage {
     /// The row's key is the key of the channel's mark, followed by the message's name.
     pub fn extract_row(
         &self,
-        (workload, key): (&str, &str),
+        workload: &str,
+        key: &str,
         value: &[u8],
     ) -> Result<Option<(Bytes, Bytes)>, StateError> {
         // An unreadable message is never delivered, so it belongs to no object.

@@ -60,6 +60,10 @@ pub fn accept_delivery(
         last = Some(name);
         new.extend(Some(decode(sent)?).filter(&wanted).map(|sent| to_incoming(&delivery.from, sent)));
     }
+    debug_assert!(
+        !rules.holds(Rule::MessageArrivesOnce) || last.is_none_or(|name| Some(*name) > mark),
+        "the delivery mark must only advance"
+    );
     let mark = last.map(|name| Write { key: channel.mark(), value: Some(name.to_bytes().to_vec().into()) });
     Ok((new, mark))
 }
@@ -89,7 +93,7 @@ pub fn enqueue(
     if incoming.is_empty() {
         return Ok(InboxUpdate::default());
     }
-    let waiting = incoming.len() as isize;
+    let pending_delta = incoming.len() as isize;
     let mut number = next_number(view)?;
     let (mut writes, mut keys) = (Vec::with_capacity(incoming.len() + 2), BTreeSet::new());
     for (key, message) in incoming {
@@ -104,7 +108,7 @@ pub fn enqueue(
             writes.push(inbox_timer(&key).write(Some(&Timer::internal(now)))?);
         }
     }
-    Ok(InboxUpdate { writes, pending_delta: waiting })
+    Ok(InboxUpdate { writes, pending_delta })
 }
 
 /// Returns the number that the next message will get.
@@ -149,8 +153,11 @@ pub fn skip_unreadable(view: &dyn StateView, key: &str, now: u64) -> Result<Inbo
 /// its key. `last_error` is the reason for a failure.
 pub fn record_attempt(
     view: &dyn StateView,
-    (key, number, message): (&str, u64, &InboxMessage),
-    (run, last_error): (RunOutcome, Option<String>),
+    key: &str,
+    number: u64,
+    message: &InboxMessage,
+    run: RunOutcome,
+    last_error: Option<String>,
     now: u64,
 ) -> Result<InboxUpdate, StateError> {
     let write_with_error = |kind| -> Result<Write, StateError> {
@@ -183,7 +190,7 @@ pub fn apply_manual_action(
 ) -> Result<InboxUpdate, StateError> {
     let removal = |kind| Write { key: row(kind, key, command.number), value: None };
     if let Some(message) = view.get(&removal(DEAD_LETTER).key)? {
-        let mut changed = match command.act {
+        let mut update = match command.act {
             MessageAction::RunAgain => enqueue(
                 view,
                 vec![(key.to_owned(), InboxMessage { trouble: None, ..decode(&message)? })],
@@ -191,8 +198,8 @@ pub fn apply_manual_action(
             )?,
             MessageAction::Drop => InboxUpdate::default(),
         };
-        changed.writes.push(removal(DEAD_LETTER));
-        return Ok(changed);
+        update.writes.push(removal(DEAD_LETTER));
+        return Ok(update);
     }
     if view.get(&removal(PENDING).key)?.is_none() {
         return Ok(InboxUpdate::default());
@@ -232,8 +239,8 @@ fn advance_timer(
 
 fn first_row(rules: impl Rules, view: &dyn StateView, key: &str) -> Result<Option<(u64, Bytes)>, StateError> {
     let scan_rows = if rules.holds(Rule::MessagesInOrder) { 1 } else { 2 };
-    let found = view.scan(&inbox_prefix(PENDING, key), Some(&inbox_end(key)), scan_rows, usize::MAX)?.pop();
-    Ok(found.and_then(|(row, message)| Some((parse_inbox_row(&row)?.1, message))))
+    let entry = view.scan(&inbox_prefix(PENDING, key), Some(&inbox_end(key)), scan_rows, usize::MAX)?.pop();
+    Ok(entry.and_then(|(row, message)| Some((parse_inbox_row(&row)?.1, message))))
 }
 
 fn inbox_timer(key: &str) -> TimerName<'_> {
@@ -256,7 +263,7 @@ mod tests {
         let mut rows = MemoryState::default();
         rows.apply(enqueue(&rows, vec![("k".to_owned(), message.clone()); 3], 0).unwrap().writes);
         rows.apply(
-            record_attempt(&rows, ("k", 0, &message), (RunOutcome::Failed, Some("trapped".into())), 0)
+            record_attempt(&rows, "k", 0, &message, RunOutcome::Failed, Some("trapped".into()), 0)
                 .unwrap()
                 .writes,
         );
@@ -282,7 +289,7 @@ mod tests {
         assert_eq!(after_action(0, MessageAction::Drop), (1, true));
         assert_eq!(after_action(0, MessageAction::RunAgain), (0, true));
         assert_eq!(after_action(2, MessageAction::RunAgain), (0, true));
-        assert_eq!(after_action(1, MessageAction::Drop), (0, false), "the one that fails is still there");
+        assert_eq!(after_action(1, MessageAction::Drop), (0, false), "the failed message is still pending");
     }
 
     #[test]

@@ -36,15 +36,15 @@ impl StateView for MemoryState {
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         let from = self.0.range::<[u8], _>((Included(start), Unbounded));
-        let (mut found, mut sum) = (Vec::new(), 0);
+        let (mut page, mut sum) = (Vec::new(), 0);
         for (key, value) in from.take_while(|(key, _)| end.is_none_or(|end| &key[..] < end)).take(rows) {
             sum += key.len() + value.len();
-            found.push((key.clone(), value.clone()));
+            page.push((key.clone(), value.clone()));
             if sum >= bytes {
                 break;
             }
         }
-        Ok(found)
+        Ok(page)
     }
 
     fn bytes(&self) -> u64 {

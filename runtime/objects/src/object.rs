@@ -112,8 +112,10 @@ impl ObjectState {
     fn scan_by(
         &self,
         scan: ScanFn,
-        (start, end): (&[u8], Option<&[u8]>),
-        (rows, bytes): (usize, usize),
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows: usize,
+        bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         if start.first() == Some(&TIMERS) {
             return scan(&*self.workload, start, end, rows, bytes);
@@ -121,14 +123,14 @@ impl ObjectState {
         let end = end.map_or_else(|| self.end(), |end| self.state_key(end));
         // The prefix does not count towards the guest's byte limit.
         let prefix_bytes = self.prefix.len().saturating_mul(rows);
-        let found = scan(
+        let stored_rows = scan(
             &*self.workload,
             &self.state_key(start),
             Some(&end),
             rows,
             bytes.saturating_add(prefix_bytes),
         )?;
-        let own = found.into_iter().map(|(key, value)| (key.slice(self.prefix.len()..), value));
+        let own = stored_rows.into_iter().map(|(key, value)| (key.slice(self.prefix.len()..), value));
         let (mut sum, mut is_full) = (0, false);
         let page = own.take_while(|(key, value)| {
             let include = !is_full;
@@ -152,7 +154,7 @@ impl StateView for ObjectState {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        self.scan_by(<dyn StateView>::scan, (start, end), (rows, bytes))
+        self.scan_by(<dyn StateView>::scan, start, end, rows, bytes)
     }
 
     fn scan_keys(
@@ -162,7 +164,7 @@ impl StateView for ObjectState {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        self.scan_by(<dyn StateView>::scan_keys, (start, end), (rows, bytes))
+        self.scan_by(<dyn StateView>::scan_keys, start, end, rows, bytes)
     }
 
     fn bytes(&self) -> u64 {
@@ -232,12 +234,12 @@ mod tests {
     #[test]
     fn lists_objects_with_one_scan_each() {
         let rows = rows();
-        let (mut found, mut start) = (Vec::new(), start_at(""));
+        let (mut listed_keys, mut start) = (Vec::new(), start_at(""));
         while let Some((row, _)) = rows.scan(&start, None, 1, 0).unwrap().into_iter().next() {
             let object = object_of(&row).unwrap().to_owned();
             start = start_after(&object);
-            found.push(object);
+            listed_keys.push(object);
         }
-        assert_eq!(found, ["", "a", "ab", "b", "é"]);
+        assert_eq!(listed_keys, ["", "a", "ab", "b", "é"]);
     }
 }

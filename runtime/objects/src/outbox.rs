@@ -168,6 +168,7 @@ impl DeliveryBatch {
     }
 
     fn from_rows(id: &ChannelId, rows: Vec<(Bytes, Bytes)>) -> Option<DeliveryBatch> {
+        debug_assert!(rows.is_sorted_by(|(a, _), (b, _)| a < b), "a batch must be in sending order");
         let origin = origin_of(&rows.first()?.0)?;
         let rows = rows.into_iter().take_while(|(row, _)| origin_of(row) == Some(origin));
         let messages = rows.map(|(row, value)| OutboxEntry { sent: decode(&value), row, value }).collect();
@@ -196,8 +197,10 @@ impl DeliveryBatch {
         &self,
         rules: impl Rules,
         shards: &[ShardId],
-        (namer, known): (MessageNamer, u64),
+        namer: MessageNamer,
+        known: u64,
     ) -> Result<Vec<Write>, StateError> {
+        debug_assert_eq!(shards.len(), self.messages.len(), "every message needs a shard");
         let mut writes = Vec::new();
         for (number, (message, shard)) in (0..).zip(self.messages.iter().zip(shards)) {
             if *shard == self.channel_id.shard {
@@ -237,7 +240,7 @@ impl DeliveryBatch {
     ) -> Result<(Vec<Write>, DeliveryProgress), BlockReason> {
         let removals = self.messages.iter().map(OutboxEntry::removal);
         if !is_backup_running {
-            return Ok((removals.collect(), DeliveryProgress::Made));
+            return Ok((removals.collect(), DeliveryProgress::Delivered));
         }
         if self.origin != origin {
             return Err(BlockReason::Backup);

@@ -304,7 +304,7 @@ mod tests {
         let id = || Ok([next.replace(next.get() + 1); ID_BYTES]);
         let SplitWrites { values, writes, replaced } =
             split_values(&read(rows), writes.to_vec(), id).unwrap();
-        assert!(fit(&writes, UNSPLIT_BYTES_MAX), "the last batch has its bounds");
+        assert!(fit(&writes, UNSPLIT_BYTES_MAX), "the last batch must be within the limits");
         let parts: Vec<Write> = values.iter().flat_map(|(parts, value)| parts.rows(value)).collect();
         let parts = parts.chunks(3).map(<[Write]>::to_vec);
         parts.chain([writes]).chain(replaced.iter().map(Parts::removal)).collect()

@@ -187,7 +187,7 @@ impl IdempotentCall {
         let record: IdempotencyRecord = read(&row)?;
         let is_same_request = record.fingerprint[..REQUEST_BYTES] == self.fingerprint[..REQUEST_BYTES];
         Ok(match record.fingerprint {
-            found if found == self.fingerprint || self.other_fingerprints.contains(&found) => {
+            actual if actual == self.fingerprint || self.other_fingerprints.contains(&actual) => {
                 IdempotencyStatus::Replied(record.version, record.reply)
             }
             _ if is_same_request => IdempotencyStatus::DifferentCaller,
@@ -202,7 +202,8 @@ impl IdempotentCall {
         &self,
         state: &dyn StateView,
         state_bytes_max: u64,
-        (version, reply): (u64, &GuestReply),
+        version: u64,
+        reply: &GuestReply,
         served: Duration,
     ) -> Result<Vec<Write>, StateError> {
         let records_max = (state_bytes_max / QUOTA_DIVISOR / RECORD_BYTES).clamp(REPLIES_MAX, RECORDS_MAX);
@@ -341,7 +342,7 @@ mod tests {
             served: Duration,
             reply: GuestReply,
         ) {
-            self.apply(call(key).record_reply(self, state_bytes_max, (1, &reply), served).unwrap());
+            self.apply(call(key).record_reply(self, state_bytes_max, 1, &reply, served).unwrap());
         }
 
         fn has_record(&self, key: &str) -> bool {

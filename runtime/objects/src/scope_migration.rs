@@ -27,7 +27,8 @@ impl ScopeMigration {
     /// [`key_layout`](crate::key_layout).
     pub fn convert_row<E>(
         &mut self,
-        (row, value): (Bytes, Bytes),
+        row: Bytes,
+        value: Bytes,
         owner: impl Fn(&[u8]) -> Result<String, E>,
     ) -> Result<Vec<(Bytes, Bytes)>, E> {
         let scoped_key = |object: &str, key: &[u8]| Bytes::from([&object::prefix(object), key].concat());
@@ -114,8 +115,8 @@ mod tests {
             Ok::<_, Infallible>(name.split_once('/').unwrap().0.to_owned())
         };
         let (mut migration, mut rows) = (ScopeMigration::default(), MemoryState::default());
-        for row in state(StateScope::Shard).0 {
-            rows.0.extend(migration.convert_row(row, owner).unwrap());
+        for (row, value) in state(StateScope::Shard).0 {
+            rows.0.extend(migration.convert_row(row, value, owner).unwrap());
         }
         rows.0.extend(migration.finish().unwrap());
         assert_eq!(rows, state(StateScope::Object));

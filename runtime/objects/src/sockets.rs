@@ -51,8 +51,10 @@ pub fn is_open(view: &dyn StateView, key: &str, context: SocketContext) -> Resul
 pub fn watch(
     rules: impl Rules,
     view: &dyn StateView,
-    (key, context): (&str, SocketContext),
-    (method, now): (&str, u64),
+    key: &str,
+    context: SocketContext,
+    method: &str,
+    now: u64,
 ) -> Result<Vec<Write>, StateError> {
     let (row, value) = (row(key, context.socket), Some(encode(&(context.node, method))?.into()));
     if view.get(&row)? == value {
@@ -67,15 +69,15 @@ pub fn watch(
 
 /// Lists a key's watched sockets and their nodes.
 pub fn list_watched(view: &dyn StateView, key: &str) -> Result<Vec<(SocketId, NodeId)>, StateError> {
-    let (mut found, mut left) = (Vec::new(), row_range(key));
+    let (mut sockets, mut left) = (Vec::new(), row_range(key));
     while let page @ [.., (last, _)] = &view.scan(&left.start, Some(&left.end), PAGE_ROWS, usize::MAX)?[..] {
         for (row, value) in page {
             let socket = row.last_chunk().map(|socket| SocketId(u128::from_be_bytes(*socket)));
-            found.extend(socket.zip(Some(decode::<(NodeId, String)>(value)?.0)));
+            sockets.extend(socket.zip(Some(decode::<(NodeId, String)>(value)?.0)));
         }
         left.start = next_key(last);
     }
-    Ok(found)
+    Ok(sockets)
 }
 
 /// Returns the writes that report these sockets as closed, ignoring unwatched ones. The caller must hold the
@@ -103,18 +105,18 @@ pub fn notify_closed(
     Ok(changed)
 }
 
-/// Returns the timer update for the batch that reports the closed sockets that a poll `found`.
+/// Returns the timer update for the batch that reports the `closed` sockets that a poll found.
 pub fn reschedule_poll(
     view: &dyn StateView,
     key: &str,
-    found: &[SocketId],
+    closed: &[SocketId],
     now: u64,
 ) -> Result<Write, StateError> {
     let rows = row_range(key);
-    let first = view.scan(&rows.start, Some(&rows.end), found.len() + 1, usize::MAX)?;
-    let is_left = first.iter().any(|(left, _)| found.iter().all(|socket| row(key, *socket) != left));
-    let due = if found.len() < CLOSES_PER_BATCH_MAX { now + POLL_INTERVAL_MS } else { now };
-    poll_timer(key).write(is_left.then(|| Timer::internal(due)).as_ref())
+    let first = view.scan(&rows.start, Some(&rows.end), closed.len() + 1, usize::MAX)?;
+    let has_others = first.iter().any(|(other, _)| closed.iter().all(|socket| row(key, *socket) != other));
+    let due = if closed.len() < CLOSES_PER_BATCH_MAX { now + POLL_INTERVAL_MS } else { now };
+    poll_timer(key).write(has_others.then(|| Timer::internal(due)).as_ref())
 }
 
 /// Returns the range of a key's socket rows.
@@ -141,7 +143,7 @@ mod tests {
     #[test]
     fn row_format_is_stable() {
         let context = SocketContext { socket: SocketId(0x0102), node: NodeId(7), is_watched: false };
-        let row = watch(AllRules, &MemoryState::default(), ("b7", context), ("left", 0)).unwrap().remove(0);
+        let row = watch(AllRules, &MemoryState::default(), "b7", context, "left", 0).unwrap().remove(0);
         assert_eq!(row.key, [&b"\x0f\x09b7\0"[..], &[0; 14], &[1, 2]].concat());
         assert_eq!(row.value.unwrap(), b"\x01\x07\x04left"[..]);
     }

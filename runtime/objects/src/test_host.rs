@@ -162,8 +162,7 @@ impl TestHost {
                 writes = order_writes(AllRules, next, writes);
             }
             CallTrigger::Message(number, message) => {
-                let update =
-                    inbox::record_attempt(&*self.rows, (&key, number, &message), (run, None), self.now)?;
+                let update = inbox::record_attempt(&*self.rows, &key, number, &message, run, None, self.now)?;
                 if update.pending_delta == 0 {
                     self.blocked_keys.insert(key.clone());
                 }

@@ -79,7 +79,7 @@ pub struct TimerScheduler {
     wakeups: BTreeSet<(u64, WorkloadShard)>,
     queues: BTreeMap<Arc<str>, WorkloadQueue>,
     /// The most recently scanned workload.
-    last: Arc<str>,
+    last_workload: Arc<str>,
     is_scanning: bool,
 }
 
@@ -91,7 +91,7 @@ impl TimerScheduler {
             cursors: BTreeMap::new(),
             wakeups: BTreeSet::new(),
             queues: BTreeMap::new(),
-            last: Arc::from(""),
+            last_workload: Arc::from(""),
             is_scanning: false,
         }
     }
@@ -164,8 +164,8 @@ impl TimerScheduler {
                 None => self.queue_key(target, &key),
             };
         }
-        let left = firing.into_iter().find(|row| !self.try_admit(target, row, commands));
-        match (left.or(next), scan) {
+        let first_unadmitted = firing.into_iter().find(|row| !self.try_admit(target, row, commands));
+        match (first_unadmitted.or(next), scan) {
             (None, _) => {}
             (Some(from), TimerScan::Early(_)) => self.schedule_early_scan(target, from),
             (Some(from), _) => self.update_cursors(target, |cursors| cursors.rewind(from)),
@@ -253,7 +253,11 @@ impl TimerScheduler {
                     }
                 }
                 None => {
-                    self.update_cursors(&target, |cursors| cursors.is_queued = true);
+                    self.update_cursors(&target, |cursors| {
+                        debug_assert!(!cursors.is_queued, "{target:?} is already queued");
+                        debug_assert!(cursors.due.is_some(), "{target:?} woke up with nothing to scan");
+                        cursors.is_queued = true;
+                    });
                     self.queue(&target).ready.push_back((target.shard, None));
                 }
             }
@@ -264,12 +268,12 @@ impl TimerScheduler {
     fn next_scan(&mut self) -> Option<(WorkloadShard, TimerScan)> {
         let has_work = |queue: &WorkloadQueue| !queue.ready.is_empty() || !queue.early.is_empty();
         self.queues.retain(|_, queue| queue.running > 0 || has_work(queue));
-        let after_last = self.queues.range::<str, _>((Excluded(&*self.last), Unbounded));
+        let after_last = self.queues.range::<str, _>((Excluded(&*self.last_workload), Unbounded));
         let (workload, _) = after_last
             .chain(&self.queues)
             .find(|(_, queue)| queue.running < self.runs_max && has_work(queue))?;
-        self.last = Arc::clone(workload);
-        let (workload, queue) = (Arc::clone(&self.last), self.queues.get_mut(&self.last)?);
+        self.last_workload = Arc::clone(workload);
+        let (workload, queue) = (Arc::clone(&self.last_workload), self.queues.get_mut(&self.last_workload)?);
         let Some((shard, key)) = queue.ready.pop_front() else {
             let target = WorkloadShard { shard: queue.early.pop_first()?, workload };
             return self
@@ -297,18 +301,20 @@ impl TimerScheduler {
     fn update_cursors<T>(&mut self, target: &WorkloadShard, change: impl FnOnce(&mut ScanCursors) -> T) -> T {
         let cursors = self.cursors.entry(target.clone()).or_default();
         let before = cursors.wakeup_time();
-        let changed = change(cursors);
+        let result = change(cursors);
         let wakeup = cursors.wakeup_time();
         if cursors.is_empty() {
             self.cursors.remove(target);
         }
         if wakeup != before {
             if let Some(before) = before {
-                self.wakeups.remove(&(before, target.clone()));
+                let was_scheduled = self.wakeups.remove(&(before, target.clone()));
+                debug_assert!(was_scheduled, "the wakeup of {target:?} is missing");
             }
             self.wakeups.extend(wakeup.map(|wakeup| (wakeup, target.clone())));
         }
-        changed
+        debug_assert!(self.wakeups.len() <= self.cursors.len(), "a wakeup outlived its cursors");
+        result
     }
 
     fn update_key<T>(

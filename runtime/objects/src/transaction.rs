@@ -148,7 +148,7 @@ impl Transaction {
             let message = format!("the body is {bytes} bytes; the limit for timers and messages is {max}");
             return Ok(Err(Rejection::TooLarge(message)));
         }
-        self.replace(space, key, (Some(Bytes::from(value)), ChangeKind::SingleRow))
+        self.replace(space, key, Some(Bytes::from(value)), ChangeKind::SingleRow)
     }
 
     /// Removes a value. A rejected removal changes nothing.
@@ -165,7 +165,7 @@ impl Transaction {
         if let Err(rejection) = self.limits.check_sizes(key, value.as_deref().unwrap_or_default()) {
             return Ok(Err(rejection));
         }
-        self.replace(space, key, (value, ChangeKind::Value))
+        self.replace(space, key, value, ChangeKind::Value)
     }
 
     /// Applies a change whose key and value sizes are already checked, subject to the per-call limits and the
@@ -174,7 +174,8 @@ impl Transaction {
         &mut self,
         space: &KeySpace,
         key: &[u8],
-        (value, kind): (Option<Bytes>, ChangeKind),
+        value: Option<Bytes>,
+        kind: ChangeKind,
     ) -> Result<Result<(), Rejection>, StateError> {
         let key = space.key(key);
         let before = self.changes.get(&key);
@@ -275,7 +276,7 @@ impl Transaction {
         end: Option<&[u8]>,
         rows_max: usize,
     ) -> Result<ScanPage, StateError> {
-        self.scan_by(<dyn StateView>::scan, space, (start, end), rows_max)
+        self.scan_by(<dyn StateView>::scan, space, start, end, rows_max)
     }
 
     /// Like [`Transaction::scan`], for keys only. Values may be omitted.
@@ -285,14 +286,15 @@ impl Transaction {
         start: &[u8],
         rows_max: usize,
     ) -> Result<ScanPage, StateError> {
-        self.scan_by(<dyn StateView>::scan_keys, space, (start, None), rows_max)
+        self.scan_by(<dyn StateView>::scan_keys, space, start, None, rows_max)
     }
 
     fn scan_by(
         &self,
         scan: ScanFn,
         space: &KeySpace,
-        (start, end): (&[u8], Option<&[u8]>),
+        start: &[u8],
+        end: Option<&[u8]>,
         rows_max: usize,
     ) -> Result<ScanPage, StateError> {
         let mut from = space.key(start);
@@ -339,7 +341,7 @@ impl Transaction {
 
 /// Returns the [staged](crate::feed) row that publishes these entries.
 pub fn stage_entries(entries: &[FeedEntry]) -> Write {
-    let entries = postcard::to_allocvec(entries).expect("texts and numbers have an encoding");
+    let entries = postcard::to_allocvec(entries).expect("feed entries are serializable");
     Write { key: Bytes::from_static(&EVENTS), value: Some(entries.into()) }
 }
 

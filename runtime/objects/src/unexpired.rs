@@ -33,11 +33,13 @@ impl UnexpiredView {
     fn scan_by(
         &self,
         scan: ScanFn,
-        (start, end): (&[u8], Option<&[u8]>),
-        (rows, bytes): (usize, usize),
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows: usize,
+        bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let (mut found, mut sum, mut from) = (Vec::new(), 0, Bytes::copy_from_slice(start));
-        while found.len() < rows {
+        let (mut live_rows, mut sum, mut from) = (Vec::new(), 0, Bytes::copy_from_slice(start));
+        while live_rows.len() < rows {
             let page = scan(&*self.inner, &from, end, rows.max(PAGE_MIN.0), bytes.max(PAGE_MIN.1))?;
             let Some((last, _)) = page.last() else { break };
             from = next_key(last);
@@ -50,13 +52,13 @@ impl UnexpiredView {
                     continue;
                 }
                 sum += key.len() + value.len();
-                found.push((key, value));
-                if found.len() == rows || sum >= bytes {
-                    return Ok(found);
+                live_rows.push((key, value));
+                if live_rows.len() == rows || sum >= bytes {
+                    return Ok(live_rows);
                 }
             }
         }
-        Ok(found)
+        Ok(live_rows)
     }
 }
 
@@ -72,7 +74,7 @@ impl StateView for UnexpiredView {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        self.scan_by(<dyn StateView>::scan, (start, end), (rows, bytes))
+        self.scan_by(<dyn StateView>::scan, start, end, rows, bytes)
     }
 
     fn scan_keys(
@@ -82,7 +84,7 @@ impl StateView for UnexpiredView {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        self.scan_by(<dyn StateView>::scan_keys, (start, end), (rows, bytes))
+        self.scan_by(<dyn StateView>::scan_keys, start, end, rows, bytes)
     }
 
     fn bytes(&self) -> u64 {

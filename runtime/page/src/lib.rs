@@ -112,7 +112,7 @@ mod tests {
         for File { name, text } in FILES {
             assert!(text.lines().count() <= 500, "{name} holds more than one idea");
             for markup in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("] {
-                assert!(!text.contains(markup), "{name}: text of others must stay text, and not {markup}");
+                assert!(!text.contains(markup), "{name}: untrusted text must not be inserted with {markup}");
             }
         }
     }

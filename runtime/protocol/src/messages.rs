@@ -76,16 +76,7 @@ pub struct MessagesRequest {
     pub limit: usize,
 }
 
-/// One node's reply to a [`MessagesRequest`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MessagesReply {
-    /// The first matching messages, ordered by key and number.
-    pub messages: Vec<ListedMessage>,
-    /// The shards that the node serves.
-    pub shards: Vec<ShardId>,
-}
-
-/// A message in a [`MessagesReply`].
+/// A result of a [`MessagesRequest`]. Results are ordered by key and number.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedMessage {
     /// The receiving key.

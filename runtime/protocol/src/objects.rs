@@ -18,15 +18,6 @@ pub struct ObjectsRequest {
     pub limit: usize,
 }
 
-/// One node's reply to an [`ObjectsRequest`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ObjectsReply {
-    /// The first matching keys, in order.
-    pub objects: Vec<String>,
-    /// The shards that the node serves.
-    pub shards: Vec<ShardId>,
-}
-
 /// Changes to an object's rows: each key within the object, and its new value or `None` to remove it.
 pub type RowChanges = Vec<(Bytes, Option<Bytes>)>;
 

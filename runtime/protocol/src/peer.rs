@@ -1,6 +1,9 @@
 //! Requests and replies between the servers of two nodes.
+//!
+//! [`PeerRequest`] and [`PeerReply`] are the wire format. Senders use the typed requests in [`rpc`].
 
 mod codec;
+pub mod rpc;
 
 use std::collections::BTreeMap;
 
@@ -19,13 +22,13 @@ use crate::credentials::ClientCall;
 use crate::digest::Digest;
 use crate::live::{LiveReply, LiveRequest, ObjectName};
 use crate::messages::{
-    BlockedMessages, DeliveryCall, MessageAlert, MessageCall, MessagesReply, MessagesRequest, SentStatus,
+    BlockedMessages, DeliveryCall, ListedMessage, MessageAlert, MessageCall, MessagesRequest, SentStatus,
     SentStatusRequest,
 };
-use crate::objects::{ObjectEdit, ObjectRowsRequest, ObjectsReply, ObjectsRequest};
+use crate::objects::{ObjectEdit, ObjectRowsRequest, ObjectsRequest};
 use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
-use crate::timers::{TimerAlert, TimerCall, TimersReply, TimersRequest};
+use crate::timers::{ListedTimer, TimerAlert, TimerCall, TimersRequest};
 pub use crate::transfer::{
     ReadShard, RestoreRows, RestoreShard, RestoreStage, RestoreStep, ShardPart, TransferError,
 };
@@ -191,13 +194,13 @@ pub enum PeerReply {
     RestoredRows(Result<(), TransferError>),
     /// Unix time in milliseconds.
     WallClock(u64),
-    Objects(Result<ObjectsReply, String>),
+    Objects(Result<NodePage<String>, String>),
     /// The rows, with their keys within the object.
     ObjectRows(Result<Vec<StateRow>, TransferError>),
-    Timers(Result<TimersReply, String>),
+    Timers(Result<NodePage<ListedTimer>, String>),
     /// The workloads whose timers need attention.
     TimerAlerts(Vec<TimerAlert>),
-    Messages(Result<MessagesReply, String>),
+    Messages(Result<NodePage<ListedMessage>, String>),
     SentStatus(Result<SentStatus, TransferError>),
     /// The workloads whose messages need attention.
     MessageAlerts(Vec<MessageAlert>),
@@ -212,6 +215,15 @@ pub enum PeerReply {
     Live(LiveReply),
     CallsInFlight(u32),
     Clock(ClockReading),
+}
+
+/// One node's part of a list of objects, timers or messages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodePage<T> {
+    /// The first matching rows, in order.
+    pub rows: Vec<T>,
+    /// The shards that the node serves.
+    pub shards: Vec<ShardId>,
 }
 
 /// The shard on which a workload stores the most, among one node's shards.

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::timers::Schedule;
 
 use crate::call::Call;
@@ -52,16 +51,7 @@ pub struct TimersRequest {
     pub limit: usize,
 }
 
-/// One node's reply to a [`TimersRequest`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TimersReply {
-    /// The first matching timers, ordered by key and name.
-    pub timers: Vec<ListedTimer>,
-    /// The shards that the node serves.
-    pub shards: Vec<ShardId>,
-}
-
-/// A timer in a [`TimersReply`].
+/// A result of a [`TimersRequest`]. Results are ordered by key and name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedTimer {
     pub key: String,

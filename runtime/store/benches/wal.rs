@@ -10,7 +10,7 @@ fn main() {
     let duration = if measuring { Duration::from_secs(3) } else { Duration::from_millis(50) };
     println!("appends of {} B over {} logs, fdatasync", load::PAYLOAD_BYTES, load::LOGS);
     for writers in [1, 64] {
-        let dir = tempfile::tempdir().expect("a directory can be made");
+        let dir = tempfile::tempdir().expect("a temporary directory can be created");
         let result = load::run(dir.path(), writers, duration);
         println!(
             "{writers:>3} writers  {:>8.0}/s  p50 {:?}  p99 {:?}",

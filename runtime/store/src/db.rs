@@ -41,9 +41,10 @@ use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
@@ -231,16 +232,16 @@ fn sync(dir: &Path, sled: &sled::Db) -> Result<(), DbError> {
 
 impl DbInner {
     fn sled(&self) -> sled::Db {
-        sled::Db::clone(&self.sled.read().unwrap_or_else(PoisonError::into_inner))
+        sled::Db::clone(&self.sled.read())
     }
 
     fn lock(&self) -> MutexGuard<'_, DbMetadata> {
-        self.metadata.lock().expect("no code panics while it holds the books")
+        self.metadata.lock().expect("the metadata lock is poisoned")
     }
 
     fn get(&self, full_key: &[u8]) -> Result<Option<Bytes>, DbError> {
-        let found = run_sled(&self.dir, "read", || self.sled().get(full_key))?;
-        let Some(stored) = found else { return Ok(None) };
+        let entry = run_sled(&self.dir, "read", || self.sled().get(full_key))?;
+        let Some(stored) = entry else { return Ok(None) };
         verify_crc(&self.dir, full_key, &stored)?;
         Ok(Some(Bytes::copy_from_slice(&stored[CRC_BYTES..])))
     }
@@ -281,7 +282,7 @@ impl DbInner {
         }
         emptied_groups.iter().for_each(|group| update.clear_group(&metadata, group));
         let summary = metadata.write_update(&update, &mut batch);
-        write(&self.dir, "write", (&sled, bytes), || sled.apply_batch(batch))?;
+        write(&self.dir, "write", &sled, bytes, || sled.apply_batch(batch))?;
         metadata.commit_update(update, summary);
         Ok(())
     }
@@ -301,8 +302,8 @@ impl Table {
     /// [`DbError::Damaged`] if the value is too short to have a checksum.
     pub fn value_bytes(&self, key: &[u8]) -> Result<Option<usize>, DbError> {
         let dir = &self.inner.dir;
-        let found = run_sled(dir, "read", || self.inner.sled().get(self.full_key(key)))?;
-        let Some(stored) = found else { return Ok(None) };
+        let entry = run_sled(dir, "read", || self.inner.sled().get(self.full_key(key)))?;
+        let Some(stored) = entry else { return Ok(None) };
         let bytes = stored.len().checked_sub(CRC_BYTES);
         bytes.map(Some).ok_or_else(|| DbError::damaged(dir, "a value has no checksum"))
     }
@@ -341,7 +342,7 @@ impl Table {
             }
         }
         let summary = metadata.write_update(&update, &mut batch);
-        write(dir, "write", (&sled, bytes), || sled.apply_batch(batch))?;
+        write(dir, "write", &sled, bytes, || sled.apply_batch(batch))?;
         metadata.commit_update(update, summary);
         metadata.clear_damage(group);
         Ok(())
@@ -359,13 +360,13 @@ impl Table {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let (mut entries, mut found) = (self.inner.sled().range(keys), Vec::new());
-        while found.len() < limit
+        let (mut entries, mut page) = (self.inner.sled().range(keys), Vec::new());
+        while page.len() < limit
             && let Some((full_key, _)) = run_sled(&self.inner.dir, "read", || entries.next().transpose())?
         {
-            found.push(Bytes::copy_from_slice(&full_key[self.name.len() + 1..]));
+            page.push(Bytes::copy_from_slice(&full_key[self.name.len() + 1..]));
         }
-        Ok(found)
+        Ok(page)
     }
 
     /// Returns up to `limit` rows starting at `start`, in order. Fails with [`DbError::Damaged`] on a
@@ -380,15 +381,15 @@ impl Table {
             return Ok(Vec::new());
         }
         let dir = &self.inner.dir;
-        let (mut entries, mut found) = (self.inner.sled().range(keys), Vec::new());
-        while found.len() < limit
+        let (mut entries, mut page) = (self.inner.sled().range(keys), Vec::new());
+        while page.len() < limit
             && let Some((full_key, stored)) = run_sled(dir, "read", || entries.next().transpose())?
         {
             verify_crc(dir, &full_key, &stored)?;
             let key = Bytes::copy_from_slice(&full_key[self.name.len() + 1..]);
-            found.push((key, Bytes::copy_from_slice(&stored[CRC_BYTES..])));
+            page.push((key, Bytes::copy_from_slice(&stored[CRC_BYTES..])));
         }
-        Ok(found)
+        Ok(page)
     }
 }
 
@@ -428,7 +429,7 @@ fn verify_crc(dir: &Path, full_key: &[u8], stored: &[u8]) -> Result<u32, DbError
             format!("checksum mismatch in the value at {:?}", String::from_utf8_lossy(full_key)),
         )
     };
-    let (found, value) = stored.split_first_chunk::<CRC_BYTES>().ok_or_else(mismatch)?;
-    let found = u32::from_le_bytes(*found);
-    if found == crc(full_key, value) { Ok(found) } else { Err(mismatch()) }
+    let (stored_crc, value) = stored.split_first_chunk::<CRC_BYTES>().ok_or_else(mismatch)?;
+    let stored_crc = u32::from_le_bytes(*stored_crc);
+    if stored_crc == crc(full_key, value) { Ok(stored_crc) } else { Err(mismatch()) }
 }

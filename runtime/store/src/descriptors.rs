@@ -36,6 +36,9 @@ mod tests {
         let mut errors = vec![Errno::MFILE, Errno::NFILE];
         let opened = open_with_retry(|| errors.pop().map_or(Ok(7), |errno| Err(errno.into())));
         assert_eq!(opened.unwrap(), 7);
-        assert!(open_with_retry(|| Err::<(), _>(Errno::NOENT.into())).is_err(), "that does not pass");
+        assert!(
+            open_with_retry(|| Err::<(), _>(Errno::NOENT.into())).is_err(),
+            "other errors must not be retried"
+        );
     }
 }

@@ -196,11 +196,11 @@ mod tests {
         let space = DiskSpace::open(dir.path(), SpaceWatermarks { low_bytes: 1, high_bytes: 1 }).unwrap();
         space.set_log_space(LogSpace::Scarce);
         assert!(space.is_full() && space.accepts_removals());
-        assert!(space.refresh().unwrap().full, "the file system's word does not end it");
+        assert!(space.refresh().unwrap().full, "reported free space alone must not end the full state");
         space.set_log_space(LogSpace::Exhausted);
         assert!(space.is_full() && !space.accepts_removals());
         space.set_log_space(LogSpace::Enough);
-        assert!(space.is_full(), "not before it was looked at");
+        assert!(space.is_full(), "not before the next poll");
         assert!(!space.refresh().unwrap().full);
     }
 }

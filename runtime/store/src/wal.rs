@@ -39,7 +39,7 @@ use writer::WalWriter;
 
 pub use error::WalError;
 pub use record::{LogId, Record};
-pub use slots::SLOT_RESERVED;
+pub use slots::FIRST_RESERVED_SLOT;
 pub use ticket::{WalProgress, WriteSeq, WriteTicket};
 pub use writer::SKIPS_FDATASYNC;
 
@@ -139,7 +139,7 @@ impl WalInner {
     fn close(&self) {
         self.core.lock().closing = true;
         self.core.wake.notify_one();
-        let writer = self.writer.lock().expect("no code panics while it holds this lock").take();
+        let writer = self.writer.lock().expect("the writer lock is poisoned").take();
         if let Some(writer) = writer {
             // A writer that panicked has already notified all waiters.
             let _ = writer.join();
@@ -178,10 +178,10 @@ impl Wal {
             segments: recovered.segments.len(),
         };
         let last = recovered.segments.last_key_value().map(|(_, last)| last.clone());
-        let last = last.expect("a log that was found or made has a segment");
+        let last = last.expect("an open log has a segment");
         let core = Arc::new(WalCore::new(dir, options, recovered.index, recovered.segments));
         let mut writer = WalWriter::new(core.clone(), last, recovered.end, recovered.next_sequence);
-        core.lock().queue(slots::set_boot(boot));
+        core.lock().queue(slots::boot_record(boot));
         writer.flush()?;
         let thread = std::thread::Builder::new().name("wal-writer".to_owned()).spawn(move || writer.run());
         let thread = thread.map_err(WalError::io("start the writer thread for", dir))?;
@@ -263,22 +263,22 @@ impl Wal {
             return Err(error.clone());
         }
         // An open file can be read even if the segment is deleted meanwhile.
-        let found: Vec<_> = state
+        let sources: Vec<_> = state
             .index
             .find(log, range, bytes_max)
             .into_iter()
-            .map(|(index, found)| {
-                let segment = match &found {
+            .map(|(index, source)| {
+                let segment = match &source {
                     EntrySource::Disk(location) => state.segments.get(&location.segment).cloned(),
                     EntrySource::Memory(_) => None,
                 };
-                (index, found, segment)
+                (index, source, segment)
             })
             .collect();
         drop(state);
-        let mut entries = Vec::with_capacity(found.len());
-        for (index, found, segment) in found {
-            let payload = match (found, segment) {
+        let mut entries = Vec::with_capacity(sources.len());
+        for (index, source, segment) in sources {
+            let payload = match (source, segment) {
                 (EntrySource::Memory(payload), _) => payload,
                 (EntrySource::Disk(location), Some(segment)) => segment.read(location, log, index)?,
                 (EntrySource::Disk(_), None) => unreachable!("a segment that holds an entry is not deleted"),
@@ -336,7 +336,7 @@ impl Wal {
 
     /// Returns all registers in `slots`, in order.
     pub fn registers(&self, slots: Range<u64>) -> Vec<(u64, Bytes)> {
-        let slots = slots.start..slots.end.min(SLOT_RESERVED);
+        let slots = slots.start..slots.end.min(FIRST_RESERVED_SLOT);
         self.inner.core.lock().index.registers(slots)
     }
 
@@ -388,13 +388,13 @@ mod tests {
     /// Opens a log whose active segment is a device that cannot persist writes.
     fn open_on_device(dir: &Path, device: &str) -> Wal {
         let options = WalOptions::default();
-        let mut found = create(dir, &options).unwrap();
+        let mut recovery = create(dir, &options).unwrap();
         let device = std::fs::OpenOptions::new().read(true).write(true).open(device).unwrap();
-        let good = found.segments.remove(&slots::FIRST_SEGMENT).unwrap();
+        let good = recovery.segments.remove(&slots::FIRST_SEGMENT).unwrap();
         let segment = Arc::new(Segment { header: good.header, path: good.path.clone(), file: device });
-        found.segments.insert(slots::FIRST_SEGMENT, segment.clone());
-        let core = Arc::new(WalCore::new(dir, options, found.index, found.segments));
-        let writer = WalWriter::new(core.clone(), segment, found.end, found.next_sequence);
+        recovery.segments.insert(slots::FIRST_SEGMENT, segment.clone());
+        let core = Arc::new(WalCore::new(dir, options, recovery.index, recovery.segments));
+        let writer = WalWriter::new(core.clone(), segment, recovery.end, recovery.next_sequence);
         let thread = std::thread::spawn(move || writer.run());
         Wal { inner: Arc::new(WalInner { core, writer: Mutex::new(Some(thread)) }) }
     }

@@ -3,8 +3,10 @@
 use std::cell::OnceCell;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::policy::ThreadUsage;
 use crate::thread_kind::ThreadKind;
@@ -38,7 +40,7 @@ impl ThreadMeters {
     /// Records that this thread has tasks to run.
     pub(crate) fn on_unpark(&self) {
         METER.with(|meter| {
-            lock(meter.get_or_init(|| self.add(ThreadKind::current()))).awake_since = Some(Instant::now());
+            meter.get_or_init(|| self.add(ThreadKind::current())).lock().awake_since = Some(Instant::now());
         });
     }
 
@@ -48,7 +50,7 @@ impl ThreadMeters {
         let meter =
             ThreadMeter { kind, awake_since: None, usage: ThreadUsage::default(), schedstat, delayed_total };
         let meter = Arc::new(Mutex::new(meter));
-        lock(&self.0).push(Arc::clone(&meter));
+        self.0.lock().push(Arc::clone(&meter));
         meter
     }
 
@@ -57,8 +59,8 @@ impl ThreadMeters {
     /// calls.
     pub(crate) fn read(&self, active: ThreadKind) -> ThreadUsage {
         let mut sum = ThreadUsage::default();
-        for meter in lock(&self.0).iter() {
-            let mut meter = lock(meter);
+        for meter in self.0.lock().iter() {
+            let mut meter = meter.lock();
             let usage = meter.read();
             if meter.kind == ThreadKind::Single || active == ThreadKind::Pool {
                 sum.awake += usage.awake;
@@ -107,7 +109,7 @@ pub(crate) fn time_poll<T>(poll: impl FnOnce() -> T) -> T {
 }
 
 fn with_current_meter(change: impl FnOnce(&mut ThreadMeter)) {
-    METER.with(|meter| meter.get().map(|meter| change(&mut lock(meter))));
+    METER.with(|meter| meter.get().map(|meter| change(&mut meter.lock())));
 }
 
 fn read_cpu_wait(schedstat: &File) -> Option<Duration> {
@@ -115,8 +117,4 @@ fn read_cpu_wait(schedstat: &File) -> Option<Duration> {
     let read = schedstat.read_at(&mut line, 0).ok()?;
     let nanoseconds = str::from_utf8(&line[..read]).ok()?.split(' ').nth(1)?.parse().ok()?;
     Some(Duration::from_nanos(nanoseconds))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

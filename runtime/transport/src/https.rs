@@ -17,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::pem::{missing_block_message, normalize};
 
 /// A server-side TLS stream over TCP.
-pub type TlsStream = tokio_rustls::server::TlsStream<MigratingSocket>;
+pub type ServerTlsStream = tokio_rustls::server::TlsStream<MigratingSocket>;
 
 /// The timeout for a client's handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -58,13 +58,15 @@ impl HttpsAcceptor {
     /// Reads a certificate chain (the server's certificate first) and its key.
     pub fn from_pem_files(certificate: &Path, key: &Path) -> Result<HttpsAcceptor, HttpsError> {
         let (certificate_pem, key_pem) = (read("the certificate", certificate)?, read("the key", key)?);
-        HttpsAcceptor::from_pem((certificate, &certificate_pem), (key, &key_pem))
+        HttpsAcceptor::from_pem(certificate, &certificate_pem, key, &key_pem)
     }
 
     /// Creates an acceptor from the path and contents of each file.
     fn from_pem(
-        (certificate, certificate_pem): (&Path, &[u8]),
-        (key, key_pem): (&Path, &[u8]),
+        certificate: &Path,
+        certificate_pem: &[u8],
+        key: &Path,
+        key_pem: &[u8],
     ) -> Result<HttpsAcceptor, HttpsError> {
         // The library's errors quote the file, which may contain a private key.
         let content_error = |role, path: &Path, pem: &[u8], error: pem::Error| {
@@ -109,7 +111,7 @@ impl HttpsAcceptor {
     ///
     /// # Cancel safety
     /// Dropping the future closes the connection.
-    pub async fn accept(&self, stream: MigratingSocket) -> io::Result<TlsStream> {
+    pub async fn accept(&self, stream: MigratingSocket) -> io::Result<ServerTlsStream> {
         match timeout(HANDSHAKE_MAX, self.acceptor.accept(stream)).await {
             Ok(accepted) => accepted,
             Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out")),
@@ -145,7 +147,7 @@ impl PemFiles {
         if self.last_hash.replace(digest) == Some(digest) {
             return Ok(None);
         }
-        HttpsAcceptor::from_pem((&self.certificate, &certificate_pem), (&self.key, &key_pem)).map(Some)
+        HttpsAcceptor::from_pem(&self.certificate, &certificate_pem, &self.key, &key_pem).map(Some)
     }
 }
 

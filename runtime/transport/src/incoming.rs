@@ -120,8 +120,9 @@ async fn serve_streams(server: &Arc<ServerState>, connection: &Connection, from:
                 connection.close(close_code::RETIRED, RETIRED_CA_REASON.as_bytes());
             }
             opened = connection.accept_bi() => match opened {
-                Ok(stream) => {
-                    streams.spawn(serve_stream(Arc::clone(server), Arc::clone(&caller), connection.clone(), stream));
+                Ok((send, receive)) => {
+                    let (server, caller) = (Arc::clone(server), Arc::clone(&caller));
+                    streams.spawn(serve_stream(server, caller, connection.clone(), send, receive));
                 }
                 Err(error) => break error,
             },
@@ -140,7 +141,8 @@ async fn serve_stream(
     server: Arc<ServerState>,
     caller: Arc<IncomingPeer>,
     connection: Connection,
-    (send, mut receive): (SendStream, RecvStream),
+    send: SendStream,
+    mut receive: RecvStream,
 ) {
     let served = match timeout(HANDSHAKE_MAX, read_stream_header(&mut receive)).await {
         Ok(Ok((class, _))) if caller.from.is_none() && class != TrafficClass::Join => {

@@ -34,6 +34,8 @@ mod name;
 mod net;
 mod options;
 pub mod outbound;
+#[cfg(feature = "failpoints")]
+mod partitions;
 mod peer;
 pub mod pem;
 mod quic;

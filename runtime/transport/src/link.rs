@@ -5,10 +5,11 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quinn::SendStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -232,7 +233,7 @@ impl PeerLink {
         let limits = self.options.limits(class);
         let (frames, queued) = mpsc::channel(limits.in_flight_max);
         let capacity_kib = Arc::new(Semaphore::new(self.options.queued_bytes_max.div_ceil(1024)));
-        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = self.tasks.lock();
         let stream = run_shared(self.conn.clone(), class, queued, limits.body_bytes_max);
         self.threads.spawn_for(class, &mut tasks, stream);
         SendQueue { frames, capacity_kib }
@@ -283,7 +284,7 @@ async fn run_shared(
         conn.connection.close(close_code::PROTOCOL, reason.as_bytes());
     }
     queued.close();
-    let remaining = waiting.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let remaining = waiting.lock().take();
     for waiter in remaining.into_iter().flatten().map(|(_, waiter)| waiter) {
         // A caller that has stopped waiting needs no answer.
         let _ = waiter.reply.send(Err(conn.closed_error(Delivery::Unknown)));
@@ -315,7 +316,7 @@ async fn write_queued(
         }
         let now = Instant::now();
         {
-            let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut waiting = waiting.lock();
             let Some(waiting) = waiting.as_mut() else { return Err(None) };
             for OutgoingFrame { body, deadline, kind } in frames.drain(..) {
                 let deadline_ms = remaining_ms(deadline, now);
@@ -365,7 +366,7 @@ async fn read_replies(
         while let Some(frame) = reader.buffered_frame().map_err(Some)? {
             arrived.push(frame);
         }
-        let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = waiting.lock();
         let Some(waiting) = waiting.as_mut() else { return Err(None) };
         for (header, body) in arrived.drain(..) {
             if let Some(waiter) = waiting.remove(&header.id) {

@@ -5,10 +5,11 @@ mod certificates;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use quinn::Endpoint;
 use shardloom_sharding::ids::NodeId;
 use shardloom_threads::CallThreads;
@@ -27,10 +28,12 @@ use crate::incoming::{peer_node_id, run_accept_loop};
 use crate::member::MemberConfig;
 use crate::name::{join_name, node_name};
 use crate::options::PeerOptions;
+#[cfg(feature = "failpoints")]
+use crate::partitions::Partitions;
 use crate::peer::{DialAttempt, Dialler, RemotePeer};
 use crate::quic::{client_config, endpoint_config};
 use crate::server_state::ServerState;
-use crate::socket::{InstrumentedSocket, Partitions, TrafficCounters, enlarge_buffers};
+use crate::socket::{InstrumentedSocket, TrafficCounters, enlarge_buffers};
 use crate::threads::{NodeThreads, TAKEOVER_INTERVAL};
 use crate::tls::joining_client;
 use crate::token::JoinToken;
@@ -59,6 +62,7 @@ struct PeerNetInner {
     port_freed: Mutex<Option<oneshot::Receiver<()>>>,
     address: SocketAddr,
     options: Arc<PeerOptions>,
+    #[cfg(feature = "failpoints")]
     partitions: Arc<Partitions>,
     counters: Arc<TrafficCounters>,
     /// `None` until the node has an identity.
@@ -103,14 +107,15 @@ impl PeerNet {
         let threads = NodeThreads::new(Handle::current());
         let inner = Arc::new(MigratingUdpSocket::new(socket).map_err(failed)?);
         let udp = Arc::downgrade(&inner);
+        #[cfg(feature = "failpoints")]
         let partitions = Arc::new(Partitions::default());
         let (open, port_freed) = oneshot::channel();
         let counters = Arc::new(TrafficCounters::default());
-        let (socket_partitions, socket_counters) = (Arc::clone(&partitions), Arc::clone(&counters));
         let socket = Arc::new(InstrumentedSocket {
             inner,
-            partitions: socket_partitions,
-            counters: socket_counters,
+            #[cfg(feature = "failpoints")]
+            partitions: Arc::clone(&partitions),
+            counters: Arc::clone(&counters),
             _open: open,
         });
         let mut options = options;
@@ -126,6 +131,7 @@ impl PeerNet {
             port_freed: Mutex::new(Some(port_freed)),
             address,
             options: Arc::new(options),
+            #[cfg(feature = "failpoints")]
             partitions,
             counters,
             member: watch::Sender::new(None),
@@ -293,28 +299,32 @@ impl PeerNet {
 
     /// Removes a peer, closing its connection and failing the requests to it.
     pub fn forget(&self, node: NodeId) {
-        let peer = self.inner.peers.write().unwrap_or_else(PoisonError::into_inner).remove(&node);
+        let peer = self.inner.peers.write().remove(&node);
         if let Some(peer) = peer {
             peer.disconnect();
         }
     }
 
-    /// Simulates a network partition by dropping all packets to and from `address`. For tests and failpoints.
+    /// Simulates a network partition by dropping all packets to and from `address`.
+    #[cfg(feature = "failpoints")]
     pub fn partition(&self, address: SocketAddr) {
         self.inner.partitions.partition(address);
     }
 
     /// Undoes [`PeerNet::partition`].
+    #[cfg(feature = "failpoints")]
     pub fn heal(&self, address: SocketAddr) {
         self.inner.partitions.heal(address);
     }
 
-    /// Simulates a network partition from all peers. For tests and failpoints.
+    /// Simulates a network partition from all peers.
+    #[cfg(feature = "failpoints")]
     pub fn partition_all(&self) {
         self.inner.partitions.partition_all();
     }
 
     /// Undoes [`PeerNet::partition_all`] and every [`PeerNet::partition`].
+    #[cfg(feature = "failpoints")]
     pub fn heal_all(&self) {
         self.inner.partitions.heal_all();
     }
@@ -327,7 +337,7 @@ impl PeerNet {
         if let Some(mut tasks) = tasks {
             tasks.shutdown().await;
         }
-        let peers = std::mem::take(&mut *self.inner.peers.write().unwrap_or_else(PoisonError::into_inner));
+        let peers = std::mem::take(&mut *self.inner.peers.write());
         for peer in peers.into_values() {
             peer.disconnect();
         }
@@ -350,10 +360,10 @@ impl PeerNet {
 
     fn peer(&self, node: NodeId) -> Arc<RemotePeer> {
         let peers = &self.inner.peers;
-        if let Some(peer) = peers.read().unwrap_or_else(PoisonError::into_inner).get(&node) {
+        if let Some(peer) = peers.read().get(&node) {
             return Arc::clone(peer);
         }
-        let mut peers = peers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = peers.write();
         Arc::clone(peers.entry(node).or_insert_with(|| Arc::new(RemotePeer::new(node, &self.inner.options))))
     }
 
@@ -407,7 +417,7 @@ impl Drop for PeerNetInner {
 
 /// The data behind these locks stays consistent even if a holder panics.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// Fails if the deadline has passed, so that an expired message is never sent.

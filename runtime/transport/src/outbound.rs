@@ -12,8 +12,11 @@ use tokio_rustls::TlsConnector;
 
 use crate::pem::normalize;
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_transport::outside";
+
 /// A client-side TLS stream over TCP.
-pub type TlsStream = tokio_rustls::client::TlsStream<TcpStream>;
+pub type ClientTlsStream = tokio_rustls::client::TlsStream<TcpStream>;
 
 /// An error from establishing an outbound TLS connection.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -42,7 +45,7 @@ pub struct TrustStore(Arc<ClientConfig>);
 pub fn system_ca_certificates() -> Vec<Vec<u8>> {
     let found = rustls_native_certs::load_native_certs();
     for error in found.errors {
-        tracing::warn!(%error, "cannot load a system CA certificate");
+        tracing::warn!(target: LOG_TARGET, %error, "cannot load a system CA certificate");
     }
     found.certs.iter().map(|certificate| certificate.to_vec()).collect()
 }
@@ -85,7 +88,7 @@ impl TrustStore {
     ///
     /// # Cancel safety
     /// Dropping the future closes the connection.
-    pub async fn connect(&self, host: &str, stream: TcpStream) -> Result<TlsStream, OutboundTlsError> {
+    pub async fn connect(&self, host: &str, stream: TcpStream) -> Result<ClientTlsStream, OutboundTlsError> {
         let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let name =
             ServerName::try_from(inner.to_owned()).map_err(|_| OutboundTlsError::Name(host.to_owned()))?;

@@ -1,9 +1,10 @@
 //! State shared by all incoming connections: the handler and the global limits.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quinn::Connection;
 use tokio::sync::{Semaphore, watch};
 
@@ -13,6 +14,9 @@ use crate::member::MemberConfig;
 use crate::options::PeerOptions;
 use crate::threads::NodeThreads;
 use crate::tunnel::TUNNELS_MAX;
+
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_transport::gate";
 
 /// The limit on concurrent handshakes. Further ones are rejected.
 pub(crate) const HANDSHAKES_MAX: usize = 512;
@@ -86,12 +90,12 @@ impl ServerState {
 
     /// Logs a rejected connection, subject to a rate limit.
     pub(crate) fn log_rejection(&self, address: SocketAddr, reason: &str) {
-        let mut rejections = self.rejections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rejections = self.rejections.lock();
         if rejections.last_logged.is_some_and(|logged| logged.elapsed() < REJECTION_LOG_INTERVAL) {
             rejections.suppressed += 1;
             return;
         }
-        tracing::warn!(%address, reason, others = rejections.suppressed, "rejected peer connection");
+        tracing::warn!(target: LOG_TARGET, %address, reason, others = rejections.suppressed, "rejected peer connection");
         *rejections = RejectionLog { last_logged: Some(Instant::now()), suppressed: 0 };
     }
 }

@@ -1,12 +1,10 @@
-//! A UDP socket that can drop the traffic of chosen addresses. Tests and failpoints use it to simulate
-//! partitions. It sits below QUIC, so everything above behaves as in a real partition.
+//! The UDP socket below QUIC, which counts traffic.
 
-use std::collections::HashSet;
 use std::io::{self, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
 use quinn::udp::{RecvMeta, Transmit};
@@ -28,56 +26,6 @@ pub(crate) fn enlarge_buffers(socket: &UdpSocket) {
     let _ = sockopt::set_socket_send_buffer_size(socket, SOCKET_BUFFER_BYTES);
 }
 
-/// The simulated network partitions.
-#[derive(Debug, Default)]
-pub(crate) struct Partitions {
-    /// Whether there is any partition. The common case of none costs one atomic load per packet.
-    any: AtomicBool,
-    blocked: RwLock<BlockedAddresses>,
-}
-
-#[derive(Debug, Default)]
-struct BlockedAddresses {
-    all: bool,
-    addresses: HashSet<SocketAddr>,
-}
-
-impl Partitions {
-    pub(crate) fn partition(&self, address: SocketAddr) {
-        self.update(|blocked| {
-            blocked.addresses.insert(address);
-        });
-    }
-
-    pub(crate) fn heal(&self, address: SocketAddr) {
-        self.update(|blocked| {
-            blocked.addresses.remove(&address);
-        });
-    }
-
-    pub(crate) fn partition_all(&self) {
-        self.update(|blocked| blocked.all = true);
-    }
-
-    pub(crate) fn heal_all(&self) {
-        self.update(|blocked| *blocked = BlockedAddresses::default());
-    }
-
-    fn update(&self, change: impl FnOnce(&mut BlockedAddresses)) {
-        let mut blocked = self.blocked.write().unwrap_or_else(PoisonError::into_inner);
-        change(&mut blocked);
-        self.any.store(blocked.all || !blocked.addresses.is_empty(), Ordering::Release);
-    }
-
-    fn is_blocked(&self, address: SocketAddr) -> bool {
-        if !self.any.load(Ordering::Acquire) {
-            return false;
-        }
-        let blocked = self.blocked.read().unwrap_or_else(PoisonError::into_inner);
-        blocked.all || blocked.addresses.contains(&address)
-    }
-}
-
 /// The bytes of UDP payload that a socket has sent and received.
 #[derive(Debug, Default)]
 pub(crate) struct TrafficCounters {
@@ -85,11 +33,12 @@ pub(crate) struct TrafficCounters {
     pub(crate) received: AtomicU64,
 }
 
-/// A UDP socket that counts bytes, and drops packets to and from partitioned addresses.
+/// A UDP socket that counts bytes.
 #[derive(Debug)]
 pub(crate) struct InstrumentedSocket {
     pub(crate) inner: Arc<dyn AsyncUdpSocket>,
-    pub(crate) partitions: Arc<Partitions>,
+    #[cfg(feature = "failpoints")]
+    pub(crate) partitions: Arc<crate::partitions::Partitions>,
     pub(crate) counters: Arc<TrafficCounters>,
     /// Dropped with the socket, so that closing can wait until the port is free.
     pub(crate) _open: oneshot::Sender<()>,
@@ -101,6 +50,7 @@ impl AsyncUdpSocket for InstrumentedSocket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        #[cfg(feature = "failpoints")]
         if self.partitions.is_blocked(transmit.destination) {
             return Ok(());
         }
@@ -119,6 +69,7 @@ impl AsyncUdpSocket for InstrumentedSocket {
         if let Poll::Ready(Ok(count)) = &received {
             for meta in &mut meta[..*count] {
                 self.counters.received.fetch_add(meta.len as u64, Ordering::Relaxed);
+                #[cfg(feature = "failpoints")]
                 if self.partitions.is_blocked(meta.addr) {
                     // The endpoint ignores an empty datagram.
                     meta.len = 0;

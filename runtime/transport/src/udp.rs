@@ -4,11 +4,12 @@
 use std::io::{self, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use futures::task::AtomicWaker;
+use parking_lot::Mutex;
 use quinn::udp::{BATCH_SIZE, RecvMeta, Transmit, UdpSocketState};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use tokio::io::Interest;
@@ -44,7 +45,7 @@ impl MigratingUdpSocket {
 
     /// Makes packets wake only the given runtime.
     pub(crate) fn register_with(&self, threads: &Handle) -> io::Result<()> {
-        let mut readable = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut readable = self.readable.lock();
         if readable.0 != threads.id() {
             let _entered = threads.enter();
             *readable = (threads.id(), register_socket(&self.socket, Interest::READABLE)?);
@@ -95,7 +96,7 @@ impl AsyncUdpSocket for MigratingUdpSocket {
             self.force_read.fetch_or(count == batch, Ordering::Relaxed);
             return Poll::Ready(Ok(count));
         }
-        let (_, readable) = &*self.readable.lock().unwrap_or_else(PoisonError::into_inner);
+        let (_, readable) = &*self.readable.lock();
         loop {
             // Fails once the call threads have shut down. `request_read` then keeps the reads going.
             let Ok(mut readiness) = ready!(readable.poll_read_ready(context)) else { return Poll::Pending };

@@ -33,7 +33,7 @@ impl Address {
         parts.scheme = Some(self.scheme.clone());
         parts.authority = Some(self.authority.clone());
         parts.path_and_query = Some(path);
-        Uri::from_parts(parts).expect("scheme, authority and path make a URL")
+        Uri::from_parts(parts).expect("scheme, authority and path form a valid URL")
     }
 
     /// Returns the address of a peer that this node advertised as `host:port`, or `None` if it is not a

@@ -91,10 +91,10 @@ impl Call {
     #[must_use]
     pub fn idempotent(self) -> Call {
         let mut bytes = [0; 16];
-        getrandom::fill(&mut bytes).expect("the system has random numbers");
+        getrandom::fill(&mut bytes).expect("the system provides randomness");
         let mut key = String::with_capacity(32);
         for byte in bytes {
-            write!(key, "{byte:02x}").expect("a string takes all that is written");
+            write!(key, "{byte:02x}").expect("writing to a string cannot fail");
         }
         self.idempotent_under(key)
     }

@@ -1,8 +1,9 @@
 //! Routing state shared by all calls of a client: known owners and unreachable nodes.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 
 use crate::address::Address;
@@ -28,7 +29,7 @@ pub(crate) struct SharedRouting(Arc<Mutex<RoutingState>>);
 impl SharedRouting {
     pub(crate) fn lock(&self) -> MutexGuard<'_, RoutingState> {
         // Each update is valid on its own, so state that a panic left partly updated is still correct.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -59,7 +60,7 @@ impl MapRefresher {
 
     /// Starts a background fetch, unless one started recently.
     pub(crate) fn request_refresh(&self, now: Instant) {
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.lock();
         while running.tasks.try_join_next().is_some() {}
         let fresh = running.started.is_some_and(|started| now < started + REFRESH_INTERVAL_MIN);
         if fresh || !running.tasks.is_empty() {

@@ -50,7 +50,7 @@ pub fn released_binary() -> Result<PathBuf> {
 /// path.
 pub fn binary_at_level(level: u64) -> Result<PathBuf> {
     let binary = binary()?;
-    let directory = binary.parent().context("the binary is in no directory")?;
+    let directory = binary.parent().context("the binary has no parent directory")?;
     let script = format!(
         "#!/bin/sh\nSHARDLOOM_FORMATS_MAX={level} exec \"$(dirname \"$0\")/{}\" \"$@\"\n",
         binary.file_name().context("the binary has no name")?.display()
@@ -91,7 +91,7 @@ pub fn workspace() -> PathBuf {
 
 fn build(args: &[&str], name: &str) -> Result<PathBuf> {
     let directory = profile_directory()?;
-    let target = directory.parent().context("this program is in no target directory")?;
+    let target = directory.parent().context("this program is not in a target directory")?;
 
     let mut cargo = cargo();
     cargo.args(["build", "--quiet", "--locked"]).args(args);
@@ -99,7 +99,7 @@ fn build(args: &[&str], name: &str) -> Result<PathBuf> {
     if directory.ends_with("release") {
         cargo.arg("--release");
     }
-    let status = cargo.status().context("cargo cannot be started")?;
+    let status = cargo.status().context("cannot start cargo")?;
     if !status.success() {
         bail!("the binary `{name}` does not build: {status}");
     }
@@ -128,5 +128,5 @@ pub fn profile_directory() -> Result<PathBuf> {
     // This program is target/PROFILE/deps/NAME or target/PROFILE/NAME.
     let program = std::env::current_exe()?;
     let directory = program.ancestors().skip(1).find(|path| !path.ends_with("deps"));
-    Ok(directory.context("this program is in no directory")?.to_owned())
+    Ok(directory.context("this program has no parent directory")?.to_owned())
 }

@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
 
+use crate::clients::run_clients_during;
 use crate::http::{HttpClient, Reply};
 use crate::random::Random;
 use crate::shared::attempt::{Attempt, AttemptOutcome};
@@ -83,7 +84,7 @@ impl Ledger {
         answered.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 
-    fn record_transfer(&mut self, tenant: usize, (from, to): (usize, usize), amount: u64) {
+    fn record_transfer(&mut self, tenant: usize, from: usize, to: usize, amount: u64) {
         self.transfers += 1;
         *self.changes.entry((tenant, from)).or_default() -= amount as i64;
         *self.changes.entry((tenant, to)).or_default() += amount as i64;
@@ -97,7 +98,7 @@ impl Ledger {
                 (OPENING_BALANCE.checked_add_signed(change), found.get(&account_name(account)).copied());
             ensure!(
                 expected == actual,
-                "account {account} of tenant {tenant} holds {actual:?}; by what was acknowledged it must be {expected:?}"
+                "account {account} of tenant {tenant} holds {actual:?}, but the acknowledged transfers give {expected:?}"
             );
         }
         Ok(())
@@ -109,7 +110,7 @@ fn check_total(tenant: usize, found: &BTreeMap<String, u64>) -> Result<()> {
     let (sum, expected): (u64, u64) = (found.values().sum(), OPENING_BALANCE * ACCOUNTS as u64);
     ensure!(
         found.len() == ACCOUNTS && sum == expected,
-        "the {} accounts of tenant {tenant} hold {sum}, must hold {expected}: {found:?}",
+        "the {} accounts of tenant {tenant} hold {sum}, expected {expected}: {found:?}",
         found.len()
     );
     Ok(())
@@ -124,28 +125,16 @@ impl BankLoad {
         let mut client = BankClient::new(self, self.clients);
         (0..TENANTS)
             .try_for_each(|tenant| (0..ACCOUNTS).try_for_each(|account| client.open(tenant, account)))?;
-        let done = AtomicBool::new(false);
-        let (result, mut ledger) = thread::scope(|scope| {
-            let clients: Vec<_> = (0..self.clients)
-                .map(|number| {
-                    let done = &done;
-                    scope.spawn(move || {
-                        let mut client = BankClient::new(self, number);
-                        while !done.load(Ordering::Relaxed) {
-                            client.step()?;
-                        }
-                        Ok::<_, anyhow::Error>(client.ledger)
-                    })
-                })
-                .collect();
-            let result = action();
-            done.store(true, Ordering::Relaxed);
-            let mut ledger = Ledger::default();
-            for client in clients {
-                ledger.merge(client.join().map_err(|_| anyhow!("a client panicked"))??);
+        let run_client = |number, done: &AtomicBool| {
+            let mut client = BankClient::new(self, number);
+            while !done.load(Ordering::Relaxed) {
+                client.step()?;
             }
-            Ok::<_, anyhow::Error>((result?, ledger))
-        })?;
+            Ok(client.ledger)
+        };
+        let (result, ledgers) = run_clients_during(0..self.clients, run_client, action)?;
+        let mut ledger = Ledger::default();
+        ledgers.into_iter().for_each(|client_ledger| ledger.merge(client_ledger));
         for tenant in 0..TENANTS {
             let found = client.balances(tenant)?;
             ledger.check_balances(tenant, &found)?;
@@ -199,7 +188,7 @@ impl<'a> BankClient<'a> {
             json!({ "from": account_name(from), "to": account_name(to), "amount": amount }).to_string();
         let reply = self.call(tenant, "transfer", body.as_bytes())?;
         self.ledger.replayed += u64::from(!reply.header("idempotent-replayed").is_empty());
-        self.ledger.record_transfer(tenant, (from, to), amount as u64);
+        self.ledger.record_transfer(tenant, from, to, amount as u64);
         Ok(())
     }
 
@@ -239,9 +228,7 @@ impl<'a> BankClient<'a> {
             };
             self.ledger.retries += 1;
             if started.elapsed() > RETRY_MAX {
-                bail!(
-                    "{method} for tenant {tenant} was not answered within {RETRY_MAX:?}; the last: {error}"
-                );
+                bail!("{method} for tenant {tenant} got no reply within {RETRY_MAX:?}; last error: {error}");
             }
             thread::sleep(RETRY_DELAY);
         }
@@ -269,8 +256,8 @@ mod tests {
     #[test]
     fn detects_lost_or_duplicated_transfer() {
         let mut ledger = Ledger::default();
-        ledger.record_transfer(3, (0, 1), 5);
-        ledger.record_transfer(3, (1, 2), 7);
+        ledger.record_transfer(3, 0, 1, 5);
+        ledger.record_transfer(3, 1, 2, 7);
         ledger.check_balances(3, &balances_after(&[(0, 1, 5), (1, 2, 7)])).unwrap();
         for wrong in [&[(0, 1, 5)][..], &[(0, 1, 5), (1, 2, 7), (1, 2, 7)], &[(0, 1, 5), (1, 2, 6)]] {
             let found = balances_after(wrong);

@@ -86,7 +86,7 @@ impl Cluster {
         self.token = until("the admin token", READY_MAX, || {
             self.nodes[first].check_alive()?;
             let text = std::fs::read_to_string(self.nodes[first].data_directory().join("admin.token"))?;
-            ensure!(!text.trim().is_empty(), "it is empty");
+            ensure!(!text.trim().is_empty(), "the token file is empty");
             Ok(text.trim().to_owned())
         })?;
         self.wait_until_served(READY_MAX)?;
@@ -110,17 +110,21 @@ impl Cluster {
     /// Fails early if a node exits.
     pub fn wait_until_settled(&mut self, timeout: Duration) -> Result<()> {
         let mut before: Option<(Instant, Vec<Shard>)> = None;
-        until("a map that stays as it is", timeout, || {
+        until("a stable shard map", timeout, || {
             self.nodes.iter_mut().try_for_each(NodeProcess::check_alive)?;
             let views: Vec<Vec<Shard>> =
                 self.running().map(|node| self.shards(node.index)).collect::<Result<_>>()?;
             ensure!(views.windows(2).all(|pair| pair[0] == pair[1]), "the nodes' views differ");
-            let view = views.into_iter().next().context("no node runs")?;
+            let view = views.into_iter().next().context("no node is running")?;
             ensure!(view.iter().all(|shard| shard.state == ShardState::Served), "not all shards are served");
             check_voter_count(&self.status(self.first_running()?)?)?;
             match &before {
                 Some((since, same)) if *same == view => {
-                    ensure!(since.elapsed() >= SETTLED, "nothing has moved for {:?}", since.elapsed());
+                    ensure!(
+                        since.elapsed() >= SETTLED,
+                        "the map has been stable for only {:?}",
+                        since.elapsed()
+                    );
                     Ok(())
                 }
                 _ => {
@@ -150,7 +154,7 @@ impl Cluster {
     /// Returns the flags that make a node join with `token`.
     pub fn join_flags(&self, token: &str) -> Result<Vec<String>> {
         let members: Vec<String> = self.running().map(|node| node.addresses.peer.to_string()).collect();
-        ensure!(!members.is_empty(), "no node runs");
+        ensure!(!members.is_empty(), "no node is running");
         Ok(["--join", &members.join(","), "--token", token].map(str::to_owned).into())
     }
 
@@ -229,7 +233,7 @@ impl Cluster {
     /// Shuts a node down gracefully, which hands over its shards. Fails unless it exits successfully.
     pub fn terminate(&mut self, index: usize) -> Result<()> {
         let status = self.nodes[index].terminate(EXIT_MAX)?;
-        ensure!(status.success(), "node {index} ended with {status}\n{}", self.nodes[index].log_tail());
+        ensure!(status.success(), "node {index} exited with {status}\n{}", self.nodes[index].log_tail());
         Ok(())
     }
 
@@ -255,7 +259,7 @@ impl Cluster {
 
     /// Returns the index of the first running node.
     pub fn first_running(&self) -> Result<usize> {
-        self.running().map(|node| node.index).next().context("no node runs")
+        self.running().map(|node| node.index).next().context("no node is running")
     }
 
     /// Returns the index of the member with this ID.
@@ -278,18 +282,18 @@ impl Cluster {
     /// Waits for a leader and returns its index.
     pub fn leader(&self) -> Result<usize> {
         until("a leader", READY_MAX, || {
-            let id = self.status(self.first_running()?)?.leader.context("none leads")?;
+            let id = self.status(self.first_running()?)?.leader.context("there is no leader")?;
             self.index_of(&id)
         })
     }
 
     /// Waits until every running node reports that all shards are served. Fails early if a node exits.
     pub fn wait_until_served(&mut self, timeout: Duration) -> Result<()> {
-        until("all shards served", timeout, || {
+        until("all shards to be served", timeout, || {
             self.nodes.iter_mut().try_for_each(NodeProcess::check_alive)?;
             for node in self.running() {
                 let totals = self.status(node.index)?.shards;
-                ensure!(totals.all_served(), "node {} says {totals:?}", node.index);
+                ensure!(totals.all_served(), "node {} reports {totals:?}", node.index);
             }
             Ok(())
         })
@@ -297,12 +301,12 @@ impl Cluster {
 
     /// Waits until every running node reports `count` live members. Fails early if a node exits.
     pub fn wait_for_members(&mut self, count: usize, timeout: Duration) -> Result<()> {
-        until("all members live", timeout, || {
+        until("all members to be live", timeout, || {
             self.nodes.iter_mut().try_for_each(NodeProcess::check_alive)?;
             for node in self.running() {
                 let nodes = self.status(node.index)?.nodes;
                 let live = nodes.iter().filter(|node| node.state == NodeState::Live).count();
-                ensure!(live == count, "node {} knows {live} live nodes", node.index);
+                ensure!(live == count, "node {} reports {live} live nodes", node.index);
             }
             Ok(())
         })
@@ -330,6 +334,11 @@ impl Cluster {
 
     pub fn url(&self, index: usize, path: &str) -> String {
         format!("http://{}{path}", self.nodes[index].addresses.http)
+    }
+
+    /// Returns the base URL of every node, including stopped ones.
+    pub fn urls(&self) -> Vec<String> {
+        (0..self.size()).map(|index| self.url(index, "")).collect()
     }
 
     /// Calls a workload through a node. A reply with an error status is returned as `Ok`.
@@ -365,7 +374,7 @@ impl Drop for Cluster {
 pub fn check(options: Result<ClusterOptions>, test: impl FnOnce(&mut Cluster) -> Result<()>) {
     let mut cluster = match options.and_then(Cluster::start_with) {
         Ok(cluster) => cluster,
-        Err(error) => panic!("the cluster does not start: {error:#}"),
+        Err(error) => panic!("the cluster did not start: {error:#}"),
     };
     if let Err(error) = test(&mut cluster) {
         eprintln!("{error:#}\n{}", cluster.logs());

@@ -37,7 +37,7 @@ impl Cluster {
 
     /// Runs the CLI against the cluster and returns its output, whatever the exit code.
     pub fn cli_output(&self, args: &[&str]) -> Result<Output> {
-        self.cli_command(args)?.output().context("the command line")
+        self.cli_command(args)?.output().context("cannot run the CLI")
     }
 
     /// Builds a CLI command for the cluster, for callers that manage the process themselves.
@@ -63,7 +63,7 @@ impl Cluster {
 
     /// Returns a CLI that is configured with all nodes, including stopped ones.
     pub fn command_line(&self) -> CommandLine {
-        let servers = (0..self.size()).map(|node| self.url(node, "")).collect();
+        let servers = self.urls();
         CommandLine { servers, token: self.token().to_owned(), directory: self.directory().to_owned() }
     }
 }

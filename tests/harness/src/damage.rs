@@ -89,7 +89,7 @@ impl Damage {
 pub fn flip_bit(directory: &Path, random: &mut Random) -> Result<String> {
     let mut files = nonempty_files(directory)?;
     files.sort();
-    ensure!(!files.is_empty(), "no file in {} holds anything", directory.display());
+    ensure!(!files.is_empty(), "all files in {} are empty", directory.display());
     let file = random.pick(&files);
     let mut bytes = fs::read(file)?;
     let used = used_len(&bytes);

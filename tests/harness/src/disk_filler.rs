@@ -13,13 +13,13 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Uses up all free space on the file system of `directory`, which must be a dedicated one (see
 /// [`crate::mount::DiskKind`]).
 pub fn fill(directory: &Path) -> Result<()> {
-    let mut file = File::create(directory.join(FILLER)).context("the filler")?;
+    let mut file = File::create(directory.join(FILLER)).context("cannot create the filler file")?;
     let mut chunk = vec![7; CHUNK_BYTES];
     while !chunk.is_empty() {
         match file.write(&chunk) {
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::StorageFull => chunk.truncate(chunk.len() / 2),
-            Err(error) => return Err(error).context("the filler"),
+            Err(error) => return Err(error).context("cannot create the filler file"),
         }
     }
     Ok(())
@@ -27,5 +27,5 @@ pub fn fill(directory: &Path) -> Result<()> {
 
 /// Frees the space taken by [`fill`].
 pub fn free(directory: &Path) -> Result<()> {
-    fs::remove_file(directory.join(FILLER)).context("the filler")
+    fs::remove_file(directory.join(FILLER)).context("cannot create the filler file")
 }

@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 
+use crate::clients::run_clients_during;
 use crate::cluster::Cluster;
 use crate::http::{HttpClient, Reply};
 use crate::payments::{ACCOUNTS, BalanceRanges};
@@ -70,24 +71,15 @@ impl DurableCallLoad {
     ///
     /// Fails if anything was lost, duplicated or reordered, or if a call got no reply despite retries.
     pub fn run_during<T>(&self, action: impl FnOnce() -> Result<T>) -> Result<(T, DurableCallStats)> {
-        let done = AtomicBool::new(false);
-        let (result, sent) = thread::scope(|scope| {
-            let clients: Vec<_> = (0..self.clients)
-                .map(|number| {
-                    let done = &done;
-                    scope.spawn(move || DurableCallClient::new(self, number).send_until(done))
-                })
-                .collect();
-            let result = action();
-            done.store(true, Ordering::Relaxed);
-            let sent =
-                clients.into_iter().map(|client| client.join().map_err(|_| anyhow!("a client panicked"))?);
-            Ok::<_, anyhow::Error>((result?, sent.collect::<Result<Vec<(u64, BalanceRanges)>>>()?))
-        })?;
+        let (result, sent) = run_clients_during(
+            0..self.clients,
+            |number, done| DurableCallClient::new(self, number).send_until(done),
+            action,
+        )?;
         let (lines, mut ranges): (Vec<u64>, _) =
             (sent.iter().map(|(lines, _)| *lines).collect(), BalanceRanges::default());
         sent.iter().for_each(|(_, client_ranges)| ranges.merge(client_ranges));
-        until("all messages and timers to be carried out", RETRY_MAX, || self.check_state(&lines, &ranges))?;
+        until("all messages and timers to be processed", RETRY_MAX, || self.check_state(&lines, &ranges))?;
         let runs = |lines: &u64| u64::from(RUNS) + lines / LINES_PER_CHAIN * u64::from(IMMEDIATE_RUNS);
         let runs = lines.iter().map(runs).sum();
         Ok((result, DurableCallStats { payments: ranges.acknowledged, lines: lines.iter().sum(), runs }))
@@ -106,7 +98,7 @@ impl DurableCallLoad {
                 let runs = client.read(TIMED, &key, "get")?.text();
                 ensure!(
                     runs == expected.to_string(),
-                    "the timer of {key} has run {runs} times, and must {expected} times"
+                    "the timer of {key} ran {runs} times, expected {expected}"
                 );
             }
         }
@@ -133,7 +125,7 @@ fn check_order(notes: &str, count: u64) -> Result<()> {
     let mut expected = 1..=count;
     for line in notes.lines() {
         let next = expected.next().map(|next| next.to_string());
-        ensure!(next.as_deref() == Some(line), "line {line} where {next:?} must come, of {count}");
+        ensure!(next.as_deref() == Some(line), "got line {line}, expected {next:?} of {count}");
     }
     ensure!(expected.is_empty(), "{} of {count} lines have not arrived", expected.count());
     Ok(())
@@ -157,26 +149,27 @@ impl<'a> DurableCallClient<'a> {
         let (account, receiver) = (self.load.account(self.number), self.load.receiver_key(self.number));
         let (mut sent, mut ranges, mut random) =
             (0, BalanceRanges::default(), Random::new(0, self.number as u64));
-        self.start_chain(0, (PAUSE_MS, RUNS))?;
+        self.start_chain(0, PAUSE_MS, RUNS)?;
         while !done.load(Ordering::Relaxed) {
             sent += 1;
-            let accounts = (random.below(ACCOUNTS), random.below(ACCOUNTS));
-            ranges.record(accounts, &self.pay(accounts));
+            let (from, to) = (random.below(ACCOUNTS), random.below(ACCOUNTS));
+            ranges.record(from, to, &self.pay(from, to));
             self.write(
                 POSTED,
                 &account,
-                ("send", &format!("- {receiver} note {sent}")),
+                "send",
+                &format!("- {receiver} note {sent}"),
                 &format!("line-{sent}"),
             )?;
             if sent % LINES_PER_CHAIN == 0 {
-                self.start_chain(sent / LINES_PER_CHAIN, (0, IMMEDIATE_RUNS))?;
+                self.start_chain(sent / LINES_PER_CHAIN, 0, IMMEDIATE_RUNS)?;
             }
             thread::sleep(PAUSE);
         }
         Ok((sent, ranges))
     }
 
-    fn pay(&mut self, (from, to): (usize, usize)) -> AttemptOutcome {
+    fn pay(&mut self, from: usize, to: usize) -> AttemptOutcome {
         let (key, body) = (self.load.account(from), format!("{} 1", self.load.account(to)));
         let (method, body) = ("pay", body.as_bytes());
         self.send(&Attempt {
@@ -189,9 +182,9 @@ impl<'a> DurableCallClient<'a> {
         })
     }
 
-    fn start_chain(&mut self, chain: u64, (pause_ms, runs): (u32, u32)) -> Result<()> {
+    fn start_chain(&mut self, chain: u64, pause_ms: u32, runs: u32) -> Result<()> {
         let timer = format!("again +{pause_ms} again {pause_ms} {runs}");
-        self.write(TIMED, &self.load.chain_key(self.number, chain), ("set", &timer), "timer")
+        self.write(TIMED, &self.load.chain_key(self.number, chain), "set", &timer, "timer")
     }
 
     /// Sends a call to the next node.
@@ -200,13 +193,13 @@ impl<'a> DurableCallClient<'a> {
         attempt.send(&self.http, &self.load.nodes[self.sequence % self.load.nodes.len()])
     }
 
-    fn write(&mut self, workload: &str, key: &str, (method, body): (&str, &str), name: &str) -> Result<()> {
+    fn write(&mut self, workload: &str, key: &str, method: &str, body: &str, name: &str) -> Result<()> {
         let idempotency = format!("{key}-{name}");
-        self.call(workload, key, (method, body), Some(&idempotency)).map(drop)
+        self.call(workload, key, method, body, Some(&idempotency)).map(drop)
     }
 
     fn read(&mut self, workload: &str, key: &str, method: &str) -> Result<Reply> {
-        self.call(workload, key, (method, ""), None)
+        self.call(workload, key, method, "", None)
     }
 
     /// Retries a call until it gets a reply.
@@ -214,7 +207,8 @@ impl<'a> DurableCallClient<'a> {
         &mut self,
         workload: &str,
         key: &str,
-        (method, body): (&str, &str),
+        method: &str,
+        body: &str,
         idempotency: Option<&str>,
     ) -> Result<Reply> {
         let attempt = Attempt {
@@ -232,7 +226,7 @@ impl<'a> DurableCallClient<'a> {
                 AttemptOutcome::NotExecuted(error_text) | AttemptOutcome::Unknown(error_text) => error_text,
             };
             if started.elapsed() > RETRY_MAX {
-                bail!("{method} for {key} was not answered within {RETRY_MAX:?}; the last: {error_text}");
+                bail!("{method} for {key} got no reply within {RETRY_MAX:?}; last error: {error_text}");
             }
             thread::sleep(PAUSE);
         }

@@ -36,9 +36,9 @@ impl ExternalServers {
     pub fn start(ip: Ipv4Addr, names: &[(&str, Ipv4Addr)]) -> Result<ExternalServers> {
         let names: BTreeMap<String, Ipv4Addr> =
             names.iter().map(|(name, address)| ((*name).to_owned(), *address)).collect();
-        let dns = UdpSocket::bind((ip, DNS_PORT)).context("the name server")?;
+        let dns = UdpSocket::bind((ip, DNS_PORT)).context("cannot bind the name server")?;
         dns.set_read_timeout(Some(POLL_INTERVAL))?;
-        let web = TcpListener::bind((ip, HTTP_PORT)).context("the web server")?;
+        let web = TcpListener::bind((ip, HTTP_PORT)).context("cannot bind the web server")?;
         let stop = Arc::new(AtomicBool::new(false));
         let (dns_stop, web_stop) = (Arc::clone(&stop), Arc::clone(&stop));
         let servers = vec![

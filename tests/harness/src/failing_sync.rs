@@ -47,21 +47,21 @@ impl FailingSync {
 
     /// Makes every later fdatasync of the process fail.
     pub fn fail(&self) -> Result<()> {
-        fs::write(&self.trigger, "").context("the trigger")
+        fs::write(&self.trigger, "").context("cannot write the trigger file")
     }
 
     /// Blocks every fdatasync of the process until [`FailingSync::resume`].
     pub fn hang(&self) -> Result<()> {
-        fs::write(&self.hang_trigger, "").context("the trigger")
+        fs::write(&self.hang_trigger, "").context("cannot write the trigger file")
     }
 
     /// Lets blocked calls complete.
     pub fn resume(&self) -> Result<()> {
-        fs::remove_file(&self.hang_trigger).context("the trigger")
+        fs::remove_file(&self.hang_trigger).context("cannot write the trigger file")
     }
 
     /// Undoes [`FailingSync::fail`].
     pub fn heal(&self) -> Result<()> {
-        fs::remove_file(&self.trigger).context("the trigger")
+        fs::remove_file(&self.trigger).context("cannot write the trigger file")
     }
 }

@@ -152,7 +152,7 @@ impl Fault {
                 let leader = cluster.leader()?;
                 let mut non_leaders = (0..cluster.size()).filter(|index| *index != leader);
                 let (Some(one), Some(other)) = (non_leaders.next(), non_leaders.next()) else {
-                    bail!("two nodes can only be apart where there is a third")
+                    bail!("a partition between two nodes needs a third node")
                 };
                 Cut::between(one, other).into()
             }
@@ -161,7 +161,7 @@ impl Fault {
             Self::FailedSync => {
                 FailingSync::in_directory(cluster.directory()).fail()?;
                 let status = cluster.node_mut(victim).wait_for_exit(EXIT_MAX)?;
-                ensure!(status.code() == Some(EXIT_DISK_FAILED), "it ended with {status}");
+                ensure!(status.code() == Some(EXIT_DISK_FAILED), "the node exited with {status}");
                 Vec::new()
             }
             Self::FullDisk => {

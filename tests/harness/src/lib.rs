@@ -9,6 +9,7 @@
 //! - [`http`]: an HTTP client for the node API.
 //! - [`epoch_checker`]: checks that replies agree on owners and epochs.
 //! - [`command_line`]: runs the CLI; `cluster_cli` runs it against a cluster.
+//! - [`clients`]: runs the client threads of a load.
 //! - [`load`]: a counter load in which every correct reply is known in advance.
 //! - [`sums`]: a load of additions without idempotency keys.
 //! - [`history`]: operation histories and a linearizability checker.
@@ -42,6 +43,7 @@
 pub mod artefacts;
 pub mod bank;
 pub mod capability;
+pub mod clients;
 pub mod cluster;
 mod cluster_cli;
 pub mod command_line;

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 
+use crate::clients::run_clients_during;
 use crate::epoch_checker::EpochChecker;
 use crate::http::HttpClient;
 use crate::http::call_path;
@@ -74,7 +75,7 @@ impl LoadReport {
     /// Checks that every reply was correct. Failed calls are allowed.
     pub fn verify_safety(&self) -> Result<()> {
         let wrong = self.violations.len();
-        ensure!(wrong == 0, "{wrong} wrong answers, the first: {}", self.violations[0]);
+        ensure!(wrong == 0, "{wrong} incorrect replies, the first: {}", self.violations[0]);
         self.epochs.verify()
     }
 }
@@ -97,33 +98,28 @@ impl<'a> CounterLoad<'a> {
     pub fn wait_for_calls(&self, count: u64, timeout: Duration) -> Result<()> {
         let completed = || self.completed.iter().map(|completed| completed.load(Ordering::Relaxed));
         let initial: Vec<u64> = completed().collect();
-        until("calls of each client to be answered", timeout, || {
+        until("every client to get replies", timeout, || {
             let answered: Vec<u64> =
                 completed().zip(&initial).map(|(completed, initial)| completed - initial).collect();
-            ensure!(answered.iter().all(|answered| *answered >= count), "{answered:?} of {count} are");
+            ensure!(
+                answered.iter().all(|answered| *answered >= count),
+                "replies per client: {answered:?}, expected {count}"
+            );
             Ok(())
         })
     }
 
     /// Runs the load during `action`.
     pub fn run_during<T>(&self, action: impl FnOnce() -> Result<T>) -> Result<(T, LoadReport)> {
-        let (done, aborted) = (AtomicBool::new(false), AtomicBool::new(false));
-        thread::scope(|scope| {
-            let clients: Vec<_> = (0..self.completed.len())
-                .map(|number| {
-                    let (done, aborted) = (&done, &aborted);
-                    scope.spawn(move || self.client(number, done, aborted))
-                })
-                .collect();
-            let result = action();
-            aborted.store(result.is_err(), Ordering::Relaxed);
-            done.store(true, Ordering::Relaxed);
-            let mut report = LoadReport::default();
-            for client in clients {
-                report.merge(client.join().map_err(|_| anyhow!("a client panicked"))??)?;
-            }
-            Ok((result?, report))
-        })
+        let aborted = AtomicBool::new(false);
+        let (result, reports) = run_clients_during(
+            0..self.completed.len(),
+            |number, done| self.client(number, done, &aborted),
+            || action().inspect_err(|_| aborted.store(true, Ordering::Relaxed)),
+        )?;
+        let mut report = LoadReport::default();
+        reports.into_iter().try_for_each(|client_report| report.merge(client_report))?;
+        Ok((result, report))
     }
 
     fn client(&self, number: usize, done: &AtomicBool, aborted: &AtomicBool) -> Result<LoadReport> {
@@ -198,7 +194,7 @@ impl<'a> CounterLoad<'a> {
                 let stamp = reply.owner_stamp();
                 let expected = format!("{least}, or up to {} more", counter.unknown);
                 report.violations.push(format!(
-                    "{method} {} said {:?}, must be {expected} ({stamp:?})",
+                    "{method} {} returned {:?}, expected {expected} ({stamp:?})",
                     counter.key,
                     reply.text()
                 ));

@@ -31,11 +31,11 @@ impl NameServer {
             .args(["--bind-interfaces", "--user=root", &format!("--listen-address={address}")])
             .args(records);
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let mut server = NameServer(child.context("`dnsmasq` cannot be started")?);
-        until("the name server", READY_MAX, || {
-            ensure!(server.0.try_wait()?.is_none(), "it has ended");
+        let mut server = NameServer(child.context("cannot start `dnsmasq`")?);
+        until("cannot bind the name server", READY_MAX, || {
+            ensure!(server.0.try_wait()?.is_none(), "dnsmasq exited");
             // If the port can still be bound, `dnsmasq` is not listening yet.
-            ensure!(UdpSocket::bind((address, DNS_PORT)).is_err(), "it does not listen yet");
+            ensure!(UdpSocket::bind((address, DNS_PORT)).is_err(), "dnsmasq is not listening yet");
             Ok(())
         })?;
         Ok(server)

@@ -16,7 +16,7 @@ use std::fmt::Write;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -30,9 +30,8 @@ const BRIDGE_HOST: u8 = 254;
 /// The number of subnets tried.
 const TRIES_MAX: u8 = 100;
 
-/// The number of networks that this process has created. The lock is held during creation, so that no two get
-/// the same subnet.
-static COUNT: Mutex<u32> = Mutex::new(0);
+/// The number of networks that this process has created.
+static COUNT: AtomicU32 = AtomicU32::new(0);
 
 /// The namespaces, a bridge and the veth pairs between them. All are deleted on drop.
 #[derive(Debug)]
@@ -84,10 +83,11 @@ impl Cut {
 impl Namespaces {
     /// Creates a network without nodes.
     pub fn new() -> Result<Self> {
-        let mut count = COUNT.lock().unwrap_or_else(PoisonError::into_inner);
+        // Tests run in separate processes. The lock keeps them from choosing the same subnet.
+        let lock = fs::File::create(std::env::temp_dir().join("shardloom-test-networks.lock"))?;
+        lock.lock().context("cannot lock the test networks")?;
         orphans::sweep_networks();
-        let (name, pid) = (orphans::network(*count), std::process::id());
-        *count += 1;
+        let (name, pid) = (orphans::network(COUNT.fetch_add(1, Ordering::Relaxed)), std::process::id());
         let routes = run("ip", &["-4", "route", "show", "table", "all"])?;
         let is_free = |network: &u8| !routes.contains(&format!("10.{OCTET}.{network}."));
         let network = (0..TRIES_MAX).map(|attempt| (pid as u8).wrapping_add(attempt)).find(is_free);

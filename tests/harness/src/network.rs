@@ -90,7 +90,7 @@ impl Network {
             Self::Namespaces(namespaces) => Some(namespaces),
             _ => None,
         }
-        .context("only between namespaces can something be cut")
+        .context("only a network of namespaces can be partitioned")
     }
 
     /// Returns the prefix of a node's command line.

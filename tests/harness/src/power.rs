@@ -38,8 +38,8 @@ pub fn cut(cluster: &mut Cluster) -> Result<()> {
         nodes.iter().map(|index| image_path(&cluster.node(*index).data_directory())).collect();
     let frozen: Vec<FrozenImage> = images.into_iter().map(FrozenImage::new).collect::<Result<_>>()?;
     for index in &nodes {
-        let pid = cluster.node(*index).pid().context("it does not run")?;
-        until("every thread halted", HALT_MAX, || check_stopped(pid))?;
+        let pid = cluster.node(*index).pid().context("the node is not running")?;
+        until("every thread to stop", HALT_MAX, || check_stopped(pid))?;
     }
     for index in &nodes {
         let image = image_path(&cluster.node(*index).data_directory());
@@ -49,13 +49,13 @@ pub fn cut(cluster: &mut Cluster) -> Result<()> {
     for (index, frozen) in nodes.iter().zip(frozen) {
         let data = cluster.node(*index).data_directory();
         let image = image_path(&data);
-        let mount = cluster.mount_mut(*index).take().context("its data is on no image")?;
+        let mount = cluster.mount_mut(*index).take().context("the node's data is not on a disk image")?;
         mount.unmount()?;
         drop(frozen);
         fs::rename(image.with_extension("cut"), &image)?;
         *cluster.mount_mut(*index) = Some(Mount::image(&image, &data)?);
         let survived = fs::read_to_string(data.join(UNSYNCED)).is_ok_and(|text| text == UNSYNCED_CONTENTS);
-        ensure!(!survived, "the image of node {index} holds what nobody synced: no power was cut");
+        ensure!(!survived, "the image of node {index} holds unsynced data, so the power loss had no effect");
     }
     Ok(())
 }
@@ -113,5 +113,5 @@ fn copy(image: &Path, to: &Path) -> Result<()> {
             return Ok(());
         }
     }
-    bail!("it changed while it was copied, {COPIES_MAX} times")
+    bail!("the image changed during each of {COPIES_MAX} copies")
 }

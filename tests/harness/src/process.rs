@@ -66,7 +66,7 @@ impl NodeProcess {
     /// Starts the node with its addresses and `flags`. Fails if it is already running.
     pub fn start(&mut self, flags: &[String]) -> Result<()> {
         if self.child.is_some() {
-            bail!("node {} runs already", self.index);
+            bail!("node {} is already running", self.index);
         }
         let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
         let binary = self.binary.clone().map_or_else(artefacts::binary, Ok)?;
@@ -86,13 +86,13 @@ impl NodeProcess {
         clean_environment(&mut command, &self.directory);
         command.envs(self.environment.iter().cloned());
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        self.child = Some(command.spawn().context("the node's process")?);
+        self.child = Some(command.spawn().context("cannot start the node")?);
         Ok(())
     }
 
     /// Kills the process with SIGKILL. Unlike in a power loss, the kernel retains unsynced writes.
     pub fn kill(&mut self) -> Result<()> {
-        let mut child = self.child.take().context("it does not run")?;
+        let mut child = self.child.take().context("the node is not running")?;
         child.kill()?;
         child.wait()?;
         Ok(())
@@ -116,9 +116,9 @@ impl NodeProcess {
 
     /// Waits for the process to exit on its own.
     pub fn wait_for_exit(&mut self, timeout: Duration) -> Result<ExitStatus> {
-        let child = self.child.as_mut().context("it does not run")?;
+        let child = self.child.as_mut().context("the node is not running")?;
         let what = format!("the end of node {}", self.index);
-        let status = until(&what, timeout, || child.try_wait()?.context("it still runs"))?;
+        let status = until(&what, timeout, || child.try_wait()?.context("the process is still running"))?;
         self.child = None;
         Ok(status)
     }
@@ -141,8 +141,8 @@ impl NodeProcess {
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
-        let child = self.child.as_ref().context("it does not run")?;
-        let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).context("its process id")?;
+        let child = self.child.as_ref().context("the node is not running")?;
+        let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).context("invalid process ID")?;
         Ok(kill_process(pid, signal)?)
     }
 }

@@ -64,10 +64,10 @@ impl Proxy {
     fn start(command: &mut Command, address: SocketAddr) -> Result<Proxy> {
         let program = command.get_program().to_string_lossy().into_owned();
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn();
-        let mut proxy = Proxy(child.with_context(|| format!("`{program}` cannot be started"))?);
+        let mut proxy = Proxy(child.with_context(|| format!("cannot start `{program}`"))?);
         until(&format!("{program} to listen"), READY_MAX, || {
-            ensure!(proxy.0.try_wait()?.is_none(), "it has ended");
-            TcpStream::connect(address).map(drop).context("nobody listens yet")
+            ensure!(proxy.0.try_wait()?.is_none(), "dnsmasq exited");
+            TcpStream::connect(address).map(drop).context("the proxy is not listening yet")
         })?;
         Ok(proxy)
     }

@@ -22,7 +22,7 @@ pub struct RawReply {
 
 /// Sends a request head and a body of zeros. Stops early if the node responds or closes the connection.
 pub fn send(address: SocketAddr, head: &[u8], body_bytes: u64, timeout: Duration) -> Result<RawReply> {
-    let mut stream = TcpStream::connect_timeout(&address, timeout).context("no connection")?;
+    let mut stream = TcpStream::connect_timeout(&address, timeout).context("cannot connect")?;
     stream.set_write_timeout(Some(timeout))?;
     stream.set_read_timeout(Some(timeout))?;
     stream.write_all(head)?;

@@ -13,12 +13,13 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::cluster::{Cluster, EXIT_MAX};
 
@@ -129,7 +130,7 @@ impl Relay {
     /// Stops dropping packets. Fails if none were dropped.
     pub fn heal(&self) -> Result<()> {
         *self.shared.blocked_peer() = None;
-        ensure!(self.shared.lost.load(Ordering::Relaxed) > 0, "no answer was lost");
+        ensure!(self.shared.lost.load(Ordering::Relaxed) > 0, "no reply was dropped");
         Ok(())
     }
 }
@@ -156,16 +157,23 @@ impl Drop for Relay {
 }
 
 impl RelayState {
-    fn blocked_peer(&self) -> std::sync::MutexGuard<'_, Option<IpAddr>> {
-        self.blocked_peer.lock().unwrap_or_else(PoisonError::into_inner)
+    fn blocked_peer(&self) -> MutexGuard<'_, Option<IpAddr>> {
+        self.blocked_peer.lock()
     }
 
-    fn held(&self) -> std::sync::MutexGuard<'_, HoldQueues> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    fn held(&self) -> MutexGuard<'_, HoldQueues> {
+        self.held.lock()
     }
 
-    fn send_or_hold(&self, link: (IpAddr, Direction), socket: &Arc<UdpSocket>, to: SocketAddr, bytes: &[u8]) {
-        if let Some(queue) = self.held().get_mut(&link) {
+    fn send_or_hold(
+        &self,
+        peer: IpAddr,
+        direction: Direction,
+        socket: &Arc<UdpSocket>,
+        to: SocketAddr,
+        bytes: &[u8],
+    ) {
+        if let Some(queue) = self.held().get_mut(&(peer, direction)) {
             if queue.len() < HELD_PACKETS_MAX {
                 queue.push(HeldPacket {
                     socket: Arc::clone(socket),
@@ -198,7 +206,7 @@ impl RelayState {
                     Err(_) => continue,
                 },
             };
-            self.send_or_hold((peer.ip(), Direction::Inbound), upstream, self.node, &datagram[..bytes]);
+            self.send_or_hold(peer.ip(), Direction::Inbound, upstream, self.node, &datagram[..bytes]);
         }
         for (_, back) in peers.into_values() {
             let _ = back.join();
@@ -218,7 +226,8 @@ impl RelayState {
                     state.lost.fetch_add(1, Ordering::Relaxed);
                 } else {
                     state.send_or_hold(
-                        (peer.ip(), Direction::Outbound),
+                        peer.ip(),
+                        Direction::Outbound,
                         &state.socket,
                         peer,
                         &datagram[..bytes],

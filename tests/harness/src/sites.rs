@@ -32,19 +32,21 @@ impl Sites {
     /// Waits until the voters are stable, and then assigns the nodes to sites.
     pub fn split(cluster: &Cluster) -> Result<Sites> {
         let mut before: Option<(Instant, Vec<String>)> = None;
-        until("five voters that stay so", READY_MAX, || {
+        until("a stable set of five voters", READY_MAX, || {
             let status = cluster.status(cluster.first_running()?)?;
-            let leader = status.leader.context("nobody leads")?;
+            let leader = status.leader.context("there is no leader")?;
             let voters =
                 status.nodes.iter().filter(|node| node.role != NodeRole::Learner).map(|node| node.id.clone());
             let voters: Vec<String> = [leader].into_iter().chain(voters).collect();
             // The leader is listed twice.
-            ensure!(voters.len() == VOTERS + 1, "{voters:?} vote");
+            ensure!(voters.len() == VOTERS + 1, "the voters are {voters:?}");
             match &before {
-                Some((since, same)) if *same == voters => ensure!(since.elapsed() >= SETTLED, "since now"),
+                Some((since, same)) if *same == voters => {
+                    ensure!(since.elapsed() >= SETTLED, "the voters changed recently")
+                }
                 _ => {
                     before = Some((Instant::now(), voters.clone()));
-                    ensure!(false, "they have changed");
+                    ensure!(false, "the voters have changed");
                 }
             }
             let voters: Vec<usize> = voters.iter().map(|id| cluster.index_of(id)).collect::<Result<_>>()?;
@@ -67,9 +69,9 @@ impl Sites {
     pub fn watch(&self, cluster: &Cluster, duration: Duration) -> Result<()> {
         let started = Instant::now();
         until("a leader on the larger site", duration, || {
-            let leader = cluster.status(self.larger[0])?.leader.context("nobody leads")?;
+            let leader = cluster.status(self.larger[0])?.leader.context("there is no leader")?;
             let leader = cluster.index_of(&leader)?;
-            ensure!(self.larger.contains(&leader), "node {leader} leads, as before");
+            ensure!(self.larger.contains(&leader), "node {leader} is still the leader");
             Ok(())
         })?;
         while started.elapsed() < duration {

@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use crate::clients::run_clients_during;
 use crate::http::HttpClient;
 use crate::http::call_path;
 use crate::wait::until;
@@ -86,19 +87,11 @@ impl SumLoad {
     /// Runs the load during `action`, and returns the outcomes by key. Fails if a node sends a malformed
     /// reply.
     pub fn run_during<T>(&self, action: impl FnOnce() -> Result<T>) -> Result<(T, SumReport)> {
-        let done = AtomicBool::new(false);
-        thread::scope(|scope| {
-            let done = &done;
-            let clients: Vec<_> =
-                (0..self.clients).map(|number| scope.spawn(move || self.client(number, done))).collect();
-            let result = action();
-            done.store(true, Ordering::Relaxed);
-            let mut report = SumReport::default();
-            for client in clients {
-                report.merge(&client.join().map_err(|_| anyhow!("a client panicked"))??);
-            }
-            result.map(|result| (result, report))
-        })
+        let (result, reports) =
+            run_clients_during(0..self.clients, |number, done| self.client(number, done), action)?;
+        let mut report = SumReport::default();
+        reports.iter().for_each(|client_report| report.merge(client_report));
+        Ok((result, report))
     }
 
     /// Repeatedly adds 1 to a sum. Also creates and deletes a second row, so that the size of the state goes
@@ -154,7 +147,7 @@ impl SumLoad {
             let found = self.read_sum(key)?;
             ensure!(
                 (*acknowledged..=acknowledged + unknown + late).contains(&found),
-                "{}, {key}: {found} calls count, {acknowledged} were acknowledged, and {} are in doubt",
+                "{}, {key}: {found} calls took effect, {acknowledged} were acknowledged, and {} are unknown",
                 self.workload,
                 unknown + late
             );

@@ -27,10 +27,10 @@ pub fn until<T>(what: &str, timeout: Duration, mut condition: impl FnMut() -> Re
         match condition() {
             Ok(found) => return Ok(found),
             Err(error) if error.is::<FatalError>() => {
-                return Err(error.context(format!("waited for this: {what}")));
+                return Err(error.context(format!("while waiting for {what}")));
             }
             Err(error) if Instant::now() >= deadline => {
-                bail!("waited {timeout:?} for this: {what}; seen last: {error:#}")
+                bail!("timed out after {timeout:?} waiting for {what}; last error: {error:#}")
             }
             Err(_) => thread::sleep(POLL_INTERVAL),
         }
@@ -44,9 +44,9 @@ mod tests {
     #[test]
     fn returns_when_condition_holds() {
         let mut polls = 0;
-        let third = until("the third look", Duration::from_secs(5), || {
+        let third = until("the third poll", Duration::from_secs(5), || {
             polls += 1;
-            if polls == 3 { Ok(polls) } else { bail!("look {polls}") }
+            if polls == 3 { Ok(polls) } else { bail!("poll {polls}") }
         });
         assert_eq!(third.unwrap(), 3);
     }
@@ -54,7 +54,7 @@ mod tests {
     #[test]
     fn fatal_error_ends_wait_immediately() {
         let started = Instant::now();
-        let waited = until("news", Duration::from_secs(60), || -> Result<()> {
+        let waited = until("a notification", Duration::from_secs(60), || -> Result<()> {
             Err(FatalError("gone".into()).into())
         });
         assert!(format!("{:#}", waited.unwrap_err()).contains("gone"));

@@ -37,6 +37,6 @@ impl WrongClock {
     pub fn set_offset(&self, seconds: i64) -> Result<()> {
         // Write in place, because the node has memory-mapped the file.
         let mut file = OpenOptions::new().create(true).truncate(false).write(true).open(&self.0)?;
-        file.write_all(&seconds.to_ne_bytes()).context("the clock's file")
+        file.write_all(&seconds.to_ne_bytes()).context("cannot write the clock file")
     }
 }

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
+use shardloom_harness::clients::run_clients_during;
 use shardloom_harness::cluster::Cluster;
-use shardloom_harness::http::call_path;
 
-use super::connection::Connection;
+use super::connection::{Connection, encode_call};
 use super::samples::Samples;
 
 /// The interval between calls. Latency is measured from the scheduled time, so a stall counts against every
@@ -23,38 +23,23 @@ pub(super) fn measure_calls_during<T>(
     workload: &str,
     work: impl FnOnce() -> Result<T>,
 ) -> Result<(T, Samples)> {
-    let (mut connection, is_done) =
-        (Connection::open(cluster.node(0).addresses.http)?, AtomicBool::new(false));
-    thread::scope(|scope| {
-        let calls = scope.spawn(|| -> Result<Samples> {
-            let (started, mut samples) = (Instant::now(), Samples::default());
-            for number in (0..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
-                let due = started + CALL_INTERVAL * number;
-                thread::sleep(due.saturating_duration_since(Instant::now()));
-                connection.exchange(&encode_call(
-                    workload,
-                    &format!("plain-{}", number % KEYS),
-                    "move",
-                    "",
-                ))?;
-                samples.add(due.elapsed());
-            }
-            Ok(samples)
-        });
-        let result = work();
-        is_done.store(true, Ordering::Relaxed);
-        Ok((result?, calls.join().map_err(|_| anyhow!("the caller panicked"))??))
-    })
-}
-
-/// Encodes a call as an HTTP request.
-pub(super) fn encode_call(workload: &str, key: &str, method: &str, body: &str) -> Vec<u8> {
-    let (path, bytes) = (call_path(workload, key, method), body.len());
-    format!("POST {path} HTTP/1.1\r\nhost: bench\r\ncontent-length: {bytes}\r\n\r\n{body}").into_bytes()
+    let connection = Connection::open(cluster.node(0).addresses.http)?;
+    let client = |mut connection: Connection, done: &AtomicBool| {
+        let (started, mut latencies) = (Instant::now(), Vec::new());
+        for number in (0..).take_while(|_| !done.load(Ordering::Relaxed)) {
+            let due = started + CALL_INTERVAL * number;
+            thread::sleep(due.saturating_duration_since(Instant::now()));
+            let key = format!("plain-{}", number % KEYS);
+            connection.exchange(&encode_call(workload, &key, "move", ""))?;
+            latencies.push(due.elapsed());
+        }
+        Ok(latencies)
+    };
+    let (result, latencies) = run_clients_during([connection], client, work)?;
+    Ok((result, latencies.into_iter().flatten().collect()))
 }
 
 /// Formats the p50 and p99.
 pub(super) fn format_percentiles(samples: &Samples) -> String {
-    let ms = |share| samples.quantile(share).as_secs_f64() * 1000.0;
-    format!("p50 {:.1} ms, p99 {:.1} ms", ms(0.5), ms(0.99))
+    format!("p50 {:.1} ms, p99 {:.1} ms", samples.quantile_ms(0.5), samples.quantile_ms(0.99))
 }

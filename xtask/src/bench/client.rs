@@ -23,7 +23,7 @@ use shardloom_harness::http::call_path;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-use super::samples::Samples;
+use super::samples::Rounds;
 use super::start_cluster;
 
 /// The guest that is called, and its workload name.
@@ -65,13 +65,17 @@ enum ClientKind {
 /// The results of one client kind in one case, over all rounds.
 #[derive(Default)]
 struct ClientStats {
-    rates: Vec<f64>,
-    latencies: Samples,
+    rounds: Rounds,
     direct: usize,
     calls: usize,
 }
 
-type ClientResults = BTreeMap<(&'static str, usize, &'static str), ClientStats>;
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ClientCase {
+    method: &'static str,
+    callers: usize,
+    kind: &'static str,
+}
 
 /// The latency of each measured call, and the number of calls that were run by the node that received them.
 type CallerSamples = (Vec<Duration>, usize);
@@ -89,7 +93,7 @@ impl ClientBench {
             ClientKind::AnyNode { http: HttpClient::builder(TokioExecutor::new()).build_http(), nodes },
         ];
         drop(inside);
-        let mut cases = ClientResults::default();
+        let mut cases = BTreeMap::<ClientCase, ClientStats>::new();
         for round in 1..=self.rounds {
             for callers in &self.callers {
                 for method in ["put", "get"] {
@@ -97,21 +101,22 @@ impl ClientBench {
                         let (latencies, direct) = runtime
                             .block_on(self.measure(kind, method, *callers))
                             .with_context(|| format!("{} {method} by {callers} callers", kind.name()))?;
-                        let case = cases.entry((method, *callers, kind.name())).or_default();
-                        case.rates.push(latencies.len() as f64 / self.seconds as f64);
-                        case.calls += latencies.len();
-                        case.direct += direct;
-                        latencies.into_iter().for_each(|latency| case.latencies.add(latency));
+                        let stats = cases
+                            .entry(ClientCase { method, callers: *callers, kind: kind.name() })
+                            .or_default();
+                        stats.calls += latencies.len();
+                        stats.direct += direct;
+                        stats.rounds.add(latencies, self.seconds);
                     }
                 }
             }
             eprintln!("round {round} of {} done", self.rounds);
         }
         if self.json {
-            let values: Vec<Value> = cases.iter().map(|(key, case)| case.to_json(key)).collect();
+            let values: Vec<Value> = cases.iter().map(|(case, stats)| stats.to_json(case)).collect();
             println!("{}", serde_json::to_string_pretty(&values)?);
         } else {
-            cases.iter().for_each(|(key, case)| println!("{}", case.format_line(key)));
+            cases.iter().for_each(|(case, stats)| println!("{}", stats.format_line(case)));
         }
         Ok(())
     }
@@ -150,7 +155,7 @@ impl ClientKind {
     }
 
     /// Makes a call. Returns whether the node that received it also ran it.
-    async fn call(&self, (method, key, value): (&str, &str, &Bytes), sequence: usize) -> Result<bool> {
+    async fn call(&self, method: &str, key: &str, value: &Bytes, sequence: usize) -> Result<bool> {
         match self {
             ClientKind::Client(client) => {
                 let call = Call::new(KV, key).method(method).body(value.clone());
@@ -165,7 +170,7 @@ impl ClientKind {
                 let (head, body) = reply.into_parts();
                 let body = body.collect().await?.to_bytes();
                 ensure!(head.status.is_success(), "{}: {}", head.status, String::from_utf8_lossy(&body));
-                let ran_by = head.headers.get(OWNER).context("a reply names no owner")?.to_str()?;
+                let ran_by = head.headers.get(OWNER).context("the reply does not name an owner")?.to_str()?;
                 Ok(ran_by.parse::<SocketAddr>()? == address)
             }
         }
@@ -185,7 +190,7 @@ async fn run_caller(
     let empty = Bytes::new();
     if method == "get" {
         for (sequence, key) in keys.iter().enumerate() {
-            kind.call(("put", key, &value), sequence).await?;
+            kind.call("put", key, &value, sequence).await?;
         }
     }
     let body = if method == "put" { &value } else { &empty };
@@ -193,7 +198,7 @@ async fn run_caller(
     while !done.load(Ordering::Relaxed) {
         sequence += 1;
         let started = Instant::now();
-        let was_direct = kind.call((method, &keys[sequence % KEYS], body), sequence).await?;
+        let was_direct = kind.call(method, &keys[sequence % KEYS], body, sequence).await?;
         if is_measuring.load(Ordering::Relaxed) {
             latencies.push(started.elapsed());
             direct += usize::from(was_direct);
@@ -203,32 +208,26 @@ async fn run_caller(
 }
 
 impl ClientStats {
-    /// Returns the median calls per second over all rounds.
-    fn rate(&self) -> f64 {
-        let mut rates = self.rates.clone();
-        rates.sort_by(f64::total_cmp);
-        rates.get(rates.len() / 2).copied().unwrap_or_default()
-    }
-
     fn direct_share(&self) -> f64 {
         self.direct as f64 / self.calls.max(1) as f64
     }
 
-    fn format_line(&self, (method, callers, kind): &(&'static str, usize, &'static str)) -> String {
-        let ms = |share| self.latencies.quantile(share).as_secs_f64() * 1000.0;
+    fn format_line(&self, case: &ClientCase) -> String {
+        let ClientCase { method, callers, kind } = case;
         format!(
             "{method:<4} {callers:>4} callers  {kind:<15} {:>8.0} /s   p50 {:>7.2} ms   p99 {:>7.2} ms   {:>5.1} % run by the node that was asked",
-            self.rate(),
-            ms(0.5),
-            ms(0.99),
+            self.rounds.rate(),
+            self.rounds.latencies.quantile_ms(0.5),
+            self.rounds.latencies.quantile_ms(0.99),
             self.direct_share() * 100.0,
         )
     }
 
-    fn to_json(&self, (method, callers, kind): &(&'static str, usize, &'static str)) -> Value {
-        json!({ "op": method, "callers": callers, "way": kind, "per_second": self.rate(), "rounds": self.rates,
-                "p50_us": self.latencies.quantile(0.5).as_micros() as u64,
-                "p99_us": self.latencies.quantile(0.99).as_micros() as u64,
+    fn to_json(&self, case: &ClientCase) -> Value {
+        let ClientCase { method, callers, kind } = case;
+        json!({ "op": method, "callers": callers, "way": kind, "per_second": self.rounds.rate(), "rounds": self.rounds.rates,
+                "p50_us": self.rounds.latencies.quantile_us(0.5),
+                "p99_us": self.rounds.latencies.quantile_us(0.99),
                 "direct_share": self.direct_share() })
     }
 }

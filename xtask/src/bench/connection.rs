@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use shardloom_harness::http::call_path;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a response head.
@@ -37,7 +38,7 @@ impl Connection {
             let (name, value) = line.split_once(':')?;
             name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>().ok()).flatten()
         });
-        let length = length.with_context(|| format!("a reply without a length: {head}"))?;
+        let length = length.with_context(|| format!("the response has no content-length: {head}"))?;
         let is_ok = status.contains(" 200 ");
         let status = if is_ok { String::new() } else { status.to_owned() };
         self.body.resize(length, 0);
@@ -61,8 +62,14 @@ impl Connection {
         while !self.head.ends_with(b"\r\n\r\n") {
             self.stream.read_exact(&mut byte)?;
             self.head.push(byte[0]);
-            ensure!(self.head.len() <= HEAD_BYTES_MAX, "the head of a reply does not end");
+            ensure!(self.head.len() <= HEAD_BYTES_MAX, "the response head is too long");
         }
         Ok(())
     }
+}
+
+/// Encodes a call as an HTTP request.
+pub(super) fn encode_call(workload: &str, key: &str, method: &str, body: &str) -> Vec<u8> {
+    let (path, bytes) = (call_path(workload, key, method), body.len());
+    format!("POST {path} HTTP/1.1\r\nhost: bench\r\ncontent-length: {bytes}\r\n\r\n{body}").into_bytes()
 }

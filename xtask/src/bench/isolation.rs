@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
 use shardloom_api::nodes::NodeState;
+use shardloom_harness::clients::join_client;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::HttpClient;
 use shardloom_harness::http::call_path;
@@ -85,13 +86,12 @@ impl IsolationBench {
     /// Measures the neighbours' latency while `method` is called. An unknown method measures the baseline.
     fn measure(&self, cluster: &Cluster, method: &'static str) -> Result<IsolationStats> {
         let (done, faults) = (AtomicBool::new(false), AtomicU64::new(0));
-        let nodes: Vec<String> = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
-        let mut latencies = Samples::default();
+        let nodes = cluster.urls();
         let results: Result<Vec<Vec<Duration>>> = thread::scope(|scope| {
             let neighbours: Vec<_> = (0..NEIGHBOURS)
                 .map(|number| {
                     let (nodes, done) = (&nodes, &done);
-                    scope.spawn(move || run_neighbour(nodes, (WORKLOAD, "get"), number, done))
+                    scope.spawn(move || run_neighbour(nodes, "get", number, done))
                 })
                 .collect();
             for caller in 0..if METHODS.contains(&method) { CALLERS } else { 0 } {
@@ -100,12 +100,9 @@ impl IsolationBench {
             }
             thread::sleep(Duration::from_secs(self.seconds));
             done.store(true, Ordering::Relaxed);
-            neighbours
-                .into_iter()
-                .map(|handle| handle.join().map_err(|_| anyhow!("a caller panicked"))?)
-                .collect()
+            neighbours.into_iter().map(|handle| join_client(handle)?).collect()
         });
-        results?.into_iter().flatten().for_each(|latency| latencies.add(latency));
+        let latencies = results?.into_iter().flatten().collect();
         Ok(IsolationStats { method, faults: faults.into_inner(), latencies })
     }
 }
@@ -113,12 +110,12 @@ impl IsolationBench {
 /// Calls one key of a well-behaved guest and returns the latencies. Every call must succeed.
 pub(super) fn run_neighbour(
     nodes: &[String],
-    (workload, method): (&str, &str),
+    method: &str,
     number: usize,
     done: &AtomicBool,
 ) -> Result<Vec<Duration>> {
     let http = HttpClient::with_connections(1);
-    let path = call_path(workload, &format!("neighbour-{number}"), method);
+    let path = call_path(WORKLOAD, &format!("neighbour-{number}"), method);
     let (mut latencies, mut due, mut sequence) = (Vec::new(), Instant::now(), number);
     while !done.load(Ordering::Relaxed) {
         thread::sleep(due.saturating_duration_since(Instant::now()));
@@ -146,20 +143,19 @@ fn misbehave(nodes: &[String], method: &str, caller: usize, done: &AtomicBool, f
 
 impl IsolationStats {
     fn format_line(&self, base: Duration) -> String {
-        let ms = |share| self.latencies.quantile(share).as_secs_f64() * 1000.0;
         let times = self.latencies.quantile(0.99).as_secs_f64() / base.as_secs_f64();
         format!(
             "{:<14} {:>7} calls of it   neighbours' p50 {:>7.2} ms   p99 {:>7.2} ms   {times:>5.1} times quiet",
             self.method,
             self.faults,
-            ms(0.5),
-            ms(0.99)
+            self.latencies.quantile_ms(0.5),
+            self.latencies.quantile_ms(0.99)
         )
     }
 
     fn to_json(&self) -> Value {
         json!({ "method": self.method, "calls": self.faults,
-                "p50_us": self.latencies.quantile(0.5).as_micros() as u64,
-                "p99_us": self.latencies.quantile(0.99).as_micros() as u64 })
+                "p50_us": self.latencies.quantile_us(0.5),
+                "p99_us": self.latencies.quantile_us(0.99) })
     }
 }

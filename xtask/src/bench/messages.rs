@@ -4,14 +4,14 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::json;
 use shardloom_harness::ClusterOptions;
+use shardloom_harness::clients::run_clients;
 use shardloom_harness::cluster::Cluster;
-use shardloom_harness::http::call_path;
 
-use super::connection::Connection;
+use super::connection::{Connection, encode_call};
 use super::prepare;
 use super::samples::Samples;
 
@@ -43,7 +43,7 @@ impl MessagesBench {
     pub(crate) fn run(self) -> Result<()> {
         prepare()?;
         let cluster = Cluster::start_with(ClusterOptions { shards: self.shards, ..ClusterOptions::new(3)? })?;
-        cluster.wait("the workload deployed", DONE_MAX, |cluster| {
+        cluster.wait("the workload to be deployed", DONE_MAX, |cluster| {
             cluster.deploy(WORKLOAD, WORKLOAD, &["--state-scope", "object"])
         })?;
         // Warm up, because the first calls also create instances.
@@ -54,7 +54,7 @@ impl MessagesBench {
         let (_, calls) = self.call(&cluster, "calls", self.pairs)?;
         let message_ms = one.as_secs_f64() * 1000.0 / f64::from(self.messages);
         let messages = (self.pairs as f64 * f64::from(self.messages)) / many.as_secs_f64();
-        let call_ms = call.quantile(0.5).as_secs_f64() * 1000.0;
+        let call_ms = call.quantile_ms(0.5);
         let pairs = self.pairs;
         if self.json {
             let value = json!({ "message_ms": message_ms, "two_calls_ms": 2.0 * call_ms, "pairs": pairs,
@@ -83,10 +83,10 @@ impl MessagesBench {
             let count = |side: &str| -> Result<u32> {
                 let reply =
                     cluster.call(0, WORKLOAD, &format!("{name}-{pair}-{side}"), "get", b"")?.ensure_ok()?;
-                reply.text().parse().context("a balance")
+                reply.text().parse().context("invalid balance")
             };
             while count("a")? + count("b")? < self.messages + 1 {
-                anyhow::ensure!(started.elapsed() < DONE_MAX, "messages of pair {pair} do not arrive");
+                anyhow::ensure!(started.elapsed() < DONE_MAX, "the messages of pair {pair} did not arrive");
                 thread::sleep(POLL_INTERVAL);
             }
         }
@@ -97,28 +97,18 @@ impl MessagesBench {
     /// second.
     fn call(&self, cluster: &Cluster, name: &str, clients: usize) -> Result<(Samples, f64)> {
         let started = Instant::now();
-        let latencies: Result<Vec<Vec<Duration>>> = thread::scope(|scope| {
-            let client = |client: usize| -> Result<Vec<Duration>> {
-                let address = cluster.node(client % cluster.size()).addresses.http;
-                let mut connection = Connection::open(address)?;
-                let path = call_path(WORKLOAD, &format!("{name}-{client}"), "add");
-                let request = format!("POST {path} HTTP/1.1\r\nhost: bench\r\ncontent-length: 1\r\n\r\n1");
-                let timed = |_| {
-                    let sent = Instant::now();
-                    connection.exchange(request.as_bytes()).map(|()| sent.elapsed())
-                };
-                (0..self.messages).map(timed).collect()
+        let latencies = run_clients(0..clients, |client| -> Result<Vec<Duration>> {
+            let address = cluster.node(client % cluster.size()).addresses.http;
+            let mut connection = Connection::open(address)?;
+            let request = encode_call(WORKLOAD, &format!("{name}-{client}"), "add", "1");
+            let timed = |_| {
+                let sent = Instant::now();
+                connection.exchange(&request).map(|()| sent.elapsed())
             };
-            let clients: Vec<_> = (0..clients).map(|number| scope.spawn(move || client(number))).collect();
-            clients
-                .into_iter()
-                .map(|client| client.join().map_err(|_| anyhow!("a client panicked"))?)
-                .collect()
-        });
-        let (latencies, elapsed) = (latencies?, started.elapsed());
-        let mut samples = Samples::default();
-        latencies.iter().flatten().for_each(|call| samples.add(*call));
+            (0..self.messages).map(timed).collect()
+        })?;
+        let elapsed = started.elapsed();
         let count = latencies.iter().map(Vec::len).sum::<usize>();
-        Ok((samples, count as f64 / elapsed.as_secs_f64()))
+        Ok((latencies.into_iter().flatten().collect(), count as f64 / elapsed.as_secs_f64()))
     }
 }

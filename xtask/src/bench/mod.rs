@@ -2,6 +2,7 @@
 
 mod background_calls;
 mod client;
+mod closed_loop;
 mod connection;
 mod failover;
 mod isolation;

@@ -138,7 +138,7 @@ impl PlacementBench {
             println!("growth: at least {copies_min} replicas had to be copied");
             println!("{} s after: {} shards changed, {twice} of them twice", self.watch, watch.changes.len());
         }
-        ensure!(twice == 0, "{twice} shards have moved twice while it was watched");
+        ensure!(twice == 0, "{twice} shards moved twice during the measurement");
         Ok(())
     }
 
@@ -165,7 +165,7 @@ impl PlacementBench {
     fn busiest_share(&self, cluster: &Cluster) -> Result<f64> {
         let output = self.bench(cluster, self.seconds, 1)?.output()?;
         let stderr = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "the load: {stderr}");
+        ensure!(output.status.success(), "the load failed: {stderr}");
         let reply: Value = serde_json::from_slice(&output.stdout)?;
         let nodes = reply["lanes"][0]["nodes"].as_array().context("no nodes")?.clone();
         let calls: Vec<f64> = nodes.iter().filter_map(|node| node["ok"].as_f64()).collect();
@@ -224,7 +224,7 @@ impl ShardMapWatcher {
     /// Waits until nothing has moved for a while. The reported time ends at the last change.
     fn settle(mut self, cluster: &Cluster) -> Result<PhaseStats> {
         while self.last_change.elapsed() < QUIET {
-            ensure!(self.started.elapsed() < SETTLED_MAX, "shards still move after {SETTLED_MAX:?}");
+            ensure!(self.started.elapsed() < SETTLED_MAX, "shards are still moving after {SETTLED_MAX:?}");
             thread::sleep(POLL_INTERVAL);
             self.poll(cluster)?;
         }

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use shardloom_harness::EpochChecker;
+use shardloom_harness::clients::join_client;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::call_path;
 use shardloom_harness::http::{HttpClient, Reply};
@@ -45,7 +46,7 @@ pub(crate) fn find_keys(cluster: &Cluster, through: usize, victim: &str) -> Resu
             .call(through, WORKLOAD, &key, "get", b"")?
             .ensure_ok()?
             .owner_stamp()
-            .context("no stamp")?;
+            .context("no owner stamp")?;
         by_shard.entry(stamp.shard).or_insert((stamp.node == victim, key));
         if count(&by_shard, true) >= KEYS && count(&by_shard, false) >= KEYS {
             break;
@@ -106,7 +107,7 @@ pub(crate) fn during<T>(
         done.store(true, Ordering::Relaxed);
         let mut results = ProbeResults { reply_times: Vec::new(), witness: EpochChecker::default() };
         for prober in probers {
-            let (reply_times, witness) = prober.join().map_err(|_| anyhow!("a prober panicked"))??;
+            let (reply_times, witness) = join_client(prober)??;
             results.reply_times.push(reply_times);
             results.witness.merge(witness)?;
         }

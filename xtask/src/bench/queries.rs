@@ -3,13 +3,14 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use shardloom_harness::ClusterOptions;
+use shardloom_harness::clients::run_clients;
 use shardloom_harness::cluster::Cluster;
 
-use super::background_calls::{encode_call, format_percentiles, measure_calls_during};
-use super::connection::Connection;
+use super::background_calls::{format_percentiles, measure_calls_during};
+use super::connection::{Connection, encode_call};
 use super::prepare;
 
 /// The guest that is queried, and its workload name.
@@ -36,7 +37,7 @@ impl QueriesBench {
     pub(crate) fn run(self) -> Result<()> {
         prepare()?;
         let cluster = Cluster::start_with(ClusterOptions { shards: self.shards, ..ClusterOptions::new(3)? })?;
-        cluster.wait("the workload deployed", WAIT_MAX, |cluster| {
+        cluster.wait("the workload to be deployed", WAIT_MAX, |cluster| {
             cluster.deploy(WORKLOAD, WORKLOAD, &["--state-scope", "object"])
         })?;
         self.fill(&cluster)?;
@@ -58,17 +59,12 @@ impl QueriesBench {
     }
 
     fn fill(&self, cluster: &Cluster) -> Result<()> {
-        let client = |client: usize| -> Result<()> {
+        run_clients(0..CLIENTS, |client| {
             let mut connection = Connection::open(cluster.node(client % cluster.size()).addresses.http)?;
             let mut keys = (client..self.objects).step_by(CLIENTS).map(|number| format!("object-{number}"));
             keys.try_for_each(|key| connection.exchange(&encode_call(WORKLOAD, &key, "add", "")))
-        };
-        thread::scope(|scope| {
-            let clients: Vec<_> = (0..CLIENTS).map(|number| scope.spawn(move || client(number))).collect();
-            clients
-                .into_iter()
-                .try_for_each(|client| client.join().map_err(|_| anyhow!("a client panicked"))?)
-        })
+        })?;
+        Ok(())
     }
 
     fn query_all(&self, cluster: &Cluster) -> Result<Duration> {

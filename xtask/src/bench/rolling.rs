@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
+use shardloom_harness::clients::run_clients_during;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::call_path;
 use shardloom_harness::{EpochChecker, HttpClient};
@@ -54,26 +55,18 @@ struct ClientLog {
 impl RollingBench {
     pub(crate) fn run(self) -> Result<()> {
         let mut cluster = start_cluster(self.shards)?;
-        let nodes: Vec<String> = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
-        let done = AtomicBool::new(false);
-        let (restarts, clients) = thread::scope(|scope| {
-            let clients: Vec<_> = (0..KEYS)
-                .map(|number| {
-                    let (nodes, done) = (&nodes, &done);
-                    scope.spawn(move || run_client(nodes, number, done))
-                })
-                .collect();
-            let restarts: Result<Vec<Restart>> = (0..self.runs).try_fold(Vec::new(), |mut all, _| {
-                all.extend(roll(&mut cluster)?);
-                Ok(all)
-            });
-            done.store(true, Ordering::Relaxed);
-            let clients: Result<Vec<ClientLog>> = clients
-                .into_iter()
-                .map(|handle| handle.join().map_err(|_| anyhow!("a client panicked"))?)
-                .collect();
-            Ok::<_, anyhow::Error>((restarts?, clients?))
-        })?;
+        let nodes = cluster.urls();
+        let (restarts, clients) = run_clients_during(
+            0..KEYS,
+            |number, done| run_client(&nodes, number, done),
+            || {
+                let mut restarts = Vec::new();
+                for _ in 0..self.runs {
+                    restarts.extend(roll(&mut cluster)?);
+                }
+                Ok(restarts)
+            },
+        )?;
         self.report(&restarts, clients)
     }
 

@@ -13,10 +13,6 @@ impl Samples {
         self.0.push(duration);
     }
 
-    pub(crate) fn for_each(&self, visit: impl FnMut(Duration)) {
-        self.0.iter().copied().for_each(visit);
-    }
-
     /// Returns the smallest sample that the fraction `share` of the samples does not exceed.
     pub(crate) fn quantile(&self, share: f64) -> Duration {
         let mut sorted = self.0.clone();
@@ -25,6 +21,14 @@ impl Samples {
         // Round up, so that a quantile is never better than the observed values.
         let index = (share * last as f64).ceil() as usize;
         sorted.get(index.min(last)).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn quantile_ms(&self, share: f64) -> f64 {
+        self.quantile(share).as_secs_f64() * 1000.0
+    }
+
+    pub(crate) fn quantile_us(&self, share: f64) -> u64 {
+        self.quantile(share).as_micros() as u64
     }
 
     /// Formats the median and the maximum, in seconds.
@@ -38,6 +42,35 @@ impl Samples {
         let all: Vec<u64> = self.0.iter().map(|sample| sample.as_millis() as u64).collect();
         json!({ "p50_ms": self.quantile(0.5).as_millis() as u64, "worst_ms": self.quantile(1.0).as_millis() as u64,
                 "all_ms": all })
+    }
+}
+
+impl FromIterator<Duration> for Samples {
+    fn from_iter<I: IntoIterator<Item = Duration>>(durations: I) -> Self {
+        Self(durations.into_iter().collect())
+    }
+}
+
+/// The throughput and latencies of one benchmark case, over all rounds.
+#[derive(Default)]
+pub(crate) struct Rounds {
+    /// The calls per second of each round.
+    pub(crate) rates: Vec<f64>,
+    pub(crate) latencies: Samples,
+}
+
+impl Rounds {
+    /// Adds a round that lasted `seconds`, given the latency of each call.
+    pub(crate) fn add(&mut self, latencies: Vec<Duration>, seconds: u64) {
+        self.rates.push(latencies.len() as f64 / seconds as f64);
+        self.latencies.0.extend(latencies);
+    }
+
+    /// Returns the median calls per second.
+    pub(crate) fn rate(&self) -> f64 {
+        let mut rates = self.rates.clone();
+        rates.sort_by(f64::total_cmp);
+        rates.get(rates.len() / 2).copied().unwrap_or_default()
     }
 }
 

@@ -5,14 +5,14 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::{Value, json};
 use shardloom_api::nodes::NodeState;
+use shardloom_harness::clients::run_clients;
 use shardloom_harness::cluster::Cluster;
-use shardloom_harness::http::call_path;
 
-use super::connection::Connection;
+use super::connection::{Connection, encode_call};
 use super::samples::Samples;
 use super::start_cluster;
 
@@ -86,12 +86,12 @@ impl ScaleBench {
 fn time_until_served(cluster: &mut Cluster) -> Result<Duration> {
     let started = Instant::now();
     // The survivors list the dead node as the owner of its shards until they consider it unreachable.
-    cluster.wait("somebody to notice", SERVED_MAX, |cluster| {
+    cluster.wait("the failure to be detected", SERVED_MAX, |cluster| {
         let any = cluster.first_running()?;
         let nodes = cluster.status(any)?.nodes;
         let running = cluster.running().count();
         let live = nodes.iter().filter(|node| node.state == NodeState::Live).count();
-        anyhow::ensure!(live == running, "{live} of {running} are live");
+        anyhow::ensure!(live == running, "{live} of {running} nodes are live");
         Ok(())
     })?;
     cluster.wait_until_served(SERVED_MAX)?;
@@ -101,23 +101,12 @@ fn time_until_served(cluster: &mut Cluster) -> Result<Duration> {
 /// Writes every key once.
 fn fill(cluster: &Cluster) -> Result<()> {
     let value = "v".repeat(VALUE_BYTES);
-    thread::scope(|scope| {
-        let writers: Vec<_> = (0..WRITERS)
-            .map(|writer| {
-                let (address, value) = (cluster.node(writer % cluster.size()).addresses.http, &value);
-                scope.spawn(move || {
-                    let mut connection = Connection::open(address)?;
-                    (writer..KEYS).step_by(WRITERS).try_for_each(|key| {
-                        let path = call_path(WORKLOAD, &format!("scale-{key}"), "put");
-                        let head = format!("POST {path} HTTP/1.1\r\nhost: bench\r\ncontent-length: ");
-                        let request = format!("{head}{}\r\n\r\n{value}", value.len());
-                        connection.exchange(request.as_bytes())
-                    })
-                })
-            })
-            .collect();
-        writers.into_iter().try_for_each(|writer| writer.join().map_err(|_| anyhow!("a writer panicked"))?)
-    })
+    run_clients(0..WRITERS, |writer| {
+        let mut connection = Connection::open(cluster.node(writer % cluster.size()).addresses.http)?;
+        let mut keys = (writer..KEYS).step_by(WRITERS).map(|number| format!("scale-{number}"));
+        keys.try_for_each(|key| connection.exchange(&encode_call(WORKLOAD, &key, "put", &value)))
+    })?;
+    Ok(())
 }
 
 /// Returns a process's resident memory, in KiB.
@@ -131,6 +120,6 @@ pub(super) fn resident_kib(pid: u32) -> Result<u64> {
 pub(super) fn resident_mib(cluster: &Cluster) -> Result<Vec<u64>> {
     cluster
         .running()
-        .map(|node| Ok(resident_kib(node.pid().context("a node does not run")?)? / 1024))
+        .map(|node| Ok(resident_kib(node.pid().context("a node is not running")?)? / 1024))
         .collect()
 }

@@ -1,11 +1,13 @@
 //! `cargo xtask bench move`: moves a large shard to another node and back while it receives writes.
 
+use std::ops::Range;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
+use shardloom_harness::clients::run_clients;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::call_path;
 use shardloom_harness::{ClusterOptions, HttpClient, artefacts, until};
@@ -79,7 +81,7 @@ impl MoveBench {
         })?;
         results.check()?;
         self.verify(&cluster)?;
-        self.report(&results, (baseline_from, baseline_to), &moves, resident_before)?;
+        self.report(&results, baseline_from..baseline_to, &moves, resident_before)?;
         for number in 0..self.crashes {
             for side in [MoveSide::Source, MoveSide::Target] {
                 let ((), results) = crash(&mut cluster, shard, side, &scratch)?;
@@ -112,30 +114,19 @@ impl MoveBench {
 
     fn fill(&self, cluster: &Cluster) -> Result<u32> {
         let nodes: Vec<String> = (0..NODES).map(|index| cluster.url(index, "")).collect();
-        let shards: Result<Vec<u32>> = thread::scope(|scope| {
-            let fillers: Vec<_> = (0..FILLERS)
-                .map(|filler| {
-                    let nodes = &nodes;
-                    scope.spawn(move || {
-                        let http = HttpClient::with_connections(1);
-                        let mut shard = 0;
-                        for key in (filler..self.values()).step_by(FILLERS) {
-                            let node = &nodes[key % nodes.len()];
-                            let path = call_path(WORKLOAD, &format!("{LARGE}:{key}"), "put");
-                            let put = http.request("POST", format!("{node}{path}")).body(value(key));
-                            let reply = put.send()?.ensure_ok()?;
-                            shard = reply.owner_stamp().context("no reply says which shard")?.shard;
-                        }
-                        Ok(shard)
-                    })
-                })
-                .collect();
-            fillers
-                .into_iter()
-                .map(|one| one.join().map_err(|_| anyhow::anyhow!("a filler panicked"))?)
-                .collect()
-        });
-        shards?.first().copied().context("no filler")
+        let shards = run_clients(0..FILLERS, |filler| {
+            let http = HttpClient::with_connections(1);
+            let mut shard = 0;
+            for key in (filler..self.values()).step_by(FILLERS) {
+                let node = &nodes[key % nodes.len()];
+                let path = call_path(WORKLOAD, &format!("{LARGE}:{key}"), "put");
+                let put = http.request("POST", format!("{node}{path}")).body(value(key));
+                let reply = put.send()?.ensure_ok()?;
+                shard = reply.owner_stamp().context("no reply has an owner stamp")?.shard;
+            }
+            Ok(shard)
+        })?;
+        shards.first().copied().context("no filler")
     }
 
     /// Checks that every value is unchanged.
@@ -145,7 +136,7 @@ impl MoveBench {
         for key in 0..self.values() {
             let path = call_path(WORKLOAD, &format!("{LARGE}:{key}"), "get");
             let reply = http.request("POST", format!("{node}{path}")).send()?.ensure_ok()?;
-            ensure!(reply.body == value(key), "key {key} has another value");
+            ensure!(reply.body == value(key), "key {key} has the wrong value");
         }
         Ok(())
     }
@@ -153,7 +144,7 @@ impl MoveBench {
     fn report(
         &self,
         results: &MoveLoadResults,
-        baseline: (Instant, Instant),
+        baseline: Range<Instant>,
         moves: &[MoveStats],
         resident_before: u64,
     ) -> Result<()> {
@@ -162,21 +153,18 @@ impl MoveBench {
             pauses.add(results.longest_pause(moved.started, moved.end));
             took.add(moved.end - moved.started);
         }
-        let quiet = results.other_latencies(baseline.0, baseline.1);
-        let mut busy = Samples::default();
-        moves.iter().for_each(|moved| {
-            results.other_latencies(moved.started, moved.end).for_each(|latency| busy.add(latency))
-        });
+        let quiet: Samples = results.other_latencies(baseline).collect();
+        let busy: Samples =
+            moves.iter().flat_map(|moved| results.other_latencies(moved.started..moved.end)).collect();
         let bytes = moves.iter().map(|moved| moved.bytes).max().unwrap_or_default();
         let resident = moves.iter().map(|moved| moved.resident_bytes_max).max().unwrap_or_default();
-        let ms = |span: Duration| span.as_secs_f64() * 1_000.0;
         if self.json {
             let value = json!({
                 "moves": moves.len(), "bytes": bytes, "resident_bytes_before": resident_before, "resident_bytes_max": resident,
                 "pause": pauses.to_json(), "move": took.to_json(),
-                "others_p99_quiet_us": quiet.quantile(0.99).as_micros() as u64,
-                "others_p99_moving_us": busy.quantile(0.99).as_micros() as u64,
-                "fdatasync_p99_us": results.fdatasync().quantile(0.99).as_micros() as u64,
+                "others_p99_quiet_us": quiet.quantile_us(0.99),
+                "others_p99_moving_us": busy.quantile_us(0.99),
+                "fdatasync_p99_us": results.fdatasync().quantile_us(0.99),
                 "writes": results.writes(),
             });
             println!("{}", serde_json::to_string_pretty(&value)?);
@@ -186,10 +174,10 @@ impl MoveBench {
         println!("{}", took.format_line("time of a move"));
         println!(
             "other shards: p99 {:.2} ms quiet, {:.2} ms during moves   fdatasync of this run: p50 {:.2} ms, p99 {:.2} ms",
-            ms(quiet.quantile(0.99)),
-            ms(busy.quantile(0.99)),
-            ms(results.fdatasync().quantile(0.5)),
-            ms(results.fdatasync().quantile(0.99)),
+            quiet.quantile_ms(0.99),
+            busy.quantile_ms(0.99),
+            results.fdatasync().quantile_ms(0.5),
+            results.fdatasync().quantile_ms(0.99),
         );
         println!(
             "{:.0} MB a move; a node's memory {:.0} MB before, at most {:.0} MB; {} writes, none lost, none doubled",
@@ -231,7 +219,7 @@ fn wait_until_idle(cluster: &mut Cluster) -> Result<()> {
 }
 
 fn owner(cluster: &Cluster, shard: u32) -> Result<String> {
-    cluster.shards(cluster.first_running()?)?[shard as usize].owner.clone().context("it has no owner")
+    cluster.shards(cluster.first_running()?)?[shard as usize].owner.clone().context("the shard has no owner")
 }
 
 /// Drains the shard's owner until it has no replica of the shard, then adds the node back.
@@ -240,7 +228,7 @@ fn move_once(cluster: &mut Cluster, shard: u32) -> Result<MoveStats> {
     let started = Instant::now();
     cluster.cli(&["node", "drain", &owner, "--wait", "0"])?;
     let (mut bytes, mut resident_bytes_max) = (0, 0);
-    until("the large shard elsewhere", MOVED_MAX, || {
+    until("the large shard to move", MOVED_MAX, || {
         let moves = moves(cluster)?;
         let list = moves["list"].as_array().cloned().unwrap_or_default();
         let total_bytes =
@@ -249,7 +237,7 @@ fn move_once(cluster: &mut Cluster, shard: u32) -> Result<MoveStats> {
         resident_bytes_max =
             cluster.running().filter_map(resident_bytes).max().unwrap_or_default().max(resident_bytes_max);
         let is_on_owner = cluster.shards(cluster.first_running()?)?[shard as usize].replicas.contains(&owner);
-        ensure!(!is_on_owner, "it is on {owner}: {moves}");
+        ensure!(!is_on_owner, "the shard is still on {owner}: {moves}");
         Ok(())
     })?;
     let end = Instant::now();
@@ -283,10 +271,11 @@ fn crash(
         (0..NODES).filter(|index| *index != victim).map(|index| cluster.url(index, "")).collect();
     shard_move_load::during(&survivors, shard, scratch, || {
         cluster.cli(&["node", "drain", &owner, "--wait", "0"])?;
-        until("a move midway", MOVED_MAX, || {
+        until("a move to be partly done", MOVED_MAX, || {
             let moves = moves(cluster)?;
             let list = moves["list"].as_array().cloned().unwrap_or_default();
-            let entry = list.into_iter().find(|entry| entry["shard"] == shard).context("it does not move")?;
+            let entry =
+                list.into_iter().find(|entry| entry["shard"] == shard).context("the shard is not moving")?;
             let number = |field: &str| entry[field].as_u64().unwrap_or_default();
             ensure!(number("sent_bytes") > number("whole_bytes") / 3, "{entry}");
             Ok(())
@@ -294,9 +283,12 @@ fn crash(
         cluster.kill(victim)?;
         cluster.wait_until_served(MOVED_MAX)?;
         cluster.restart(victim)?;
-        until("nothing of it on the drained node", MOVED_MAX, || {
+        until("the drained node to hold no replicas", MOVED_MAX, || {
             let shards = cluster.shards(cluster.first_running()?)?;
-            ensure!(!shards.iter().any(|shard| shard.replicas.contains(&owner)), "some is there");
+            ensure!(
+                !shards.iter().any(|shard| shard.replicas.contains(&owner)),
+                "the drained node still holds replicas"
+            );
             Ok(())
         })?;
         cluster.cli(&["node", "add", &owner])?;

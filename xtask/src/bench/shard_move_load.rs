@@ -3,13 +3,15 @@
 
 use std::fs::File;
 use std::io::Write;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use shardloom_harness::HttpClient;
+use shardloom_harness::clients::join_client;
 use shardloom_harness::http::call_path;
 
 use super::samples::Samples;
@@ -48,7 +50,7 @@ impl MoveLoadResults {
     /// Checks that every write was executed exactly once.
     pub(super) fn check(&self) -> Result<()> {
         match self.errors.first() {
-            Some(first) => bail!("{} calls went wrong, the first: {first}", self.errors.len()),
+            Some(first) => bail!("{} calls failed, the first: {first}", self.errors.len()),
             None => Ok(()),
         }
     }
@@ -70,11 +72,9 @@ impl MoveLoadResults {
     }
 
     /// Returns the latencies of the calls to other shards that started in this period.
-    pub(super) fn other_latencies(&self, from: Instant, to: Instant) -> Samples {
-        let mut samples = Samples::default();
-        let others = self.calls.iter().filter(|call| !call.large && (from..to).contains(&call.started));
-        others.for_each(|call| samples.add(call.end - call.started));
-        samples
+    pub(super) fn other_latencies(&self, period: Range<Instant>) -> impl Iterator<Item = Duration> {
+        let others = self.calls.iter().filter(move |call| !call.large && period.contains(&call.started));
+        others.map(|call| call.end - call.started)
     }
 
     /// Returns the disk's sync latencies.
@@ -110,9 +110,9 @@ pub(super) fn during<T>(
         done.store(true, Ordering::Relaxed);
         let mut results = MoveLoadResults::default();
         for writer in writers {
-            results.merge(writer.join().map_err(|_| anyhow!("a writer panicked"))??);
+            results.merge(join_client(writer)??);
         }
-        results.fdatasync = disk.join().map_err(|_| anyhow!("the measurement of the disk panicked"))??;
+        results.fdatasync = join_client(disk)??;
         Ok((outcome?, results))
     })
 }
@@ -132,7 +132,7 @@ fn other_tenants(nodes: &[String], shard: u32) -> Result<Vec<String>> {
             return Ok(tenants);
         }
     }
-    bail!("no tenants on other shards were met")
+    bail!("found too few tenants on other shards")
 }
 
 /// Increments a private counter. Every reply must be one more than the previous one.

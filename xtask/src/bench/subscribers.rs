@@ -20,8 +20,8 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-use super::background_calls::{encode_call, format_percentiles, measure_calls_during};
-use super::connection::Connection;
+use super::background_calls::{format_percentiles, measure_calls_during};
+use super::connection::{Connection, encode_call};
 use super::prepare;
 use super::samples::Samples;
 use super::scale::resident_kib;
@@ -62,7 +62,7 @@ impl SubscribersBench {
     pub(crate) fn run(self) -> Result<()> {
         ensure!(
             self.objects > 0 && self.followers.is_multiple_of(self.objects),
-            "give each object as many followers"
+            "--followers must be a multiple of --objects"
         );
         prepare()?;
         self.run_shardloom()?;
@@ -74,7 +74,7 @@ impl SubscribersBench {
 
     fn run_shardloom(&self) -> Result<()> {
         let cluster = Cluster::start_with(ClusterOptions::new(3)?)?;
-        cluster.wait("the workload deployed", WAIT_MAX, |cluster| {
+        cluster.wait("the workload to be deployed", WAIT_MAX, |cluster| {
             cluster.deploy(WORKLOAD, WORKLOAD, &["--state-scope", "object"])
         })?;
         let ((), alone) = measure_calls_during(&cluster, WORKLOAD, || {
@@ -82,7 +82,7 @@ impl SubscribersBench {
             Ok(())
         })?;
         let (node, mut caller) = (cluster.node(0), Connection::open(cluster.node(1).addresses.http)?);
-        let pid = node.pid().context("the node runs")?;
+        let pid = node.pid().context("the node is not running")?;
         let before = resident_kib(pid)?;
         let subscribe = |object| {
             let path = call_path(WORKLOAD, &format!("room-{object}"), "view");
@@ -166,7 +166,8 @@ impl SubscribersBench {
         for number in 0..self.seconds * objects {
             let sent = Instant::now();
             publish((number % objects) as usize)?;
-            samples.add(pool.delivered.recv_timeout(WAIT_MAX).context("a follower lacks an event")? - sent);
+            samples
+                .add(pool.delivered.recv_timeout(WAIT_MAX).context("a subscriber missed an event")? - sent);
             thread::sleep((EVENT_INTERVAL * (number + 1) / objects).saturating_sub(started.elapsed()));
         }
         Ok(samples)
@@ -187,7 +188,7 @@ async fn connect_and_subscribe(address: SocketAddr, hello: &str, ready_marker: &
     stream.write_all(hello.as_bytes()).await?;
     while !String::from_utf8_lossy(&read).contains(ready_marker) {
         let count = tokio::time::timeout(WAIT_MAX, stream.read_buf(&mut read)).await??;
-        ensure!(count > 0, "a follower is refused: {}", String::from_utf8_lossy(&read));
+        ensure!(count > 0, "a subscriber was rejected: {}", String::from_utf8_lossy(&read));
     }
     Ok(stream)
 }

@@ -4,15 +4,15 @@
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::json;
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_harness::ClusterOptions;
+use shardloom_harness::clients::run_clients;
 use shardloom_harness::cluster::Cluster;
-use shardloom_harness::http::call_path;
 
-use super::connection::Connection;
+use super::connection::{Connection, encode_call};
 use super::prepare;
 use super::scale::resident_mib;
 
@@ -71,16 +71,16 @@ impl TimersBench {
             format!("due {per_key} {} 1000 add 1", first_due + key * 1000 / self.rate)
         })?;
         let half = first_due + 1000 * self.seconds;
-        ensure!(now_unix_ms() < first_due, "to set {} timers took too long", per_key * self.rate);
+        ensure!(now_unix_ms() < first_due, "setting {} timers took too long", per_key * self.rate);
         thread::sleep(Duration::from_millis(half.saturating_sub(now_unix_ms())));
         let steady = lateness(&cluster)?;
         let victim = (cluster.leader()? + 1) % cluster.size();
         cluster.kill(victim)?;
         let killed = lateness(&cluster)?;
         thread::sleep(Duration::from_secs(self.seconds));
-        cluster.wait("all timers to have fired", DONE_MAX, |cluster| {
+        cluster.wait("all timers to fire", DONE_MAX, |cluster| {
             let total = total(cluster, self.rate)?;
-            ensure!(total == per_key * self.rate, "{total} of {} have", per_key * self.rate);
+            ensure!(total == per_key * self.rate, "{total} of {} timers have fired", per_key * self.rate);
             Ok(())
         })?;
         let after = since(&lateness(&cluster)?, &killed);
@@ -105,19 +105,13 @@ impl TimersBench {
 
 /// Calls `keys` keys to set their timers.
 fn set_timers(cluster: &Cluster, name: &str, keys: u64, body: impl Fn(u64) -> String + Sync) -> Result<()> {
-    thread::scope(|scope| {
-        let setter = |setter: u64| {
-            let address = cluster.node(setter as usize % cluster.size()).addresses.http;
-            let mut connection = Connection::open(address)?;
-            (setter..keys).step_by(SETTERS as usize).try_for_each(|key| {
-                let (path, body) = (call_path(WORKLOAD, &format!("{name}-{key}"), "fill"), body(key));
-                let head = format!("POST {path} HTTP/1.1\r\nhost: bench\r\ncontent-length: {}", body.len());
-                connection.exchange(format!("{head}\r\n\r\n{body}").as_bytes())
-            })
-        };
-        let setters: Vec<_> = (0..SETTERS).map(|number| scope.spawn(move || setter(number))).collect();
-        setters.into_iter().try_for_each(|setter| setter.join().map_err(|_| anyhow!("a client panicked"))?)
-    })
+    run_clients(0..SETTERS, |setter| {
+        let mut connection = Connection::open(cluster.node(setter as usize % cluster.size()).addresses.http)?;
+        (setter..keys).step_by(SETTERS as usize).try_for_each(|key| {
+            connection.exchange(&encode_call(WORKLOAD, &format!("{name}-{key}"), "fill", &body(key)))
+        })
+    })?;
+    Ok(())
 }
 
 /// Returns the sum of the counters of the keys with due timers.
@@ -126,7 +120,7 @@ fn total(cluster: &Cluster, keys: u64) -> Result<u64> {
         let reply = cluster
             .call(cluster.first_running()?, WORKLOAD, &format!("due-{key}"), "get", b"")?
             .ensure_ok()?;
-        reply.text().parse::<u64>().context("a total")
+        reply.text().parse::<u64>().context("invalid total")
     };
     (0..keys).map(count).sum()
 }
@@ -145,7 +139,7 @@ fn lateness(cluster: &Cluster) -> Result<Buckets> {
             }
         }
     }
-    ensure!(!all.is_empty(), "nobody tells how late timers fire");
+    ensure!(!all.is_empty(), "no node reports timer lateness");
     Ok(all)
 }
 

@@ -5,15 +5,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::json;
+use shardloom_harness::clients::join_client;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::{HttpClient, call_path};
 
 use super::isolation::{NEIGHBOURS, run_neighbour};
 use super::samples::Samples;
-use super::{WORKLOAD, start_cluster};
+use super::start_cluster;
 
 /// The guest that stores the values.
 const KV: &str = "kv";
@@ -41,22 +42,25 @@ impl ValuesBench {
         cluster.deploy(KV, KV, &["--state-scope", "object"])?;
         let (quiet, ..) = self.measure(&cluster, 0)?;
         let (loaded, writes, reads) = self.measure(&cluster, self.clients)?;
-        let ms = |samples: &Samples, share| samples.quantile(share).as_secs_f64() * 1000.0;
         if self.json {
             let value = json!({ "bytes": self.bytes, "clients": self.clients,
-                                "write_ms": ms(&writes, 0.5), "read_ms": ms(&reads, 0.5),
-                                "small_p99_ms": ms(&loaded, 0.99), "small_quiet_p99_ms": ms(&quiet, 0.99) });
+                                "write_ms": writes.quantile_ms(0.5), "read_ms": reads.quantile_ms(0.5),
+                                "small_p99_ms": loaded.quantile_ms(0.99), "small_quiet_p99_ms": quiet.quantile_ms(0.99) });
             println!("{value:#}");
             return Ok(());
         }
         println!(
             "values of {} bytes: written in {:.0} ms, read in {:.0} ms (p50)",
             self.bytes,
-            ms(&writes, 0.5),
-            ms(&reads, 0.5)
+            writes.quantile_ms(0.5),
+            reads.quantile_ms(0.5)
         );
         for (name, samples) in [("quiet", &quiet), ("beside them", &loaded)] {
-            println!("small calls, {name}: p50 {:.2} ms, p99 {:.2} ms", ms(samples, 0.5), ms(samples, 0.99));
+            println!(
+                "small calls, {name}: p50 {:.2} ms, p99 {:.2} ms",
+                samples.quantile_ms(0.5),
+                samples.quantile_ms(0.99)
+            );
         }
         Ok(())
     }
@@ -65,16 +69,15 @@ impl ValuesBench {
     /// values.
     fn measure(&self, cluster: &Cluster, clients: usize) -> Result<(Samples, Samples, Samples)> {
         let done = AtomicBool::new(false);
-        let nodes: Vec<String> = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
+        let nodes = cluster.urls();
         let mut samples = (Samples::default(), Samples::default(), Samples::default());
-        let panicked = |_| anyhow!("a client panicked");
         thread::scope(|scope| {
             let small: Vec<_> = (0..NEIGHBOURS)
                 .map(|number| {
                     let (nodes, done) = (&nodes, &done);
                     // Half of them write.
                     let method = if number % 2 == 0 { "add" } else { "get" };
-                    scope.spawn(move || run_neighbour(nodes, (WORKLOAD, method), number, done))
+                    scope.spawn(move || run_neighbour(nodes, method, number, done))
                 })
                 .collect();
             let large: Vec<_> = (0..clients)
@@ -86,10 +89,10 @@ impl ValuesBench {
             thread::sleep(Duration::from_secs(self.seconds));
             done.store(true, Ordering::Relaxed);
             for handle in small {
-                handle.join().map_err(panicked)??.into_iter().for_each(|latency| samples.0.add(latency));
+                join_client(handle)??.into_iter().for_each(|latency| samples.0.add(latency));
             }
             for handle in large {
-                for (write, read) in handle.join().map_err(panicked)?? {
+                for (write, read) in join_client(handle)?? {
                     samples.1.add(write);
                     samples.2.add(read);
                 }

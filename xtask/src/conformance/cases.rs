@@ -51,11 +51,14 @@ fn echo(client: &HandlerClient<'_>) -> Result<()> {
     let body: Vec<u8> = (0..=255).collect();
     let reply =
         client.call_with_headers("k", "echo", &body, &[("x-mine", "grün"), ("x-empty", "")])?.ensure_ok()?;
-    ensure!(reply.body == body, "{} bytes came back", reply.body.len());
+    ensure!(reply.body == body, "the echoed body differs ({} bytes)", reply.body.len());
     let mine = reply.headers.get("x-mine").map(|value| value.as_bytes().to_vec());
     ensure!(mine.as_deref() == Some("grün".as_bytes()), "x-mine is {mine:?}");
-    ensure!(reply.headers.contains_key("x-empty"), "x-empty is gone");
-    ensure!(client.call("k", "echo", b"")?.ensure_ok()?.body.is_empty(), "an empty body grew");
+    ensure!(reply.headers.contains_key("x-empty"), "x-empty is missing");
+    ensure!(
+        client.call("k", "echo", b"")?.ensure_ok()?.body.is_empty(),
+        "the echo of an empty body is not empty"
+    );
     Ok(())
 }
 
@@ -118,7 +121,7 @@ fn erasure(client: &HandlerClient<'_>) -> Result<()> {
     let (status, message) = (rejected.status, rejected.text());
     ensure!(
         status >= 400 && message.contains("state-scope object"),
-        "of a shard it got {status} {message:?}"
+        "with shard scope, got {status} {message:?}"
     );
     let scoped = client.with_object_scope();
     for key in ["leaving", "staying"] {
@@ -216,7 +219,7 @@ fn bad_requests(client: &HandlerClient<'_>) -> Result<()> {
     client
         .style
         .check_rejection(&reply, Rejection::Invalid, "the body must be UTF-8")
-        .context("a text that is none")
+        .context("a body that is not UTF-8")
 }
 
 fn large_values(client: &HandlerClient<'_>) -> Result<()> {
@@ -230,10 +233,10 @@ fn large_bodies(client: &HandlerClient<'_>) -> Result<()> {
     const BYTES: usize = 2 << 20;
     let body: Vec<u8> = iter::repeat_n(b'b', BYTES).collect();
     let reply = client.call("k", "echo", &body)?.ensure_ok()?;
-    ensure!(reply.body == body, "{} bytes came back", reply.body.len());
+    ensure!(reply.body == body, "the echoed body differs ({} bytes)", reply.body.len());
     let reply = client.call("k", "large", BYTES.to_string().as_bytes())?.ensure_ok()?;
     ensure!(reply.body.len() == BYTES && reply.body.iter().all(|byte| *byte == b'x'), "{}", reply.body.len());
-    client.expect_fault("large", "9000000", "guest-limit").context("a reply over its bound")
+    client.expect_fault("large", "9000000", "guest-limit").context("a reply over the size limit")
 }
 
 fn placement(client: &HandlerClient<'_>) -> Result<()> {
@@ -259,7 +262,7 @@ fn config(client: &HandlerClient<'_>) -> Result<()> {
 fn log(client: &HandlerClient<'_>) -> Result<()> {
     let line = format!("a line of {}", client.workload);
     client.expect_reply("k", "log", &line, "")?;
-    client.cluster.wait("the line in the logs", LOG_MAX, |cluster| {
+    client.cluster.wait("the log line", LOG_MAX, |cluster| {
         let logs = cluster.cli(&["logs", &client.workload])?;
         ensure!(logs.contains(&format!("info  conformance: {line}")), "{logs}");
         Ok(())
@@ -271,7 +274,10 @@ fn idempotency_key(client: &HandlerClient<'_>) -> Result<()> {
     client.call_with_headers("once", "put", b"1", &key)?.ensure_ok()?;
     client.expect_reply("once", "put", "2", "")?;
     let replayed = client.call_with_headers("once", "put", b"1", &key)?.ensure_ok()?;
-    ensure!(replayed.header("idempotent-replayed") == "true", "the second one was carried out");
+    ensure!(
+        replayed.header("idempotent-replayed") == "true",
+        "the second call was executed instead of replayed"
+    );
     client.expect_reply("once", "get", "", "2")
 }
 

@@ -22,7 +22,7 @@ pub(super) fn handler_queries(client: &HandlerClient<'_>) -> Result<()> {
         for value in ["so it is: ü", ""] {
             client.expect_reply(KEY, "put", value, "")?;
             client.expect_reply("asking", "ask", KEY, value)?;
-            client.expect_reply(KEY, "ask", KEY, value).context("it asks itself")?;
+            client.expect_reply(KEY, "ask", KEY, value).context("a query to its own key")?;
         }
         client.expect_rejection("asking", "ask", &"k".repeat(5_000), Rejection::Failed, "invalid: ")?;
         client.expect_reply(KEY, "delete", "", "")
@@ -79,7 +79,7 @@ fn check_read_only(client: &HandlerClient<'_>) -> Result<()> {
         client.cluster.request(0, "GET", &client.style.path(&client.workload, KEY, method)).send()
     };
     let empty = get("view")?.ensure_ok()?;
-    ensure!(empty.body.is_empty(), "view answered {:?} where nothing is kept", empty.text());
+    ensure!(empty.body.is_empty(), "view returned {:?} for an empty state", empty.text());
     client.expect_reply(KEY, "put", "kept", "")?;
     for method in ["put", "delete", "publish"] {
         let reply = get(method)?;

@@ -117,7 +117,7 @@ fn run_suite(built: &[ConformanceGuest]) -> Result<()> {
     let failed = columns.iter().flatten().filter(|result| result.is_err()).count();
     if failed > 0 {
         eprintln!("{}", cluster.logs());
-        bail!("{failed} of {} did not behave", columns.len() * CASES.len());
+        bail!("{failed} of {} failed", columns.len() * CASES.len());
     }
     Ok(())
 }

@@ -69,7 +69,7 @@ impl WorkloadStyle {
             WorkloadStyle::Http => (reply.status == kind.status(), reply.text()),
         };
         ensure!(is_expected, "answered {} {actual:?} instead of {kind:?}", reply.status);
-        ensure!(actual.starts_with(message), "says {actual:?} instead of {message:?}");
+        ensure!(actual.starts_with(message), "got the message {actual:?} instead of {message:?}");
         Ok(())
     }
 }

@@ -32,10 +32,14 @@ impl FeedSubscriber {
         stream.write_all(request.as_bytes())?;
         let (mut stream, mut head) = (BufReader::new(stream), String::new());
         while !head.ends_with("\r\n\r\n") {
-            ensure!(stream.read_line(&mut head)? > 0, "the response ends in its head: {head:?}");
+            ensure!(stream.read_line(&mut head)? > 0, "the response head is truncated: {head:?}");
         }
         let is_feed = head.starts_with("HTTP/1.1 200") && head.contains("content-type: text/event-stream");
-        ensure!(is_feed, "no feed opens: {head:?}, {:?}", String::from_utf8_lossy(stream.buffer()));
+        ensure!(
+            is_feed,
+            "the response is not a feed: {head:?}, {:?}",
+            String::from_utf8_lossy(stream.buffer())
+        );
         Ok(FeedSubscriber { stream, unread: Vec::new() })
     }
 
@@ -44,7 +48,7 @@ impl FeedSubscriber {
         let deadline = Instant::now() + REPLY_MAX;
         loop {
             let Some(end) = self.unread.windows(2).position(|pair| pair == b"\n\n") else {
-                ensure!(Instant::now() < deadline, "nothing is told");
+                ensure!(Instant::now() < deadline, "no event arrived");
                 self.read_chunk()?;
                 continue;
             };
@@ -58,8 +62,8 @@ impl FeedSubscriber {
 
     fn read_chunk(&mut self) -> Result<()> {
         let mut line = String::new();
-        self.stream.read_line(&mut line).context("nothing is told")?;
-        let bytes = usize::from_str_radix(line.trim_end(), 16).context("the feed has broken off")?;
+        self.stream.read_line(&mut line).context("no event arrived")?;
+        let bytes = usize::from_str_radix(line.trim_end(), 16).context("the feed was cut off")?;
         ensure!(bytes > 0, "the feed has ended");
         let mut chunk = vec![0; bytes + "\r\n".len()];
         self.stream.read_exact(&mut chunk)?;

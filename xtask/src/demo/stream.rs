@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
+use parking_lot::Mutex;
 use shardloom_harness::http::call_path;
 use shardloom_harness::http::{HttpClient, OwnerStamp, Reply};
 
@@ -148,7 +148,7 @@ fn work(
     has_failed: &AtomicBool,
 ) {
     loop {
-        let next = queue.lock().unwrap_or_else(PoisonError::into_inner).recv();
+        let next = queue.lock().recv();
         let Ok(WordCall { sequence, word }) = next else { return };
         if has_failed.load(Ordering::Relaxed) {
             continue;

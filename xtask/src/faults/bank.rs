@@ -36,7 +36,7 @@ pub(super) fn run(mut cluster: Cluster, faults: usize, clients: usize, seed: u64
     // This many outages within a few minutes would quarantine every node.
     cluster.cli(&["settings", "set", "flap_limit=0"])?;
     cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
-    cluster.wait("the workload with feeds", SERVED_MAX, LiveLoad::deploy)?;
+    cluster.wait("the feed workload to deploy", SERVED_MAX, LiveLoad::deploy)?;
     let results = run_with_load(&mut cluster, faults, clients, seed);
     results.map_err(|error| {
         eprintln!("{}", cluster.logs());
@@ -45,7 +45,7 @@ pub(super) fn run(mut cluster: Cluster, faults: usize, clients: usize, seed: u64
 }
 
 fn run_with_load(cluster: &mut Cluster, faults: usize, clients: usize, seed: u64) -> Result<FaultReport> {
-    let nodes: Vec<String> = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
+    let nodes = cluster.urls();
     let load = BankLoad { nodes, clients, seed, name: format!("bank-{seed}"), completed: AtomicU64::new(0) };
     let operator = Operator::new(cluster, seed);
     let live = LiveLoad::new(cluster, &load.name, seed)?;
@@ -56,7 +56,7 @@ fn run_with_load(cluster: &mut Cluster, faults: usize, clients: usize, seed: u64
             let injected = inject_faults(cluster, faults, &load, seed);
             live.mark_healed();
             done.store(true, Ordering::Relaxed);
-            let drains = moves.join().map_err(|_| anyhow!("who moves the shards panicked"))?;
+            let drains = moves.join().map_err(|_| anyhow!("the operator panicked"))?;
             injected.and(Ok(drains?.drains))
         })?;
         wait_until_healthy(cluster)?;
@@ -89,7 +89,7 @@ fn inject_faults(cluster: &mut Cluster, faults: usize, load: &BankLoad, seed: u6
         kind.signal(cluster, &victims).with_context(|| format!("fault {fault}, {kind:?}"))?;
         cluster.wait_until_served(SERVED_MAX).with_context(|| format!("after fault {fault}, {kind:?}"))?;
         until("calls to be answered", SERVED_MAX, || {
-            ensure!(load.completed.load(Ordering::Relaxed) > before, "none is");
+            ensure!(load.completed.load(Ordering::Relaxed) > before, "no call has completed");
             Ok(())
         })?;
     }

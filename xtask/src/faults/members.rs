@@ -34,20 +34,20 @@ fn remove_and_rejoin(cluster: &mut Cluster, node: usize) -> Result<()> {
     let id = cluster.id_of(node)?;
     for args in [&["node", "drain", &id, "--wait", "60"][..], &["node", "remove", &id]] {
         // The operator also drains nodes and adds them back.
-        cluster.wait("a node that is drained and removed", STEP_MAX, |cluster| match cluster.cli(args) {
+        cluster.wait("a node to be drained and removed", STEP_MAX, |cluster| match cluster.cli(args) {
             Err(error) if error.to_string().contains("no node") => Ok(()),
             result => result.map(drop),
         })?;
     }
     let status = cluster.node_mut(node).wait_for_exit(STEP_MAX)?;
-    ensure!(status.code() == Some(1), "a node that was removed ended with {status}");
+    ensure!(status.code() == Some(1), "a removed node exited with {status}");
     clear(&cluster.node(node).data_directory())?;
     let end = Instant::now() + STEP_MAX;
     loop {
         let token = cluster.create_token()?;
         let flags = cluster.join_flags(&token)?;
         cluster.restart_with(node, &flags)?;
-        let joined = cluster.wait("the node to be let in", STEP_MAX, |cluster| {
+        let joined = cluster.wait("the node to be admitted", STEP_MAX, |cluster| {
             match cluster.node(node).is_running() {
                 true => cluster.status(node).map(drop),
                 false => Err(FatalError("it has ended".into()).into()),

@@ -50,7 +50,7 @@ pub(super) struct OperatorStats {
 
 impl Operator {
     pub(super) fn new(cluster: &Cluster, seed: u64) -> Self {
-        let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
+        let nodes = cluster.urls();
         let random = Random::new(seed, OPERATOR_STREAM);
         Self {
             http: HttpClient::new(),
@@ -99,7 +99,7 @@ impl Operator {
         }
         // Remove the weigher. By load, a few hot shards can outweigh all others and leave some nodes without
         // shards.
-        until("no weigher", RETRY_MAX, || {
+        until("the weigher to be unset", RETRY_MAX, || {
             self.request("DELETE", "/v1/admin/weigher", None, REPLY_TIMEOUT).map(drop)
         })?;
         Ok(self.stats)
@@ -118,7 +118,7 @@ impl Operator {
         }
         let id = self.random.pick(&ids).clone();
         self.change_member(&id, "drain")?;
-        let drained = until("a node rid of its shards", DRAINED_MAX, || {
+        let drained = until("the node to be drained", DRAINED_MAX, || {
             let nodes = self.states()?;
             let Some(node) = nodes.iter().find(|node| node.id == id) else { return Ok(false) };
             ensure!(node.shards_owned == 0 || end.load(Ordering::Relaxed), "{node:?}");
@@ -177,7 +177,7 @@ impl Operator {
     }
 
     fn change_member(&self, id: &str, action: &str) -> Result<()> {
-        until("a change of a member", RETRY_MAX, || {
+        until("a membership change", RETRY_MAX, || {
             match self.request("POST", &format!("/v1/admin/nodes/{id}/{action}"), None, REPLY_TIMEOUT) {
                 Err(error) if error.to_string().contains("no node") => Ok(()),
                 result => result.map(drop),

@@ -48,7 +48,10 @@ pub(super) fn prove(faults: &Faults, broken: BrokenGuarantee, seed: u64) -> Resu
     }
     let mut cluster = faults.cluster(broken.kind(), kinds::NODES)?;
     let log = std::fs::read_to_string(cluster.node(0).log_path())?;
-    ensure!(log.contains(BROKEN_MARKER), "this is an ordinary build: its log does not say {BROKEN_MARKER:?}");
+    ensure!(
+        log.contains(BROKEN_MARKER),
+        "this is an ordinary build: its log does not contain {BROKEN_MARKER:?}"
+    );
     run::deploy(&cluster, false)?;
     if broken == BrokenGuarantee::Fdatasync {
         // Otherwise the power cut would destroy the cluster's own agreed state before an acknowledged write
@@ -82,7 +85,7 @@ pub(super) fn prove(faults: &Faults, broken: BrokenGuarantee, seed: u64) -> Resu
 /// Builds the broken binary in a separate target directory, so that it never replaces a normal build.
 fn build(broken: BrokenGuarantee) -> Result<PathBuf> {
     let profile = artefacts::profile_directory()?;
-    let target = profile.parent().context("this program is in no target directory")?;
+    let target = profile.parent().context("this program is not in a target directory")?;
     let target = target.join(format!("broken-{}", broken.name()));
     let directory = target.display().to_string();
     let arguments = ["build", "--locked", "--release", "--package", "shardloom", "--target-dir", &directory];

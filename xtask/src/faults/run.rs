@@ -71,9 +71,9 @@ pub(super) fn deploy(cluster: &Cluster, is_older: bool) -> Result<()> {
         return SharedLoad::WORKLOADS.iter().try_for_each(|guest| cluster.deploy(guest, guest, &[]));
     }
     // Deploys are rejected until the leader raises the format level, a few seconds after startup.
-    cluster.wait("the workloads deployed", RESTART_MAX, SharedLoad::deploy)?;
-    cluster.wait("those with messages and timers", RESTART_MAX, DurableCallLoad::deploy)?;
-    cluster.wait("the one with feeds", RESTART_MAX, LiveLoad::deploy)
+    cluster.wait("the workloads to deploy", RESTART_MAX, SharedLoad::deploy)?;
+    cluster.wait("the message and timer workloads to deploy", RESTART_MAX, DurableCallLoad::deploy)?;
+    cluster.wait("the feed workload to deploy", RESTART_MAX, LiveLoad::deploy)
 }
 
 /// Deploys the deadline probes and routes all peer traffic through relays.
@@ -87,7 +87,7 @@ pub(super) fn prepare_delay(cluster: &mut Cluster) -> Result<Links> {
 /// Disables quarantine, which repeated faults would trigger, and the cooldown after a weigher moves a shard.
 pub(super) fn disable_flap_protection(cluster: &Cluster) -> Result<()> {
     // The change is rejected until the leader raises the format level, a few seconds after startup.
-    cluster.wait("no quarantine", RESTART_MAX, |cluster| {
+    cluster.wait("the quarantine to end", RESTART_MAX, |cluster| {
         cluster.cli(&["settings", "set", "flap_limit=0", "cool_down=0s"]).map(drop)
     })
 }
@@ -115,7 +115,7 @@ impl FaultRun<'_> {
         let nodes = if steady.is_empty() { faulty.clone() } else { steady.clone() };
         let own = CounterLoad::new(WORKLOAD, nodes, self.clients, &format!("{name}-own"));
         let clients = self.clients;
-        let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
+        let nodes = cluster.urls();
         // An older build may not support messages, timers or feeds.
         let stored = DurableCallLoad { nodes, clients: STORED_CLIENTS, name: format!("{name}-stored") };
         let stored = Some(stored).filter(|_| !self.with_upgrade);
@@ -208,7 +208,7 @@ fn upgrade(cluster: &mut Cluster, nodes: impl Iterator<Item = usize>) -> Result<
 
 /// Waits until the cluster writes the formats of this build.
 fn wait_for_format_level(cluster: &Cluster) -> Result<()> {
-    cluster.wait("the level of this build", RESTART_MAX, |cluster| {
+    cluster.wait("the format level of this build", RESTART_MAX, |cluster| {
         let status: Value =
             cluster.admin(cluster.first_running()?, "GET", "/v1/status").send()?.ensure_ok()?.json()?;
         let formats = &status["formats"];

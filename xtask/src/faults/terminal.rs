@@ -169,10 +169,10 @@ impl Terminal {
         let directory = self.cli.directory.join(format!("backup-{}-{}", self.number, self.stats.commands));
         let path = directory.display().to_string();
         if matches!(self.run(&["backup", &path], true)?, CommandOutcome::Succeeded(_)) {
-            ensure!(directory.join("manifest.json").exists(), "{path} is no backup");
+            ensure!(directory.join("manifest.json").exists(), "{path} is not a backup");
             self.stats.backups += 1;
             if let CommandOutcome::Succeeded(stdout) = self.run(&["restore", &path], false)? {
-                bail!("a backup was restored into a cluster that goes on: {stdout}");
+                bail!("a backup was restored into a cluster that is in use: {stdout}");
             }
         }
         remove(&directory)
@@ -180,10 +180,10 @@ impl Terminal {
 
     /// Retries a command until it succeeds.
     fn retry(&mut self, mut attempt: impl FnMut(&mut Self) -> Result<CommandOutcome>) -> Result<()> {
-        until("a command that must succeed", RETRY_MAX, || match attempt(self)? {
+        until("a required command to succeed", RETRY_MAX, || match attempt(self)? {
             CommandOutcome::Succeeded(_) => Ok(()),
             CommandOutcome::Rejected(reason) => bail!("{reason}"),
-            CommandOutcome::Interrupted => bail!("it took too long"),
+            CommandOutcome::Interrupted => bail!("the command timed out"),
         })
     }
 
@@ -223,7 +223,7 @@ fn run_for(mut command: Command, timeout: Duration) -> Result<CommandOutcome> {
         thread::sleep(POLL);
     };
     let stderr = std::fs::read_to_string(err.path())?;
-    ensure!(status.code() != Some(PANICKED), "it panicked: {stderr}");
+    ensure!(status.code() != Some(PANICKED), "the command panicked: {stderr}");
     Ok(match status.success() {
         true => CommandOutcome::Succeeded(std::fs::read_to_string(out.path())?),
         false => CommandOutcome::Rejected(stderr),

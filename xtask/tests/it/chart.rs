@@ -114,11 +114,11 @@ enum PodState {
 
 /// Checks that Helm failed with a message that contains `expected`.
 fn expect_rejection(rendered: Result<String>, expected: &str) -> Result<()> {
-    let Err(error) = rendered else { bail!("it is taken, and not refused with {expected:?}") };
+    let Err(error) = rendered else { bail!("accepted instead of rejected with {expected:?}") };
     let error = error.to_string();
     // Skip the first line, which has the command and so contains the values that were set.
     let (_, message) = error.split_once('\n').with_context(|| error.clone())?;
-    ensure!(message.contains(expected), "it is not refused with {expected:?}: {error}");
+    ensure!(message.contains(expected), "not rejected with {expected:?}: {error}");
     Ok(())
 }
 
@@ -160,9 +160,9 @@ fn discovery_includes_unready_pods() -> Result<()> {
         "{headless:?}"
     );
     let found = "--find=dns:one-shardloom-nodes.default.svc.cluster.local\n";
-    ensure!(rendered.contains(found), "the nodes look elsewhere:\n{rendered}");
+    ensure!(rendered.contains(found), "the nodes use the wrong discovery address:\n{rendered}");
     // Nodes that wait for each other must start in parallel.
-    ensure!(rendered.contains("podManagementPolicy: Parallel"), "they are started one by one");
+    ensure!(rendered.contains("podManagementPolicy: Parallel"), "the pods are not started in parallel");
     Ok(())
 }
 
@@ -171,7 +171,7 @@ fn nodes_listen_dual_stack() -> Result<()> {
     let Some(helm) = tool("helm") else { return Ok(()) };
     let rendered = render(&helm, &package("chart", "chart-addresses")?, "nodes=3")?;
     for flag in ["--http=[::]:7080", "--peer=[::]:7081", "--gossip=[::]:7082"] {
-        ensure!(rendered.contains(flag), "there is no {flag}:\n{rendered}");
+        ensure!(rendered.contains(flag), "{flag} is missing:\n{rendered}");
     }
     Ok(())
 }
@@ -182,12 +182,15 @@ fn scaling_preserves_pods_and_policy() -> Result<()> {
     let chart = package("chart", "chart-number")?;
     let (three, five) = (render(&helm, &chart, "nodes=3")?, render(&helm, &chart, "nodes=5")?);
     let grown = object(&three, "StatefulSet")?.replace("replicas: 3\n", "replicas: 5\n");
-    ensure!(grown == object(&five, "StatefulSet")?, "more than the number differs:\n{three}\n{five}");
-    ensure!(object(&five, "ConfigMap")?.contains("nodes: \"5\""), "new nodes expect another number:\n{five}");
+    ensure!(grown == object(&five, "StatefulSet")?, "more than the replica count differs:\n{three}\n{five}");
+    ensure!(
+        object(&five, "ConfigMap")?.contains("nodes: \"5\""),
+        "new nodes expect the wrong node count:\n{five}"
+    );
     let policy = "ValidatingAdmissionPolicy";
     ensure!(object(&three, policy)? == object(&five, policy)?, "a rollback would change the policy");
     let without = render(&helm, &chart, "admissionPolicy=false")?;
-    ensure!(!without.contains(policy), "it needs rights for the whole cluster:\n{without}");
+    ensure!(!without.contains(policy), "the chart still needs cluster-wide permissions:\n{without}");
     Ok(())
 }
 
@@ -245,8 +248,11 @@ fn scale_down_requires_node_removal() -> Result<()> {
         Ok(())
     });
     let set = release.upgrade("nodes=5")?;
-    ensure!(set.contains("terminationMessagePolicy: FallbackToLogsOnError"), "no pod would tell:\n{set}");
-    ensure!(!set.contains("shardloom/checked: "), "the policy would let fewer through:\n{set}");
+    ensure!(
+        set.contains("terminationMessagePolicy: FallbackToLogsOnError"),
+        "the pods would not report why they failed:\n{set}"
+    );
+    ensure!(!set.contains("shardloom/checked: "), "the policy would allow a scale-down:\n{set}");
     expect_rejection(release.upgrade("nodes=3"), "replicas on one-shardloom-4, one-shardloom-3.")?;
 
     release.add_restarted_pod(4, &log, PodState::NotReady);
@@ -261,7 +267,10 @@ fn scale_down_requires_node_removal() -> Result<()> {
     }
     release.add_restarted_pod(3, &log, PodState::NotReady);
     let fewer = release.upgrade("nodes=3")?;
-    ensure!(fewer.contains("shardloom/checked: \"3/a1/7\""), "the policy would refuse it:\n{fewer}");
+    ensure!(
+        fewer.contains("shardloom/checked: \"3/a1/7\""),
+        "the policy would reject the scale-down:\n{fewer}"
+    );
     Ok(())
 }
 
@@ -341,7 +350,7 @@ fn unready_pod_blocks_rollout() -> Result<()> {
     release.set_pods_down(&[1]);
     let checksum = values_of(&installed, "shardloom/pod-checksum").concat().replace('"', "");
     release.stateful_set["metadata"]["annotations"] = json!({ "shardloom/pod-checksum": checksum });
-    release.upgrade("nodes=7").context("adding nodes restarts no pod")?;
+    release.upgrade("nodes=7").context("adding nodes must not restart pods")?;
     expect_rejection(release.upgrade(new_image), "shardloom/allow-unready=a1/7")?;
     release.stateful_set["metadata"]["annotations"]["shardloom/allow-unready"] = json!("a1/7");
     release.upgrade(new_image)?;

@@ -43,7 +43,7 @@ fn blob(layout: &Path, descriptor: &Value) -> Result<PathBuf> {
     let path = layout.join("blobs").join(digest.replace(':', "/"));
     let bytes = fs::read(&path).with_context(|| path.display().to_string())?;
     let actual = Sha256::digest(&bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    ensure!(digest == format!("sha256:{actual}"), "{digest} has other bytes");
+    ensure!(digest == format!("sha256:{actual}"), "the content of {digest} does not match its digest");
     ensure!(descriptor["size"] == bytes.len(), "{digest} has {} bytes", bytes.len());
     Ok(path)
 }
@@ -89,7 +89,7 @@ impl Container {
         runtime.args(["env", "-i"]).args(&environment).arg("/usr/sbin/chroot");
         runtime.arg(format!("--userspec={user}")).arg(directory.join("root"));
         runtime.args(strings(&config["Entrypoint"])).args(args);
-        let runtime = runtime.stdin(Stdio::null()).spawn().context("unshare")?;
+        let runtime = runtime.stdin(Stdio::null()).spawn().context("cannot start `unshare`")?;
         Ok(Self { runtime, environment })
     }
 
@@ -97,7 +97,7 @@ impl Container {
     fn init_pid(&self) -> Result<String> {
         let id = self.runtime.id();
         let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children"))?;
-        Ok(children.split_whitespace().next().context("it has no process")?.to_owned())
+        Ok(children.split_whitespace().next().context("the container has no process")?.to_owned())
     }
 
     /// Runs a program in the container, like `docker exec`.
@@ -151,25 +151,27 @@ fn image_runs_unprivileged_and_stops_cleanly() -> Result<()> {
     let args: Vec<String> = flags.split(' ').map(str::to_owned).collect();
     let mut container = Container::start(directory.path(), &config, &args)?;
     let (http, server) = (HttpClient::new(), format!("http://{}", at.http));
-    until("a node that is ready", TIMEOUT, || {
+    until("the node to be ready", TIMEOUT, || {
         http.request("GET", format!("{server}/readyz")).send()?.ensure_ok()
     })?;
     ensure!(directory.path().join("volume/node/wal").exists(), "the node's data is not on the volume");
 
-    until("a container that is healthy", TIMEOUT, || container.check_health(&config))?;
+    until("the container to be healthy", TIMEOUT, || container.check_health(&config))?;
     container.environment.push(format!("SHARDLOOM_SERVER=http://{}", network.addresses(1)?.http));
-    ensure!(container.check_health(&config).is_err(), "it is healthy where no node answers");
+    ensure!(container.check_health(&config).is_err(), "the health check passes without a node");
     container.environment.pop();
 
     let component = "/usr/share/shardloom/accounts.wasm";
     container.exec(&["/usr/bin/shardloom", "deploy", component, "--server", &server])?;
     let call = format!("{server}/v1/call/accounts/ada?method=add");
     let sum = http.request("POST", call).body("50").send()?.ensure_ok()?.text();
-    ensure!(sum == "50", "the call answers {sum:?}");
+    ensure!(sum == "50", "the call returned {sum:?}");
 
     stdout_of(Command::new("kill").args(["-TERM", &container.init_pid()?]))?;
-    let status = until("the node's end", TIMEOUT, || container.runtime.try_wait()?.context("it still runs"))?;
-    ensure!(status.success(), "the node ended with {status}");
+    let status = until("the node to exit", TIMEOUT, || {
+        container.runtime.try_wait()?.context("the process is still running")
+    })?;
+    ensure!(status.success(), "the node exited with {status}");
     Ok(())
 }
 
@@ -187,10 +189,10 @@ fn tarball_has_completions_and_manual() -> Result<()> {
     let tarball = package("tarball", "tarball")?;
     let directory = tempfile::tempdir()?;
     stdout_of(Command::new("tar").arg("-xzf").arg(&tarball).arg("-C").arg(directory.path()))?;
-    let root = fs::read_dir(directory.path())?.next().context("it is empty")??.path();
+    let root = fs::read_dir(directory.path())?.next().context("the token file is empty")??.path();
     let mut program = Command::new(root.join("bin/shardloom"));
     clean_environment(&mut program, directory.path());
-    ensure!(stdout_of(program.arg("--version"))?.starts_with("shardloom "), "it is another program");
+    ensure!(stdout_of(program.arg("--version"))?.starts_with("shardloom "), "the binary is not shardloom");
     // Run the completion in bash itself.
     let script = root.join("share/bash-completion/completions/shardloom");
     let probe = "source \"$0\"; COMP_WORDS=(shardloom no); COMP_CWORD=1; _shardloom shardloom no; echo ${COMPREPLY[@]}";
@@ -198,6 +200,6 @@ fn tarball_has_completions_and_manual() -> Result<()> {
     ensure!(completed.trim() == "node nodes", "bash completes {completed:?}");
     let manual = root.join("share/man/man1/shardloom-node.1.gz");
     let manual = stdout_of(Command::new("gzip").arg("-dc").arg(manual))?;
-    ensure!(manual.contains("SHARDLOOM_DATA"), "the manual names no variables:\n{manual}");
+    ensure!(manual.contains("SHARDLOOM_DATA"), "the man page lists no environment variables:\n{manual}");
     Ok(())
 }

@@ -33,9 +33,9 @@ impl DebianSystem {
         container.args(["--machine=shardloom-test", "--console=pipe", "--directory"]).arg(&root);
         let container = container.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let system = Self { container, _directory: directory };
-        until("a system that runs", BOOT_MAX, || {
+        until("the system to boot", BOOT_MAX, || {
             let state = system.run("systemctl is-system-running || true")?;
-            ensure!(matches!(state.trim(), "running" | "degraded"), "it is {state}");
+            ensure!(matches!(state.trim(), "running" | "degraded"), "the victim is {state}");
             Ok(())
         })?;
         Ok(system)
@@ -44,7 +44,7 @@ impl DebianSystem {
     fn init_pid(&self) -> Result<String> {
         let id = self.container.id();
         let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children"))?;
-        Ok(children.split_whitespace().next().context("it has no process")?.to_owned())
+        Ok(children.split_whitespace().next().context("the container has no process")?.to_owned())
     }
 
     /// Runs a shell command in the system, as root.
@@ -84,18 +84,18 @@ fn service_runs_and_keeps_data() -> Result<()> {
     let is_ready = || system.run("shardloom status --wait 1");
     until("the admin token", TIMEOUT, || system.run("test -s /var/lib/shardloom/admin.token"))?;
     until("a login", TIMEOUT, || system.run("shardloom login --token-file /var/lib/shardloom/admin.token"))?;
-    until("a cluster that serves", TIMEOUT, is_ready)?;
+    until("the cluster to serve", TIMEOUT, is_ready)?;
     system.run("shardloom deploy /usr/share/shardloom/accounts.wasm")?;
     let call = |method: &str, body: &str| -> Result<String> {
         let output = system.run(&format!("shardloom call accounts ada --method {method} --body '{body}'"))?;
         Ok(output.trim().to_owned())
     };
-    ensure!(call("add", "50")? == "50", "the call answers something else");
+    ensure!(call("add", "50")? == "50", "the call returned the wrong total");
 
     // systemd must have accepted every line of the unit.
     let complaints =
         system.run("journalctl --boot --unit shardloom --identifier systemd --priority warning --quiet")?;
-    ensure!(complaints.trim().is_empty(), "systemd complains: {complaints}");
+    ensure!(complaints.trim().is_empty(), "systemd reports problems: {complaints}");
     let unit = system.run("systemctl show --property OOMPolicy,LimitNOFILE,User shardloom")?;
     for line in ["OOMPolicy=continue", "LimitNOFILE=65536", "User=shardloom"] {
         ensure!(unit.contains(line), "the service has no {line}: {unit}");
@@ -104,21 +104,21 @@ fn service_runs_and_keeps_data() -> Result<()> {
     // Reinstall, as an upgrade would. The new process must use the same data.
     system.run("dpkg --install /shardloom.deb")?;
     until("the node after the upgrade", TIMEOUT, is_ready)?;
-    ensure!(call("get", "")? == "50", "an upgrade loses data");
+    ensure!(call("get", "")? == "50", "the upgrade lost data");
     system.run("systemctl stop shardloom")?;
     let status = system.run("systemctl show --property Result,ExecMainStatus shardloom")?;
     ensure!(status.contains("Result=success") && status.contains("ExecMainStatus=0"), "{status}");
     let log = system.run("journalctl --unit shardloom --output cat")?;
     ensure!(
         log.trim_end().lines().any(|line| line.contains("shutdown complete")),
-        "the node has not ended by itself:\n{log}"
+        "the node did not shut down gracefully:\n{log}"
     );
 
     system.run("dpkg --purge shardloom")?;
     let left = system.run(
         "ls /var/lib/shardloom; find / -xdev -path /var/lib/shardloom -prune -o -name '*shardloom*' -print",
     )?;
-    ensure!(left.contains("wal"), "purging the package deletes the node's data:\n{left}");
+    ensure!(left.contains("wal"), "purging the package deleted the node's data:\n{left}");
     let stray: Vec<&str> =
         left.lines().filter(|line| line.starts_with("/usr") || line.starts_with("/etc/")).collect();
     ensure!(stray.is_empty(), "the package leaves {stray:?}");

@@ -30,9 +30,9 @@ fn referenced_metrics_exist() {
         let manual = artefacts::workspace().join("docs/reference/metrics.md");
         for path in [alerts.with_file_name("shardloom-dashboard.json"), alerts, manual] {
             let used = metric_names(&fs::read_to_string(&path)?);
-            ensure!(used.len() > 5, "{} names few metrics: {used:?}", path.display());
+            ensure!(used.len() > 5, "{} uses too few metrics: {used:?}", path.display());
             let unknown: Vec<&String> = used.difference(&exported).collect();
-            ensure!(unknown.is_empty(), "{}: no node has {unknown:?}", path.display());
+            ensure!(unknown.is_empty(), "{}: no node exports {unknown:?}", path.display());
         }
         Ok(())
     });

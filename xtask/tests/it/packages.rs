@@ -16,10 +16,10 @@ pub(crate) fn package(kind: &str, directory: &str) -> Result<PathBuf> {
     package.args(["package", kind, "--binary"]).arg(artefacts::binary()?).arg("--out").arg(&out);
     package.env("SOURCE_DATE_EPOCH", TIME).stdin(Stdio::null()).stderr(Stdio::inherit());
     let output = package.output()?;
-    ensure!(output.status.success(), "no {kind} was made");
+    ensure!(output.status.success(), "no {kind} was built");
     let stdout = String::from_utf8(output.stdout)?;
     let (path, _) =
-        stdout.lines().last().and_then(|line| line.rsplit_once(" (")).context("no file is named")?;
+        stdout.lines().last().and_then(|line| line.rsplit_once(" (")).context("the output names no file")?;
     Ok(path.into())
 }
 

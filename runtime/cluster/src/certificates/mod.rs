@@ -72,8 +72,7 @@ impl ClusterHandle {
     pub fn certificates(&self) -> CertificateReport {
         let applied = self.applied().read();
         let Some(state) = &applied.control else { return CertificateReport::default() };
-        let (certificates, rotation) =
-            (&state.later.certificates, state.later.certificates.rotation.as_ref());
+        let (certificates, rotation) = (&state.certificates, state.certificates.rotation.as_ref());
         let current = certificates.retired + 1;
         let fingerprint = |pem: &str| pem_fingerprint(pem).ok().map(Digest);
         let mut authorities = vec![AuthorityReport {

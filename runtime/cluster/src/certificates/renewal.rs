@@ -48,7 +48,7 @@ fn next_step(installed: &InstalledCas, state: &ControlState, me: NodeId) -> Rota
     if installed.pending.as_ref().is_some_and(|(ca_pem, _)| ca_pem == current_ca) {
         return RotationStep::Retire;
     }
-    let Some(rotation) = &state.later.certificates.rotation else { return RotationStep::Idle };
+    let Some(rotation) = &state.certificates.rotation else { return RotationStep::Idle };
     let done = if rotation.confirmed.contains_key(&me) {
         RotationStep::Idle
     } else {
@@ -135,7 +135,7 @@ impl CertificateRenewer {
         let (step, completed_phase) = {
             let applied = self.applied.read();
             let Some(state) = &applied.control else { return Ok(WaitFor::NextEntry) };
-            let rotation = state.later.certificates.rotation.as_ref();
+            let rotation = state.certificates.rotation.as_ref();
             let completed_phase = rotation.filter(|_| state.rotation_unconfirmed_members().is_empty());
             (
                 next_step(&installed, state, self.me),
@@ -242,8 +242,8 @@ mod tests {
         let founding = BootstrapConfig { ca_certificate: "first".into(), ..BootstrapConfig::example() };
         ControlState::apply(&mut state, 1, Term(1), ControlCommand::Found(Box::new(founding))).0.unwrap();
         let mut state = state.unwrap();
-        state.later.certificates.in_force = (current_ca != "first").then(|| authority(current_ca));
-        state.later.certificates.rotation = rotation.map(|(phase, next)| Rotation {
+        state.certificates.in_force = (current_ca != "first").then(|| authority(current_ca));
+        state.certificates.rotation = rotation.map(|(phase, next)| Rotation {
             since: 5,
             phase,
             next: authority(next),
@@ -279,7 +279,7 @@ mod tests {
         assert_eq!(next_step(&presented, &retire, me), RotationStep::Retire);
         assert_eq!(next_step(&held("next", None), &retire, me), RotationStep::Confirm(5, Retire));
         let mut confirmed = retire.clone();
-        confirmed.later.certificates.rotation.as_mut().unwrap().confirmed.insert(me, Digest([0; 32]));
+        confirmed.certificates.rotation.as_mut().unwrap().confirmed.insert(me, Digest([0; 32]));
         assert_eq!(next_step(&held("next", None), &confirmed, me), RotationStep::Idle);
         assert_eq!(next_step(&held("next", None), &state("next", None), me), RotationStep::Idle);
     }

@@ -15,6 +15,9 @@ use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::RaiseLevel;
 use shardloom_control::{Author, ControlCommand};
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_cluster::control_log::raising";
+
 /// How often the leader checks whether the level can be raised. An operator who has just restarted the last
 /// node is waiting for it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -55,7 +58,7 @@ impl LevelRaiser {
                 && active < highest()
                 && tokio::time::timeout(RAISE_TIMEOUT, self.try_raise(active)).await.is_err()
             {
-                tracing::warn!("timed out raising the format level; retrying");
+                tracing::warn!(target: LOG_TARGET, "timed out raising the format level; retrying");
             }
         }
     }
@@ -69,10 +72,12 @@ impl LevelRaiser {
         let command = ControlCommand::RaiseLevel(RaiseLevel { level, proven }).by(Author::Node(self.me));
         match self.raft.client_write(with_timestamp(command)).await.map(|written| written.data.outcome) {
             Ok(Ok(_)) => {
-                tracing::info!(%level, "raised the format level now that all nodes support it");
+                tracing::info!(target: LOG_TARGET, %level, "raised the format level now that all nodes support it");
             }
-            Ok(Err(rejection)) => tracing::info!(refused = %rejection, "cannot raise the format level"),
-            Err(error) => tracing::info!(%error, "cannot raise the format level"),
+            Ok(Err(rejection)) => {
+                tracing::info!(target: LOG_TARGET, refused = %rejection, "cannot raise the format level")
+            }
+            Err(error) => tracing::info!(target: LOG_TARGET, %error, "cannot raise the format level"),
         }
     }
 }

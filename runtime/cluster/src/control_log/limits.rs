@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use shardloom_control::features;
 use shardloom_control::level::FormatLevel;
 use shardloom_control::{ControlCommand, ControlState};
 use shardloom_sharding::ids::Term;
@@ -27,8 +28,6 @@ pub const ENTRY_BYTES_MAX: u64 = 2 << 20;
 /// The highest permitted [`ControlLimits::state_bytes_max`]. The rest of the store's limit is headroom for
 /// data that is never rejected, such as the shard map and the audit log.
 pub const STATE_BYTES_CEILING: u64 = shardloom_store::db::LARGE_BYTES_MAX as u64 / 4;
-/// Below this level the cluster may have members that stop on a snapshot over 64 MiB.
-const LARGE_SNAPSHOTS_SINCE: FormatLevel = FormatLevel(10);
 /// The size limit for such a cluster, in bytes, with headroom for a full audit log.
 const LEGACY_STATE_BYTES_MAX: u64 = 56 << 20;
 /// The minimum interval between two measurements for metrics and warnings. Each walks the whole state.
@@ -83,7 +82,7 @@ pub(crate) enum LimitError {
 impl ControlLimits {
     fn for_level(self, level: FormatLevel) -> ControlLimits {
         let ceiling =
-            if level < LARGE_SNAPSHOTS_SINCE { LEGACY_STATE_BYTES_MAX } else { STATE_BYTES_CEILING };
+            if level < features::LARGE_SNAPSHOTS { LEGACY_STATE_BYTES_MAX } else { STATE_BYTES_CEILING };
         ControlLimits { state_bytes_max: self.state_bytes_max.min(ceiling), ..self }
     }
 
@@ -93,8 +92,7 @@ impl ControlLimits {
             return Err(LimitError::Members(limits.members_max));
         }
         // The last step of a restore deploys all its workloads, and must not fail at that point.
-        let is_new =
-            after.workloads.len() > before.workloads.len() && before.level_4.restores.under_way.is_none();
+        let is_new = after.workloads.len() > before.workloads.len() && before.restores.under_way.is_none();
         if is_new && after.workloads.len() as u64 > limits.workloads_max {
             return Err(LimitError::Workloads(limits.workloads_max));
         }
@@ -129,8 +127,8 @@ fn user_bytes(state: &ControlState, other: &ControlState) -> u64 {
     let versions = changed
         .flat_map(|(_, workload)| workload.retained_versions())
         .map(|version| encoded_bytes(&version.spec));
-    let secrets = state.level_8.secrets.all().map(|secret| secret.sealed.bytes.len() as u64);
-    let restored = state.level_4.restores.under_way.iter().flat_map(|restore| &restore.names);
+    let secrets = state.secrets.all().map(|secret| secret.sealed.bytes.len() as u64);
+    let restored = state.restores.under_way.iter().flat_map(|restore| &restore.names);
     let held = state.admin_operations.converting().flat_map(|(_, original)| &original.versions);
     let held = held.map(|version| encoded_bytes(&version.spec));
     versions.chain(held).chain(secrets).chain(restored.map(|name| encoded_bytes(&name))).sum()

@@ -81,7 +81,8 @@ impl ControlWriter {
     /// Creates a writer that proposes to `raft` once `pause` is over, or forwards to the leader over `peers`.
     /// `builds` is consulted when a command requires a higher format level.
     pub fn new(
-        (raft, pause): (Raft, WritePause),
+        raft: Raft,
+        pause: WritePause,
         peers: Arc<Peers>,
         applied: Arc<SharedAppliedState>,
         builds: Arc<BuildFetcher>,

@@ -91,7 +91,7 @@ impl DiscoveryResponder {
             );
         }
         let by = Author::Node(self.parts.me);
-        match create_join_token(&self.writer, (&self.applied, &self.tokens), by, TOKEN_TTL).await {
+        match create_join_token(&self.writer, &self.applied, &self.tokens, by, TOKEN_TTL).await {
             Ok(token) => DiscoveryResponse::Token(token.to_string()),
             Err(error) => DiscoveryResponse::NotNow(error.to_string()),
         }

@@ -18,6 +18,9 @@ use super::first_entries::FirstEntries;
 use super::messages::{DiscoveryRequest, DiscoveryRequestBody, DiscoveryResponse};
 use crate::ClusterError;
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_cluster::meeting::rounds";
+
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a token request, which the member forwards to its leader.
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -119,7 +122,7 @@ impl DiscoveryRounds {
             let count = present.unjoined.len();
             let too_many = count >= 2 * self.expect;
             complete = if count >= self.expect && !too_many { complete + 1 } else { 0 };
-            self.log_progress(&present, (&found.failed, &clones), too_many);
+            self.log_progress(&present, &found.failed, &clones, too_many);
             let first = present.unjoined.keys().next() == Some(&self.me);
             if complete > 0
                 && (first || complete > FALLBACK_ROUNDS)
@@ -159,7 +162,7 @@ impl DiscoveryRounds {
         if !chosen {
             return Ok(None);
         }
-        tracing::info!(members = present.unjoined.len(), "bootstrapping a new cluster");
+        tracing::info!(target: LOG_TARGET, members = present.unjoined.len(), "bootstrapping a new cluster");
         self.send_to_others(&others, &DiscoveryRequestBody::Chosen(entries.clone())).await;
         // The chosen value may come from an earlier attempt without this node, which then joins instead.
         Ok(Some(entries).filter(|entries| entries.has_member(self.me)))
@@ -186,7 +189,8 @@ impl DiscoveryRounds {
     fn log_progress(
         &mut self,
         present: &RoundParticipants,
-        (failed, clones): (&[String], &[SocketAddr]),
+        failed: &[String],
+        clones: &[SocketAddr],
         too_many: bool,
     ) {
         let (count, expect) = (present.unjoined.len(), self.expect);
@@ -219,7 +223,7 @@ impl DiscoveryRounds {
 
     fn log_if_changed(&mut self, text: String) {
         if text != self.last_logged {
-            tracing::info!("{text}");
+            tracing::info!(target: LOG_TARGET, "{text}");
             self.last_logged = text;
         }
     }
@@ -292,8 +296,9 @@ impl DiscoveryRounds {
             DiscoveryRequest { proof: self.token.secret().to_vec(), from: self.me, ask: request.clone() };
         let body = envelope::encode(MessageKind::Discovery, &message).ok()?;
         let result = self.net.join(at, &self.token, body, Instant::now() + wait).await;
-        let (node, body) =
-            result.inspect_err(|error| tracing::debug!(%at, %error, "discovery request failed")).ok()?;
+        let (node, body) = result
+            .inspect_err(|error| tracing::debug!(target: LOG_TARGET, %at, %error, "discovery request failed"))
+            .ok()?;
         Some((node, envelope::decode(MessageKind::DiscoveryReply, &body).ok()?))
     }
 }

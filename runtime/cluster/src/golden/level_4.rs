@@ -103,8 +103,8 @@ fn level_4_encoding_is_stable() {
     let mut state = level_3::applied();
     let written = level_2::apply_and_encode(&mut state, commands());
     let control = state.control.unwrap();
-    assert_eq!(control.level_4.joined.len(), 2);
-    assert_eq!(control.level_4.restores.ended.map(|(restore, _)| restore), Some(FIRST_RESTORE));
+    assert_eq!(control.joined.len(), 2);
+    assert_eq!(control.restores.ended.map(|(restore, _)| restore), Some(FIRST_RESTORE));
     assert_golden(LEVEL_4, &written);
 }
 

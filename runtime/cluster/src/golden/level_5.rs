@@ -61,9 +61,9 @@ pub(super) fn applied() -> AppliedState {
 fn level_5_encoding_is_stable() {
     let mut state = level_4::applied();
     let written = level_2::apply_and_encode(&mut state, commands());
-    let level_5 = state.control.unwrap().level_5;
-    assert_eq!(level_5.unreachable, [NodeId(5)].into());
-    assert_eq!(level_5.objects_left, ["p".to_owned()].into());
-    assert_eq!(level_5.movable, [("z".to_owned(), MOVABLE + 4)].into());
+    let control = state.control.unwrap();
+    assert_eq!(control.unreachable, [NodeId(5)].into());
+    assert_eq!(control.objects_left, ["p".to_owned()].into());
+    assert_eq!(control.movable, [("z".to_owned(), MOVABLE + 4)].into());
     assert_golden(LEVEL_5, &written);
 }

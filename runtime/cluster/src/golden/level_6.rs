@@ -46,6 +46,6 @@ pub(super) fn applied() -> AppliedState {
 fn level_6_encoding_is_stable() {
     let mut state = level_5::applied();
     let written = level_2::apply_and_encode(&mut state, commands());
-    assert_eq!(state.control.unwrap().level_6.paused, ["u".to_owned()].into());
+    assert_eq!(state.control.unwrap().paused, ["u".to_owned()].into());
     assert_golden(LEVEL_6, &written);
 }

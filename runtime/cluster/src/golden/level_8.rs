@@ -57,7 +57,7 @@ fn level_8_encoding_is_stable() {
     let mut state = level_7::applied();
     let written = level_2::apply_and_encode(&mut state, commands());
     let control = state.control.unwrap();
-    assert_eq!(control.level_8.secrets.all().count(), 1);
-    assert!(control.level_8.decided.contains_key(&NodeId(4)));
+    assert_eq!(control.secrets.all().count(), 1);
+    assert!(control.decided.contains_key(&NodeId(4)));
     assert_golden(LEVEL_8, &written);
 }

@@ -62,6 +62,6 @@ fn level_9_encoding_is_stable() {
     let control = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap().control.unwrap();
     assert_eq!(control.backups, [(7, 300)].into());
     assert_eq!((control.level(), control.access.limits().len()), (FormatLevel(9), 1));
-    assert!(control.level_4.restores.is_partial());
+    assert!(control.restores.is_partial());
     assert_golden(LEVEL_9, &written);
 }

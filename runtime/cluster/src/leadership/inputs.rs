@@ -17,6 +17,9 @@ use crate::nodes::peers::Peers;
 use crate::raft::{HeartbeatLedger, LogId, Raft, RaftMetrics, SharedAppliedState};
 use shardloom_control::{ControlState, MembershipState};
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_cluster::leading::inputs";
+
 /// The member status that the leader broadcasts periodically. It is a hint for `status` and for routing, and
 /// is never authoritative.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +55,7 @@ const MOVES_LISTED_MAX: usize = 64;
 
 impl MovesSummary {
     /// Summarizes the moves reported by the leader's core.
-    pub fn new((mut list, waiting, ended): (Vec<MoveStatus>, usize, MoveTotals)) -> MovesSummary {
+    pub fn new(mut list: Vec<MoveStatus>, waiting: usize, ended: MoveTotals) -> MovesSummary {
         let in_flight = list.len() as u32;
         let bytes_to_go = list.iter().map(MoveStatus::bytes_remaining).sum();
         list.truncate(MOVES_LISTED_MAX);
@@ -139,7 +142,7 @@ impl LeaderDriver {
         } else if self.won.is_none_or(|(won, _)| won != term) {
             self.won = Some((term, metrics.last_log_index.unwrap_or(0)));
         }
-        let caught_up = |won| has_caught_up(applied.read().last, self.me, won);
+        let caught_up = |(term, end)| has_caught_up(applied.read().last, self.me, term, end);
         if self.elected.is_none() && self.won.is_some_and(caught_up) {
             self.elected = Some(term);
             // The core must know the state written by earlier leaders before it acts.
@@ -183,7 +186,7 @@ impl LeaderDriver {
         if self.settings.replace(settings) != Some(settings) {
             events.push(LeaderEvent::Settings(settings));
         }
-        let leases = state.level_4.leases;
+        let leases = state.leases;
         if self.leases != leases {
             self.leases = leases;
             events.push(LeaderEvent::Leases(leases));
@@ -216,10 +219,8 @@ impl LeaderDriver {
                 zone: zone(&member.zone),
                 status: match member.standing {
                     MembershipState::Draining => MemberStatus::Draining,
-                    _ if state.later.exclusions.quarantine(member.node).is_some() => {
-                        MemberStatus::Quarantined
-                    }
-                    _ if state.later.exclusions.missing_labels(&member.labels).next().is_some() => {
+                    _ if state.exclusions.quarantine(member.node).is_some() => MemberStatus::Quarantined,
+                    _ if state.exclusions.missing_labels(&member.labels).next().is_some() => {
                         MemberStatus::Ineligible
                     }
                     _ if self.compiling.contains(&member.node) => MemberStatus::Ineligible,
@@ -247,7 +248,7 @@ impl LeaderDriver {
     pub fn handle_alarm(&mut self, alarm: Alarm) {
         match alarm {
             Alarm::Unavailable { shards } => {
-                tracing::warn!(shards = shards.len(), "shards with too few live replicas");
+                tracing::warn!(target: LOG_TARGET, shards = shards.len(), "shards with too few live replicas");
                 self.unavailable = shards;
                 self.last_update = Time(0);
             }
@@ -257,7 +258,8 @@ impl LeaderDriver {
     /// Returns the status update to broadcast, if this node is the leader and an update is due.
     pub fn poll_update(
         &mut self,
-        (unreachable, full): (Vec<NodeId>, Vec<NodeId>),
+        unreachable: Vec<NodeId>,
+        full: Vec<NodeId>,
         moves: impl FnOnce() -> MovesSummary,
         now: Time,
     ) -> Option<LeaderUpdate> {
@@ -290,7 +292,7 @@ fn quorum_acked_at(
 /// Returns whether a leader has applied everything that may have been committed before its election: its log
 /// up to the index it had then, including an entry of its own term. That entry alone is not enough, because a
 /// leader that restarts quickly resumes its old term.
-fn has_caught_up(last: Option<LogId>, me: NodeId, (term, end): (Term, u64)) -> bool {
+fn has_caught_up(last: Option<LogId>, me: NodeId, term: Term, end: u64) -> bool {
     last.is_some_and(|last| {
         last.leader_id.term == term.0 && last.leader_id.node_id == me && last.index >= end
     })
@@ -322,7 +324,7 @@ mod tests {
     fn leader_starts_after_applying_log() {
         let me = NodeId(1);
         let applied = |term, index| Some(LogId::new(CommittedLeaderId::new(term, me), index));
-        let caught_up = |last| has_caught_up(last, me, (Term(4), 9));
+        let caught_up = |last| has_caught_up(last, me, Term(4), 9);
         assert!(!caught_up(None));
         assert!(!caught_up(applied(3, 9)), "nothing of its own term");
         assert!(

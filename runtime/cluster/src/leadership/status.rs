@@ -2,9 +2,10 @@
 //! operators and routing. Only leases and the control log are authoritative.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use shardloom_sharding::ids::{NodeId, ShardId, Term};
 use shardloom_sharding::protocol::leader::MoveCounters;
 use shardloom_sharding::protocol::timing::Time;
@@ -49,24 +50,24 @@ impl StatusCell {
     /// Records that a member cannot run the deployed workloads yet. It should own no shards while other
     /// members can.
     pub fn record_compiling(&self, node: NodeId, now: Time) {
-        self.compiling.lock().unwrap_or_else(PoisonError::into_inner).insert(node, now);
+        self.compiling.lock().insert(node, now);
     }
 
     /// Returns the members that recently reported that they are compiling.
     pub fn compiling(&self, now: Time) -> BTreeSet<NodeId> {
-        let mut compiling = self.compiling.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut compiling = self.compiling.lock();
         compiling.retain(|_, reported_at| now.since(*reported_at) < COMPILING_TTL);
         compiling.keys().copied().collect()
     }
 
     /// Returns a copy of the current status.
     pub fn read(&self) -> ClusterStatus {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.lock().clone()
     }
 
     /// Updates the term, and the leader if it has changed.
     pub(crate) fn update_leader(&self, leader: Option<Option<(NodeId, Term)>>, term: u64, now: Time) {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         current.term = Term(term);
         if current.leader.is_none() {
             current.leaderless_since.get_or_insert(now);
@@ -81,7 +82,7 @@ impl StatusCell {
 
     /// Stores this node's leader counters. Returns whether they changed.
     pub(crate) fn update_counters(&self, term: Term, counters: &MoveCounters) -> bool {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         let changed = current.counters.0 != term || *current.counters.1 != *counters;
         if changed {
             current.counters = (term, Arc::new(counters.clone()));
@@ -91,7 +92,7 @@ impl StatusCell {
 
     /// Applies an update from the leader. Returns whether the status changed.
     pub(crate) fn apply_update(&self, from: NodeId, update: LeaderUpdate, now: Time) -> bool {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         if current.leader != Some((from, update.term)) {
             return false;
         }

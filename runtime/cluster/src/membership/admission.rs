@@ -1,9 +1,10 @@
 //! Admission of joining and restarting nodes, on the leader.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::{Boot, NodeId};
 use shardloom_sharding::protocol::timing::Time;
@@ -52,7 +53,7 @@ pub enum LogFreshness {
 impl JoinTokenTracker {
     /// Records that this node is about to write a token.
     pub fn record_own(&self, token: Digest, life: Duration, now: Time) {
-        let mut own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut own = self.own.lock();
         own.retain(|_, end| now < *end);
         if own.len() < TOKENS_MAX {
             own.insert(token, now + life);
@@ -61,9 +62,9 @@ impl JoinTokenTracker {
 
     /// Synchronizes with the tokens in the control state.
     pub fn observe(&self, state: &ControlState, freshness: LogFreshness, now: Time) {
-        let mut expires_at = self.expires_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut expires_at = self.expires_at.lock();
         expires_at.retain(|token, _| state.tokens.contains_key(token));
-        let mut own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut own = self.own.lock();
         for (token, life_s) in &state.tokens {
             let created_index = state.token_entries.get(token).copied().unwrap_or(0);
             let is_witnessed =
@@ -75,12 +76,12 @@ impl JoinTokenTracker {
 
     /// Returns whether a token is outstanding and has not expired.
     pub fn is_valid(&self, token: Digest, now: Time) -> bool {
-        let expires_at = self.expires_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let expires_at = self.expires_at.lock();
         matches!(expires_at.get(&token), Some(Some(end)) if now < *end)
     }
 
     pub fn expired(&self, now: Time) -> Vec<Digest> {
-        let expires_at = self.expires_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let expires_at = self.expires_at.lock();
         let old = |end: &Option<Time>| end.is_none_or(|end| now >= end);
         expires_at.iter().filter(|(_, end)| old(end)).map(|(token, _)| *token).collect()
     }
@@ -112,7 +113,8 @@ pub struct FreshnessMonitor {
 impl FreshnessMonitor {
     /// Creates a monitor for node `me`, whose log ended at `startup_index` when it started.
     pub fn new(
-        (me, startup_index): (NodeId, u64),
+        me: NodeId,
+        startup_index: u64,
         applied: Arc<SharedAppliedState>,
         serving: Arc<ServingTable>,
         status: Arc<StatusCell>,
@@ -339,8 +341,8 @@ pub struct PendingEvictions {
 const EVICTION_TTL: Duration = Duration::from_secs(10);
 
 impl PendingEvictions {
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Time>> {
-        self.last_request.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<NodeId, Time>> {
+        self.last_request.lock()
     }
 
     fn insert(&self, node: NodeId) {

@@ -30,7 +30,8 @@ pub enum CreateTokenError {
 /// Creates a join token that is valid for `life`, in whole seconds. Only the digest of its secret is stored.
 pub(crate) async fn create_join_token(
     writer: &ControlWriter,
-    (applied, tokens): (&SharedAppliedState, &JoinTokenTracker),
+    applied: &SharedAppliedState,
+    tokens: &JoinTokenTracker,
     by: Author,
     life: Duration,
 ) -> Result<JoinToken, CreateTokenError> {

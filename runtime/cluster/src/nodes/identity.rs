@@ -5,8 +5,9 @@
 //! log it has replayed.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::{Boot, ClusterId, DiskId, NodeId};
 use shardloom_store::{DataDir, Db, DiskSpace, Table};
@@ -365,7 +366,7 @@ impl SharedIdentity {
 
     /// Locks the identity. The lock is held during disk writes.
     pub fn lock(&self) -> MutexGuard<'_, IdentityStore> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

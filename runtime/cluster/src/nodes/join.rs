@@ -110,7 +110,8 @@ pub enum JoinRejection {
 pub async fn join(
     net: &PeerNet,
     key: &NodeKey,
-    (token, addresses): (&JoinToken, &[String]),
+    token: &JoinToken,
+    addresses: &[String],
     member: &Member,
     backoff: JoinBackoff,
 ) -> Result<(NodeCertificates, JoinResponse), ClusterError> {

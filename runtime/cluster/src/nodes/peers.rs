@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::{Delivery, PeerNet, TrafficClass, TransportError, Tunnel};
 
@@ -215,8 +215,8 @@ impl Peers {
         }
     }
 
-    fn lock_addresses(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, PeerAddresses>> {
-        self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_addresses(&self) -> parking_lot::MutexGuard<'_, BTreeMap<NodeId, PeerAddresses>> {
+        self.addresses.lock()
     }
 }
 

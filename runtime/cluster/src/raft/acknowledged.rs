@@ -8,12 +8,13 @@
 //! before they reach its disk.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_protocol::envelope::{self, EnvelopeError, MessageKind};
 use shardloom_sharding::ids::{DiskId, NodeId};
 use tokio::time::{Instant, timeout_at};
@@ -41,7 +42,7 @@ impl AckTracker {
     }
 
     fn members(&self) -> MutexGuard<'_, BTreeMap<NodeId, (DiskId, LogId)>> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+        self.members.lock()
     }
 
     /// Returns a member's disk, if known. Call this before sending the request, because a later disk has not

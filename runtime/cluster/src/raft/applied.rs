@@ -1,8 +1,7 @@
 //! Shared access to the applied control state.
 
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
-
 use openraft::{EmptyNode, StoredMembership};
+use parking_lot::{RwLock, RwLockReadGuard};
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use tokio::sync::watch;
 
@@ -60,7 +59,7 @@ impl SharedAppliedState {
 
     /// Modifies the state without notifying index watchers.
     pub(super) fn write<T>(&self, change: impl FnOnce(&mut AppliedState) -> T) -> T {
-        change(&mut self.state.write().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.state.write())
     }
 
     /// Notifies watchers that all entries up to `index` are applied.
@@ -70,7 +69,7 @@ impl SharedAppliedState {
 
     /// Reads the state. Hold the guard briefly and never across an await: the state machine waits for it.
     pub fn read(&self) -> RwLockReadGuard<'_, AppliedState> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     /// Returns the cluster's format level, as known to this node.

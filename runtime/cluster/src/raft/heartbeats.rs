@@ -5,8 +5,8 @@
 //! tracked here on our own clock.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_sharding::ids::{NodeId, Term};
 use shardloom_sharding::protocol::earlier_leaders::LastHeartbeats;
 use shardloom_sharding::protocol::rules::AllRules;
@@ -48,7 +48,7 @@ impl HeartbeatLedger {
     }
 
     fn lock(&self) -> MutexGuard<'_, LedgerState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Records that `peer` acknowledged an append of `term` that was sent at `sent`.

@@ -3,13 +3,13 @@
 #![allow(clippy::result_large_err, reason = "openraft's own error types, in its own traits")]
 
 pub(crate) mod acknowledged;
+mod additions;
 mod applied;
 mod config;
 mod heartbeats;
 pub(crate) mod leadership_requests;
 mod log_store;
 mod network;
-mod sections;
 mod snapshots;
 mod sole_voter;
 mod state_machine;

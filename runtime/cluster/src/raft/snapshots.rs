@@ -20,9 +20,9 @@ use shardloom_sharding::ids::NodeId;
 use shardloom_store::{DataDir, Db, DbError, DiskSpace, Table};
 use tokio::sync::watch;
 
+use super::additions;
 use super::applied::AppliedState;
 use super::config::LogId;
-use super::sections;
 use crate::ClusterError;
 use crate::formats::{NewerBuildError, encoded_bytes, highest};
 use shardloom_control::ControlState;
@@ -196,38 +196,15 @@ impl SnapshotStore {
 
     /// Returns the size of a state in a snapshot, excluding the header and the Raft membership.
     pub fn state_bytes(state: &ControlState) -> u64 {
-        let ControlState { later, level_3, level_4, level_5, level_6, level_7, level_8, .. } = state;
-        let sections = sections::encode(state).unwrap_or_default();
-        encoded_bytes(&(state, later, level_3, level_4, level_5, level_6, level_7, level_8, sections))
+        encoded_bytes(state) + additions::size_bytes(state)
     }
 
     /// Encodes a state as a snapshot. Never fails for a state produced by the control log.
     pub fn encode(state: &AppliedState) -> Result<Vec<u8>, SnapshotError> {
         let mut body = postcard::to_stdvec(&(&state.last, &state.membership, &state.control))?;
         let level = state.control.as_ref().map_or(LEVEL_MIN, ControlState::level);
-        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(1)) {
-            body = postcard::to_extend(&control.later, body)?;
-        }
-        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(2)) {
-            body = postcard::to_extend(&control.level_3, body)?;
-        }
-        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(3)) {
-            body = postcard::to_extend(&control.level_4, body)?;
-        }
-        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(4)) {
-            body = postcard::to_extend(&control.level_5, body)?;
-        }
-        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(5)) {
-            body = postcard::to_extend(&control.level_6, body)?;
-        }
-        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(6)) {
-            body = postcard::to_extend(&control.level_7, body)?;
-        }
-        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(7)) {
-            body = postcard::to_extend(&control.level_8, body)?;
-        }
-        if let Some(control) = state.control.as_ref().filter(|_| level > FormatLevel(8)) {
-            body = postcard::to_extend(&sections::encode(control)?, body)?;
+        if let Some(control) = &state.control {
+            body = additions::encode(control, body)?;
         }
         let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
         bytes.extend(MAGIC);
@@ -254,43 +231,12 @@ impl SnapshotStore {
             return Err(SnapshotError::Damaged);
         }
         type SnapshotBody = (Option<LogId>, StoredMembership<NodeId, EmptyNode>, Option<ControlState>);
-        let ((last, membership, mut control), later): (SnapshotBody, _) = postcard::take_from_bytes(body)?;
-        if let Some(control) = control.as_mut().filter(|_| level > FormatLevel(1)) {
-            decode_extensions(control, level, later)?;
+        let ((last, membership, mut control), rest): (SnapshotBody, _) = postcard::take_from_bytes(body)?;
+        if let Some(control) = &mut control {
+            additions::decode_into(control, level, rest)?;
         }
         Ok(AppliedState { last, membership, control })
     }
-}
-
-/// Decodes the additions of each level, from level 2 up to the snapshot's level.
-fn decode_extensions(
-    control: &mut ControlState,
-    level: FormatLevel,
-    mut rest: &[u8],
-) -> Result<(), postcard::Error> {
-    (control.later, rest) = postcard::take_from_bytes(rest)?;
-    if level > FormatLevel(2) {
-        (control.level_3, rest) = postcard::take_from_bytes(rest)?;
-    }
-    if level > FormatLevel(3) {
-        (control.level_4, rest) = postcard::take_from_bytes(rest)?;
-    }
-    if level > FormatLevel(4) {
-        (control.level_5, rest) = postcard::take_from_bytes(rest)?;
-    }
-    if level > FormatLevel(5) {
-        (control.level_6, rest) = postcard::take_from_bytes(rest)?;
-    }
-    if level > FormatLevel(6) {
-        (control.level_7, rest) = postcard::take_from_bytes(rest)?;
-    }
-    if level > FormatLevel(7) {
-        (control.level_8, rest) = postcard::take_from_bytes(rest)?;
-    }
-    if level > FormatLevel(8) {
-        sections::decode_into(control, &postcard::from_bytes(rest)?)?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -301,7 +247,7 @@ mod tests {
 
     use super::*;
     use shardloom_control::level::LEVEL;
-    use shardloom_control::{BootstrapConfig, ControlCommand, Later};
+    use shardloom_control::{BootstrapConfig, ControlCommand};
 
     #[test]
     fn older_snapshot_keeps_newer() {
@@ -339,21 +285,9 @@ mod tests {
         apply(&mut state, 1, ControlCommand::Found(Box::new(BootstrapConfig::example())));
         let before = SnapshotStore::encode(&state).unwrap();
         assert_eq!(before[4], VERSION);
-        assert_eq!(SnapshotStore::decode(&before).unwrap().control.unwrap().later, Later::default());
+        assert_eq!(SnapshotStore::decode(&before).unwrap().control.unwrap().level(), FormatLevel(1));
         let founder = BootstrapConfig::example().founder.node;
-        apply(
-            &mut state,
-            2,
-            ControlCommand::RaiseLevel(RaiseLevel { level: FormatLevel(2), proven: vec![founder] }),
-        );
-        let after = SnapshotStore::encode(&state).unwrap();
-        assert_eq!(after[4], VERSION + 1);
-        let decoded = SnapshotStore::decode(&after).unwrap().control.unwrap();
-        assert_eq!(
-            (decoded.level(), &decoded.later),
-            (FormatLevel(2), &state.control.as_ref().unwrap().later)
-        );
-        for level in 3..=LEVEL.0 {
+        for level in 2..=LEVEL.0 {
             let raise =
                 ControlCommand::RaiseLevel(RaiseLevel { level: FormatLevel(level), proven: vec![founder] });
             apply(&mut state, u64::from(level), raise);
@@ -361,14 +295,8 @@ mod tests {
             assert_eq!(u32::from(newest[4] - VERSION), level - 1);
             let decoded = SnapshotStore::decode(&newest).unwrap().control.unwrap();
             let control = state.control.as_ref().unwrap();
-            assert_eq!(
-                (decoded.level(), &decoded.level_3, &decoded.level_4),
-                (FormatLevel(level), &control.level_3, &control.level_4)
-            );
-            assert_eq!(
-                (&decoded.level_5, &decoded.level_6, &decoded.level_7, &decoded.level_8),
-                (&control.level_5, &control.level_6, &control.level_7, &control.level_8)
-            );
+            assert_eq!(decoded.level(), FormatLevel(level));
+            assert_eq!(format!("{decoded:?}"), format!("{control:?}"));
         }
     }
 }

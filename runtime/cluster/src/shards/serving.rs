@@ -5,6 +5,7 @@
 //! call is counted while it holds a [`CallPermit`]. A handover waits for the count to reach zero, but only as
 //! a courtesy (rule 22). Safety comes from the check before each reply (rule 18).
 
+#[cfg(feature = "failpoints")]
 mod failpoints;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -55,6 +56,7 @@ pub struct ServingTable {
     notified_live: AtomicBool,
     idle: Notify,
     changed: watch::Sender<u64>,
+    #[cfg(feature = "failpoints")]
     failpoints: failpoints::ServingFailpoints,
 }
 
@@ -127,7 +129,11 @@ impl ServingTable {
     }
 
     pub(crate) fn set_lease(&self, until: Time) {
-        self.failpoints.update_lease(until, |until| self.lease_until.store(until.0, Ordering::SeqCst));
+        let apply = |until: Time| self.lease_until.store(until.0, Ordering::SeqCst);
+        #[cfg(feature = "failpoints")]
+        self.failpoints.update_lease(until, apply);
+        #[cfg(not(feature = "failpoints"))]
+        apply(until);
         self.notify_lease_change();
     }
 
@@ -180,9 +186,11 @@ impl ServingTable {
 
     /// Wakes all tasks that are waiting for a change.
     pub(crate) fn notify_changed(&self) {
-        if !self.failpoints.withholds_changes() {
-            self.changed.send_modify(|count| *count += 1);
+        #[cfg(feature = "failpoints")]
+        if self.failpoints.withholds_changes() {
+            return;
         }
+        self.changed.send_modify(|count| *count += 1);
     }
 }
 

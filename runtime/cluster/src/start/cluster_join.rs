@@ -16,6 +16,9 @@ use crate::raft::acknowledged;
 use crate::raft::{LogId, SnapshotStore};
 use shardloom_control::{Addresses, Member};
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_cluster::start::joining";
+
 /// Opens the databases. If their logs were lost, first waits for the cluster to readmit this node, and fails
 /// if it does not.
 pub(super) async fn open_databases(
@@ -27,14 +30,14 @@ pub(super) async fn open_databases(
         return blocking(move || storage.open_databases()).await;
     }
     let (node, disk) = (storage.identity.node(), storage.recovery.disk);
-    tracing::error!(
+    tracing::error!(target: LOG_TARGET,
         %node, %disk,
         "this node has lost its logs and is inactive until the cluster readmits it"
     );
     let others = storage.identity.known_peers().into_iter();
     peers.set_gossip(&others.map(|(node, addresses)| (node, addresses.peer)).collect());
     let led_by = join::rejoin(peers, &local_member(options, node, disk), storage.recovery.boot).await?;
-    tracing::warn!(%node, %disk, "readmitted to the cluster; rebuilding all data from the other members");
+    tracing::warn!(target: LOG_TARGET, %node, %disk, "readmitted to the cluster; rebuilding all data from the other members");
     if let Some(vote) = led_by {
         raft_group::adopt_vote(&storage.wal, vote).await?;
     }
@@ -74,7 +77,7 @@ pub(super) async fn become_reachable(
         let (attached, acknowledged) = tokio::join!(join::attach(peers, member, boot), acknowledged_request);
         attached?;
         if newest < acknowledged {
-            tracing::error!(
+            tracing::error!(target: LOG_TARGET,
                 ?newest,
                 ?acknowledged,
                 "Raft log is missing entries that this node has acknowledged"
@@ -85,14 +88,14 @@ pub(super) async fn become_reachable(
     }
     if let StartMode::Join { addresses, token } = &options.start_mode {
         let (signed, joined) =
-            join::join(net, &identity.key()?, (token, addresses), member, options.join_backoff).await?;
+            join::join(net, &identity.key()?, token, addresses, member, options.join_backoff).await?;
         let others: BTreeMap<NodeId, Addresses> =
             joined.members.into_iter().map(|other| (other.node, other.addresses)).collect();
         identity.save_peers(&others)?;
         let known: NodeIdentity = identity.become_member(signed)?;
         net.set_identity(&known)?;
         peers.set_gossip(&others.into_iter().map(|(node, addresses)| (node, addresses.peer)).collect());
-        tracing::info!(cluster = %joined.cluster, node = %member.node, "joined");
+        tracing::info!(target: LOG_TARGET, cluster = %joined.cluster, node = %member.node, "joined");
     }
     Ok(())
 }

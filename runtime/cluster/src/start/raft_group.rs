@@ -25,6 +25,9 @@ use crate::raft::{
     SharedAppliedState, SnapshotStore, StateMachine, WritePause,
 };
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_cluster::start::control_group";
+
 /// Maximum number of applied batches queued for the shell. A slow shell slows down the state machine.
 const EVENTS_MAX: usize = 256;
 
@@ -47,9 +50,9 @@ pub(super) struct RaftGroup {
 
 impl RaftGroup {
     pub(super) fn writer(&self) -> ControlWriter {
-        let raft = (self.raft.clone(), self.pause.clone());
+        let (raft, pause) = (self.raft.clone(), self.pause.clone());
         let (applied, builds, ledger) = (self.applied.clone(), self.builds.clone(), self.ledger.clone());
-        ControlWriter::new(raft, self.peers.clone(), applied, builds, ledger, self.quota.clone())
+        ControlWriter::new(raft, pause, self.peers.clone(), applied, builds, ledger, self.quota.clone())
     }
 
     /// Returns the handler for Raft requests from other members.
@@ -68,7 +71,8 @@ pub(super) async fn start_raft_group(
     options: &ClusterOptions,
     node: NodeId,
     wal: &Wal,
-    (snapshots, mark): (&Arc<SnapshotStore>, FormatMark),
+    snapshots: &Arc<SnapshotStore>,
+    mark: FormatMark,
     peers: Arc<Peers>,
     voting_right: &VotingRight,
 ) -> Result<RaftGroup, ClusterError> {
@@ -160,7 +164,7 @@ pub(super) async fn wait_for_state(
             }
         }
         if !logged {
-            tracing::info!(
+            tracing::info!(target: LOG_TARGET,
                 %node,
                 "waiting for the Raft log; if the cluster uses --join-policy manual, run `shardloom node add \
                  {node}`"

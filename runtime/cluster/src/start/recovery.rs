@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use openraft::storage::RaftLogStorage;
 use openraft::{RaftLogReader, StorageError, Vote};
-use shardloom_control::level::FormatLevel;
+use shardloom_control::features;
 use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::NodeId;
 use shardloom_store::Wal;
@@ -24,8 +24,6 @@ use crate::nodes::identity::IdentityStore;
 use crate::nodes::peers::Peers;
 use crate::raft::{LogId, LogStore, RaftRpc, SnapshotStore, transfer_time};
 
-/// Older builds treat an unknown Raft request as a sign that they are outdated, and stop.
-const FETCH_SINCE: FormatLevel = FormatLevel(10);
 /// How long the node keeps trying before it exits. This is long enough for the others to restart with it.
 const RETRY_WINDOW: Duration = Duration::from_secs(120);
 /// The pause between two rounds of requests.
@@ -49,7 +47,7 @@ pub(super) async fn ensure_snapshot(
     if !identity.has_peers() {
         return Err(ClusterError::SnapshotLost { why: "no other member is known" });
     }
-    if mark.level() < FETCH_SINCE {
+    if mark.level() < features::FETCH {
         return Err(ClusterError::SnapshotLost { why: "it cannot be fetched until all nodes are upgraded" });
     }
     tracing::warn!("control state snapshot is damaged or missing: fetching it from another member");

@@ -15,6 +15,9 @@ use crate::nodes::identity::{IdentityStore, LogStatus};
 use crate::raft::SnapshotStore;
 use crate::shards::state::{self, OpenedStateDb, PeerAvailability};
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_cluster::start::on_disk";
+
 /// The subdirectory of the write-ahead log.
 const WAL: &str = "wal";
 /// The databases that depend on the write-ahead log.
@@ -58,7 +61,7 @@ impl NodeStorage {
         let (wal, recovery) = match open_wal(&dir, &wal, earlier) {
             Err(damage @ WalError::Damaged { .. }) if identity.has_peers() => {
                 let aside = dir.move_aside(WAL)?;
-                tracing::error!(
+                tracing::error!(target: LOG_TARGET,
                     %damage, put_aside = %aside.display(),
                     "the write-ahead log is damaged; treating it as lost"
                 );
@@ -67,7 +70,7 @@ impl NodeStorage {
             opened => opened?,
         };
         if recovery.torn_bytes > 0 {
-            tracing::warn!(bytes = recovery.torn_bytes, "truncated the torn tail of the write-ahead log");
+            tracing::warn!(target: LOG_TARGET, bytes = recovery.torn_bytes, "truncated the torn tail of the write-ahead log");
         }
         let logs = identity.start(recovery.disk, recovery.boot)?;
         Ok(NodeStorage { dir, space, mark, wal, recovery, identity, logs })
@@ -78,7 +81,7 @@ impl NodeStorage {
     pub(super) fn reset_after_readmission(&mut self) -> Result<(), ClusterError> {
         for name in DEPENDENT_DATABASES.into_iter().filter(|name| self.dir.join(name).exists()) {
             let aside = self.dir.move_aside(name)?;
-            tracing::warn!(
+            tracing::warn!(target: LOG_TARGET,
                 put_aside = %aside.display(),
                 "rebuilding a database that depended on the lost logs"
             );

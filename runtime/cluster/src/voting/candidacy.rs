@@ -41,7 +41,8 @@ impl ElectionGate {
     /// `raft` must have been started with elections disabled.
     pub fn new(
         me: NodeId,
-        (awaited, disk): (DiskId, DiskId),
+        awaited: DiskId,
+        disk: DiskId,
         raft: Raft,
         applied: Arc<SharedAppliedState>,
         identity: SharedIdentity,

@@ -2,10 +2,11 @@
 //! and which are shutting down.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ServerState;
+use parking_lot::Mutex;
 use shardloom_sharding::ids::{Boot, NodeId};
 use shardloom_sharding::protocol::timing::Time;
 
@@ -109,7 +110,7 @@ impl GroupObserver {
     pub fn observe(&self) -> Option<GroupView> {
         let metrics = self.raft.metrics().borrow().clone();
         if metrics.state != ServerState::Leader {
-            self.liveness.lock().unwrap_or_else(PoisonError::into_inner).nodes.clear();
+            self.liveness.lock().nodes.clear();
             return None;
         }
         let membership = metrics.membership_config.membership();
@@ -174,7 +175,7 @@ impl GroupObserver {
     fn health(&self, metrics: &RaftMetrics, nodes: &BTreeSet<NodeId>) -> BTreeMap<NodeId, NodeHealth> {
         let now = clock::now();
         let term = metrics.current_term;
-        let mut liveness = self.liveness.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut liveness = self.liveness.lock();
         if liveness.term != term {
             *liveness = TermLiveness { term, nodes: BTreeMap::new() };
         }

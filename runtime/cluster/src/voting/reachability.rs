@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shardloom_control::ControlCommand;
-use shardloom_control::level::FormatLevel;
+use shardloom_control::features;
 use shardloom_control::operations::SetReachable;
 use shardloom_sharding::ids::NodeId;
 use tokio::time::{MissedTickBehavior, timeout};
@@ -20,8 +20,6 @@ use crate::voting::voters::{GroupView, NodeHealth};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long writing an entry may take before the leader checks again.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The format level from which the control log records reachability.
-const REACHABILITY_SINCE: FormatLevel = FormatLevel(5);
 
 /// Reports which members are reachable, while this node is the leader.
 pub(crate) struct ReachabilityReporter {
@@ -72,7 +70,8 @@ impl ReachabilityReporter {
     /// now.
     fn changed(&self, group: &GroupView) -> BTreeSet<(NodeId, bool)> {
         let applied = self.applied.read();
-        let Some(state) = applied.control.as_ref().filter(|state| state.level() >= REACHABILITY_SINCE) else {
+        let Some(state) = applied.control.as_ref().filter(|state| state.level() >= features::REACHABILITY)
+        else {
             return BTreeSet::new();
         };
         let known = group.peers.iter().filter(|peer| {
@@ -81,6 +80,6 @@ impl ReachabilityReporter {
         });
         let observed =
             known.map(|peer| (peer.node, matches!(peer.health, NodeHealth::Steady | NodeHealth::Up)));
-        observed.filter(|(node, reachable)| *reachable == state.level_5.unreachable.contains(node)).collect()
+        observed.filter(|(node, reachable)| *reachable == state.unreachable.contains(node)).collect()
     }
 }

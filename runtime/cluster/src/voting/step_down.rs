@@ -92,7 +92,8 @@ impl Drop for SilenceGuard<'_> {
 
 impl LeadershipTransfer {
     pub fn new(
-        (raft, pause): (Raft, WritePause),
+        raft: Raft,
+        pause: WritePause,
         peers: Arc<Peers>,
         observer: Arc<GroupObserver>,
         applied: Arc<SharedAppliedState>,

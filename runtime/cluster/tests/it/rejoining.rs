@@ -36,7 +36,7 @@ async fn join_and_drop_reply(options: &ClusterOptions) {
         labels: formats::with_level_label(options.labels.clone()),
         standing: MembershipState::Active,
     };
-    join::join(&net, &identity.key().unwrap(), (token, addresses), &member, options.join_backoff)
+    join::join(&net, &identity.key().unwrap(), token, addresses, &member, options.join_backoff)
         .await
         .unwrap();
     net.close().await;

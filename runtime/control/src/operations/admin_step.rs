@@ -19,10 +19,11 @@ use shardloom_protocol::saved::SavedName;
 use super::restore::workload_from_saved;
 use super::{DeleteState, RetainForBackup};
 use crate::admin_operations::{
-    AdminOperation, AdminOperations, Conversion, EndReason, INVOCATION_BYTES_MAX, Invocation,
-    OPERATIONS_SINCE, OperationError, OperationKind,
+    AdminOperation, AdminOperations, Conversion, EndReason, INVOCATION_BYTES_MAX, Invocation, OperationError,
+    OperationKind,
 };
 use crate::events::Event;
+use crate::features;
 use crate::level::{self, FormatLevel};
 use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
 use crate::outcome::{ControlOutcome, ControlRejection};
@@ -103,11 +104,11 @@ impl FirstStep {
 impl Operation for AdminStep {
     fn level(&self) -> FormatLevel {
         match self {
-            AdminStep::Begin { first, .. } => first.operation().level().max(OPERATIONS_SINCE),
+            AdminStep::Begin { first, .. } => first.operation().level().max(features::OPERATIONS),
             AdminStep::RestoreConverted { names, .. } => {
-                names.values().map(level::required_by_saved).fold(OPERATIONS_SINCE, FormatLevel::max)
+                names.values().map(level::required_by_saved).fold(features::OPERATIONS, FormatLevel::max)
             }
-            _ => OPERATIONS_SINCE,
+            _ => features::OPERATIONS,
         }
     }
 
@@ -175,7 +176,7 @@ impl Operation for AdminStep {
 
 impl Operation for StartConversion {
     fn level(&self) -> FormatLevel {
-        OPERATIONS_SINCE
+        features::OPERATIONS
     }
 
     fn apply(
@@ -192,11 +193,11 @@ impl Operation for StartConversion {
             .workloads
             .get(name)
             .ok_or_else(|| ControlRejection::UnknownWorkload { name: name.clone() })?;
-        let labels = state.later.exclusions.required_by(name).cloned().unwrap_or_default();
+        let labels = state.exclusions.required_by(name).cloned().unwrap_or_default();
         let conversion = Conversion {
             token: *token,
             name: name.clone(),
-            was_paused: state.level_6.paused.contains(name),
+            was_paused: state.paused.contains(name),
             original: Some(workload.to_saved(labels)),
             restore: None,
         };
@@ -223,13 +224,13 @@ impl ControlState {
         Arc::make_mut(&mut self.admin_operations)
     }
 
-    /// Starts an operation at this entry. Below [`OPERATIONS_SINCE`] it does nothing.
+    /// Starts an operation at this entry. Below [`features::OPERATIONS`] it does nothing.
     pub(crate) fn start_operation(
         &mut self,
         entry: &ApplyContext,
         kind: OperationKind,
     ) -> Result<(), ControlRejection> {
-        if self.level() < OPERATIONS_SINCE {
+        if self.level() < features::OPERATIONS {
             return Ok(());
         }
         self.admin_operations.check_start(&kind)?;
@@ -251,8 +252,7 @@ impl ControlState {
     fn check_unchanged(&self, names: &[&str], since: u64) -> Result<(), OperationError> {
         let changed = names.iter().find(|name| {
             let activation = self.workloads.get(**name).map_or(0, |workload| workload.activation);
-            activation.max(self.level_3.erasures.last(name)).max(self.admin_operations.unlocked_at(name))
-                > since
+            activation.max(self.erasures.last(name)).max(self.admin_operations.unlocked_at(name)) > since
         });
         changed.map_or(Ok(()), |name| Err(OperationError::Outdated { subject: (*name).to_owned() }))
     }
@@ -265,9 +265,9 @@ impl ControlState {
         OperationError::Locked { id: running.id, activity: activity.to_owned() }.into()
     }
 
-    /// Adds a restore that began below [`OPERATIONS_SINCE`] to the table.
+    /// Adds a restore that began below [`features::OPERATIONS`] to the table.
     pub(crate) fn adopt_restore(&mut self) {
-        let restores = &self.level_4.restores;
+        let restores = &self.restores;
         let Some(restore) = &restores.under_way else { return };
         let workloads = restores.is_partial().then(|| restore.names.keys().cloned().collect());
         let kind = OperationKind::Restore { backup: restore.backup, workloads };
@@ -285,7 +285,7 @@ impl ControlState {
         if let OperationKind::ToObjects(conversion) = &operation.kind
             && !conversion.was_paused
         {
-            self.level_6.paused.remove(&conversion.name);
+            self.paused.remove(&conversion.name);
         }
         self.operations_mut().end(operation.id, index, ending);
     }
@@ -363,7 +363,7 @@ impl ControlState {
         let labels = original.require_labels.clone();
         let workload = workload_from_saved(index, original).ok_or_else(missing)?;
         let (version, component) = (workload.current.version, workload.current.spec.component);
-        self.later.exclusions.set_required_labels(&name, labels);
+        self.exclusions.set_required_labels(&name, labels);
         self.clear_undeployed_placement(&name);
         self.retired.remove(&name);
         self.workloads.insert(name.clone(), workload);

@@ -26,7 +26,7 @@ impl Operation for BoundLeases {
         state: &mut ControlState,
         entry: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
-        state.level_4.leases.apply(entry.term, self.term, self.ms);
+        state.leases.apply(entry.term, self.term, self.ms);
         Ok(ControlOutcome::Done)
     }
 

@@ -29,7 +29,7 @@ impl Operation for ChangeSecrets {
         state: &mut ControlState,
         entry: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
-        state.level_8.secrets.change((&self.workload, entry.index), self.set.clone(), &self.remove)?;
+        state.secrets.change(&self.workload, entry.index, self.set.clone(), &self.remove)?;
         Ok(ControlOutcome::Done)
     }
 

@@ -31,7 +31,7 @@ impl Operation for ChangeVersion {
     ) -> Result<ControlOutcome, ControlRejection> {
         let ChangeVersion { name, base, change } = self;
         let index = entry.index;
-        state.level_4.restores.check_deploy(name)?;
+        state.restores.check_deploy(name)?;
         let Some(workload) = state.workloads.get(name) else {
             return Err(ControlRejection::UnknownWorkload { name: name.clone() });
         };
@@ -61,14 +61,14 @@ impl Operation for ChangeVersion {
         let changed = match change {
             VersionChange::Canary { spec, share } => {
                 let shards = canary::choose(state.shards.committed(), *share, name, workload.newest + 1);
-                workload.start_canary(name, index, (**spec).clone(), (*share, shards))
+                workload.start_canary(name, index, (**spec).clone(), *share, shards)
             }
             VersionChange::Promote => workload.promote(name, index),
             VersionChange::RollBack { to } => workload.roll_back(name, index, *to),
         };
         let version =
             changed.map_err(|rejection| ControlRejection::Version { reason: rejection.to_string() })?;
-        state.level_5.movable.remove(name);
+        state.movable.remove(name);
         let name = name.clone();
         state.record_event(
             index,

@@ -56,12 +56,12 @@ impl Operation for Decide {
         let Decide { node, seen, decision } = *self;
         let standing = state.members.get(&node).map(|member| member.standing);
         let is_unchanged = standing.is_some_and(|standing| decision == Decision::Stand(standing));
-        if state.level_8.decided.get(&node).is_some_and(|decided| *decided > seen) && !is_unchanged {
+        if state.decided.get(&node).is_some_and(|decided| *decided > seen) && !is_unchanged {
             return Err(ControlRejection::DecidedSince { node });
         }
         let outcome = self.change().apply(state, entry)?;
         if state.members.contains_key(&node) {
-            state.level_8.decided.insert(node, entry.index);
+            state.decided.insert(node, entry.index);
         }
         Ok(outcome)
     }
@@ -91,14 +91,15 @@ mod tests {
         let founding = BootstrapConfig::example();
         let member = Member { node: NODE, disk: DiskId(9), ..founding.founder.clone() };
         let mut state = ControlState::bootstrap(1, founding);
-        state.later.level = LEVEL;
+        state.level = LEVEL;
         state.members.insert(NODE, member);
         state
     }
 
     fn decide(
         state: &mut Option<ControlState>,
-        (index, seen): (u64, u64),
+        index: u64,
+        seen: u64,
         decision: Decision,
     ) -> Result<ControlOutcome, ControlRejection> {
         let decision = ControlCommand::Decide(Decide { node: NODE, seen, decision });
@@ -110,16 +111,16 @@ mod tests {
         let mut state = Some(bootstrapped());
         let (drain, add) =
             (Decision::Stand(MembershipState::Draining), Decision::Stand(MembershipState::Active));
-        decide(&mut state, (10, 5), drain).unwrap();
+        decide(&mut state, 10, 5, drain).unwrap();
         // The same decision again, from a concurrent request.
-        decide(&mut state, (11, 5), drain).unwrap();
-        decide(&mut state, (12, 11), add).unwrap();
-        assert_eq!(decide(&mut state, (13, 5), drain), Err(ControlRejection::DecidedSince { node: NODE }));
+        decide(&mut state, 11, 5, drain).unwrap();
+        decide(&mut state, 12, 11, add).unwrap();
+        assert_eq!(decide(&mut state, 13, 5, drain), Err(ControlRejection::DecidedSince { node: NODE }));
         let remove = Decision::Remove { force: true };
-        assert_eq!(decide(&mut state, (14, 11), remove), Err(ControlRejection::DecidedSince { node: NODE }));
+        assert_eq!(decide(&mut state, 14, 11, remove), Err(ControlRejection::DecidedSince { node: NODE }));
         assert_eq!(state.as_ref().unwrap().members[&NODE].standing, MembershipState::Active);
-        decide(&mut state, (15, 14), drain).unwrap();
-        decide(&mut state, (16, 15), remove).unwrap();
-        assert!(state.unwrap().level_8.decided.is_empty());
+        decide(&mut state, 15, 14, drain).unwrap();
+        decide(&mut state, 16, 15, remove).unwrap();
+        assert!(state.unwrap().decided.is_empty());
     }
 }

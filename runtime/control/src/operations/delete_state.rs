@@ -23,7 +23,7 @@ impl Operation for DeleteState {
         state: &mut ControlState,
         entry: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
-        state.level_4.restores.check_delete(&self.name)?;
+        state.restores.check_delete(&self.name)?;
         state.delete_state(entry.index, &self.name);
         Ok(ControlOutcome::Done)
     }

@@ -27,7 +27,7 @@ impl Operation for JoinMember {
             return Ok(ControlOutcome::Done);
         }
         state.add_member(member.clone(), by.token)?;
-        state.level_4.joined.insert(node, *by);
+        state.joined.insert(node, *by);
         state.record_event(entry.index, join_event(member));
         Ok(ControlOutcome::Done)
     }

@@ -28,7 +28,7 @@ impl Operation for Quarantine {
     ) -> Result<ControlOutcome, ControlRejection> {
         let Quarantine { node, reason } = self.clone();
         state.member_mut(node)?;
-        state.later.exclusions.start_quarantine(entry.index, node, reason.clone(), &state.members)?;
+        state.exclusions.start_quarantine(entry.index, node, reason.clone(), &state.members)?;
         state.record_event(entry.index, Event::NodeQuarantined { node, reason });
         Ok(ControlOutcome::Done)
     }

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::NodeId;
 
-use crate::admin_operations::OPERATIONS_SINCE;
 use crate::events::Event;
+use crate::features;
 use crate::level::FormatLevel;
 use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
 use crate::outcome::{ControlOutcome, ControlRejection};
@@ -35,8 +35,8 @@ impl Operation for RaiseLevel {
         if let Some(node) = state.members.keys().copied().find(|node| !self.proven.contains(node)) {
             return Err(ControlRejection::NotProven { node, level });
         }
-        state.later.level = level;
-        if active < OPERATIONS_SINCE && level >= OPERATIONS_SINCE {
+        state.level = level;
+        if active < features::OPERATIONS && level >= features::OPERATIONS {
             state.adopt_restore();
         }
         state.record_event(entry.index, Event::FormatsRaised { level });

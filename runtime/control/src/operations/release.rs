@@ -26,7 +26,7 @@ impl Operation for Release {
     ) -> Result<ControlOutcome, ControlRejection> {
         let node = self.node;
         state.member_mut(node)?;
-        state.later.exclusions.release(node)?;
+        state.exclusions.release(node)?;
         state.record_event(entry.index, Event::NodeReleased { node });
         Ok(ControlOutcome::Done)
     }

@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::NodeId;
 
 use crate::events::Event;
+use crate::features;
 use crate::level::FormatLevel;
 use crate::member::MembershipState;
-use crate::members::MEMBER_CHECKS_SINCE;
 use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
 use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
@@ -30,7 +30,7 @@ impl Operation for RemoveMember {
     ) -> Result<ControlOutcome, ControlRejection> {
         let RemoveMember { node, force } = *self;
         let standing = state.member_mut(node)?.standing;
-        let checked = state.level() >= MEMBER_CHECKS_SINCE;
+        let checked = state.level() >= features::MEMBER_CHECKS;
         if checked && standing != MembershipState::Pending {
             state.check_other_active_member(node)?;
         }
@@ -48,11 +48,11 @@ impl Operation for RemoveMember {
         }
         state.members.remove(&node);
         state.removed.insert(node);
-        state.level_4.joined.remove(&node);
-        state.level_5.unreachable.remove(&node);
-        state.level_8.decided.remove(&node);
+        state.joined.remove(&node);
+        state.unreachable.remove(&node);
+        state.decided.remove(&node);
         state.forget_certificate(node);
-        state.later.exclusions.remove_member(node);
+        state.exclusions.remove_member(node);
         state.record_event(entry.index, Event::MemberRemoved { node });
         Ok(ControlOutcome::Done)
     }

@@ -22,13 +22,13 @@ use shardloom_sharding::ids::ShardId;
 
 use crate::admin_operations::{EndReason, OperationKind};
 use crate::events::Event;
+use crate::features;
 use crate::level::{self, FormatLevel};
 use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
 use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::restores::{Restore, RestoreChange, RestoreError};
 use crate::state::ControlState;
 use crate::versions::{Canary, VERSIONS_RETAINED_MAX, Workload, WorkloadVersion, check_canary};
-use crate::workloads::STATES_PAUSE_SINCE;
 
 impl Operation for RestoreChange {
     fn level(&self) -> FormatLevel {
@@ -83,47 +83,47 @@ impl Operation for RestoreChange {
 
 impl ControlState {
     fn begin_restore(&mut self, entry: &ApplyContext, backup: Digest) -> Result<(), ControlRejection> {
-        if self.level_4.restores.is_partial() {
+        if self.restores.is_partial() {
             return Err(self.restore_conflict_error());
         }
         if let Some(name) = self.workloads.keys().next() {
             return Err(RestoreError::Deployed { name: name.clone() }.into());
         }
-        match &self.level_4.restores.under_way {
+        match &self.restores.under_way {
             Some(under_way) if under_way.backup == backup => Ok(()),
             Some(_) => Err(self.restore_conflict_error()),
             None => {
                 self.start_operation(entry, OperationKind::Restore { backup, workloads: None })?;
                 self.supersede_backups(entry.index);
                 let restore = Restore { number: entry.index, backup, names: BTreeMap::new() };
-                Arc::make_mut(&mut self.level_4.restores).under_way = Some(restore);
+                Arc::make_mut(&mut self.restores).under_way = Some(restore);
                 Ok(())
             }
         }
     }
 
     pub(super) fn abort_restore(&mut self, index: u64, restore: u64) -> Result<(), ControlRejection> {
-        self.level_4.restores.running(restore)?;
-        let secrets = self.level_4.restores.is_partial().then(|| self.level_8.secrets.clone());
-        let aborted = Arc::make_mut(&mut self.level_4.restores).under_way.take();
+        self.restores.running(restore)?;
+        let secrets = self.restores.is_partial().then(|| self.secrets.clone());
+        let aborted = Arc::make_mut(&mut self.restores).under_way.take();
         // There was no state when the restore began, so all existing state came from it.
         for name in aborted.into_iter().flat_map(|restore| restore.names.into_keys()) {
             self.delete_state(index, &name);
         }
         // The secrets did not come from the backup, and the next attempt needs them.
         if let Some(secrets) = secrets {
-            self.level_8.secrets = secrets;
+            self.secrets = secrets;
         }
         self.end_restore_operation(index, restore, EndReason::Aborted);
         Ok(())
     }
 
     fn record_name(&mut self, restore: u64, name: &str, saved: &SavedName) -> Result<(), ControlRejection> {
-        self.check_restorable(name, saved, &self.level_4.restores.running(restore)?.names)?;
-        if self.level_4.restores.is_partial() {
+        self.check_restorable(name, saved, &self.restores.running(restore)?.names)?;
+        if self.restores.is_partial() {
             return Err(RestoreError::Another.into());
         }
-        if let Some(under_way) = &mut Arc::make_mut(&mut self.level_4.restores).under_way {
+        if let Some(under_way) = &mut Arc::make_mut(&mut self.restores).under_way {
             under_way.names.insert(name.to_owned(), saved.clone());
         }
         Ok(())
@@ -141,7 +141,7 @@ impl ControlState {
                 return Err(RestoreError::Malformed { name: name.to_owned() }.into());
             }
             if !workload.require_labels.is_empty() {
-                let mut exclusions = self.later.exclusions.clone();
+                let mut exclusions = self.exclusions.clone();
                 for (other, saved) in others {
                     if let SavedName::Deployed(other_workload) = saved {
                         exclusions.set_required_labels(other, other_workload.require_labels.clone());
@@ -154,14 +154,14 @@ impl ControlState {
     }
 
     fn end_restore(&mut self, index: u64, restore: u64) -> Result<(), ControlRejection> {
-        if self.level_4.restores.ended.is_some_and(|(ended, _)| ended == restore)
-            || self.level_4.restores.partial.ended == restore && restore > 0
+        if self.restores.ended.is_some_and(|(ended, _)| ended == restore)
+            || self.restores.partial.ended == restore && restore > 0
         {
             return Ok(());
         }
-        let Restore { backup, names, .. } = self.level_4.restores.running(restore)?.clone();
-        if self.level() >= STATES_PAUSE_SINCE {
-            self.level_6.paused.extend(names.keys().cloned());
+        let Restore { backup, names, .. } = self.restores.running(restore)?.clone();
+        if self.level() >= features::STATES_PAUSE {
+            self.paused.extend(names.keys().cloned());
         }
         let mut workloads = Vec::new();
         for (name, saved) in names {
@@ -183,11 +183,11 @@ impl ControlState {
                 }
                 SavedName::Undeployed(left) | SavedName::ObjectsLeft(left) => {
                     if scope == StateScope::Object {
-                        self.level_5.objects_left.insert(name.clone());
+                        self.objects_left.insert(name.clone());
                     }
                     self.left_by.insert(name.clone(), left.shard_function);
                     if let Some(key_from) = left.key_from {
-                        self.level_3.keys_left_by.insert(name.clone(), key_from);
+                        self.keys_left_by.insert(name.clone(), key_from);
                     }
                     self.retired.insert(name, left.newest.max(newest));
                 }
@@ -196,17 +196,17 @@ impl ControlState {
         }
         let count = workloads.len() as u32;
         for (name, workload, labels) in workloads {
-            self.later.exclusions.set_required_labels(&name, labels);
+            self.exclusions.set_required_labels(&name, labels);
             self.clear_undeployed_placement(&name);
             self.retired.remove(&name);
             if self.level() >= FormatLevel(6) {
                 // The timers may still run in the cluster that was backed up. A copy must not repeat the
                 // original's work.
-                self.level_6.paused.insert(name.clone());
+                self.paused.insert(name.clone());
             }
             self.workloads.insert(name, workload);
         }
-        let restores = Arc::make_mut(&mut self.level_4.restores);
+        let restores = Arc::make_mut(&mut self.restores);
         match restores.is_partial() {
             true => restores.partial.ended = restore,
             false => restores.ended = Some((restore, backup)),
@@ -275,7 +275,7 @@ mod tests {
             let mut cluster = RestoreFixture(None, 0);
             cluster.apply(ControlCommand::Found(Box::new(BootstrapConfig::example()))).unwrap();
             if let Some(state) = &mut cluster.0 {
-                state.later.level = FormatLevel(4);
+                state.level = FormatLevel(4);
             }
             cluster
         }
@@ -292,7 +292,7 @@ mod tests {
         /// Begins a restore, and records all workloads of another cluster.
         fn begin_with_names(&mut self, names: BTreeMap<String, SavedName>) -> u64 {
             self.restore(RestoreChange::Begin { backup: BACKUP }).unwrap();
-            let restore = self.state().level_4.restores.under_way.as_ref().unwrap().number;
+            let restore = self.state().restores.under_way.as_ref().unwrap().number;
             for (name, saved) in names {
                 self.restore(RestoreChange::Name { restore, name, kept: saved }).unwrap();
             }
@@ -356,7 +356,7 @@ mod tests {
     /// Returns a cluster with four versions of `w`, and the workload `other`.
     fn two_workloads() -> RestoreFixture {
         let mut cluster = RestoreFixture::new();
-        cluster.0.as_mut().unwrap().later.level = FormatLevel(9);
+        cluster.0.as_mut().unwrap().level = FormatLevel(9);
         for (name, component) in [("w", 5), ("w", 6), ("w", 7), ("w", 8), ("other", 9)] {
             cluster.deploy(name, component, None).unwrap();
         }
@@ -373,7 +373,7 @@ mod tests {
         cluster.restore(begin.clone()).unwrap();
         let restore = cluster.1;
         cluster.restore(begin).unwrap();
-        let erasures = &cluster.state().level_3.erasures;
+        let erasures = &cluster.state().erasures;
         assert_eq!(
             [erasures.last("w"), erasures.last("other")],
             [restore, 0],
@@ -399,8 +399,8 @@ mod tests {
         }
         let state = cluster.state();
         assert_eq!((state.workloads["w"].current.version, state.workloads["w"].newest), (2, 4));
-        assert_eq!(state.level_6.paused, ["w".to_owned()].into());
-        let last = ["w", "other"].map(|name| state.level_4.restores.last_for_workload(name));
+        assert_eq!(state.paused, ["w".to_owned()].into());
+        let last = ["w", "other"].map(|name| state.restores.last_for_workload(name));
         assert_eq!(last, [Some((restore, BACKUP)), None]);
     }
 
@@ -435,13 +435,13 @@ mod tests {
         let other = cluster.restore(RestoreChange::Begin { backup: Digest([8; 32]) });
         assert_eq!(other, Err(ControlRejection::Restore(RestoreError::Another)));
         cluster.restore(RestoreChange::Begin { backup: BACKUP }).unwrap();
-        assert_eq!(cluster.state().level_4.restores.running(restore).unwrap().names.len(), 2, "it goes on");
+        assert_eq!(cluster.state().restores.running(restore).unwrap().names.len(), 2, "it goes on");
         let delete = |name: &str| ControlCommand::DeleteState(DeleteState { name: name.into() });
         let rejection = cluster.apply(delete("w"));
         assert_eq!(rejection, Err(ControlRejection::Restore(RestoreError::Comes { name: "w".into() })));
         cluster.apply(delete("another")).unwrap();
         cluster.restore(RestoreChange::GiveUp { restore }).unwrap();
-        assert_eq!(cluster.state().level_3.erasures.last("w"), cluster.1, "what has come of it is nobody's");
+        assert_eq!(cluster.state().erasures.last("w"), cluster.1, "what has come of it is nobody's");
         let over = cluster.restore(RestoreChange::End { restore });
         assert_eq!(over, Err(ControlRejection::Restore(RestoreError::Over)));
         cluster.deploy("x", 1, None).unwrap();

@@ -20,9 +20,9 @@ impl ControlState {
         names: &BTreeMap<String, SavedName>,
         undeployed_after: Option<u64>,
     ) -> Result<bool, ControlRejection> {
-        if let Some(under_way) = &self.level_4.restores.under_way {
+        if let Some(under_way) = &self.restores.under_way {
             let is_same =
-                self.level_4.restores.is_partial() && (under_way.backup, &under_way.names) == (backup, names);
+                self.restores.is_partial() && (under_way.backup, &under_way.names) == (backup, names);
             return if is_same { Ok(false) } else { Err(self.restore_conflict_error()) };
         }
         if names.is_empty() {
@@ -54,11 +54,11 @@ impl ControlState {
         self.supersede_backups(index);
         for name in names.keys() {
             self.clear_undeployed_placement(name);
-            self.level_5.movable.remove(name);
-            self.level_6.paused.insert(name.clone());
-            self.level_3.erasures.erase(name.clone(), index);
+            self.movable.remove(name);
+            self.paused.insert(name.clone());
+            self.erasures.erase(name.clone(), index);
         }
-        let restores = Arc::make_mut(&mut self.level_4.restores);
+        let restores = Arc::make_mut(&mut self.restores);
         restores.partial.of_names.extend(names.keys().map(|name| (name.clone(), (index, backup))));
         restores.under_way = Some(Restore { number: index, backup, names: names.clone() });
     }
@@ -78,7 +78,7 @@ impl ControlState {
                 placement.is_compatible_with(workload.current.spec.placement())
             }
         };
-        let labels = self.later.exclusions.required_by(name).cloned().unwrap_or_default();
+        let labels = self.exclusions.required_by(name).cloned().unwrap_or_default();
         if stays_deployed { SavedName::Deployed(workload.to_saved(labels)) } else { saved }
     }
 }

@@ -100,6 +100,6 @@ impl ControlState {
 
     /// Returns the time until which any backup needs acknowledged messages, in milliseconds since 1970.
     pub fn messages_retained_until(&self) -> u64 {
-        self.backups.values().copied().fold(self.level_7.messages_retained_until, u64::max)
+        self.backups.values().copied().fold(self.messages_retained_until, u64::max)
     }
 }

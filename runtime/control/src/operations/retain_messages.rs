@@ -27,7 +27,7 @@ impl Operation for RetainMessages {
         _: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         // With concurrent backups, the later deadline wins.
-        state.level_7.messages_retained_until = state.level_7.messages_retained_until.max(self.until);
+        state.messages_retained_until = state.messages_retained_until.max(self.until);
         Ok(ControlOutcome::Done)
     }
 

@@ -60,15 +60,15 @@ impl Operation for CertificateChange {
 
 impl ControlState {
     fn begin_rotation(&mut self, index: u64, next: CertificateAuthority) -> Result<(), ControlRejection> {
-        if self.later.certificates.rotation.is_some() {
+        if self.certificates.rotation.is_some() {
             return Err(rotation_rejection(
                 "a certificate rotation is already in progress: run `shardloom certificates` to see which \
                  nodes it is waiting for",
             ));
         }
         let (phase, confirmed) = (RotationPhase::Introduce, BTreeMap::new());
-        self.later.certificates.rotation = Some(Rotation { since: index, phase, next, confirmed });
-        let authority = self.later.certificates.retired + 2;
+        self.certificates.rotation = Some(Rotation { since: index, phase, next, confirmed });
+        let authority = self.certificates.retired + 2;
         self.events.add(index, Event::CertificatesRotating { authority, phase });
         Ok(())
     }
@@ -78,32 +78,32 @@ impl ControlState {
         since: u64,
         phase: RotationPhase,
     ) -> Result<&mut Rotation, ControlRejection> {
-        let rotation = self.later.certificates.rotation.as_mut();
+        let rotation = self.certificates.rotation.as_mut();
         let rotation = rotation.filter(|rotation| (rotation.since, rotation.phase) == (since, phase));
         rotation.ok_or_else(|| rotation_rejection("this phase of the certificate rotation has already ended"))
     }
 
     /// Ends `phase`, and enters the next one.
     fn end_phase(&mut self, index: u64, phase: RotationPhase) {
-        let Some(mut rotation) = self.later.certificates.rotation.take() else { return };
+        let Some(mut rotation) = self.certificates.rotation.take() else { return };
         let confirmed = std::mem::take(&mut rotation.confirmed);
         let next = match phase {
             RotationPhase::Introduce => Some(RotationPhase::Switch),
             RotationPhase::Switch => {
-                self.later.certificates.in_force = Some(rotation.next.clone());
-                self.later.certificates.retired += 1;
-                self.later.certificates.shown = confirmed;
+                self.certificates.in_force = Some(rotation.next.clone());
+                self.certificates.retired += 1;
+                self.certificates.shown = confirmed;
                 // Certificates from the old CA are no longer valid, and neither are the join tokens that pin
                 // it.
                 self.founding.ca_key.clear();
                 self.tokens.clear();
                 // The key that a node joined with may be the one that leaked.
-                self.level_4.joined.clear();
+                self.joined.clear();
                 Some(RotationPhase::Retire)
             }
             RotationPhase::Retire => None,
         };
-        let in_force = self.later.certificates.retired + 1;
+        let in_force = self.certificates.retired + 1;
         let event = match next {
             Some(phase @ RotationPhase::Switch) => {
                 Event::CertificatesRotating { authority: in_force + 1, phase }
@@ -112,7 +112,7 @@ impl ControlState {
             None => Event::CertificatesRotated { authority: in_force },
         };
         self.events.add(index, event);
-        self.later.certificates.rotation = next.map(|phase| Rotation { phase, ..rotation });
+        self.certificates.rotation = next.map(|phase| Rotation { phase, ..rotation });
     }
 }
 
@@ -202,7 +202,7 @@ mod tests {
         }
 
         fn phase(&self) -> Option<RotationPhase> {
-            self.state().later.certificates.rotation.as_ref().map(|rotation| rotation.phase)
+            self.state().certificates.rotation.as_ref().map(|rotation| rotation.phase)
         }
     }
 

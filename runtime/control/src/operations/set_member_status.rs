@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::NodeId;
 
 use crate::events::Event;
+use crate::features;
 use crate::level::FormatLevel;
 use crate::member::MembershipState;
-use crate::members::MEMBER_CHECKS_SINCE;
 use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
 use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
@@ -30,7 +30,7 @@ impl Operation for SetMemberStatus {
     ) -> Result<ControlOutcome, ControlRejection> {
         let SetMemberStatus { node, standing } = *self;
         let before = state.member_mut(node)?.standing;
-        if state.level() >= MEMBER_CHECKS_SINCE && standing == MembershipState::Draining {
+        if state.level() >= features::MEMBER_CHECKS && standing == MembershipState::Draining {
             if before == MembershipState::Pending {
                 return Err(ControlRejection::NotAdded { node });
             }

@@ -27,9 +27,9 @@ impl Operation for SetMovable {
     ) -> Result<ControlOutcome, ControlRejection> {
         let SetMovable { name, movable } = self;
         if !movable {
-            state.level_5.movable.remove(name);
+            state.movable.remove(name);
         } else if state.workloads.contains_key(name) || state.left_by.contains_key(name) {
-            state.level_5.movable.insert(name.clone(), entry.index);
+            state.movable.insert(name.clone(), entry.index);
         } else {
             return Err(ControlRejection::UnknownWorkload { name: name.clone() });
         }

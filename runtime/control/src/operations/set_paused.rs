@@ -29,8 +29,8 @@ impl Operation for SetPaused {
         if !state.workloads.contains_key(name) {
             return Err(ControlRejection::UnknownWorkload { name: name.clone() });
         }
-        state.level_4.restores.check_deploy(name)?;
-        let set = &mut state.level_6.paused;
+        state.restores.check_deploy(name)?;
+        let set = &mut state.paused;
         let is_new = if *paused { set.insert(name.clone()) } else { set.remove(name) };
         if is_new {
             let name = name.clone();

@@ -28,7 +28,7 @@ impl Operation for SetReachable {
     ) -> Result<ControlOutcome, ControlRejection> {
         let SetReachable { node, reachable } = *self;
         state.member_mut(node)?;
-        let unreachable = &mut state.level_5.unreachable;
+        let unreachable = &mut state.unreachable;
         // Two leaders may have written the same change.
         let is_new = if reachable { unreachable.remove(&node) } else { unreachable.insert(node) };
         if is_new {

@@ -16,7 +16,7 @@ fn no_compiler() -> Compiler {
 fn find_file(fixture: &Fixture, extension: &str) -> PathBuf {
     let mut files =
         fs::read_dir(fixture.directory.path().join("components")).unwrap().map(|entry| entry.unwrap().path());
-    files.find(|path| path.extension().is_some_and(|found| found == extension)).unwrap()
+    files.find(|path| path.extension().is_some_and(|actual| actual == extension)).unwrap()
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn non_components_are_rejected() {
         assert!(error.to_string().contains(message), "{error}");
         assert!(!error.is_retryable() && error.rejection().is_some());
     }
-    assert_eq!(fixture.host.digests().await.unwrap().len(), 1, "nothing else is kept");
+    assert_eq!(fixture.host.digests().await.unwrap().len(), 1, "no other files are stored");
 }
 
 #[tokio::test]
@@ -145,7 +145,7 @@ async fn corrupt_code_is_recompiled() {
     let mut instance = fixture.instantiate(&handler, &relaxed_limits()).await.unwrap();
     assert_eq!(TestState::default().call_ok(&mut instance, "a", "", "").await, "1");
     code[middle] ^= 1;
-    assert!(fs::read(&path).unwrap().len() == code.len(), "a good copy is kept again");
+    assert!(fs::read(&path).unwrap().len() == code.len(), "a valid copy must be stored again");
 }
 
 #[tokio::test]

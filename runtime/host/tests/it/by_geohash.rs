@@ -84,7 +84,7 @@ async fn shards_are_pinned() {
     let fixture = Fixture::new();
     let function = function(&fixture).await;
     let shards = ["u33d", "r3gx", "s000", "0000", "tenant"].map(|key| function.shard_of(key, 1_024).unwrap());
-    assert_eq!(shards, PINNED, "keys would move: a new answer is a new component");
+    assert_eq!(shards, PINNED, "keys would move: a different mapping needs a new component");
 }
 
 /// Computed independently from the description of the cells and the hash.

@@ -51,7 +51,7 @@ async fn shards_are_pinned() {
     let fixture = Fixture::new();
     let function = fixture.host.shard_function(&fixture.admit("by-range").await).await.unwrap();
     let shards = ["", "0", "a", "acme", "m", "zz", "é"].map(|key| function.shard_of(key, 1_024).unwrap());
-    assert_eq!(shards, PINNED, "keys would move: a new answer is a new component");
+    assert_eq!(shards, PINNED, "keys would move: a different mapping needs a new component");
 }
 
 /// Computed independently from the description: the first six letters as a base-38 fraction, times 1,024.

@@ -37,7 +37,7 @@ async fn shards_are_pinned() {
     let fixture = Fixture::new();
     let function = fixture.host.shard_function(&fixture.admit("by-tenant").await).await.unwrap();
     let shards = ["", "acme", "globex:1", "é/2"].map(|key| function.shard_of(key, 1024).unwrap());
-    assert_eq!(shards, PINNED, "keys would move: a new answer is a new component");
+    assert_eq!(shards, PINNED, "keys would move: a different mapping needs a new component");
 }
 
 /// Computed independently from the description of the hash.

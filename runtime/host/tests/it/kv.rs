@@ -25,8 +25,8 @@ async fn values_can_be_arbitrary_bytes() {
     for value in [Vec::new(), (0..=255).collect()] {
         let put = Request { body: value.clone(), ..request("a", "put", "") };
         state.run(&mut instance, put, far_deadline()).await.unwrap();
-        let found = state.call(&mut instance, "a", "get", "").await.unwrap();
-        assert_eq!(found.body, value);
+        let output = state.call(&mut instance, "a", "get", "").await.unwrap();
+        assert_eq!(output.body, value);
     }
 }
 

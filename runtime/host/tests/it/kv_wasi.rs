@@ -86,10 +86,10 @@ async fn increments_numbers() {
 async fn batch_set_get_and_delete() {
     let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("kv-wasi").await;
-    for (draft, found) in [("draft", "a=1 none c=3"), ("draft2", "a=1 b=none c=3")] {
+    for (draft, values) in [("draft", "a=1 none c=3"), ("draft2", "a=1 b=none c=3")] {
         for (operation, body, expected) in [
             ("set-many", "a=1 c=3", "ok"),
-            ("get-many", "a b c", found),
+            ("get-many", "a b c", values),
             ("delete-many", "a b c", "ok"),
             ("get-many", "", ""),
         ] {

@@ -32,7 +32,7 @@ impl ObjectGateway for EchoGateway {
         .boxed()
     }
 
-    fn send_ephemeral(&self, _: (ShardId, Epoch), ObjectName { key, .. }: ObjectName, event: FeedEvent) {
+    fn send_ephemeral(&self, _: ShardId, _: Epoch, ObjectName { key, .. }: ObjectName, event: FeedEvent) {
         self.0.lock().unwrap().push(format!("{key} {} {}", event.topic, event.data));
     }
 }

@@ -39,12 +39,12 @@ async fn invalid_messages_are_rejected() {
     {
         let failure = state.call_err(&mut instance, "a", "send", send).await;
         assert!(
-            matches!(&failure, Failure::Invalid(found) if found.contains(message)),
+            matches!(&failure, Failure::Invalid(actual) if actual.contains(message)),
             "{send}: {failure:?}"
         );
     }
     let failure = state.call_err(&mut instance, "a", "send", "other b add 1").await;
-    assert!(matches!(&failure, Failure::NotFound(found) if found.contains("other")), "{failure:?}");
+    assert!(matches!(&failure, Failure::NotFound(actual) if actual.contains("other")), "{failure:?}");
     assert_eq!(state.rows(), []);
     assert_eq!(state.call_ok(&mut instance, "a", "send", "- b add 1").await, "sent");
     assert_eq!(decode::<SentMessage>(&state.rows()[0].1).unwrap().known, 7);

@@ -123,15 +123,15 @@ impl StateView for Snapshot {
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         let end = end.map_or(Bound::Unbounded, Bound::Excluded);
-        let (mut found, mut found_bytes) = (Vec::new(), 0);
+        let (mut page, mut found_bytes) = (Vec::new(), 0);
         for (key, value) in self.0.range::<[u8], _>((Bound::Included(start), end)) {
-            if found.len() >= rows || found_bytes >= bytes {
+            if page.len() >= rows || found_bytes >= bytes {
                 break;
             }
             found_bytes += key.len() + value.len();
-            found.push((key.clone(), value.clone()));
+            page.push((key.clone(), value.clone()));
         }
-        Ok(found)
+        Ok(page)
     }
 
     fn bytes(&self) -> u64 {

@@ -36,7 +36,7 @@ async fn timers_are_scoped_to_key() {
     let tea = TimerName { key: "a", name: "tea" }.row();
     let (_, row) = state.rows().into_iter().find(|(key, _)| *key == tea).unwrap();
     assert_eq!(Timer::decode(&row).unwrap().schedule.due, Some(2_500));
-    assert_eq!([TIMERS, DUE, DEAD_LETTER], [6, 7, 8], "they are on disks");
+    assert_eq!([TIMERS, DUE, DEAD_LETTER], [6, 7, 8], "the stored format must not change");
 }
 
 #[tokio::test]
@@ -53,7 +53,10 @@ async fn invalid_timers_are_rejected() {
         ("a\0b", "tea +5 add 1", "zero byte"),
     ] {
         let failure = state.call_err(&mut instance, key, "set", set).await;
-        assert!(matches!(&failure, Failure::Invalid(found) if found.contains(message)), "{set}: {failure:?}");
+        assert!(
+            matches!(&failure, Failure::Invalid(actual) if actual.contains(message)),
+            "{set}: {failure:?}"
+        );
     }
     assert_eq!(state.call_ok(&mut instance, "a", "timers", "").await, "");
 }

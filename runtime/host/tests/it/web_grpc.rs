@@ -9,7 +9,7 @@ use shardloom_host::{BodyError, Reply, Request};
 use crate::fixture::{Fixture, far_deadline};
 use crate::state::TestState;
 use crate::web::{http_request, try_send};
-use crate::web_stream::{IDLE_MAX, run};
+use crate::web_stream::run;
 
 /// Encodes amounts as gRPC messages: a length prefix, then the number in field 1.
 fn amounts(values: &[u8]) -> Vec<u8> {
@@ -48,8 +48,7 @@ async fn streamed_response_has_trailers() {
     let mut instance = fixture.instance("web-grpc").await;
     let parts = [1, 2, 3].map(|value| Ok::<_, BodyError>(Frame::data(Bytes::from(amounts(&[value])))));
     let body = StreamBody::new(stream::iter(parts)).boxed_unsync();
-    let sent = ("/tally.Tally/Sums", body, IDLE_MAX, far_deadline());
-    let response = run(&state, &mut instance, sent, |_| true).await;
+    let response = run(&state, &mut instance, "/tally.Tally/Sums", body, far_deadline(), |_| true).await;
     assert_eq!((response.result, response.body), (Ok(()), amounts(&[1, 3, 6])));
     assert_eq!(status(&response.trailers), Some("0"), "{:?}", response.trailers);
     assert_eq!(response.head.result.unwrap().status, 200);

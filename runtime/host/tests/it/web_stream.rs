@@ -24,7 +24,7 @@ const PART_BYTES: usize = 64 << 10;
 /// Maximum bytes in flight through the host. This is far below the size of the whole body.
 const IN_FLIGHT_BYTES_MAX: u64 = 4 << 20;
 /// An idle timeout that only a stalled stream reaches.
-pub(crate) const IDLE_MAX: Duration = Duration::from_secs(60);
+const IDLE_MAX: Duration = Duration::from_secs(60);
 
 fn empty_body() -> IncomingBody {
     Empty::new().map_err(|never| match never {}).boxed_unsync()
@@ -53,12 +53,14 @@ pub(crate) struct StreamedResponse {
 pub(crate) async fn run(
     state: &TestState,
     instance: &mut HandlerInstance,
-    (path, body, idle_max, deadline): (&str, IncomingBody, Duration, Instant),
+    path: &str,
+    body: IncomingBody,
+    deadline: Instant,
     mut read: impl FnMut(u64) -> bool,
 ) -> StreamedResponse {
     let (parts, mut received) = mpsc::channel(1);
     let (head, head_receiver) = oneshot::channel();
-    let streams = BodyStreams { body, parts, idle_max };
+    let streams = BodyStreams { body, parts, idle_max: IDLE_MAX };
     let streaming = instance.stream(http_request("POST", path, ""), streams, deadline, state.view(), head);
     let mut trailers = Vec::new();
     let reading = async {
@@ -85,7 +87,7 @@ pub(crate) async fn run(
 
 async fn fetch(state: &TestState, fixture: &Fixture, guest: &str, path: &str) -> StreamedResponse {
     let mut instance = fixture.instance(guest).await;
-    run(state, &mut instance, (path, empty_body(), IDLE_MAX, far_deadline()), |_| true).await
+    run(state, &mut instance, path, empty_body(), far_deadline(), |_| true).await
 }
 
 #[tokio::test]
@@ -95,16 +97,22 @@ async fn large_bodies_are_never_buffered() {
         let consumed = Arc::new(AtomicU64::new(0));
         let mut instance = fixture.instance(guest).await;
         let mut ahead_max = 0;
-        let sent = (path, large_body(Arc::clone(&consumed)), IDLE_MAX, far_deadline());
-        let response = run(&state, &mut instance, sent, |bytes_read| {
-            ahead_max = ahead_max.max(consumed.load(Ordering::Relaxed).saturating_sub(bytes_read));
-            true
-        })
+        let response = run(
+            &state,
+            &mut instance,
+            path,
+            large_body(Arc::clone(&consumed)),
+            far_deadline(),
+            |bytes_read| {
+                ahead_max = ahead_max.max(consumed.load(Ordering::Relaxed).saturating_sub(bytes_read));
+                true
+            },
+        )
         .await;
         assert_eq!((response.result, response.complete), (Ok(()), true), "{guest}");
         let bytes_read = response.body.iter().filter(|byte| **byte == b'x').count() as u64;
         assert_eq!(bytes_read, LARGE_PARTS * PART_BYTES as u64, "{guest}");
-        assert!(ahead_max < IN_FLIGHT_BYTES_MAX, "{guest}: {ahead_max} bytes were on their way at once");
+        assert!(ahead_max < IN_FLIGHT_BYTES_MAX, "{guest}: {ahead_max} bytes were in flight at once");
     }
 }
 
@@ -134,8 +142,8 @@ async fn writes_after_head_are_rejected() {
 async fn streamed_call_stores_body_length() {
     let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("web-stream").await;
-    let sent = ("/count", large_body(Arc::default()), IDLE_MAX, far_deadline());
-    let response = run(&state, &mut instance, sent, |_| true).await;
+    let response =
+        run(&state, &mut instance, "/count", large_body(Arc::default()), far_deadline(), |_| true).await;
     assert_eq!(response.result, Ok(()));
     let count = (LARGE_PARTS * PART_BYTES as u64).to_string();
     assert_eq!(String::from_utf8(response.body).unwrap(), count);
@@ -147,8 +155,11 @@ async fn streamed_call_stores_body_length() {
 async fn disconnected_or_idle_caller_stops_guest() {
     let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("web-stream").await;
-    let sent = ("/bytes?4000000000", empty_body(), IDLE_MAX, far_deadline());
-    let response = run(&state, &mut instance, sent, |bytes_read| bytes_read < 1_000_000).await;
+    let response =
+        run(&state, &mut instance, "/bytes?4000000000", empty_body(), far_deadline(), |bytes_read| {
+            bytes_read < 1_000_000
+        })
+        .await;
     assert_eq!((response.result, response.complete), (Err(ResponseStreamError::CallerDisconnected), false));
 
     let mut instance = fixture.instance("web-stream").await;
@@ -185,7 +196,7 @@ async fn deadline_applies_only_to_head() {
     let (fixture, state) = (Fixture::new(), TestState::default());
     let soon = Instant::now() + Duration::from_millis(200);
     let mut instance = fixture.instance("web-faulty").await;
-    let waits = run(&state, &mut instance, ("/wait", empty_body(), IDLE_MAX, soon), |_| true).await;
+    let waits = run(&state, &mut instance, "/wait", empty_body(), soon, |_| true).await;
     assert_eq!(waits.head.result, Err(CallError::Timeout(TimeoutKind::Deadline)));
 
     let mut instance = fixture.instance("web-stream").await;

@@ -17,7 +17,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use shardloom_api::Code;
-use shardloom_control::{AccessToken, AccessTokens, Author, FormatLevel, TokenLimits, TokenRole};
+use shardloom_control::{AccessToken, AccessTokens, Author, TokenLimits, TokenRole};
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::credentials::Credentials;
 use shardloom_sharding::ids::NodeId;
@@ -26,10 +26,6 @@ pub use self::token_scope::OperationTarget;
 use self::token_scope::{check_scope, check_workload_scope};
 pub use self::visibility::{Visibility, path_segments};
 use crate::view::Workload;
-
-/// The format level from which the shard's owner receives the client's credentials and authorizes the call.
-/// Below it, the receiving node authorizes the call and the owner trusts that decision.
-pub const OWNER_AUTH_SINCE: FormatLevel = FormatLevel(9);
 
 /// The originator of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -254,7 +250,7 @@ pub fn check_access<T: Protected>(
             Err(AccessError::MissingCredentials("this cluster".into()))
         }
     };
-    let token = |(name, token): (&str, &AccessToken)| Principal::Token {
+    let token_principal = |(name, token): (&str, &AccessToken)| Principal::Token {
         name: name.to_owned(),
         role: token.role,
         limits: Arc::clone(&token.limits),
@@ -271,20 +267,20 @@ pub fn check_access<T: Protected>(
             name.clone().map_or(Principal::Anonymous, Principal::PreAuthorized)
         }
         (AccessPolicy::Open, Identity::Client(credentials)) => {
-            holder(credentials).map_or(Principal::Anonymous, token)
+            holder(credentials).map_or(Principal::Anonymous, token_principal)
         }
         (AccessPolicy::Token(workload), Identity::Client(credentials)) => {
-            let found = holder(credentials)?;
-            check_workload_scope(found, workload)?;
-            token(found)
+            let (name, token) = holder(credentials)?;
+            check_workload_scope(name, token, workload)?;
+            token_principal((name, token))
         }
         (AccessPolicy::Role(needs, target), Identity::Client(credentials)) => {
-            let (name, found) = holder(credentials)?;
-            if found.role < needs {
-                return Err(AccessError::InsufficientRole { name: name.to_owned(), role: found.role, needs });
+            let (name, token) = holder(credentials)?;
+            if token.role < needs {
+                return Err(AccessError::InsufficientRole { name: name.to_owned(), role: token.role, needs });
             }
-            check_scope((name, found), target)?;
-            token((name, found))
+            check_scope(name, token, target)?;
+            token_principal((name, token))
         }
         (AccessPolicy::Issuer(issuer, audience), Identity::Client(credentials)) => match credentials {
             // Tokens without a subject belong to many different callers, so they are anonymous.
@@ -329,7 +325,7 @@ impl Permitted<ClusterAction> {
             Principal::Token { name, .. } => Author::Token(name.clone()),
             Principal::Node(node) => Author::Node(*node),
             Principal::Anonymous | Principal::Subject(_) | Principal::PreAuthorized(_) => {
-                unreachable!("each act is for tokens or for nodes, and other nodes decide about none")
+                unreachable!("only tokens and nodes can be authorized for a cluster action")
             }
         }
     }

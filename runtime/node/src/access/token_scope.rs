@@ -29,11 +29,12 @@ impl fmt::Display for OperationTarget {
 
 /// Checks that the token covers `target`.
 pub(super) fn check_scope(
-    (name, token): (&str, &AccessToken),
+    name: &str,
+    token: &AccessToken,
     target: &OperationTarget,
 ) -> Result<(), AccessError> {
     match target {
-        OperationTarget::Workload(workload) => check_workload_scope((name, token), workload),
+        OperationTarget::Workload(workload) => check_workload_scope(name, token, workload),
         OperationTarget::Cluster if !token.limits.is_cluster_wide() => {
             Err(out_of_scope(name, &token.limits, OperationTarget::Cluster))
         }
@@ -43,7 +44,8 @@ pub(super) fn check_scope(
 
 /// Checks that the token covers `workload`.
 pub(super) fn check_workload_scope(
-    (name, token): (&str, &AccessToken),
+    name: &str,
+    token: &AccessToken,
     workload: &str,
 ) -> Result<(), AccessError> {
     if token.limits.covers(workload) {
@@ -87,8 +89,11 @@ impl Permitted<ClusterAction> {
         if limits.is_cluster_wide() {
             return Ok(());
         }
-        let existing = before.map(|before| out_of_scope_flags(limits, before)).unwrap_or_default();
-        let flags = out_of_scope_flags(limits, after).into_iter().filter(|flag| !existing.contains(flag));
+        let existing =
+            before.map(|(spec, labels)| out_of_scope_flags(limits, spec, labels)).unwrap_or_default();
+        let (spec, labels) = after;
+        let flags =
+            out_of_scope_flags(limits, spec, labels).into_iter().filter(|flag| !existing.contains(flag));
         match flags.collect::<Vec<String>>() {
             flags if flags.is_empty() => Ok(()),
             flags => Err(AccessError::OptionsOutOfScope {
@@ -101,7 +106,7 @@ impl Permitted<ClusterAction> {
 }
 
 /// Returns the deploy flags that have an effect outside the token's workloads.
-fn out_of_scope_flags(limits: &TokenLimits, (spec, labels): DeployOptions<'_>) -> BTreeSet<String> {
+fn out_of_scope_flags(limits: &TokenLimits, spec: &WorkloadSpec, labels: &Labels) -> BTreeSet<String> {
     let others = spec.grants.iter().filter(|grant| match grant {
         Grant::Call { workload } | Grant::Ask { workload } => !limits.covers(workload),
         Grant::Http { .. } => false,

@@ -1,13 +1,14 @@
 //! Verifies a JSON Web Token's issuer and audience, and extracts its subject.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{Jwk, JwkSet, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
+use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use tokio::time::Instant;
 
@@ -21,7 +22,7 @@ const REFRESH_AGE: Duration = Duration::from_secs(540);
 /// Issuers that are refreshed concurrently, so that a few unreachable ones do not delay the others.
 const REFRESHES_MAX: usize = 16;
 /// How long cached keys are used while the issuer is unreachable.
-const STALE_MAX: Duration = Duration::from_secs(24 * 3600);
+const KEYS_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// The minimum interval between fetches from one issuer, whatever tokens arrive.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
@@ -60,7 +61,7 @@ struct CachedKeys {
 impl Issuer {
     /// Returns the cached keys if they are younger than `age_max`.
     fn keys(&self, age_max: Duration) -> Option<Arc<JwkSet>> {
-        let cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let cached = self.cached.lock().clone()?;
         (cached.fetched.elapsed() < age_max).then_some(cached.keys)
     }
 
@@ -75,7 +76,7 @@ impl Issuer {
         match fetch(address).await {
             Ok(keys) => {
                 let cached = CachedKeys { keys: Arc::new(keys), fetched };
-                *self.cached.lock().unwrap_or_else(PoisonError::into_inner) = Some(cached);
+                *self.cached.lock() = Some(cached);
             }
             Err(error) => {
                 tracing::warn!(
@@ -139,13 +140,13 @@ impl IssuerCache {
     /// Returns the key with this ID or, if the token names none, the issuer's only key.
     async fn key(&self, issuer: &str, name: Option<&str>) -> Result<Option<Jwk>, Problem> {
         let entry = Arc::clone(self.entries().entry(issuer.to_owned()).or_default());
-        if let Some(key) = entry.keys(STALE_MAX).and_then(|keys| find_signing_key(&keys, name)) {
+        if let Some(key) = entry.keys(KEYS_AGE_MAX).and_then(|keys| find_signing_key(&keys, name)) {
             return Ok(Some(key));
         }
         entry.update(issuer).await;
         // The cause goes only to the node's log, because callers are unauthenticated.
         let message = "cannot verify the token: failed to fetch the issuer's signing keys";
-        let keys = entry.keys(STALE_MAX).ok_or_else(|| Problem::new(Code::IssuerUnavailable, message))?;
+        let keys = entry.keys(KEYS_AGE_MAX).ok_or_else(|| Problem::new(Code::IssuerUnavailable, message))?;
         Ok(find_signing_key(&keys, name))
     }
 
@@ -159,7 +160,7 @@ impl IssuerCache {
     }
 
     fn entries(&self) -> MutexGuard<'_, HashMap<String, Arc<Issuer>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

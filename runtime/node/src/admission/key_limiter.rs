@@ -10,9 +10,10 @@
 //! whose reports caused a rejection, and the caller can ask them for their current counts.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_protocol::admission::{CallLimit, KeyLimit};
 use shardloom_protocol::peer::{KeyGroup, KeyUsage};
 use shardloom_sharding::ids::NodeId;
@@ -173,7 +174,8 @@ impl KeyLimiter {
     /// counts against none of them.
     pub fn enter<'a>(
         self: &Arc<KeyLimiter>,
-        (workload, key): (&str, &str),
+        workload: &str,
+        key: &str,
         limits: impl IntoIterator<Item = &'a KeyLimit>,
         now: Instant,
     ) -> Result<Option<KeyPermit>, LimitExceeded> {
@@ -268,7 +270,7 @@ impl KeyLimiter {
     }
 
     fn counts(&self) -> MutexGuard<'_, HashMap<LimitGroup, GroupCounter>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -288,7 +290,7 @@ mod tests {
         calls: usize,
         now: Instant,
     ) -> usize {
-        (0..calls).filter(|_| limiter.enter(("w", key), limits, now).is_ok()).count()
+        (0..calls).filter(|_| limiter.enter("w", key, limits, now).is_ok()).count()
     }
 
     #[test]
@@ -297,7 +299,7 @@ mod tests {
         assert_eq!(count_admitted(&limiter, &limits, "a/1", 50, now), 10);
         assert_eq!(count_admitted(&limiter, &limits, "b/1", 50, now), 10);
         assert_eq!(count_admitted(&limiter, &limits, "a/2", 50, now + Duration::from_millis(500)), 5);
-        let rejected = limiter.enter(("w", "a/3"), &limits, now + Duration::from_millis(500)).unwrap_err();
+        let rejected = limiter.enter("w", "a/3", &limits, now + Duration::from_millis(500)).unwrap_err();
         assert_eq!(rejected.retry_after_s, 1);
         assert_eq!(count_admitted(&limiter, &limits, "a/2", 50, now + Duration::from_secs(60)), 10);
     }
@@ -306,17 +308,17 @@ mod tests {
     fn minute_limit_returns_retry_after() {
         let (limiter, limits, now) = (Arc::<KeyLimiter>::default(), limits("=2/min"), Instant::now());
         assert_eq!(count_admitted(&limiter, &limits, "a", 5, now), 2);
-        assert_eq!(limiter.enter(("w", "b"), &limits, now).unwrap_err().retry_after_s, 30);
-        assert!(limiter.enter(("w", "b"), &limits, now + Duration::from_secs(31)).is_ok());
+        assert_eq!(limiter.enter("w", "b", &limits, now).unwrap_err().retry_after_s, 30);
+        assert!(limiter.enter("w", "b", &limits, now + Duration::from_secs(31)).is_ok());
     }
 
     #[test]
     fn dropped_permit_frees_slot() {
         let (limiter, limits, now) = (Arc::<KeyLimiter>::default(), limits("a=2"), Instant::now());
-        let enter = || limiter.enter(("w", "a1"), &limits, now);
+        let enter = || limiter.enter("w", "a1", &limits, now);
         let (first, _second) = (enter().unwrap(), enter().unwrap());
         assert!(enter().is_err());
-        assert!(limiter.enter(("w", "b"), &limits, now).unwrap().is_none());
+        assert!(limiter.enter("w", "b", &limits, now).unwrap().is_none());
         drop(first);
         assert!(enter().is_ok());
     }
@@ -386,7 +388,7 @@ mod tests {
         let (limits, now) = (limits("*=1"), Instant::now());
         let [busy, other] = [(); 2].map(|()| Arc::<KeyLimiter>::default());
         let group = || KeyGroup { workload: "w".into(), limit: limits[0].clone(), prefix: "k".into() };
-        let enter = |node: &Arc<KeyLimiter>| node.enter(("w", "k"), &limits, now);
+        let enter = |node: &Arc<KeyLimiter>| node.enter("w", "k", &limits, now);
         let call = enter(&busy).unwrap();
         assert_eq!(enter(&busy).unwrap_err().reporters, []);
         other.apply_report(NodeId(1), busy.tick(2, now), now);

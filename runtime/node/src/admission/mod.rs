@@ -14,11 +14,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use shardloom_control::FormatLevel;
+use shardloom_control::{FormatLevel, features};
 use shardloom_protocol::admission::{AuthMode, CallLimit, KeyLimit};
 use shardloom_protocol::credentials::{Credentials, VerifiedClaims};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::peer::{KeyGroup, PeerReply, PeerRequest};
+use shardloom_protocol::peer::{KeyGroup, rpc};
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
 use tokio::sync::Semaphore;
@@ -28,16 +28,14 @@ use self::issuers::IssuerCache;
 use self::key_limiter::LimitExceeded;
 pub use self::key_limiter::{KeyLimiter, KeyPermit};
 pub use self::settings::validate_options;
+use crate::access::Identity;
 use crate::access::token_secret::digest;
-use crate::access::{Identity, OWNER_AUTH_SINCE};
 use crate::cluster::ClusterClient;
 use crate::problem::{Code, Problem};
 use crate::view::{View, Workload};
 
 /// How often nodes report their call counts to each other.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// From this level on, a node asks for current counts before it rejects a call because of others' reports.
-const RECHECK_SINCE: FormatLevel = FormatLevel(10);
 /// Concurrent rechecks per node. Beyond that, calls are rejected on the last reports, so that an overload
 /// does not turn into traffic between nodes.
 const RECHECKS_MAX: usize = 32;
@@ -81,16 +79,19 @@ impl Admission {
         cluster: &ClusterClient,
         workload: &Workload,
         key: &str,
-        formats: FormatLevel,
+        format_level: FormatLevel,
     ) -> Result<Option<KeyPermit>, Problem> {
-        let is_counted_here = |limit: &KeyLimit| is_concurrency_limit(limit) || formats < OWNER_AUTH_SINCE;
+        let is_counted_here =
+            |limit: &KeyLimit| is_concurrency_limit(limit) || format_level < features::OWNER_AUTH;
         let mut rechecked = Vec::new();
         loop {
             let exceeded = match enter(&self.limiter, workload, key, is_counted_here) {
                 Ok(permit) => return Ok(permit),
                 Err(exceeded) => exceeded,
             };
-            if formats < RECHECK_SINCE || exceeded.reporters.is_empty() || rechecked.contains(&exceeded.limit)
+            if format_level < features::RECHECK
+                || exceeded.reporters.is_empty()
+                || rechecked.contains(&exceeded.limit)
             {
                 return Err(too_many_calls(workload, &exceeded));
             }
@@ -107,16 +108,11 @@ impl Admission {
 
     /// Asks `nodes` for their current counts of `group`. A node that does not reply keeps its last report.
     async fn recheck(&self, cluster: &ClusterClient, group: KeyGroup, nodes: &[NodeId]) {
-        let Ok(request) = PeerRequest::CallsInFlight(group.clone()).encode() else { return };
         let deadline = tokio::time::Instant::now() + RECHECK_WAIT_MAX;
         let fetch_count = |node: NodeId| {
-            let reply = cluster.request(node, TrafficClass::Requests, request.clone(), deadline);
-            async move {
-                match PeerReply::decode(&reply.await.ok()?) {
-                    Ok(PeerReply::CallsInFlight(calls)) => Some((node, calls)),
-                    _ => None,
-                }
-            }
+            let reply =
+                cluster.rpc(node, TrafficClass::Requests, rpc::CallsInFlight(group.clone()), deadline);
+            async move { Some((node, reply.await.ok()?)) }
         };
         let current = join_all(nodes.iter().copied().map(fetch_count)).await;
         self.limiter.refresh(group, current.into_iter().flatten(), Instant::now());
@@ -134,7 +130,7 @@ impl Admission {
 }
 
 fn issuers_in_use(view: &View) -> BTreeSet<String> {
-    let canaries = view.workloads.values().filter_map(|found| Some(&found.canary.as_ref()?.workload));
+    let canaries = view.workloads.values().filter_map(|workload| Some(&workload.canary.as_ref()?.workload));
     canaries
         .chain(view.workloads.values())
         .filter_map(|version| version.issuer())
@@ -163,7 +159,7 @@ fn enter(
     if limits.is_empty() {
         return Ok(None);
     }
-    limiter.enter((&workload.name, key), limits.iter().filter(|limit| applies(limit)), Instant::now())
+    limiter.enter(&workload.name, key, limits.iter().filter(|limit| applies(limit)), Instant::now())
 }
 
 fn too_many_calls(workload: &Workload, exceeded: &LimitExceeded) -> Problem {
@@ -183,11 +179,10 @@ pub async fn report_usage(admission: &Admission, cluster: &ClusterClient) {
         if usage.is_empty() || nodes.len() < 2 {
             continue;
         }
-        let Ok(request) = PeerRequest::KeyUsage(usage).encode() else { continue };
-        let until = tokio::time::Instant::now() + REPORT_INTERVAL;
-        let others = nodes.into_iter().filter(|node| *node != view.this_node);
+        let others = nodes.into_iter().filter(|node| *node != view.this_node).collect();
         // A node that misses the report uses its even share.
-        join_all(others.map(|node| cluster.request(node, TrafficClass::Control, request.clone(), until)))
+        cluster
+            .fan_out(others, TrafficClass::Control, rpc::KeyUsage(usage), REPORT_INTERVAL, || async {})
             .await;
     }
 }

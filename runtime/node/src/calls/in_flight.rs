@@ -142,9 +142,9 @@ impl InFlightLimiter {
                 "the call was executed, but this node cannot buffer its reply: too many replies are unread";
             return Err(Problem::new(Code::OwnerLost, message));
         }
-        let counted = ReplyReservation::new(self);
-        counted.set(reply.len() as u64);
-        Ok(Bytes::from_owner(TrackedReply { reply, _counted: counted }))
+        let reservation = ReplyReservation::new(self);
+        reservation.set(reply.len() as u64);
+        Ok(Bytes::from_owner(TrackedReply { reply, _reservation: reservation }))
     }
 
     /// Returns the number of calls in flight.
@@ -195,7 +195,7 @@ fn counted_bytes(reply_bytes: usize) -> u64 {
 /// A reply that stays counted until the caller has read it.
 struct TrackedReply {
     reply: Bytes,
-    _counted: ReplyReservation,
+    _reservation: ReplyReservation,
 }
 
 impl AsRef<[u8]> for TrackedReply {
@@ -251,7 +251,11 @@ mod tests {
             .await;
         let again = Arc::clone(&budget).scope(async { in_flight.enter(0).map(drop) });
         assert_eq!(again.await.unwrap_err().code, Code::Overloaded);
-        assert_eq!(queued.start(0).unwrap_err().code, Code::Overloaded, "one that came before the reply");
+        assert_eq!(
+            queued.start(0).unwrap_err().code,
+            Code::Overloaded,
+            "a call queued before the reply is rejected too"
+        );
         let other = in_flight.enter(0).unwrap();
         assert!(other.start(0).is_ok());
         drop(unread);
@@ -269,9 +273,9 @@ mod tests {
     #[test]
     fn forwarded_replies_may_double_limit() {
         let in_flight = InFlightLimiter::new(10, 4 << 20, Gauge::default());
-        let held: Vec<_> = (0..20).map(|_| in_flight.track_reply(vec![0; 1 << 20].into())).collect();
-        assert_eq!(held.iter().flatten().count(), 9);
-        assert_eq!(held[9].as_ref().unwrap_err().code, Code::OwnerLost);
+        let replies: Vec<_> = (0..20).map(|_| in_flight.track_reply(vec![0; 1 << 20].into())).collect();
+        assert_eq!(replies.iter().flatten().count(), 9);
+        assert_eq!(replies[9].as_ref().unwrap_err().code, Code::OwnerLost);
         assert!(in_flight.track_reply("a small one".into()).is_ok());
     }
 

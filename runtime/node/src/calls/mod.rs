@@ -1,7 +1,6 @@
 //! The call path: from the receiving node to the guest on the shard's owner, and back.
 //!
-//! 1. The [`router`] finds the shard with [`key_to_shard`], then runs the call locally, forwards it, or
-//!    waits.
+//! 1. The [`router`] finds the shard with [`lookup`], then runs the call locally, forwards it, or waits.
 //! 2. On the owner, [`slots`] finds or starts the [`task`] for the workload and shard, or for the object.
 //! 3. The task runs the guest against one of the [`state_handles`], and logs its writes.
 //! 4. The reply waits for the commit at the task's [output gate](task::gate). [`outcome`] defines the result
@@ -9,35 +8,28 @@
 //!
 //! | per-call data | module |
 //! |---|---|
-//! | the kind of call: client call, timer, message or query | [`call_kind`] |
-//! | the routing state, and whether the call may have run before | [`route_state`], [`attempt`] |
-//! | the request ID, which deduplicates attempts | [`request_ids`] |
+//! | the call itself: its kind, request ID and bodies | [`request`] |
 //! | the conditions under which a forwarded attempt may start | [`start_guard`] |
 //! | the node's in-flight limits, and cancellation while queued | [`in_flight`], [`cancel_handle`] |
 //! | key validation | [`idempotency`], [`object_key`] |
-//! | streamed bodies | [`streamed_bodies`] |
 //!
 //! In addition, [`shared_rows`] serializes writes to the rows that a shard's objects share, and
 //! [`other_objects`] lets a guest query other objects. A call leaves deferred work in [`follow_up`] and
 //! statistics in [`records`].
 
-pub mod attempt;
-pub mod call_kind;
 pub mod cancel_handle;
 pub mod follow_up;
 pub mod idempotency;
 pub mod in_flight;
-pub mod key_to_shard;
+pub mod lookup;
 pub mod object_key;
 pub mod other_objects;
 pub mod outcome;
 pub mod records;
-pub mod request_ids;
-pub mod route_state;
+pub mod request;
 pub mod router;
 pub mod shared_rows;
 pub mod slots;
 pub mod start_guard;
 pub mod state_handles;
-pub mod streamed_bodies;
 pub mod task;

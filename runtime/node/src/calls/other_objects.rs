@@ -62,15 +62,15 @@ impl ObjectGateway for GuestEgress {
         .boxed()
     }
 
-    fn send_ephemeral(&self, at: (ShardId, Epoch), object: ObjectName, event: FeedEvent) {
+    fn send_ephemeral(&self, shard: ShardId, epoch: Epoch, object: ObjectName, event: FeedEvent) {
         if self.subscriptions.subscribed_nodes(&object).is_empty() {
             return;
         }
-        let Some(state) = self.cluster.state(at.0, at.1) else { return };
+        let Some(state) = self.cluster.state(shard, epoch) else { return };
         let rows = WorkloadState::new(Arc::clone(&state), object.workload.as_str().into());
         let Ok(Some(after)) = feed::head(&rows, &object.key) else { return };
         let upto = feed::ephemeral_event_gate(AllRules, state.last());
-        let commit = CommitBarrier { at, upto, committed: state.committed() };
+        let commit = CommitBarrier { at: (shard, epoch), upto, committed: state.committed() };
         self.subscriptions.notify(object, FeedNotification::Hint(EphemeralEvent { after, event }), commit);
     }
 }

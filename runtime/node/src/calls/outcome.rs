@@ -155,24 +155,24 @@ pub fn encode_for_log(reply: &GuestReply) -> Bytes {
 }
 
 /// Returns the outcome for a call whose idempotency key was already used, or `None` if the key is new.
-pub fn replay(known: IdempotencyStatus, epoch: Epoch) -> Option<CallOutcome> {
-    match known {
+pub fn replay(status: IdempotencyStatus, epoch: Epoch) -> Option<CallOutcome> {
+    match status {
         IdempotencyStatus::Unknown => None,
         IdempotencyStatus::Replied(version, Some(reply)) => {
             Some(CallOutcome::Ran { epoch, version, given: ReplySource::Before, answer: Ok(reply) })
         }
         IdempotencyStatus::Replied(_, None) => {
-            let lost = "this call was already executed, but its reply is no longer stored: it was too large, \
+            let message = "this call was already executed, but its reply is no longer stored: it was too large, \
                  newer replies replaced it, or the object was erased";
-            Some(CallOutcome::Failed(Problem::new(Code::OwnerLost, lost).with_epoch(epoch)))
+            Some(CallOutcome::Failed(Problem::new(Code::OwnerLost, message).with_epoch(epoch)))
         }
         IdempotencyStatus::DifferentCaller => {
-            let theirs = "this idempotency key was used with a different `authorization` or `cookie`, and the \
+            let message = "this idempotency key was used with a different `authorization` or `cookie`, and the \
                  reply belongs to that caller. If that was you with older credentials, the call was executed: \
                  read its result instead of resending it. Keys of 32 or more characters, such as UUIDs, stay \
                  valid when credentials are renewed";
             // The node cannot tell another caller from the same caller with new credentials.
-            let problem = Problem::new(Code::KeyReused, theirs).executed(Executed::Unknown);
+            let problem = Problem::new(Code::KeyReused, message).executed(Executed::Unknown);
             Some(CallOutcome::Failed(problem.with_epoch(epoch)))
         }
         IdempotencyStatus::DifferentRequest => {
@@ -186,9 +186,9 @@ pub fn replay(known: IdempotencyStatus, epoch: Epoch) -> Option<CallOutcome> {
 /// Converts a result to the reply for a peer.
 pub fn to_wire(result: Result<CallResponse, Problem>) -> CallReply {
     match result {
-        Ok(CallResponse { location, result: said }) => {
+        Ok(CallResponse { location, result: answer }) => {
             let CallLocation { epoch, version, given, .. } = location;
-            CallReply::Ran { epoch, version, given, answer: said }
+            CallReply::Ran { epoch, version, given, answer }
         }
         Err(Problem {
             code: Code::TooManyCalls, detail, epoch, retry_after_s: Some(retry_after_s), ..

@@ -1,10 +1,11 @@
 //! A node's shard tasks, in one slot per shard. Tasks are created on first use, dropped at handover, and
 //! evicted when there are too many.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_host::is_guest_memory_low;
 use shardloom_protocol::peer::ShardLoad;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
@@ -55,7 +56,7 @@ impl TaskQueue for TaskSender {
 
 impl ShardSlot {
     fn tasks(&self) -> MutexGuard<'_, ShardTasks<TaskSender>> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tasks.lock()
     }
 }
 
@@ -112,11 +113,12 @@ impl ShardSlots {
     /// Returns the handle to a workload's state on a shard, in exactly this epoch.
     pub fn state_handle(
         &self,
-        (shard, epoch): (ShardId, Epoch),
+        shard: ShardId,
+        epoch: Epoch,
         workload: &str,
         view: &View,
     ) -> Option<Arc<StateHandle>> {
-        let handle = self.slot(shard)?.states.open(&self.context.cluster, (shard, epoch), workload, view);
+        let handle = self.slot(shard)?.states.open(&self.context.cluster, shard, epoch, workload, view);
         handle.filter(|handle| handle.epoch == epoch)
     }
 
@@ -134,22 +136,22 @@ impl ShardSlots {
         // call.
         slot.load.record_enqueue();
         self.context.metrics.queue_depth.inc();
-        let spawn = |name: &Arc<str>| self.spawn_task((shard, epoch), slot, name);
+        let spawn = |name: &Arc<str>| self.spawn_task(shard, epoch, slot, name);
         let mut tasks = slot.tasks();
-        let SubmitOutcome { accepted: taken, added_workload_task: one_more, replaced } =
+        let SubmitOutcome { accepted, added_workload_task, replaced } =
             tasks.submit(name, epoch, used, call, spawn);
-        self.tasks.fetch_add(usize::from(one_more), Ordering::Relaxed);
+        self.tasks.fetch_add(usize::from(added_workload_task), Ordering::Relaxed);
         // Unlock only now, so that the task is counted before it can be uncounted.
         drop(tasks);
         // A new task creates an instance, which needs memory.
-        if one_more && is_guest_memory_low() {
+        if added_workload_task && is_guest_memory_low() {
             self.evict();
         }
         if replaced {
             // This loses the guest's memory, but not the shard.
             tracing::error!(?name, %shard, "shard task exited unexpectedly");
         }
-        if !taken {
+        if !accepted {
             slot.load.record_dequeue();
             self.context.metrics.queue_depth.dec();
             return Err(QueueFull);
@@ -165,12 +167,7 @@ impl ShardSlots {
         self.tasks.load(Ordering::Relaxed) + idle >= self.tasks_max
     }
 
-    fn spawn_task(
-        &self,
-        (shard, epoch): (ShardId, Epoch),
-        slot: &Arc<ShardSlot>,
-        name: &Arc<str>,
-    ) -> TaskSender {
+    fn spawn_task(&self, shard: ShardId, epoch: Epoch, slot: &Arc<ShardSlot>, name: &Arc<str>) -> TaskSender {
         let (sender, queue) = mpsc::channel(self.queue_max);
         // Use a weak reference, because dropping the slot is what stops the task.
         let (weak_slot, name, tasks) = (Arc::downgrade(slot), Arc::clone(name), Arc::clone(&self.tasks));
@@ -179,8 +176,8 @@ impl ShardSlots {
                 tasks.fetch_sub(slot.tasks().finish(&name, epoch, calls), Ordering::Relaxed);
             }
         };
-        let shard_state = (Arc::clone(&slot.load), Arc::clone(&slot.states));
-        let task = ShardTask::new(Arc::clone(&self.context), shard, shard_state, Box::new(finished));
+        let (load, states) = (Arc::clone(&slot.load), Arc::clone(&slot.states));
+        let task = ShardTask::new(Arc::clone(&self.context), shard, load, states, Box::new(finished));
         self.tracker.spawn(run_on_call_threads(task.run(queue)));
         TaskSender(sender)
     }

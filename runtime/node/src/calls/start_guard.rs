@@ -1,9 +1,9 @@
 //! The owner's side of rule 44: decides whether a forwarded attempt may still start.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_cluster::clock;
 use shardloom_protocol::call::Call;
 use shardloom_sharding::ids::Epoch;
@@ -35,7 +35,7 @@ impl Default for StartGuard {
 
 impl StartGuard {
     fn fences(&self) -> MutexGuard<'_, Fences> {
-        self.fences.lock().unwrap_or_else(PoisonError::into_inner)
+        self.fences.lock()
     }
 
     /// Reads the clock in which peers express their deadlines.

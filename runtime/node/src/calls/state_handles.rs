@@ -2,9 +2,10 @@
 //! by all tasks.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use shardloom_control::namespace_workload;
 use shardloom_host::{InstanceContext, StateError, StateView};
 use shardloom_objects::erasure;
@@ -23,6 +24,9 @@ use crate::cluster::state::ShardState;
 use crate::cluster::workload_state::WorkloadState;
 use crate::guests;
 use crate::view::{View, Workload, WorkloadRevision};
+
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::calls::opened_states";
 
 /// The state that a workload's calls share on one shard, in one epoch.
 pub struct StateHandle {
@@ -130,14 +134,14 @@ impl StateHandle {
         if !self.view.has_counted_unmetered() {
             let _shared = self.lock_shared_rows().await;
             if let Err(error) = self.view.count_unmetered().await {
-                tracing::debug!(workload = workload.name, %error, "failed to measure stored replies");
+                tracing::debug!(target: LOG_TARGET, workload = workload.name, %error, "failed to measure stored replies");
             }
         }
         if self.counted.swap(true, Ordering::Relaxed) {
             return;
         }
         if let Err(error) = self.state.recount(&self.namespace).await {
-            tracing::debug!(workload = workload.name, %error, "failed to measure state size");
+            tracing::debug!(target: LOG_TARGET, workload = workload.name, %error, "failed to measure state size");
         }
     }
 
@@ -158,13 +162,13 @@ impl StateHandle {
     }
 
     /// Locks the map from ticket to message number, for queued messages whose status clients have requested.
-    pub fn awaited_messages(&self) -> std::sync::MutexGuard<'_, HashMap<u64, u64>> {
-        self.awaited_messages.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn awaited_messages(&self) -> parking_lot::MutexGuard<'_, HashMap<u64, u64>> {
+        self.awaited_messages.lock()
     }
 
     /// Runs `action` on the row metadata, loading it from the state on first use.
     fn with_metadata<T>(&self, action: impl FnOnce(&mut RowMetadata) -> T) -> Result<T, StateError> {
-        let mut metadata = self.metadata.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut metadata = self.metadata.lock();
         let cached = match metadata.take() {
             Some(cached) => cached,
             None => RowMetadata::load(&*self.view)?,
@@ -220,7 +224,7 @@ impl StateHandle {
         edition: WorkloadRevision,
         make: impl FnOnce() -> InstanceContext,
     ) -> InstanceContext {
-        let mut cached = self.setting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.setting.lock();
         if let Some((_, setting)) = cached.as_ref().filter(|(cached_edition, _)| *cached_edition == edition) {
             return setting.clone();
         }
@@ -239,12 +243,13 @@ impl StateHandles {
     pub fn open(
         &self,
         cluster: &ClusterClient,
-        (shard, epoch): (ShardId, Epoch),
+        shard: ShardId,
+        epoch: Epoch,
         workload: &str,
         view: &View,
     ) -> Option<Arc<StateHandle>> {
         let erased = view.erasures.last(workload);
-        let mut handles = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut handles = self.0.lock();
         let cached = handles.get(workload).filter(|cached| !cached.is_stale());
         // Another task may have seen a newer epoch or deletion, which this task is about to see too.
         if let Some(newer) = cached.filter(|cached| (cached.epoch, cached.erased) >= (epoch, erased)) {
@@ -276,7 +281,7 @@ impl StateHandles {
 
     /// Drops the handles of epochs before `epoch`.
     pub fn drop_before(&self, epoch: Epoch) {
-        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.0.lock();
         cached.retain(|_, cached| cached.epoch >= epoch);
     }
 }

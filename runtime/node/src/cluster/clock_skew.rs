@@ -1,12 +1,12 @@
 //! Detects skew between the nodes' wall clocks. [Timers](crate::objects::timers::clock), certificate validity
 //! and displayed timestamps depend on those clocks.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_api::calendar::{format_span, now_unix_ms};
-use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
@@ -36,7 +36,7 @@ struct ClockOffsets {
 
 impl ClockSkewMonitor {
     fn lock_cache(&self) -> MutexGuard<'_, Option<ClockOffsets>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Describes the nodes whose clocks differ from this node's, or returns `None` if all agree.
@@ -63,17 +63,11 @@ impl ClockSkewMonitor {
 /// Returns how many milliseconds a node's clock is ahead of this node's. Any reading within the round trip
 /// counts as no offset.
 async fn measure_offset(cluster: &ClusterClient, node: NodeId) -> Option<i64> {
-    let request = PeerRequest::WallClock.encode().ok()?;
     let before = now_unix_ms();
-    let reply = cluster.request(node, TrafficClass::Control, request, Instant::now() + READ_TIMEOUT).await;
+    let reply = cluster.rpc(node, TrafficClass::Control, rpc::WallClock, Instant::now() + READ_TIMEOUT).await;
     let after = now_unix_ms();
-    match PeerReply::decode(&reply.ok()?) {
-        Ok(PeerReply::WallClock(theirs)) => Some(offset_ms(theirs, before, after)),
-        other => {
-            tracing::debug!(%node, ?other, "failed to read a peer's clock");
-            None
-        }
-    }
+    let reply = reply.inspect_err(|error| tracing::debug!(%node, %error, "failed to read a peer's clock"));
+    Some(offset_ms(reply.ok()?, before, after))
 }
 
 fn offset_ms(theirs: u64, before: u64, after: u64) -> i64 {

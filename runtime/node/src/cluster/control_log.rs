@@ -9,23 +9,23 @@ use shardloom_cluster::control_log::writer::WriteError;
 use shardloom_cluster::voting::step_down::StepDownError;
 use shardloom_cluster::{CreateTokenError, clock};
 use shardloom_control::operations::Note;
-use shardloom_control::{ControlCommand, ControlOutcome, ControlRejection, ControlReply};
+use shardloom_control::{ControlCommand, ControlOutcome, ControlRejection, ControlReply, features};
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, timeout_at};
 
 use super::ClusterClient;
-use crate::access::{AuthorizedAction, OWNER_AUTH_SINCE};
+use crate::access::AuthorizedAction;
 use crate::problem::{Code, Problem};
 
 /// How long a write waits for the other nodes at format levels where leases do not wait for entries to be
 /// applied.
-const APPLIED_EVERYWHERE_MAX: Duration = Duration::from_secs(2);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before retrying a node that did not reply.
-const RETRY_AFTER: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A control log entry that has been applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,14 +114,15 @@ impl ClusterClient {
     pub async fn record_audit(
         &self,
         authorized: &AuthorizedAction,
-        (what, digest): (String, Option<Digest>),
+        action: String,
+        digest: Option<Digest>,
         rejection: Option<String>,
     ) {
-        let note = ControlCommand::Note(Note { what: what.clone(), digest, refused: rejection });
+        let note = ControlCommand::Note(Note { what: action.clone(), digest, refused: rejection });
         match self.write(authorized, note).await {
             Ok(_) | Err(ControlError::Rejected(_)) => {}
             Err(error) => {
-                tracing::warn!(by = %authorized.author(), what, %error, "failed to write audit log entry")
+                tracing::warn!(by = %authorized.author(), what = action, %error, "failed to write audit log entry")
             }
         }
     }
@@ -130,14 +131,10 @@ impl ClusterClient {
     pub async fn await_applied(&self, index: u64) {
         let view = self.view();
         // Below this level, leases do not wait for entries to be applied.
-        let wait = if view.format_level >= OWNER_AUTH_SINCE {
-            view.lease_expiry_wait
-        } else {
-            APPLIED_EVERYWHERE_MAX
-        };
+        let wait =
+            if view.format_level >= features::OWNER_AUTH { view.lease_expiry_wait } else { APPLY_TIMEOUT };
         let deadline = Instant::now() + wait;
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
-        let Ok(request) = PeerRequest::AwaitApplied { index, wait_ms }.encode() else { return };
         let recently_unreachable = |node: &NodeId| {
             view.unreachable_since
                 .get(node)
@@ -145,15 +142,12 @@ impl ClusterClient {
         };
         let members = view.members.iter().filter(|(node, member)| member.live || recently_unreachable(node));
         let others = members.map(|(node, _)| *node).filter(|node| *node != view.this_node);
-        let wait_for_node = |node| {
-            let request = &request;
-            async move {
-                loop {
-                    let reply = self.request(node, TrafficClass::Control, request.clone(), deadline).await;
-                    match reply.map(|reply| PeerReply::decode(&reply)) {
-                        Ok(Ok(PeerReply::Applied(applied))) if applied >= index => return,
-                        _ => tokio::time::sleep(RETRY_AFTER).await,
-                    }
+        let wait_for_node = |node| async move {
+            loop {
+                let request = rpc::AwaitApplied { index, wait_ms };
+                match self.rpc(node, TrafficClass::Control, request, deadline).await {
+                    Ok(applied) if applied >= index => return,
+                    _ => tokio::time::sleep(RETRY_DELAY).await,
                 }
             }
         };

@@ -76,7 +76,7 @@ impl ClusterClient {
     /// later one.
     pub fn deletions(&self) -> BTreeMap<String, u64> {
         let applied = self.handle.applied().read();
-        applied.control.as_ref().map(|state| state.level_3.erasures.all().clone()).unwrap_or_default()
+        applied.control.as_ref().map(|state| state.erasures.all().clone()).unwrap_or_default()
     }
 
     /// Returns whether the node was removed from the cluster.

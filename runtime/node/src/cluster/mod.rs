@@ -23,8 +23,9 @@ pub mod time;
 pub mod tolerance;
 pub mod workload_state;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use shardloom_cluster::ClusterHandle;
 use shardloom_cluster::certificates::CertificateReport;
 use shardloom_cluster::shards::serving::{CallPermit, NotServing};
@@ -59,7 +60,7 @@ impl ClusterClient {
     /// Returns the applied control state and this node's status. Every request calls this.
     pub fn view(&self) -> Arc<View> {
         let now = *self.changed.borrow();
-        let mut view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut view = self.view.lock();
         if view.0 != now {
             // The count was read first, so a concurrent change causes a new capture next time.
             *view = (now, Arc::new(capture::snapshot(&self.handle)));

@@ -1,7 +1,13 @@
 //! Requests and streams to the servers of other nodes.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use futures::future::join_all;
 use shardloom_cluster::nodes::peers::PeerError;
+use shardloom_protocol::envelope::EnvelopeError;
+use shardloom_protocol::peer::PeerReply;
+use shardloom_protocol::peer::rpc::Rpc;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::{Delivery, TrafficClass, TransportError, Tunnel};
 use tokio::time::Instant;
@@ -22,8 +28,72 @@ pub enum PeerRequestError {
     Unknown(String),
 }
 
+/// The reason that an [`Rpc`] did not get its reply.
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+pub enum RpcError {
+    #[error(transparent)]
+    NoReply(#[from] PeerRequestError),
+    #[error(transparent)]
+    Codec(#[from] EnvelopeError),
+    /// Usually a rejection, because the peer runs an older build or this node was removed.
+    #[error("unexpected reply: {0:?}")]
+    Unexpected(Box<PeerReply>),
+}
+
+/// The result of a fan-out for each node.
+pub type NodeReplies<T> = Vec<(NodeId, Result<T, RpcError>)>;
+
+/// Decodes the reply to an `R`.
+pub fn decode_reply<R: Rpc>(bytes: &[u8]) -> Result<R::Reply, RpcError> {
+    R::extract_reply(PeerReply::decode(bytes)?).map_err(RpcError::Unexpected)
+}
+
+/// Returns the replies that arrived, and logs `message` at debug level for each node that failed.
+pub fn skip_failures<T>(replies: NodeReplies<T>, message: &str) -> Vec<T> {
+    let reply_or_log = |(node, reply): (NodeId, Result<T, RpcError>)| {
+        reply.inspect_err(|error| tracing::debug!(%node, %error, "{message}")).ok()
+    };
+    replies.into_iter().filter_map(reply_or_log).collect()
+}
+
 impl ClusterClient {
-    /// Sends one request to a peer and waits for its reply.
+    /// Sends a typed request to a peer and waits for its reply.
+    ///
+    /// # Cancel safety
+    /// Dropping the future abandons the reply. The request may have been sent.
+    pub async fn rpc<R: Rpc>(
+        &self,
+        node: NodeId,
+        class: TrafficClass,
+        request: R,
+        deadline: Instant,
+    ) -> Result<R::Reply, RpcError> {
+        let body = request.into_request().encode()?;
+        decode_reply::<R>(&self.request(node, class, body, deadline).await?)
+    }
+
+    /// Sends a request to `nodes` concurrently, and returns their results in the same order. If this node is
+    /// among them, `local` computes its reply, and `timeout` does not apply to it.
+    pub async fn fan_out<R: Rpc, F: Future<Output = R::Reply>>(
+        &self,
+        nodes: Vec<NodeId>,
+        class: TrafficClass,
+        request: R,
+        timeout: Duration,
+        local: impl Fn() -> F,
+    ) -> NodeReplies<R::Reply> {
+        let (this_node, body, local) = (self.view().this_node, &request.into_request().encode(), &local);
+        let replies = join_all(nodes.iter().copied().map(|node| async move {
+            if node == this_node {
+                return Ok(local().await);
+            }
+            decode_reply::<R>(&self.request(node, class, body.clone()?, Instant::now() + timeout).await?)
+        }));
+        let replies = replies.await;
+        nodes.into_iter().zip(replies).collect()
+    }
+
+    /// Sends an encoded request to a peer and waits for the encoded reply.
     ///
     /// # Cancel safety
     /// Dropping the future abandons the reply. The request may have been sent.

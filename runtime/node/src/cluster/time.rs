@@ -4,13 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use shardloom_control::FormatLevel;
 use tokio::sync::Notify;
-
-/// The format level that introduced timers.
-pub const TIMERS_SINCE: FormatLevel = FormatLevel(6);
-/// The format level that introduced timers with a first due time and a time zone.
-pub const CALENDAR_SINCE: FormatLevel = FormatLevel(9);
 
 /// This node's estimate of the cluster time.
 #[derive(Debug)]

@@ -27,7 +27,7 @@ pub fn assess(cluster: &ClusterClient, view: &View, has_leader: bool) -> Assessm
     };
     let members = || state.members.values().filter(|member| member.standing != MembershipState::Pending);
     // A node whose disk hangs in a write of the control log keeps renewing until a grant or a shard needs it.
-    let is_down = |node: &NodeId| !view.is_live(*node) || state.level_5.unreachable.contains(node);
+    let is_down = |node: &NodeId| !view.is_live(*node) || state.unreachable.contains(node);
     let down: BTreeSet<NodeId> = members().map(|member| member.node).filter(is_down).collect();
     let nodes = members().map(|member| {
         let availability = if !has_leader || down.contains(&member.node) {

@@ -4,9 +4,10 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use shardloom_api::calendar::now_unix_ms;
 
 use super::log_lines::GuestLog;
@@ -57,7 +58,7 @@ impl FailureFile {
     }
 
     fn replace(&self) -> io::Result<()> {
-        let path = self.path.lock().unwrap_or_else(PoisonError::into_inner);
+        let path = self.path.lock();
         let mut text = Vec::new();
         for line in self.lines.subscribe(usize::MAX, |line| line.failure.is_some()).0 {
             serde_json::to_writer(&mut text, &*line)?;

@@ -3,8 +3,9 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_api::logs::{Failure, LogLine};
 use shardloom_api::text::escape_line;
@@ -132,7 +133,7 @@ impl GuestLog {
     }
 
     fn lock(&self) -> MutexGuard<'_, LogBuffer> {
-        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.buffer.lock()
     }
 
     /// Returns the newest `limit` lines that match the predicate, oldest first, and a receiver for all later

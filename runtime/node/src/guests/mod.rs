@@ -11,9 +11,10 @@ pub mod secrets;
 use std::collections::HashMap;
 use std::fmt;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use shardloom_host as host;
 use shardloom_host::{
     Clock, HandlerInstance, Host, InstanceContext, InstanceInfo, LoadError, PreparedHandler, Recipients,
@@ -21,7 +22,7 @@ use shardloom_host::{
 };
 use shardloom_objects::limits::WriteLimits;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::peer::{ComponentRole, ComponentTrial, PeerReply, PeerRequest};
+use shardloom_protocol::peer::{ComponentRole, ComponentTrial, rpc};
 use shardloom_protocol::workload::WorkloadLimits;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_transport::TrafficClass;
@@ -33,9 +34,9 @@ use self::secrets::Secrets;
 use crate::cluster::ClusterClient;
 
 /// Time allowed for one peer to send a component before the next peer is tried.
-const FETCH_FROM_PEER_MAX: Duration = Duration::from_secs(30);
+const PEER_FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Total time allowed for fetching a component from peers and compiling it.
-const FETCH_MAX: Duration = Duration::from_secs(240);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The reason why a component cannot be loaded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -61,15 +62,15 @@ struct ComponentCache<T>(Mutex<HashMap<Digest, T>>);
 
 impl<T: Clone> ComponentCache<T> {
     fn get(&self, component: &Digest) -> Option<T> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(component).cloned()
+        self.0.lock().get(component).cloned()
     }
 
     fn insert(&self, component: Digest, ready: &T) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(component, ready.clone());
+        self.0.lock().insert(component, ready.clone());
     }
 
     fn retain(&self, keep: impl Fn(&Digest) -> bool) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|component, _| keep(component));
+        self.0.lock().retain(|component, _| keep(component));
     }
 }
 
@@ -227,7 +228,7 @@ impl GuestRuntime {
                 let setting = InstanceContext {
                     log: SharedLog::new(self.lines.sink(&trial.workload, placement.shard), &limits),
                     info: placement,
-                    config: Arc::new(self.secrets.overlay(trial.config.clone(), (&trial.workload, &secrets))),
+                    config: Arc::new(self.secrets.overlay(trial.config.clone(), &trial.workload, &secrets)),
                     outgoing: None,
                     clock: Clock::default(),
                     recipients: Recipients::default(),
@@ -264,7 +265,7 @@ impl GuestRuntime {
 
     /// Requests a component from each live peer in turn, then has the host validate and store it.
     async fn fetch(&self, component: &Digest) -> Result<(), GuestError> {
-        let deadline = Instant::now() + FETCH_MAX;
+        let deadline = Instant::now() + FETCH_TIMEOUT;
         let view = self.cluster.view();
         for peer in view.live_nodes().filter(|node| *node != view.this_node) {
             let Some(bytes) = self.fetch_from(peer, component, deadline).await else { continue };
@@ -282,16 +283,12 @@ impl GuestRuntime {
     }
 
     async fn fetch_from(&self, peer: NodeId, component: &Digest, deadline: Instant) -> Option<bytes::Bytes> {
-        let request = PeerRequest::Component(*component).encode().ok()?;
-        let until = deadline.min(Instant::now() + FETCH_FROM_PEER_MAX);
-        let reply = self.cluster.request(peer, TrafficClass::Bulk, request, until).await;
-        match reply.map(|bytes| PeerReply::decode(&bytes)) {
-            Ok(Ok(PeerReply::Component(found))) => found,
-            other => {
-                tracing::warn!(%component, %peer, ?other, "failed to fetch a component from a peer");
-                None
-            }
-        }
+        let until = deadline.min(Instant::now() + PEER_FETCH_TIMEOUT);
+        let reply = self.cluster.rpc(peer, TrafficClass::Bulk, rpc::Component(*component), until).await;
+        reply.unwrap_or_else(|error| {
+            tracing::warn!(%component, %peer, %error, "failed to fetch a component from a peer");
+            None
+        })
     }
 }
 
@@ -335,7 +332,7 @@ impl<K> Default for KeyedMutex<K> {
 impl<K: Hash + Eq> KeyedMutex<K> {
     async fn lock(&self, key: K) -> tokio::sync::OwnedMutexGuard<()> {
         let mutex = {
-            let mut mutexes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut mutexes = self.0.lock();
             // A mutex with no holder or waiter is only referenced by this map.
             mutexes.retain(|_, mutex| Arc::strong_count(mutex) > 1);
             Arc::clone(mutexes.entry(key).or_default())

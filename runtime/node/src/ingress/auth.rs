@@ -26,7 +26,7 @@ use crate::view::View;
 
 /// Time that a node waits for a lease, or for the control log to catch up, before it reports that it cannot
 /// authorize a request.
-pub const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+pub const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Endpoints that a node without a lease still serves to tokens that it knows. They help to diagnose an
 /// outage and to find other nodes.
@@ -88,14 +88,14 @@ pub async fn require_role(
     if !view.lease_live {
         return Err(no_lease());
     }
-    let act = ClusterAction::Operation(role, OperationTarget::Shared);
-    Ok(check_access(&Identity::Client(credentials(headers)), act, &view.access)?)
+    let action = ClusterAction::Operation(role, OperationTarget::Shared);
+    Ok(check_access(&Identity::Client(credentials(headers)), action, &view.access)?)
 }
 
 /// Waits briefly for a lease and returns the view. Without a lease, the node may be arbitrarily far behind in
 /// the control log, so its token data cannot be trusted.
 async fn wait_for_lease(server: &NodeServer) -> Arc<View> {
-    server.cluster.view_when(|view| view.lease_live, Instant::now() + CATCH_UP_MAX).await
+    server.cluster.view_when(|view| view.lease_live, Instant::now() + CATCH_UP_TIMEOUT).await
 }
 
 fn no_lease() -> Problem {
@@ -120,8 +120,8 @@ pub async fn authorize(
         return no_lease().into_response();
     }
     let identity = Identity::Client(credentials(request.headers()));
-    let act = guard.required_action(&parameters, &request);
-    match check_access(&identity, act.clone(), &view.access) {
+    let action = guard.required_action(&parameters, &request);
+    match check_access(&identity, action.clone(), &view.access) {
         Ok(allowed) => drop(request.extensions_mut().insert(Authorized(Arc::new(allowed)))),
         Err(rejection) => return Problem::from(rejection).into_response(),
     }
@@ -130,7 +130,7 @@ pub async fn authorize(
     if response.body().size_hint().exact().is_some() {
         return response;
     }
-    response.map(|body| abort_on_revocation(body, guard.server, (identity, act)))
+    response.map(|body| abort_on_revocation(body, guard.server, identity, action))
 }
 
 /// Path prefixes of the operations that need no token on the client address.
@@ -152,8 +152,10 @@ impl PublicPaths {
 fn abort_on_revocation(
     body: Body,
     server: Arc<NodeServer>,
-    authorization: (Identity, ClusterAction),
+    identity: Identity,
+    action: ClusterAction,
 ) -> Body {
+    let authorization = (identity, action);
     let changed = server.cluster.changed();
     let frames = stream::unfold(Some((body, server, authorization, changed)), move |state| async move {
         let (mut body, server, authorization, mut changed) = state?;
@@ -161,8 +163,8 @@ fn abort_on_revocation(
             tokio::select! {
                 frame = body.frame() => return Some((frame?, Some((body, server, authorization, changed)))),
                 result = changed.changed() => {
-                    let (identity, act) = &authorization;
-                    if result.is_err() || check_access(identity, act.clone(), &server.cluster.view().access).is_err() {
+                    let (identity, action) = &authorization;
+                    if result.is_err() || check_access(identity, action.clone(), &server.cluster.view().access).is_err() {
                         let revoked = axum::Error::new(io::Error::other("the token was revoked"));
                         return Some((Err(revoked), None));
                     }

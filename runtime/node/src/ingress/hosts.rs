@@ -4,7 +4,7 @@ use axum::extract::Request;
 use axum::http::uri::{Authority, PathAndQuery};
 use axum::http::{Uri, header};
 use ipnet::IpNet;
-use shardloom_api::calls::LOGIN_PREFIX;
+use shardloom_api::calls::RESOURCE_METADATA_PREFIX;
 
 use super::forwarded::ForwardingInfo;
 use crate::view::View;
@@ -34,14 +34,14 @@ pub(super) fn route_by_host(view: &View, mut request: Request, trusted: &[IpNet]
     let after_name = original_path.strip_prefix(WEB_PREFIX).and_then(|rest| rest.strip_prefix(&**workload));
     // A proxy may already have rewritten the request to the workload's path.
     let rewritten = after_name.filter(|rest| is_forwarded && rest.starts_with('/'));
-    let has_issuer = || view.workloads.get(workload).is_some_and(|found| found.issuer().is_some());
-    let login = rewritten.unwrap_or(original_path).strip_prefix(LOGIN_PREFIX);
+    let has_issuer = || view.workloads.get(workload).is_some_and(|workload| workload.issuer().is_some());
+    let login = rewritten.unwrap_or(original_path).strip_prefix(RESOURCE_METADATA_PREFIX);
     let login = login.filter(|rest| (rest.is_empty() || rest.starts_with(['/', '?'])) && has_issuer());
     if !original_path.starts_with('/') || (rewritten.is_some() && login.is_none()) {
         return request;
     }
     let path = match login {
-        Some(rest) => format!("{LOGIN_PREFIX}{WEB_PREFIX}{workload}{rest}"),
+        Some(rest) => format!("{RESOURCE_METADATA_PREFIX}{WEB_PREFIX}{workload}{rest}"),
         None => format!("{WEB_PREFIX}{workload}{original_path}"),
     };
     let mut parts = request.uri().clone().into_parts();

@@ -1,14 +1,15 @@
 //! Middleware that every request on the client address passes before routing: host mapping, conformance
-//! checks and origin checks.
+//! checks, origin checks, and the access log if `--access-log` is set.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{Request, State};
-use axum::http::{Method, header};
+use axum::http::{HeaderMap, HeaderName, Method, header};
 use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
 use tower::Service;
@@ -16,8 +17,9 @@ use tower::Service;
 use super::auth::PublicPaths;
 use super::calls::error_headers::ErrorHeaders;
 use super::calls::{self, CALL_PREFIX, conformance, grpc};
+use super::connection::RemoteAddr;
 use super::cross_origin::{self, CorsRoutes};
-use super::{access_log, hosts};
+use super::hosts;
 use crate::server::NodeServer;
 
 /// The service that handles all client requests. Cheap to clone.
@@ -63,7 +65,7 @@ impl Service<Request> for IngressService {
     fn call(&mut self, request: Request) -> Self::Future {
         let routes = Arc::clone(&self.0);
         if routes.server.http.get().is_some_and(|http| http.access_log) {
-            return Box::pin(access_log::log_request(request, |request| routes.handle(request)));
+            return Box::pin(log_request(request, |request| routes.handle(request)));
         }
         Box::pin(routes.handle(request))
     }
@@ -121,4 +123,29 @@ fn with_length(mut response: Response) -> Response {
         response.headers_mut().insert(header::CONTENT_LENGTH, bytes.into());
     }
     response
+}
+
+/// Handles a request and logs it once the response head is ready. The query string is omitted because it may
+/// contain secrets.
+async fn log_request<F>(request: Request, handler: impl FnOnce(Request) -> F) -> Result<Response, Infallible>
+where
+    F: Future<Output = Result<Response, Infallible>>,
+{
+    let started = Instant::now();
+    let from = request
+        .extensions()
+        .get::<RemoteAddr>()
+        .map(|RemoteAddr(address)| address.ip().to_canonical().to_string());
+    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let host = hosts::authority_of(&request).map(str::to_owned);
+    let forwarded_for = header_text(request.headers(), &HeaderName::from_static("x-forwarded-for"));
+    let agent = header_text(request.headers(), &header::USER_AGENT);
+    let response = handler(request).await?;
+    let (status, took_ms) = (response.status().as_u16(), started.elapsed().as_micros() as f64 / 1000.0);
+    tracing::info!(target: "access", from, forwarded_for, host, %method, path, status, took_ms, agent, "answered");
+    Ok(response)
+}
+
+fn header_text(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
+    headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
 }

@@ -1,7 +1,7 @@
 //! HTTP ingress for clients and operators.
 //!
 //! 1. A [`connection`] is accepted. Until the node has joined its cluster, `startup` responds.
-//! 2. Each request passes through the [`middleware`]: `hosts`, `cross_origin`, [`auth`] and `access_log`.
+//! 2. Each request passes through the [`middleware`]: the access log, `hosts`, `cross_origin` and [`auth`].
 //! 3. [`routes`] selects the handler from a [`table`] that puts an authorization guard in front of each one.
 //!
 //! | module | serves |
@@ -10,7 +10,6 @@
 //! | [`admin_api`] | health checks, metrics and the admin API, whose requests [`admin_request`] parses |
 //! | `dashboard` | the dashboard |
 
-mod access_log;
 pub mod admin_api;
 pub mod admin_request;
 pub mod auth;

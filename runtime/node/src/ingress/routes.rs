@@ -57,7 +57,11 @@ pub fn table(server: Arc<NodeServer>) -> RouteTable {
         .serve_under("/v1/send/{*rest}", &api::messages::SEND, messages::send)
         .serve_under("/v1/sent/{*rest}", &api::messages::RESULT, messages::status)
         .serve_under("/w/{*rest}", &api::calls::WEB, web::serve)
-        .serve_under("/.well-known/oauth-protected-resource/{*rest}", &api::calls::LOGIN, login::login)
+        .serve_under(
+            "/.well-known/oauth-protected-resource/{*rest}",
+            &api::calls::RESOURCE_METADATA,
+            login::login,
+        )
         .serve(&api::health::HEALTHZ, health::healthz)
         .serve(&api::health::READYZ, health::readyz)
         .serve(&api::health::METRICS, health::metrics);

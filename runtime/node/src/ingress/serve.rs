@@ -6,15 +6,19 @@ use std::time::Duration;
 
 use axum::serve::Listener;
 use prometheus_client::metrics::gauge::Gauge;
+use rustix::process::{Resource, getrlimit};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::connection::idle::ConnectionTimeouts;
-use super::connection::{self, TlsMode, descriptors};
+use super::connection::{self, TlsMode};
 use super::routes;
 use crate::config::limits::{Limits, Timings};
 use crate::server::NodeServer;
 use crate::server::shutdown::Shutdown;
+
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::front::serve";
 
 /// One connection may leave unread at most the in-flight byte limit divided by this.
 const UNREAD_DIVISOR: u64 = 8;
@@ -27,6 +31,9 @@ const UNREAD_BYTES_MIN: u32 = 512 << 10;
 const SHUTDOWN_IDLE_MAX: Duration = Duration::from_secs(2);
 /// Maximum number of connections on the admin address. Each browser opens six, plus some for event streams.
 const ADMIN_CONNECTIONS_MAX: usize = 512;
+/// Descriptors that are reserved for the node, which must exit if it cannot open its own files. They cover
+/// the log and databases, peer connections, compilations, and up to 256 outgoing guest requests.
+const RESERVED_DESCRIPTORS: u64 = 512;
 
 impl NodeServer {
     /// Serves clients until [`NodeServer::finish`] is called and the last connection has closed.
@@ -63,15 +70,15 @@ pub(super) fn connection_limits(
     tls_mode: TlsMode,
 ) -> connection::ConnectionLimits {
     let head_bytes = limits.header_bytes_max.saturating_add(limits.key_bytes_max.saturating_mul(3));
-    let connections = limits.connections_max.min(descriptors::available_for_clients());
+    let connections = limits.connections_max.min(descriptors_for_clients());
     if connections < limits.connections_max {
         let configured = limits.connections_max;
-        tracing::warn!(
+        tracing::warn!(target: LOG_TARGET,
             "client connections are limited to {connections}, not {configured}: raise the open file limit \
              (ulimit -n, LimitNOFILE)"
         );
     }
-    let spare = descriptors::available_for_clients() - connections;
+    let spare = descriptors_for_clients() - connections;
     let open_max = usize::try_from(connections).unwrap_or(Semaphore::MAX_PERMITS);
     let ms = Duration::from_millis;
     connection::ConnectionLimits {
@@ -93,5 +100,27 @@ pub(super) fn connection_limits(
             .unwrap_or(UNREAD_BYTES_MAX)
             .clamp(UNREAD_BYTES_MIN, UNREAD_BYTES_MAX),
         tls_mode,
+    }
+}
+
+/// Returns the number of file descriptors available for client connections.
+fn descriptors_for_clients() -> u64 {
+    subtract_reserved(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
+}
+
+fn subtract_reserved(limit: u64) -> u64 {
+    (limit - RESERVED_DESCRIPTORS.min(limit / 2)).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reserves_descriptors_for_node() {
+        assert_eq!(
+            [0, 1, 256, 1024, u64::MAX].map(subtract_reserved),
+            [1, 1, 128, 512, u64::MAX - RESERVED_DESCRIPTORS]
+        );
     }
 }

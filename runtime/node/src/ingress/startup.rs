@@ -40,7 +40,8 @@ pub(crate) async fn serve<L>(
     listener: L,
     config: &NodeConfig,
     tls_mode: TlsMode,
-    (shutdown, node): (Shutdown, RoutesReceiver),
+    shutdown: Shutdown,
+    node: RoutesReceiver,
 ) where
     L: Listener<Addr = SocketAddr>,
 {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::peer::PeerRequest;
+use shardloom_protocol::peer::rpc;
 use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
@@ -26,6 +26,9 @@ use crate::operate::components::unused;
 use crate::operate::state::deletion;
 use crate::operate::{backup, expired_tokens, operations, secrets, weigh};
 use crate::server::NodeServer;
+
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::node::chores";
 
 /// Initial backoff before a component that failed to load is retried. Doubles after each failure.
 const COMPONENT_RETRY_MIN: Duration = Duration::from_secs(1);
@@ -112,7 +115,7 @@ async fn preload_components(server: &NodeServer) {
             match server.guests.prepare(component, *role).await {
                 Ok(()) => missing |= !ready.insert(*component),
                 Err(error) => {
-                    tracing::warn!(%error, "a deployed component is not ready on this node yet");
+                    tracing::warn!(target: LOG_TARGET, %error, "a deployed component is not ready on this node yet");
                     missing = true;
                 }
             }
@@ -147,11 +150,10 @@ async fn report_compiling(server: &NodeServer) {
         match view.leader {
             Some(leader) if leader == view.this_node => server.cluster.report_compiling(leader),
             Some(leader) => {
-                if let Ok(request) = PeerRequest::Compiling(view.this_node).encode() {
-                    let until = Instant::now() + COMPILING_REPORT_INTERVAL;
-                    // A leader on an older build rejects this request.
-                    let _ = server.cluster.request(leader, TrafficClass::Control, request, until).await;
-                }
+                let (request, until) =
+                    (rpc::Compiling(view.this_node), Instant::now() + COMPILING_REPORT_INTERVAL);
+                // A leader on an older build rejects this request.
+                let _ = server.cluster.rpc(leader, TrafficClass::Control, request, until).await;
             }
             None => {}
         }

@@ -214,16 +214,15 @@ fn spawn_startup_server(
     let shutdown = Shutdown { has_successor: true, ..Shutdown::default() };
     let (node, routes_receiver) = watch::channel(None);
     let (mut task, close) = (JoinSet::new(), shutdown.close.clone());
-    let signals = (shutdown, routes_receiver);
     match config.listen.https() {
-        None => {
-            task.spawn(
-                async move { startup::serve(cloned_listener, &task_config, TlsMode::Plain, signals).await },
-            )
-        }
+        None => task.spawn(async move {
+            startup::serve(cloned_listener, &task_config, TlsMode::Plain, shutdown, routes_receiver).await
+        }),
         Some((certificate, key)) => {
             let tls = TlsListener::open(cloned_listener, certificate, key, Arc::default())?;
-            task.spawn(async move { startup::serve(tls, &task_config, TlsMode::Tls, signals).await })
+            task.spawn(async move {
+                startup::serve(tls, &task_config, TlsMode::Tls, shutdown, routes_receiver).await
+            })
         }
     };
     Ok((TcpListener::from_std(listener)?, StartupServer { close, routes: node, task }))

@@ -9,14 +9,15 @@ use shardloom_host as host;
 use shardloom_protocol::call::{CALLER, Call};
 use shardloom_protocol::credentials::{ClientCall, Credentials};
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::peer::rpc::WeighError;
 use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferError};
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::Tunnel;
 use tokio::time::Instant;
 
 use crate::access::Identity;
-use crate::calls::call_kind::CallKind;
-use crate::calls::router::{relays, stream_in};
+use crate::calls::request::CallKind;
+use crate::calls::router::{relays, streams};
 use crate::objects::{inspect, live, messages, timers};
 use crate::operate::backup::{self, restore, restore_by_shard};
 use crate::operate::deploy::sample_keys;
@@ -64,12 +65,12 @@ impl NodeServer {
     pub async fn handle_tunnel(&self, from: NodeId, tunnel: Tunnel) {
         let idle_max = Duration::from_millis(self.timings.body_idle_ms);
         let client = |request| self.client_call(from, request);
-        stream_in::handle_stream(&self.router, client, tunnel, idle_max).await;
+        streams::handle_stream(&self.router, client, tunnel, idle_max).await;
     }
 
     /// Extracts a forwarded call and its client's identity. An identity claimed by a removed node is ignored.
     fn client_call(&self, from: NodeId, request: PeerRequest) -> Option<(Call, Identity)> {
-        let (call, by) = match request {
+        let (call, identity) = match request {
             PeerRequest::Call(call) | PeerRequest::Send(call) => {
                 let name = call.request.headers.iter().find(|(name, _)| name == CALLER);
                 let name = name.map(|(_, name)| name.clone());
@@ -82,15 +83,20 @@ impl NodeServer {
             _ => return None,
         };
         let anonymous = Identity::Client(Credentials::Nothing);
-        let is_trusted = by == anonymous || !self.cluster.is_removed(from);
-        Some((call, if is_trusted { by } else { anonymous }))
+        let is_trusted = identity == anonymous || !self.cluster.is_removed(from);
+        Some((call, if is_trusted { identity } else { anonymous }))
     }
 
     async fn handle_client_call(&self, from: NodeId, kind: CallKind, request: PeerRequest) -> PeerReply {
-        let Some((call, by)) = self.client_call(from, request) else {
+        let Some((call, identity)) = self.client_call(from, request) else {
             return PeerReply::Rejected("request is not a client call".into());
         };
-        PeerReply::Call(self.router.handle_forwarded(call, (kind, by), None).await)
+        PeerReply::Call(self.router.handle_forwarded(call, kind, identity, None).await)
+    }
+
+    /// Runs a call that the peer makes on its own behalf.
+    async fn handle_internal_call(&self, from: NodeId, call: Call, kind: CallKind) -> PeerReply {
+        PeerReply::Call(Box::pin(self.router.handle_forwarded(call, kind, Identity::Node(from), None)).await)
     }
 
     /// Dispatches a request. Rare, large futures are boxed so that they do not enlarge the future of every
@@ -104,8 +110,8 @@ impl NodeServer {
                 PeerReply::Component(Box::pin(self.component(component)).await)
             }
             PeerRequest::TryOut(trial) => {
-                let tried = Box::pin(self.guests.try_instantiate(&trial)).await;
-                PeerReply::TriedOut(tried.map_err(|error| error.to_string()))
+                let result = Box::pin(self.guests.try_instantiate(&trial)).await;
+                PeerReply::TriedOut(result.map_err(|error| error.to_string()))
             }
             PeerRequest::AwaitApplied { index, wait_ms } => {
                 let wait = Duration::from_millis(wait_ms.into()).min(AWAIT_APPLIED_MAX);
@@ -114,7 +120,11 @@ impl NodeServer {
             }
             PeerRequest::Serving => PeerReply::Serving(serving::local_shards(self)),
             PeerRequest::Loads => PeerReply::Loads(self.router.loads()),
-            PeerRequest::Weigh => Box::pin(weigh::run_local(self)).await,
+            PeerRequest::Weigh => match Box::pin(weigh::run_local(self)).await {
+                Ok(summary) => PeerReply::Weighed(Ok(summary)),
+                Err(WeighError::Failed(reason)) => PeerReply::Weighed(Err(reason)),
+                Err(WeighError::NotLeader(leader)) => PeerReply::NotLeader(leader),
+            },
             PeerRequest::ReadShard(params) => {
                 PeerReply::ReadShard(Box::pin(backup::read_local(self, params)).await)
             }
@@ -140,22 +150,13 @@ impl NodeServer {
             }
             PeerRequest::EditObject(edit) => {
                 let kind = CallKind::EditRows(Arc::new(edit.changes));
-                PeerReply::Call(
-                    Box::pin(self.router.handle_forwarded(edit.call, (kind, Identity::Node(from)), None))
-                        .await,
-                )
+                self.handle_internal_call(from, edit.call, kind).await
             }
             PeerRequest::Replace(edit) => {
                 let kind = CallKind::Replace(Arc::new(edit.changes));
-                PeerReply::Call(
-                    Box::pin(self.router.handle_forwarded(edit.call, (kind, Identity::Node(from)), None))
-                        .await,
-                )
+                self.handle_internal_call(from, edit.call, kind).await
             }
-            PeerRequest::Erase(call) => PeerReply::Call(
-                Box::pin(self.router.handle_forwarded(call, (CallKind::Erase, Identity::Node(from)), None))
-                    .await,
-            ),
+            PeerRequest::Erase(call) => self.handle_internal_call(from, call, CallKind::Erase).await,
             PeerRequest::ForgetObjects(objects) => {
                 objects.iter().for_each(|object| self.router.records.forget(&object.workload, &object.key));
                 PeerReply::Ack
@@ -165,24 +166,15 @@ impl NodeServer {
             PeerRequest::Relay(_) => PeerReply::Rejected("unexpected relay request".into()),
             PeerRequest::Timer(timer) => {
                 let kind = CallKind::Timer(Arc::new(timer.turn));
-                PeerReply::Call(
-                    Box::pin(self.router.handle_forwarded(timer.call, (kind, Identity::Node(from)), None))
-                        .await,
-                )
+                self.handle_internal_call(from, timer.call, kind).await
             }
             PeerRequest::Message(message) => {
                 let kind = CallKind::Message(Arc::new(message.turn));
-                PeerReply::Call(
-                    Box::pin(self.router.handle_forwarded(message.call, (kind, Identity::Node(from)), None))
-                        .await,
-                )
+                self.handle_internal_call(from, message.call, kind).await
             }
             PeerRequest::Deliver(delivery) => {
                 let kind = CallKind::Deliver(Arc::new(delivery.delivery));
-                PeerReply::Call(
-                    Box::pin(self.router.handle_forwarded(delivery.call, (kind, Identity::Node(from)), None))
-                        .await,
-                )
+                self.handle_internal_call(from, delivery.call, kind).await
             }
             PeerRequest::Send(_) | PeerRequest::ClientSend(_) => {
                 Box::pin(self.handle_client_call(from, CallKind::Send, request)).await
@@ -194,15 +186,17 @@ impl NodeServer {
                 PeerReply::SentStatus(Box::pin(messages::sent::local_status(self, &params)).await)
             }
             PeerRequest::MessageAlerts => {
-                PeerReply::MessageAlerts(Box::pin(messages::warnings::local_reports(self)).await)
+                PeerReply::MessageAlerts(Box::pin(messages::warnings::local_alerts(self)).await)
             }
-            PeerRequest::BlockedMessages => PeerReply::BlockedMessages(messages::warnings::local_stuck(self)),
+            PeerRequest::BlockedMessages => {
+                PeerReply::BlockedMessages(messages::warnings::local_blocked(self))
+            }
             PeerRequest::StoreKeys(keys) => {
                 PeerReply::StoredKeys(Box::pin(self.guests.secrets().store(keys)).await)
             }
             PeerRequest::Keys(ids) => PeerReply::Keys(self.guests.secrets().keys().get_many(&ids)),
-            PeerRequest::KeyUsage(used) => {
-                self.admission.limiter.apply_report(from, used, Instant::now().into_std());
+            PeerRequest::KeyUsage(usage) => {
+                self.admission.limiter.apply_report(from, usage, Instant::now().into_std());
                 PeerReply::Ack
             }
             PeerRequest::CallsInFlight(group) => {
@@ -212,7 +206,7 @@ impl NodeServer {
                 PeerReply::Timers(Box::pin(timers::listing::local_timers(self, &params)).await)
             }
             PeerRequest::TimerAlerts => {
-                PeerReply::TimerAlerts(Box::pin(timers::warnings::local_status(self)).await)
+                PeerReply::TimerAlerts(Box::pin(timers::warnings::local_alerts(self)).await)
             }
             PeerRequest::Objects(params) => {
                 PeerReply::Objects(Box::pin(inspect::local_objects(self, &params)).await)

@@ -5,16 +5,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use shardloom_control::FormatLevel;
-use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_control::features;
+use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep};
 
 use crate::server::NodeServer;
 
-/// The format level that has [`PeerRequest::ForgetObjects`].
-const NOTICES_SINCE: FormatLevel = FormatLevel(10);
 /// Erasures within this interval share a request. Failed requests are retried after it.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A slow peer delays the next round by this long.
@@ -28,7 +26,7 @@ pub async fn run(server: &NodeServer) {
     loop {
         sleep(INTERVAL).await;
         let view = server.cluster.view();
-        if view.format_level < NOTICES_SINCE {
+        if view.format_level < features::NOTICES {
             continue;
         }
         let peers = view.members.keys().copied().filter(|node| *node != view.this_node);
@@ -50,10 +48,8 @@ async fn notify(server: &NodeServer, node: NodeId, cursor: &mut u64) {
         if count == 0 {
             return;
         }
-        let Ok(request) = PeerRequest::ForgetObjects(objects).encode() else { return };
-        let reply =
-            server.cluster.request(node, TrafficClass::Control, request, Instant::now() + TIMEOUT).await;
-        if !matches!(reply.map(|bytes| PeerReply::decode(&bytes)), Ok(Ok(PeerReply::Ack))) {
+        let (request, deadline) = (rpc::ForgetObjects(objects), Instant::now() + TIMEOUT);
+        if server.cluster.rpc(node, TrafficClass::Control, request, deadline).await.is_err() {
             tracing::debug!(%node, "a peer did not acknowledge erased objects");
             return;
         }

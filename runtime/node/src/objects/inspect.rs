@@ -4,32 +4,33 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use sha2::{Digest as _, Sha256};
-use shardloom_api::objects::{Erased, ListQuery, Mend, Mended, Objects, Row, RowChange, Rows, RowsQuery};
+use shardloom_api::objects::{
+    Erased, ObjectListQuery, Objects, Row, RowChange, RowPatch, RowPatchResult, Rows, RowsQuery,
+};
 use shardloom_control::FormatLevel;
 use shardloom_host::{StateError, StateView as _};
 use shardloom_objects::object::{self, ObjectState};
 use shardloom_objects::rows::ERASED_SINCE;
 use shardloom_objects::{extract, key_layout};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::objects::{ObjectRowsRequest, ObjectsReply, ObjectsRequest, RowChanges};
-use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferError};
+use shardloom_protocol::objects::{ObjectRowsRequest, ObjectsRequest, RowChanges};
+use shardloom_protocol::peer::{NodePage, TransferError, rpc};
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_protocol::workload::StateScope;
-use shardloom_sharding::ids::{NodeId, ShardId};
+use shardloom_sharding::ids::ShardId;
 use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
 
 use super::bytes_as_text::{escape, unescape};
 use super::internal_call::run_audited;
+use super::paging::{self, PEER_TIMEOUT};
 use crate::access::AuthorizedAction;
-use crate::calls::call_kind::CallKind;
+use crate::calls::lookup::{self, check_not_restoring};
 use crate::calls::object_key;
-use crate::calls::router::find_workload::{self, check_not_restoring};
+use crate::calls::request::CallKind;
 use crate::cluster::builds;
 use crate::cluster::state::ShardState;
 use crate::cluster::workload_state::WorkloadState;
@@ -38,24 +39,18 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::Workload;
 
-/// Maximum number of objects per page, small enough for one peer message.
-pub const OBJECTS_MAX: usize = 1_000;
-/// Default number of objects per page.
-const OBJECTS_DEFAULT: usize = 100;
 /// Maximum number of rows per page.
 const ROWS_MAX: usize = 1_000;
 /// Maximum size of a page's keys and values, not counting its last row.
 const ROWS_BYTES: usize = 1 << 20;
 /// Maximum number of rows per edit, which is about as many as an operator can review.
 const CHANGES_MAX: usize = 100;
-/// Time allowed for an owner to respond.
-const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns a page of a workload's objects across all shards. Fails if the workload does not exist or uses
 /// shard scope.
-pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<Objects, Problem> {
+pub async fn list(server: &NodeServer, name: &str, query: ObjectListQuery) -> Result<Objects, Problem> {
     object_scoped_workload(server, name)?;
-    let limit = query.limit.unwrap_or(OBJECTS_DEFAULT).clamp(1, OBJECTS_MAX);
+    let limit = paging::page_size(query.limit);
     let params =
         ObjectsRequest { workload: name.to_owned(), prefix: query.prefix, after: query.after, limit };
     let (objects, unknown) = page(server, &params).await;
@@ -67,44 +62,20 @@ pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<O
 /// Returns the first matching objects across all shards, and the shards for which no node responded.
 pub async fn page(server: &NodeServer, params: &ObjectsRequest) -> (Vec<String>, BTreeSet<ShardId>) {
     let view = server.cluster.view();
-    let responses = join_all(view.live_nodes().map(|node| list_on_node(server, node, params))).await;
+    let local = || local_objects(server, params);
+    let pages = paging::fetch_pages(server, &view, "objects", rpc::Objects(params.clone()), local).await;
     let (mut objects, mut covered) = (BTreeSet::new(), BTreeSet::new());
-    for found in responses.into_iter().flatten() {
-        objects.extend(found.objects);
-        covered.extend(found.shards);
+    for (_, page) in pages {
+        objects.extend(page.rows);
+        covered.extend(page.shards);
     }
     let unknown = view.map.shards().filter(|shard| !covered.contains(shard)).collect();
     (objects.into_iter().take(params.limit).collect(), unknown)
 }
 
-async fn list_on_node(server: &NodeServer, node: NodeId, params: &ObjectsRequest) -> Option<ObjectsReply> {
-    if node == server.cluster.view().this_node {
-        return local_objects(server, params).await.ok();
-    }
-    match request_peer(server, node, PeerRequest::Objects(params.clone())).await {
-        Ok(PeerReply::Objects(Ok(found))) => Some(found),
-        other => {
-            tracing::warn!(%node, ?other, "failed to list objects on a peer");
-            None
-        }
-    }
-}
-
-/// Sends a state inspection request to a node. Errors are human-readable messages.
-pub async fn request_peer(
-    server: &NodeServer,
-    node: NodeId,
-    params: PeerRequest,
-) -> Result<PeerReply, String> {
-    let request = params.encode().map_err(|error| error.to_string())?;
-    let deadline = Instant::now() + PEER_TIMEOUT;
-    let reply = server.cluster.request(node, TrafficClass::Control, request, deadline).await;
-    PeerReply::decode(&reply.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
-}
-
 /// Returns the first matching objects, in order, on the shards that this node serves, and the list of those
 /// shards. Errors are human-readable messages.
-pub async fn local_objects(server: &NodeServer, params: &ObjectsRequest) -> Result<ObjectsReply, String> {
+pub async fn local_objects(server: &NodeServer, params: &ObjectsRequest) -> Result<NodePage<String>, String> {
     let view = server.cluster.view();
     let (mut states, mut shards, mut next) = (Vec::new(), Vec::new(), BinaryHeap::new());
     for shard in view.map.shards() {
@@ -131,7 +102,7 @@ pub async fn local_objects(server: &NodeServer, params: &ObjectsRequest) -> Resu
         objects.push(object);
         tokio::task::yield_now().await;
     }
-    Ok(ObjectsReply { objects, shards })
+    Ok(NodePage { rows: objects, shards })
 }
 
 /// Returns the first matching object at or after `start`.
@@ -154,26 +125,27 @@ pub async fn rows(server: &NodeServer, name: &str, query: RowsQuery) -> Result<R
     let shard = server.router.shard_for_key(&view, &workload, &query.key).await?;
     let after = query.after.as_deref().map(unescape).transpose()?;
     let params = ObjectRowsRequest { workload: name.to_owned(), key: query.key, shard, after };
-    let found = match view.map.owner(shard) {
+    let rows = match view.map.owner(shard) {
         Some(owner) if owner == view.this_node => local_rows(server, &params).await,
-        Some(owner) => match request_peer(server, owner, PeerRequest::ObjectRows(params)).await {
-            Ok(PeerReply::ObjectRows(found)) => found,
-            other => {
-                tracing::warn!(%owner, ?other, "failed to fetch an object's state from its owner");
+        Some(owner) => {
+            let (request, deadline) = (rpc::ObjectRows(params), Instant::now() + PEER_TIMEOUT);
+            let reply = server.cluster.rpc(owner, TrafficClass::Control, request, deadline).await;
+            reply.unwrap_or_else(|error| {
+                tracing::warn!(%owner, %error, "failed to fetch an object's state from its owner");
                 Err(TransferError::NotServed)
-            }
-        },
+            })
+        }
         None => Err(TransferError::NotServed),
     };
-    let found = found.map_err(|rejection| {
+    let rows = rows.map_err(|rejection| {
         let message = format!("cannot read the state on shard {shard} ({rejection:?}): try again");
         Problem::new(Code::Resharding, message)
     })?;
     check_not_restoring(&server.cluster.view(), name)?;
-    let is_full = found.len() == ROWS_MAX
-        || found.iter().map(|row| row.key.len() + row.value.len()).sum::<usize>() >= ROWS_BYTES;
-    let next = found.last().filter(|_| is_full).map(|row| escape(&row.key));
-    Ok(Rows { rows: found.iter().map(to_api_row).collect(), next })
+    let is_full = rows.len() == ROWS_MAX
+        || rows.iter().map(|row| row.key.len() + row.value.len()).sum::<usize>() >= ROWS_BYTES;
+    let next = rows.last().filter(|_| is_full).map(|row| escape(&row.key));
+    Ok(Rows { rows: rows.iter().map(to_api_row).collect(), next })
 }
 
 /// Returns an object's rows, keyed relative to the object. Fails unless this node serves the shard.
@@ -187,13 +159,13 @@ pub async fn local_rows(
     let object = ObjectState::new(Arc::new(workload), &params.key);
     let start =
         params.after.as_ref().map_or_else(Bytes::new, |after| shardloom_objects::rows::next_key(after));
-    let found = object.scan(&start, None, ROWS_MAX, ROWS_BYTES);
-    let found = found.map_err(|error| TransferError::Failed(error.to_string()))?;
+    let rows = object.scan(&start, None, ROWS_MAX, ROWS_BYTES);
+    let rows = rows.map_err(|error| TransferError::Failed(error.to_string()))?;
     state.await_commit(state.last()).await?;
     if !permit.may_reply() {
         return Err(TransferError::NotServed);
     }
-    Ok(found.into_iter().map(|(key, value)| StateRow { key, value }).collect())
+    Ok(rows.into_iter().map(|(key, value)| StateRow { key, value }).collect())
 }
 
 /// Edits an object's rows atomically, through its call queue. Fails like [`rows`], and if a change is invalid
@@ -202,17 +174,16 @@ pub async fn edit_rows(
     server: &NodeServer,
     by: &AuthorizedAction,
     name: &str,
-    edit: Mend,
-) -> Result<Mended, Problem> {
+    edit: RowPatch,
+) -> Result<RowPatchResult, Problem> {
     let workload = object_scoped_workload(server, name)?;
     let version = server.router.version_for(&server.cluster.view(), &workload, &edit.key).await?;
     let changes = validate_changes(&version, &edit)?;
     let (count, key) = (changes.len(), &edit.key);
     let action = format!("change {count} row(s) of {key:?} in {name}");
-    let changed =
-        run_audited(server, (by, action), (name, key), CallKind::EditRows(Arc::new(changes))).await?;
+    let changed = run_audited(server, by, action, name, key, CallKind::EditRows(Arc::new(changes))).await?;
     // An owner on an older build does not report the count.
-    Ok(Mended { changes: changed.parse().unwrap_or(count) })
+    Ok(RowPatchResult { changes: changed.parse().unwrap_or(count) })
 }
 
 /// Replaces an object's rows with those from a backup, atomically and through its call queue. Below format
@@ -223,9 +194,10 @@ pub async fn edit_rows(
 pub async fn replace(
     server: &NodeServer,
     by: &AuthorizedAction,
-    (name, key): (&str, &str),
+    name: &str,
+    key: &str,
     mut rows: Vec<StateRow>,
-) -> Result<Mended, Problem> {
+) -> Result<RowPatchResult, Problem> {
     object_scoped_workload(server, name)?;
     require_format_level(server).await?;
     if !rows.iter().all(|row| extract::is_valid_row(key, &row.key, &row.value)) {
@@ -246,8 +218,8 @@ pub async fn replace(
     }
     let (changes, action) = (rows.len(), format!("restore {key:?} in {name} from a backup"));
     let rows = rows.into_iter().map(|row| (row.key, Some(row.value))).collect();
-    run_audited(server, (by, action), (name, key), CallKind::Replace(Arc::new(rows))).await?;
-    Ok(Mended { changes })
+    run_audited(server, by, action, name, key, CallKind::Replace(Arc::new(rows))).await?;
+    Ok(RowPatchResult { changes })
 }
 
 /// Erases an object, through its call queue. The audit log records only a digest of the key, so that it does
@@ -262,7 +234,7 @@ pub async fn erase(
     require_format_level(server).await?;
     let action =
         format!("erase the object of {name} whose key has the sha256 {}", Digest(Sha256::digest(key).into()));
-    let had_state = run_audited(server, (by, action), (name, key), CallKind::Erase).await?;
+    let had_state = run_audited(server, by, action, name, key, CallKind::Erase).await?;
     Ok(Erased { kept_anything: had_state == "true" })
 }
 
@@ -272,7 +244,7 @@ async fn require_format_level(server: &NodeServer) -> Result<(), Problem> {
 }
 
 /// Validates an edit and returns its changes, keyed relative to the object.
-fn validate_changes(workload: &Workload, edit: &Mend) -> Result<RowChanges, Problem> {
+fn validate_changes(workload: &Workload, edit: &RowPatch) -> Result<RowChanges, Problem> {
     let limits = guests::limits(&workload.spec.limits);
     let bad = |message: String| Problem::new(Code::BadRequest, message);
     if edit.changes.is_empty() || edit.changes.len() > CHANGES_MAX {
@@ -300,7 +272,7 @@ fn validate_changes(workload: &Workload, edit: &Mend) -> Result<RowChanges, Prob
 
 /// Returns the workload if it uses object scope. Also fails if it does not exist or is being restored.
 pub fn object_scoped_workload(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
-    let workload = find_workload::lookup_workload(&server.cluster.view(), name)?;
+    let workload = lookup::lookup_workload(&server.cluster.view(), name)?;
     if workload.spec.state_scope == StateScope::Shard {
         let message = format!(
             "{name} uses shard scope, so it has no objects. To convert it, see `shardloom to-objects --help`"

@@ -1,52 +1,90 @@
 //! Runs an internal operation on an object between two of its calls, on whichever node owns it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use shardloom_api::messages::CHANGES_MAX;
+use shardloom_api::timers::Act;
 use shardloom_protocol::call::GuestRequest;
 use tokio::time::Instant;
 
-use crate::access::{AuthorizedAction, Identity};
-use crate::calls::call_kind::CallKind;
+use crate::access::AuthorizedAction;
 use crate::calls::outcome::failure_problem;
-use crate::calls::route_state::CallRequest;
-use crate::problem::Problem;
+use crate::calls::request::{CallKind, CallRequest};
+use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// Runs an operation through the call queue of a workload's key, and returns the owner's reply.
 pub(super) async fn run(
     server: &NodeServer,
-    (workload, key): (&str, &str),
+    workload: &str,
+    key: &str,
     kind: CallKind,
 ) -> Result<Bytes, Problem> {
     let open_call = server.router.begin();
     let (key, method, body) = (key.to_owned(), String::new(), Bytes::new());
-    let call_request = CallRequest {
-        id: open_call.id(),
-        workload: workload.to_owned(),
-        key_from: None,
-        request: Arc::new(GuestRequest { key, method, headers: Vec::new(), body, http: None }),
-        kind,
-        identity: Identity::Node(server.cluster.view().this_node),
-        bodies: None,
-        in_flight: None,
-        deadline: Instant::now() + Duration::from_millis(server.timings.call_default_ms),
-    };
-    Ok(server.router.call(call_request).await?.result.map_err(failure_problem)?.body)
+    let request = GuestRequest { key, method, headers: Vec::new(), body, http: None };
+    let this_node = server.cluster.view().this_node;
+    let deadline = Instant::now() + Duration::from_millis(server.timings.call_default_ms);
+    let call = CallRequest::internal(open_call.id(), request, kind, this_node, deadline);
+    Ok(server.router.call(workload, None, call).await?.result.map_err(failure_problem)?.body)
 }
 
 /// Like [`run`], on behalf of an operator. The audit log records the operator, the action and any rejection.
 pub(super) async fn run_audited(
     server: &NodeServer,
-    (by, action): (&AuthorizedAction, String),
-    object: (&str, &str),
+    by: &AuthorizedAction,
+    action: String,
+    workload: &str,
+    key: &str,
     kind: CallKind,
 ) -> Result<String, Problem> {
-    let result = run(server, object, kind).await;
-    server
-        .cluster
-        .record_audit(by, (action, None), result.as_ref().err().map(|problem| problem.detail.clone()))
-        .await;
+    let result = run(server, workload, key, kind).await;
+    let rejection = result.as_ref().err().map(|problem| problem.detail.clone());
+    server.cluster.record_audit(by, action, None, rejection).await;
     Ok(String::from_utf8_lossy(&result?).into_owned())
+}
+
+/// An operator's change to one timer or message.
+pub(super) struct QueuedChange<'a> {
+    pub(super) key: &'a str,
+    pub(super) act: Act,
+    pub(super) kind: CallKind,
+}
+
+/// Rejects a request with too many changes. `noun` is "timer" or "message".
+pub(super) fn check_change_count(count: usize, noun: &str) -> Result<(), Problem> {
+    if count > CHANGES_MAX {
+        return Err(Problem::new(
+            Code::BadRequest,
+            format!("a request can change at most {CHANGES_MAX} {noun}s"),
+        ));
+    }
+    Ok(())
+}
+
+/// Applies changes in order and writes one audit entry. Returns the number of timers or messages that were
+/// found. If a change fails, the earlier ones remain in effect.
+pub(super) async fn apply_changes(
+    server: &NodeServer,
+    by: &AuthorizedAction,
+    workload: &str,
+    noun: &str,
+    changes: Vec<QueuedChange<'_>>,
+) -> Result<usize, Problem> {
+    let (mut runs, mut drops, mut failure) = (0, 0, None);
+    for QueuedChange { key, act, kind } in changes {
+        match run(server, workload, key, kind).await {
+            Ok(_) if act == Act::Drop => drops += 1,
+            Ok(_) => runs += 1,
+            Err(problem) if problem.code == Code::NotFound => {}
+            Err(problem) => {
+                failure = Some(problem);
+                break;
+            }
+        }
+    }
+    let action = format!("run {runs} and drop {drops} {noun}(s) in {workload}");
+    server.cluster.record_audit(by, action, None, None).await;
+    failure.map_or(Ok(runs + drops), Err)
 }

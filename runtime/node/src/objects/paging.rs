@@ -3,12 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use shardloom_host::StateError;
 use shardloom_objects::rows::next_key;
 use shardloom_objects::waits::ShardConditions;
-use shardloom_sharding::ids::{NodeId, ShardId};
+use shardloom_protocol::peer::NodePage;
+use shardloom_protocol::peer::rpc::Rpc;
+use shardloom_sharding::ids::NodeId;
+use shardloom_transport::TrafficClass;
 
 use crate::cluster::state::ShardState;
 use crate::server::NodeServer;
@@ -16,6 +20,12 @@ use crate::view::View;
 
 /// Maximum size of one node's page, not counting its last row.
 pub const PAGE_BYTES: usize = 1 << 20;
+/// Maximum number of rows per page. Fits in one peer message even with the longest bodies.
+pub const PAGE_ROWS_MAX: usize = 1_000;
+/// Default number of rows per page.
+const PAGE_ROWS_DEFAULT: usize = 100;
+/// Time allowed for a node to return a page.
+pub const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A row of a paginated list.
 pub trait PagedRow {
@@ -37,16 +47,43 @@ pub struct MergedPage<T> {
     pub unknown_shards: usize,
 }
 
-/// Merges the nodes' pages. Each response holds a node, its rows and the shards that it serves.
-pub fn merge<T: PagedRow>(
+/// Returns the page size for the `limit` that a client requested.
+pub fn page_size(limit: Option<usize>) -> usize {
+    limit.unwrap_or(PAGE_ROWS_DEFAULT).clamp(1, PAGE_ROWS_MAX)
+}
+
+/// Requests a page from every live node, and omits the nodes that fail. `subject` names the rows in the log.
+pub async fn fetch_pages<T, R, F>(
+    server: &NodeServer,
     view: &View,
-    responses: Vec<(NodeId, Vec<T>, Vec<ShardId>)>,
-    limit: usize,
-) -> MergedPage<T> {
+    subject: &str,
+    request: R,
+    local: impl Fn() -> F,
+) -> Vec<(NodeId, NodePage<T>)>
+where
+    T: std::fmt::Debug,
+    R: Rpc<Reply = Result<NodePage<T>, String>>,
+    F: Future<Output = Result<NodePage<T>, String>>,
+{
+    let (nodes, mut pages) = (view.live_nodes().collect(), Vec::new());
+    for (node, reply) in
+        server.cluster.fan_out(nodes, TrafficClass::Control, request, PEER_TIMEOUT, local).await
+    {
+        match reply {
+            Ok(Ok(page)) => pages.push((node, page)),
+            _ if node == view.this_node => {}
+            other => tracing::warn!(%node, ?other, "failed to list {subject} on a peer"),
+        }
+    }
+    pages
+}
+
+/// Merges the nodes' pages.
+pub fn merge<T: PagedRow>(view: &View, pages: Vec<(NodeId, NodePage<T>)>, limit: usize) -> MergedPage<T> {
     let (mut rows, mut covered) = (BTreeMap::new(), BTreeSet::new());
     // Beyond the end of any node's full page, rows from that node may be missing.
     let mut complete_until: Option<T::SortKey> = None;
-    for (node, part, shards) in responses {
+    for (node, NodePage { rows: part, shards }) in pages {
         let is_full = part.len() >= limit || part.iter().map(PagedRow::bytes).sum::<usize>() >= PAGE_BYTES;
         if let Some(last) = part.last().filter(|_| is_full).map(PagedRow::sort_key) {
             complete_until = Some(complete_until.map_or(last.clone(), |until| until.min(last)));
@@ -66,6 +103,15 @@ pub fn merge<T: PagedRow>(
 pub fn conditions(server: &NodeServer, view: &View, workload: &str, node: NodeId) -> ShardConditions {
     let (is_paused, is_full) = (view.paused.contains(workload), view.full.contains(&node));
     ShardConditions { is_paused, is_full, now: server.router.time.now() }
+}
+
+/// Returns the range of the rows of this kind: those of `key`, or of all keys.
+pub fn row_range(kind: u8, key: Option<&str>) -> Range<Bytes> {
+    let key_bound = |key: &str, end: u8| Bytes::from([&[kind][..], key.as_bytes(), &[end]].concat());
+    match key {
+        Some(key) => key_bound(key, 0)..key_bound(key, 1),
+        None => Bytes::copy_from_slice(&[kind])..Bytes::copy_from_slice(&[kind + 1]),
+    }
 }
 
 /// Reads one page of a shard's rows in `range`. `decode` returns `None` for rows that are not listed.
@@ -100,27 +146,27 @@ pub async fn local_page<T: PagedRow>(
     server: &NodeServer,
     limit: usize,
     first: impl Fn(&ShardState) -> Result<Vec<T>, StateError>,
-) -> Result<(Vec<T>, Vec<ShardId>), String> {
-    let (mut found, mut shards) = (BTreeMap::new(), Vec::new());
+) -> Result<NodePage<T>, String> {
+    let (mut sorted, mut shards) = (BTreeMap::new(), Vec::new());
     for shard in server.cluster.view().map.shards() {
         let Ok(permit) = server.cluster.enter(shard) else { continue };
         let Some(state) = server.cluster.state(shard, permit.epoch()) else { continue };
         let rows = first(&state).map_err(|error| error.to_string())?;
-        found.extend(rows.into_iter().map(|row| (row.sort_key(), row)));
-        while found.len() > limit {
-            found.pop_last();
+        sorted.extend(rows.into_iter().map(|row| (row.sort_key(), row)));
+        while sorted.len() > limit {
+            sorted.pop_last();
         }
         shards.push(shard);
         // Each scan may hit the disk.
         tokio::task::yield_now().await;
     }
     let (mut bytes, mut rows) = (0, Vec::new());
-    for row in found.into_values() {
+    for row in sorted.into_values() {
         bytes += row.bytes();
         rows.push(row);
         if bytes >= PAGE_BYTES {
             break;
         }
     }
-    Ok((rows, shards))
+    Ok(NodePage { rows, shards })
 }

@@ -3,13 +3,15 @@
 
 use std::time::Duration;
 
-use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_protocol::peer::rpc::{self, Rpc};
+use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::leader::{
     AcceptedPlan, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder,
 };
 use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
 
+use crate::cluster::peers::RpcError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -19,46 +21,45 @@ const PLAN_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Returns the plan that the leader would make. Fails with `no-leader`, or with `bad-request` for an invalid
 /// what-if scenario.
 pub async fn preview(server: &NodeServer, request: PreviewRequest) -> Result<PlanPreview, Problem> {
-    match request_leader(server, PeerRequest::Plan(request)).await? {
-        PeerReply::Plan(plan) => plan.map(|preview| *preview).map_err(to_problem),
-        other => Err(unexpected(&other)),
-    }
+    let preview = match remote_leader(server)? {
+        None => server.cluster.plan(request).await,
+        Some(leader) => send(server, leader, rpc::Plan(request)).await?.map(|preview| *preview),
+    };
+    preview.map_err(to_problem)
 }
 
 /// Tells the leader to execute a plan. Fails with `no-leader`, or with `refused` if the plan is unknown or
 /// stale. A rejected plan changes nothing.
 pub async fn execute(server: &NodeServer, order: RebalanceOrder) -> Result<AcceptedPlan, Problem> {
-    match request_leader(server, PeerRequest::Order(order)).await? {
-        PeerReply::Order(ordered) => ordered.map_err(to_problem),
-        other => Err(unexpected(&other)),
+    let plan = match remote_leader(server)? {
+        None => server.cluster.execute_plan(order).await,
+        Some(leader) => send(server, leader, rpc::Order(order)).await?,
+    };
+    plan.map_err(to_problem)
+}
+
+/// Returns the leader, or `None` if this node is the leader.
+fn remote_leader(server: &NodeServer) -> Result<Option<NodeId>, Problem> {
+    let view = server.cluster.view();
+    match view.leader {
+        None => Err(Problem::new(Code::NoLeader, "cannot plan moves: the cluster has no leader")),
+        Some(leader) => Ok((leader != view.this_node).then_some(leader)),
     }
 }
 
-async fn request_leader(server: &NodeServer, request: PeerRequest) -> Result<PeerReply, Problem> {
-    let view = server.cluster.view();
-    let internal = |detail: String| Problem::new(Code::Internal, detail);
-    match view.leader {
-        None => Err(Problem::new(Code::NoLeader, "cannot plan moves: the cluster has no leader")),
-        Some(leader) if leader == view.this_node => Ok(match request {
-            PeerRequest::Order(order) => PeerReply::Order(server.cluster.execute_plan(order).await),
-            PeerRequest::Plan(plan_request) => {
-                PeerReply::Plan(server.cluster.plan(plan_request).await.map(Box::new))
-            }
-            other => return Err(internal(format!("unexpected request for the leader: {other:?}"))),
-        }),
-        Some(leader) => {
-            let bytes = request.encode().map_err(|error| internal(error.to_string()))?;
-            let deadline = Instant::now() + PLAN_WAIT_MAX;
-            let reply = server.cluster.request(leader, TrafficClass::Bulk, bytes, deadline).await;
-            let reply = reply.map_err(|error| {
-                internal(format!(
-                    "leader {leader} did not respond ({error}): try again. `shardloom status` shows whether \
-                     the requested operation has started"
-                ))
-            })?;
-            PeerReply::decode(&reply).map_err(|error| internal(error.to_string()))
-        }
-    }
+async fn send<R: Rpc>(server: &NodeServer, leader: NodeId, request: R) -> Result<R::Reply, Problem> {
+    let reply = server.cluster.rpc(leader, TrafficClass::Bulk, request, Instant::now() + PLAN_WAIT_MAX).await;
+    reply.map_err(|error| {
+        let detail = match error {
+            RpcError::NoReply(error) => format!(
+                "leader {leader} did not respond ({error}): try again. `shardloom status` shows whether the \
+                 requested operation has started"
+            ),
+            RpcError::Codec(error) => error.to_string(),
+            RpcError::Unexpected(reply) => format!("unexpected reply from the leader: {reply:?}"),
+        };
+        Problem::new(Code::Internal, detail)
+    })
 }
 
 fn to_problem(rejection: PlanRejection) -> Problem {
@@ -72,8 +73,4 @@ fn to_problem(rejection: PlanRejection) -> Problem {
         }
     };
     Problem::new(code, rejection.to_string())
-}
-
-fn unexpected(reply: &PeerReply) -> Problem {
-    Problem::new(Code::Internal, format!("unexpected reply from the leader: {reply:?}"))
 }

@@ -9,17 +9,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::RepairShards;
-use shardloom_protocol::peer::{LogEnds, PeerReply, PeerRequest};
+use shardloom_protocol::peer::{LogEnds, TransferError, rpc};
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{Epoch, NodeId, Replica, ShardId, Tail};
 use shardloom_sharding::map_codec::encode_changes;
 use shardloom_sharding::protocol::control::EmptyShardPolicy;
 use shardloom_sharding::protocol::quorum::seal_quorum;
 use shardloom_transport::TrafficClass;
-use tokio::time::Instant;
 
 use crate::access::AuthorizedAction;
 use crate::problem::{Code, Problem};
@@ -154,30 +152,17 @@ async fn fetch_all_log_ends(
     view: &View,
     shards: &[ShardId],
 ) -> BTreeMap<NodeId, DiskTails> {
-    let requests = join_all(
-        view.live_nodes().map(|node| async move { (node, fetch_log_ends(server, view, node, shards).await) }),
-    );
-    let replies = requests.await.into_iter().filter_map(|(node, ends)| Some((node, ends?)));
-    replies.map(|(node, LogEnds { disk, tails })| (node, (disk, tails.into_iter().collect()))).collect()
-}
-
-async fn fetch_log_ends(
-    server: &NodeServer,
-    view: &View,
-    node: NodeId,
-    shards: &[ShardId],
-) -> Option<LogEnds> {
-    if node == view.this_node {
-        return server.cluster.log_ends(shards.to_vec()).await.ok();
-    }
-    let request = PeerRequest::LogEnds(shards.to_vec()).encode().ok()?;
-    let deadline = Instant::now() + REPLY_WAIT_MAX;
-    let reply = server.cluster.request(node, TrafficClass::Bulk, request, deadline).await;
-    match reply.map(|bytes| PeerReply::decode(&bytes)) {
-        Ok(Ok(PeerReply::LogEnds(Ok(ends)))) => Some(ends),
-        other => {
-            tracing::warn!(%node, ?other, "failed to get log positions from node");
-            None
+    let local = || async { server.cluster.log_ends(shards.to_vec()).await.map_err(TransferError::Failed) };
+    let (nodes, request) = (view.live_nodes().collect(), rpc::LogEnds(shards.to_vec()));
+    let mut ends = BTreeMap::new();
+    for (node, reply) in
+        server.cluster.fan_out(nodes, TrafficClass::Bulk, request, REPLY_WAIT_MAX, local).await
+    {
+        match reply {
+            Ok(Ok(LogEnds { disk, tails })) => drop(ends.insert(node, (disk, tails.into_iter().collect()))),
+            _ if node == view.this_node => {}
+            other => tracing::warn!(%node, ?other, "failed to get log positions from node"),
         }
     }
+    ends
 }

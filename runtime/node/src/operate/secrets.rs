@@ -7,19 +7,18 @@ use std::time::Duration;
 use futures::future::join_all;
 use shardloom_control::operations::ChangeSecrets;
 use shardloom_control::secrets::SECRET_NAME_BYTES_MAX;
-use shardloom_control::{ControlCommand, FormatLevel};
-use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_control::{ControlCommand, features};
+use shardloom_protocol::peer::rpc;
 use shardloom_protocol::secret_keys::SecretKey;
+use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::deploy::is_valid_name;
 use crate::access::AuthorizedAction;
-use crate::guests::secrets::{encryption, request_peer};
+use crate::guests::secrets::{PEER_TIMEOUT, encryption};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
-/// First format level that supports secrets.
-const SINCE: FormatLevel = FormatLevel(8);
 /// Interval between checks for missing or unused keys while the view does not change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum delay between checks, because the view may change in bursts.
@@ -39,9 +38,10 @@ pub async fn change(
 ) -> Result<(), Problem> {
     check(workload, &set, &remove)?;
     let view = server.cluster.view();
-    if view.format_level < SINCE {
+    if view.format_level < features::SECRETS {
         let message = format!(
-            "secrets require format {SINCE}, but the cluster is at {}: upgrade all nodes first",
+            "secrets require format {}, but the cluster is at {}: upgrade all nodes first",
+            features::SECRETS,
             view.format_level
         );
         return Err(Problem::new(Code::Refused, message));
@@ -51,7 +51,7 @@ pub async fn change(
     for (name, value) in set {
         let key = encryption::generate_key()
             .map_err(|error| failed(format!("failed to generate an encryption key: {error}")))?;
-        let value = encryption::encrypt(&key, (workload, &name), &value);
+        let value = encryption::encrypt(&key, workload, &name, &value);
         sealed.insert(name, value.ok_or_else(|| failed("failed to encrypt the secret".into()))?);
         keys.push(key);
     }
@@ -94,14 +94,15 @@ async fn replicate_keys(server: &NodeServer, keys: Vec<SecretKey>) -> Result<(),
         .await
         .map_err(|reason| failed(format!("failed to store the encryption key: {reason}")))?;
     let others = view.live_nodes().filter(|node| *node != view.this_node);
-    let request = PeerRequest::StoreKeys(keys);
-    let replies = join_all(others.map(|node| request_peer(&server.cluster, node, &request))).await;
-    let kept =
-        1 + replies.iter().filter(|reply| matches!(reply, Some(PeerReply::StoredKeys(Ok(()))))).count();
+    let deadline = Instant::now() + PEER_TIMEOUT;
+    let store =
+        |node| server.cluster.rpc(node, TrafficClass::Control, rpc::StoreKeys(keys.clone()), deadline);
+    let replies = join_all(others.map(store)).await;
+    let copies = 1 + replies.iter().filter(|reply| matches!(reply, Ok(Ok(())))).count();
     let (members, needed) = (view.members.len(), view.members.len() / 2 + 1);
-    if kept < needed {
+    if copies < needed {
         let message = format!(
-            "only {kept} of {members} nodes stored the secret's encryption key, but {needed} are required: \
+            "only {copies} of {members} nodes stored the secret's encryption key, but {needed} are required: \
              nothing was changed"
         );
         return Err(Problem::new(Code::NotConfirmed, message));

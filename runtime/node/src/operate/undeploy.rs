@@ -1,7 +1,7 @@
 //! Undeploys a workload, and optionally deletes its state.
 
 use shardloom_control::operations::{AdminStep, DeleteState, RemoveWorkload};
-use shardloom_control::{ControlCommand, FormatLevel};
+use shardloom_control::{ControlCommand, features};
 
 use super::deploy::is_valid_name;
 use super::state::usage::collect_usage;
@@ -10,9 +10,6 @@ use crate::access::AuthorizedAction;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::server::workload_locks::WorkloadChange;
-
-/// First format level at which the control log records state deletions.
-const DELETION_SINCE: FormatLevel = FormatLevel(3);
 
 /// What happens to the state of an undeployed workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +40,7 @@ pub async fn undeploy(
                 .await?;
             Ok(0)
         }
-        UndeployMode::DeleteState { since } if server.cluster.view().format_level >= DELETION_SINCE => {
+        UndeployMode::DeleteState { since } if server.cluster.view().format_level >= features::DELETION => {
             delete_state(server, by, &name, since).await
         }
         UndeployMode::DeleteState { .. } => undeploy_and_erase(server, by, name).await,
@@ -92,6 +89,6 @@ async fn undeploy_and_erase(
     }
     let erased = row_removal::erase(server, &name).await;
     let error_detail = erased.as_ref().err().map(|problem| problem.detail.clone());
-    server.cluster.record_audit(by, (format!("delete the state of {name}"), None), error_detail).await;
+    server.cluster.record_audit(by, format!("delete the state of {name}"), None, error_detail).await;
     erased
 }

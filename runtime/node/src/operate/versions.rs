@@ -95,7 +95,7 @@ async fn commit_change(
     // Labels belong to the workload, so they do not change.
     let none = Labels::new();
     let differences =
-        target.map_or_else(Vec::new, |target| differences((&workload.spec, &none), (target, &none)));
+        target.map_or_else(Vec::new, |target| differences(&workload.spec, &none, target, &none));
     let change = ChangeVersion { name: name.clone(), base: workload.activation, change };
     let mut command = ControlCommand::ChangeVersion(change);
     if let Some(target) = target {

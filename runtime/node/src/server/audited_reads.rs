@@ -1,8 +1,9 @@
 //! Rate-limits the audit entries that are written when an operator reads an object's state.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Object reads per token and window that each get their own audit entry. This is more than a human needs,
 /// but stops a script that reads all objects from flushing the audit log.
@@ -33,7 +34,7 @@ enum ReadAuditKind {
 
 impl AuditedReads {
     /// Counts a read of an object, and returns the audit message to write, if any.
-    pub fn message_for(&self, by: &str, (name, key): (&str, &str)) -> Option<String> {
+    pub fn message_for(&self, by: &str, name: &str, key: &str) -> Option<String> {
         match self.record(by, Instant::now()) {
             ReadAuditKind::Detailed => Some(format!("read {key:?} in {name}")),
             ReadAuditKind::Summary => {
@@ -44,7 +45,7 @@ impl AuditedReads {
     }
 
     fn record(&self, by: &str, now: Instant) -> ReadAuditKind {
-        let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = self.0.lock();
         windows.retain(|_, window| now.duration_since(window.since) < WINDOW);
         let window = windows.entry(by.to_owned()).or_insert(ReadWindow {
             since: now,

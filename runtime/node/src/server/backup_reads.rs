@@ -1,9 +1,10 @@
 //! Shard snapshots that this node is serving to backups.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_protocol::shard_file::ShardFileEncoder;
 use tokio::time::Instant;
 
@@ -27,6 +28,6 @@ pub(crate) struct BackupRead {
 impl BackupReads {
     /// Locks the table. Hold the guard only briefly.
     pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, BackupRead>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_api::calendar::now_unix_ms;
 
 use crate::cluster::ClusterClient;
@@ -121,8 +121,8 @@ impl EventTimes {
         state.records.get(at).copied()
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, EventTimesState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, EventTimesState> {
+        self.0.lock()
     }
 }
 

@@ -16,6 +16,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use shardloom_host::Host;
+use shardloom_protocol::peer::rpc::Rpc;
+use shardloom_sharding::ids::NodeId;
+use shardloom_transport::TrafficClass;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -33,6 +36,7 @@ use crate::admission::Admission;
 use crate::calls::router::CallRouter;
 use crate::cluster::ClusterClient;
 use crate::cluster::clock_skew::ClockSkewMonitor;
+use crate::cluster::peers::{RpcError, decode_reply};
 use crate::config::HttpConfig;
 use crate::config::limits::{Limits, Timings};
 use crate::guests::GuestRuntime;
@@ -141,6 +145,18 @@ impl NodeServer {
     ) -> Result<T, Problem> {
         let joined = self.admin_tasks.spawn(steps).await;
         joined.unwrap_or_else(|error| Err(Problem::new(Code::Internal, error.to_string())))
+    }
+
+    /// Like [`ClusterClient::rpc`], but takes the same path as calls, through a relay if necessary.
+    pub(crate) async fn rpc_with_relay<R: Rpc>(
+        &self,
+        node: NodeId,
+        class: TrafficClass,
+        request: R,
+        deadline: tokio::time::Instant,
+    ) -> Result<R::Reply, RpcError> {
+        let body = request.into_request().encode()?;
+        decode_reply::<R>(&self.router.relays.request(&self.cluster, node, class, body, deadline).await?)
     }
 
     /// Marks the node as not ready, and asks clients to go elsewhere in every reply. The node keeps serving,

@@ -4,8 +4,9 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Number of not-ready responses that each prober must receive. HAProxy needs three, and others need fewer.
 const NOT_READY_THRESHOLD: u32 = 3;
@@ -65,7 +66,7 @@ impl ReadinessProbes {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<ProberId, Prober>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

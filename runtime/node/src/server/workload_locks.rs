@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -69,7 +69,7 @@ impl WorkloadLocks {
     }
 
     fn try_acquire(&self, change: WorkloadChange, name: &str) -> Result<WorkloadLockGuard<'_>, Problem> {
-        let mut changes = self.in_progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changes = self.in_progress.lock();
         if let Some(other) = changes.get(name) {
             let detail = format!(
                 "another change to workload {name:?} is in progress ({other}): retry when it has finished"
@@ -83,7 +83,7 @@ impl WorkloadLocks {
 
 impl Drop for WorkloadLockGuard<'_> {
     fn drop(&mut self) {
-        self.locks.in_progress.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.name);
+        self.locks.in_progress.lock().remove(&self.name);
         self.locks.released.notify_waiters();
     }
 }

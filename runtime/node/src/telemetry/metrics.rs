@@ -204,8 +204,8 @@ impl Metrics {
         registry.register("instances_evicted", "Instances evicted", metrics.instances_evicted.clone());
         let recycled = "Instances discarded because their memory had grown";
         registry.register("instances_recycled", recycled, metrics.instances_recycled.clone());
-        let held = "Blocked message channels";
-        registry.register("message_channels_held", held, metrics.channels_blocked.clone());
+        let help = "Blocked message channels";
+        registry.register("message_channels_held", help, metrics.channels_blocked.clone());
         registry.register("connections", "Open HTTP connections", metrics.connections.clone());
         registry.register("followers", "Open feed subscriptions and WebSockets", metrics.subscribers.clone());
         registry.register(
@@ -261,7 +261,7 @@ impl Metrics {
             WaitReason::Backup,
             WaitReason::Upgrade,
         ] {
-            let count = waits.iter().filter(|found| **found == wait).count();
+            let count = waits.iter().filter(|reason| **reason == wait).count();
             self.channels_blocked.get_or_create(&WaitLabels { waits_for: wait.name() }).set(count as i64);
         }
     }

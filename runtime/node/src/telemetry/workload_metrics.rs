@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -81,7 +81,7 @@ impl WorkloadMetrics {
 
     /// Creates series for these workloads, and removes those of all others.
     pub fn sync_workloads<'a>(&self, names: impl Iterator<Item = &'a String> + Clone) {
-        let mut deployed = self.deployed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut deployed = self.deployed.lock();
         if deployed.iter().eq(names.clone()) {
             return;
         }
@@ -115,7 +115,7 @@ impl WorkloadMetrics {
 
     /// Records each workload's number of dead-lettered messages and timers, and its state usage.
     pub fn observe_states(&self, dead_letters: [BTreeMap<String, u64>; 2], used: &BTreeMap<String, f64>) {
-        for workload in self.deployed.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for workload in self.deployed.lock().iter() {
             for (cause, counts) in STORED_CAUSES.into_iter().zip(&dead_letters) {
                 let count = counts.get(workload).copied().unwrap_or(0);
                 self.dead_letters.get_or_create(&cause_labels(workload, cause)).set(count as i64);

@@ -95,8 +95,8 @@ fn member(
     status: &ClusterStatus,
 ) -> Member {
     let member = &control.members[&node];
-    let quarantine = control.later.exclusions.quarantine(node).map(|quarantine| quarantine.reason.clone());
-    let lacking: Vec<RequiredLabel<'_>> = control.later.exclusions.missing_labels(&member.labels).collect();
+    let quarantine = control.exclusions.quarantine(node).map(|quarantine| quarantine.reason.clone());
+    let lacking: Vec<RequiredLabel<'_>> = control.exclusions.missing_labels(&member.labels).collect();
     let is_unreachable = status.unreachable.contains(&node);
     let role = if leader == Some(node) {
         NodeRole::Leader

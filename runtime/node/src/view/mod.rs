@@ -317,7 +317,7 @@ impl View {
     /// Returns whether workload `to` had its state deleted after `from` sent it a message, as defined by
     /// [`RestoreHistory::is_deleted_since`]. State that a restore put in its place accepts the message,
     /// because its marks record whether it was already delivered.
-    pub fn is_deleted_since(&self, (from, to): (&str, &str), origin: u64, known: u64) -> bool {
+    pub fn is_deleted_since(&self, from: &str, to: &str, origin: u64, known: u64) -> bool {
         let restored = |workload| self.restores.last_for_workload(workload).map(|(number, _)| number);
         let history = RestoreHistory { origin: self.origin_of(from), restored: restored(from) };
         let erased = self.erasures.last(to);
@@ -326,7 +326,7 @@ impl View {
 
     /// Copies workloads, weights, settings and tokens from the control state.
     pub fn update_from(&mut self, state: &ControlState) {
-        let secrets = &state.level_8.secrets;
+        let secrets = &state.secrets;
         let workload = |(name, found): (&String, _)| {
             (name.clone(), Arc::new(Workload::from_control(name, found, secrets.for_workload(name))))
         };
@@ -337,18 +337,18 @@ impl View {
             version.spec.hosts.iter().map(move |host| (host.as_str().to_owned(), version.name.clone()))
         });
         self.hosts = hosts.collect();
-        let labels = |name: &String| Some((name.clone(), state.later.exclusions.required_by(name)?.clone()));
+        let labels = |name: &String| Some((name.clone(), state.exclusions.required_by(name)?.clone()));
         self.required_labels = state.workloads.keys().filter_map(labels).collect();
         self.undeployed_shard_functions = state.left_by.clone();
-        self.undeployed_key_sources = state.level_3.keys_left_by.clone();
-        self.undeployed_object_scoped = state.level_5.objects_left.clone();
-        self.movable = state.level_5.movable.keys().cloned().collect();
-        self.paused = state.level_6.paused.clone();
+        self.undeployed_key_sources = state.keys_left_by.clone();
+        self.undeployed_object_scoped = state.objects_left.clone();
+        self.movable = state.movable.keys().cloned().collect();
+        self.paused = state.paused.clone();
         self.messages_retained_until = state.messages_retained_until();
         self.secrets = Arc::new(secrets.clone());
-        self.erasures = Arc::new(state.level_3.erasures.clone());
+        self.erasures = Arc::new(state.erasures.clone());
         self.operations = state.admin_operations.clone();
-        self.restores = state.level_4.restores.clone();
+        self.restores = state.restores.clone();
         self.weigher = state.weigher.as_ref().map(|weigher| WeigherView {
             component: weigher.component,
             last_run: (weigher.weights_since > 0).then_some(weigher.weights_since),
@@ -363,7 +363,7 @@ impl View {
         self.settings = state.settings.clone();
         self.access = Arc::new(state.access.clone());
         self.format_level = state.level();
-        let leases = state.level_4.leases.ms().unwrap_or_else(|| LeaseBound::needed(&IMPLICIT_TIMING));
+        let leases = state.leases.ms().unwrap_or_else(|| LeaseBound::needed(&IMPLICIT_TIMING));
         self.lease_expiry_wait = add_drift_margin(Duration::from_millis(leases.into()));
     }
 
@@ -442,5 +442,11 @@ impl View {
     /// Returns the live nodes, including this one, in ID order.
     pub fn live_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.iter().filter(|(_, member)| member.live).map(|(node, _)| *node)
+    }
+
+    /// Returns the live nodes that can answer a request of this format level. Until the cluster reaches the
+    /// level, only this node is known to.
+    pub fn live_nodes_supporting(&self, level: FormatLevel) -> Vec<NodeId> {
+        self.live_nodes().filter(|node| *node == self.this_node || self.format_level >= level).collect()
     }
 }

@@ -72,7 +72,7 @@ pub(crate) fn quarantines(members: &BTreeMap<NodeId, Member>) -> impl Iterator<I
 /// Warns about nodes that own no shards because they lack required labels, or that the requirement is ignored
 /// because no node meets it.
 pub(crate) fn labels_missing(state: &ControlState, members: &BTreeMap<NodeId, Member>) -> Option<String> {
-    let required: Vec<String> = state.later.exclusions.required().map(|label| label.to_string()).collect();
+    let required: Vec<String> = state.exclusions.required().map(|label| label.to_string()).collect();
     let up = || members.iter().filter(|(_, member)| matches!(member.state, NodeState::Live));
     let excluded: Vec<String> = up()
         .filter(|(_, member)| !member.missing_labels.is_empty())

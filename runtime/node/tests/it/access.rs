@@ -53,7 +53,7 @@ async fn every_route_enforces_declared_role() {
 
     let table = table(world.server(0));
     let guarded = table.operations().iter().filter(|operation| operation.role.is_some()).count();
-    assert!(guarded > 30, "the table is that of the router: {guarded}");
+    assert!(guarded > 30, "too few guarded routes: {guarded}");
     for operation in table.operations() {
         let Some(needed) = operation.role else {
             let reply = probe(&client, operation, None).await;
@@ -185,7 +185,7 @@ async fn expiring_token_cannot_create_longer_lived() {
         }
     })
     .await
-    .expect("the token ends");
+    .expect("the token expires");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -254,6 +254,6 @@ async fn removed_node_peer_request_rejected() {
     assert!(matches!(request_from(member).await, PeerReply::Serving(_)));
     match request_from(world.former_member().await).await {
         PeerReply::Rejected(why) => assert!(why.contains("removed"), "{why}"),
-        other => panic!("it was answered {other:?}"),
+        other => panic!("unexpected reply: {other:?}"),
     }
 }

@@ -63,7 +63,7 @@ impl Issuer {
                 let body = match lines[0].split(' ').nth(1) {
                     Some("/.well-known/openid-configuration") => &description,
                     Some("/keys") => &keys,
-                    other => panic!("nothing is at {other:?}"),
+                    other => panic!("unexpected path {other:?}"),
                 };
                 write!(stream.get_mut(), "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())
                     .unwrap();
@@ -175,8 +175,8 @@ async fn owner_authenticates_despite_stale_entry_node() {
     make_lagging(&world, 0);
     let new = create_token(&client, "new", "caller").await;
     assert_eq!(client.admin("DELETE", "/v1/admin/access/old", b"").await.status, 200);
-    assert_eq!(whoami(&new).await.text(), "token:new", "the entry node does not know this one");
-    assert_eq!(whoami(&old).await.text(), "", "and takes this one for good");
+    assert_eq!(whoami(&new).await.text(), "token:new", "the entry node does not know this token");
+    assert_eq!(whoami(&old).await.text(), "", "the entry node still considers this token valid");
     assert_eq!(deploy(&client, json!({ "callers": "token" })).await.status, 200);
     entry.call("w", &key, "caller", b"").await.problem(401, "unauthenticated", "no");
     whoami(&old).await.problem(401, "unauthenticated", "no");
@@ -362,7 +362,7 @@ async fn concurrency_limit_is_cluster_wide() {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(Duration::from_secs(30), rejected).await.expect("the other node hears of it");
+    timeout(Duration::from_secs(30), rejected).await.expect("the other node receives the usage report");
     world.hold(0, []);
     assert_eq!(held.join_next().await.unwrap().unwrap().status, 200);
     let next = elsewhere.call("w", &other, "caller", b"").await;

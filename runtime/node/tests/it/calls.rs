@@ -147,10 +147,10 @@ async fn timeout_while_running_is_unknown() {
         assert_eq!(world.client(0).call("faulty", &key, "ok", b"").await.status, 200);
     }
     let made: u64 = (0..2).map(|node| world.server(node).metrics.instances_created.get()).sum();
-    assert_eq!(made, 2, "a hurried caller throws no instance away");
+    assert_eq!(made, 2, "a short caller deadline does not discard the instance");
     let workload = world.client(0).admin("GET", "/v1/workloads/faulty", b"").await.json();
     let counted = (&workload["versions"][0]["calls"], &workload["versions"][0]["errors"]);
-    assert_eq!(counted, (&4.into(), &2.into()), "a version that is too slow for its callers has failed");
+    assert_eq!(counted, (&4.into(), &2.into()), "missed deadlines count as the version's errors");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,7 +223,7 @@ async fn disconnect_frees_queued_body() {
     drop(left);
     until("its caller is gone", || world.server(0).router.in_flight.calls() == 1).await;
     assert_eq!(client.call("faulty", "other", "ok", &vec![0; 3000]).await.status, 200);
-    assert_eq!(world.in_flight(0), 2, "the guest computes still, and the call is behind it");
+    assert_eq!(world.in_flight(0), 2, "the guest is still running, with the call queued behind it");
     drop(busy);
 }
 
@@ -283,7 +283,7 @@ async fn unsent_call_waits_sent_is_unknown() {
     let (status, code) = if reply.status == 504 { (504, "deadline-exceeded") } else { (502, "owner-lost") };
     assert_eq!(reply.problem(status, code, "unknown")["retryable"], false);
     world.set_link(1, Link::Up);
-    assert_eq!(client.call("word-count", &key, "get", b"").await.text(), "2", "and it did run once");
+    assert_eq!(client.call("word-count", &key, "get", b"").await.text(), "2", "the call ran exactly once");
 }
 
 #[tokio::test(flavor = "multi_thread")]

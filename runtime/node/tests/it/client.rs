@@ -73,9 +73,9 @@ impl Client {
         let (agent, request) = (self.agent.clone(), request.body(body.to_vec()).unwrap());
         tokio::task::spawn_blocking(move || {
             let response = agent.configure_request(request).allow_non_standard_methods(true).build();
-            let response = agent.run(response).expect("the node answers");
+            let response = agent.run(response).expect("the node responds");
             let (head, mut body) = response.into_parts();
-            let body = body.with_config().limit(64 << 20).read_to_vec().expect("the node's whole answer");
+            let body = body.with_config().limit(64 << 20).read_to_vec().expect("a complete response");
             Reply { status: head.status.as_u16(), headers: head.headers, body }
         })
         .await

@@ -61,7 +61,7 @@ async fn routes_match_openapi_document() {
     }
     let text = description.to_string();
     for reference in text.split("\"$ref\":\"#").skip(1).map(|rest| rest.split('"').next().unwrap()) {
-        assert!(description.pointer(reference).is_some(), "{reference} is not there");
+        assert!(description.pointer(reference).is_some(), "{reference} is undefined");
     }
     let paths = description["paths"].as_object().unwrap();
     for operation in table.operations() {
@@ -78,7 +78,7 @@ async fn routes_match_openapi_document() {
     assert_eq!(described, routed);
     assert!(
         paths["/w/{workload}/{path}"]["put"]["responses"]["307"].is_object(),
-        "who streams may send its callers elsewhere"
+        "a streaming component may redirect its callers"
     );
 }
 

@@ -72,8 +72,17 @@ async fn delivery_to_down_shard_releases_its_slot() {
     let sent = client.call("w", &sender, "send", format!("- {receiver} note 1").as_bytes()).await;
     assert_eq!(sent.status, 200, "{}", sent.text());
     let server = cluster.server(0);
-    let reason =
-        || server.router.deliveries.channels().blocked().values().next().map(|hold| hold.reason.to_string());
+    let reason = || {
+        server
+            .router
+            .follow_up
+            .deliveries
+            .channels()
+            .blocked()
+            .values()
+            .next()
+            .map(|hold| hold.reason.to_string())
+    };
     until("the delivery has ended", || reason().is_some()).await;
     // If the delivery had run into its deadline, this would be the router's error.
     assert_eq!(reason().unwrap(), format!("shard {down} is unavailable"));

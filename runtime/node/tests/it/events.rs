@@ -62,7 +62,7 @@ fn subscribe_with(token: &str, address: SocketAddr, query: &str) -> (String, Buf
     let mut line = String::new();
     while line != "\r\n" {
         line.clear();
-        assert!(reader.read_line(&mut line).unwrap() > 0, "the head breaks off: {first}");
+        assert!(reader.read_line(&mut line).unwrap() > 0, "the response head is truncated: {first}");
     }
     (first, reader)
 }
@@ -112,10 +112,10 @@ async fn stale_cursor_gets_gap_event() {
     let resumed = stored_events(&client, &format!("&since={first}")).await;
     let (index, kind, data) = &resumed[0];
     assert_eq!((kind.as_str(), data["since"].as_u64()), ("gap", Some(first)));
-    assert_eq!(resumed[1].0, index + 1, "all after the gap is there");
+    assert_eq!(resumed[1].0, index + 1, "every event after the gap is delivered");
     assert_eq!(resumed.len(), EVENTS_MAX + 1);
     let fresh = stored_events(&client, "").await;
-    assert_eq!(fresh, resumed[1..], "who names no index has missed nothing");
+    assert_eq!(fresh, resumed[1..], "a client without a cursor gets no gap event");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -158,7 +158,7 @@ async fn revoking_token_ends_stream() {
         let ended = std::io::Read::read_to_string(&mut reader, &mut rest);
         ended.map_or_else(|error| error.kind() != std::io::ErrorKind::WouldBlock, |_| true)
     });
-    assert!(ended.await.unwrap(), "it goes on");
+    assert!(ended.await.unwrap(), "the stream is still open");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -182,7 +182,7 @@ async fn enforces_event_stream_limit() {
     };
     tokio::time::timeout(Duration::from_secs(20), has_capacity)
         .await
-        .expect("the one that left has made room");
+        .expect("the closed stream has released its permit");
     assert!(!stored_events(&cluster.client(0), "").await.is_empty());
 }
 

@@ -16,7 +16,7 @@ async fn subscriber_gets_state_then_topic_events() {
     let (cluster, key, shard) = start_live_cluster().await;
     let client = cluster.client(2);
     call(&client, &key, "publish", "said to nobody").await;
-    assert_eq!(cluster.state(shard).writes(), 0, "nothing is kept without a follower");
+    assert_eq!(cluster.state(shard).writes(), 0, "no events are retained without a subscriber");
     call(&client, &key, "add", "").await;
     let mut all = Subscriber::connect(&cluster, 0, &key, "").await;
     let mut some = Subscriber::connect(&cluster, 1, &key, "x-topics: said, soon\r\n").await;

@@ -35,7 +35,7 @@ async fn new_owner_serves_queued_call() {
         });
         assert_eq!(reply.status, 200);
         assert_eq!(reply.header("shardloom-node"), cluster.id(2).as_str());
-        assert_eq!(reply.text(), (entry_node + 8).to_string(), "the new owner goes on with the state");
+        assert_eq!(reply.text(), (entry_node + 8).to_string(), "the new owner has the state");
     }
     until("the old owner has dropped its guest", || cluster.server(1).metrics.instances.get() == 0).await;
 }
@@ -166,7 +166,7 @@ async fn slow_commits_reject_short_deadlines() {
         }
         total = client.call("counter", &key, "get", b"").await.text().parse().unwrap();
     }
-    panic!("a call of 100 ms was begun each time");
+    panic!("the 100 ms call started in every attempt");
 }
 
 #[tokio::test(flavor = "multi_thread")]

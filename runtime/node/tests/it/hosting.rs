@@ -14,14 +14,14 @@ use crate::client::{Client, Reply, key_owned_by};
 use crate::guests::guest;
 use crate::test_cluster::{ClusterSetup, TestCluster};
 
-async fn try_deploy(client: &Client, (name, component): (&str, &str), overrides: Value) -> Reply {
+async fn try_deploy(client: &Client, name: &str, component: &str, overrides: Value) -> Reply {
     let mut manifest = json!({ "component": client.upload(&guest(component)).await });
     manifest.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
     client.admin("PUT", &format!("/v1/workloads/{name}"), manifest.to_string().as_bytes()).await
 }
 
-async fn deploy(client: &Client, site: (&str, &str), overrides: Value) {
-    let reply = try_deploy(client, site, overrides).await;
+async fn deploy(client: &Client, name: &str, component: &str, overrides: Value) {
+    let reply = try_deploy(client, name, component, overrides).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
@@ -34,7 +34,7 @@ async fn echo_request(client: &Client, path: &str, headers: &[(&str, &str)]) -> 
 async fn site_root_redirects_to_trailing_slash() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
-    deploy(&client, ("site", "web-faulty"), json!({ "http": { "key_from": "path:1" } })).await;
+    deploy(&client, "site", "web-faulty", json!({ "http": { "key_from": "path:1" } })).await;
     let redirect = client.send("GET", "/w/site?a=b", &[], b"").await;
     assert_eq!((redirect.status, redirect.header("location")), (307, "site/?a=b"));
     assert_ne!(client.send("POST", "/w/site", &[], b"").await.status, 307, "a body is not sent twice");
@@ -45,7 +45,7 @@ async fn dedicated_host_serves_all_paths() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(0);
     let site = json!({ "http": { "key_from": "path:1" }, "hosts": ["Shop.example"] });
-    deploy(&client, ("site", "web-faulty"), site.clone()).await;
+    deploy(&client, "site", "web-faulty", site.clone()).await;
     for host in ["shop.example", "SHOP.example:8080", "shop.example."] {
         let echoed = echo_request(&cluster.client(1), "/seen?x=1", &[("host", host)]).await;
         assert!(echoed.contains("/seen?x=1") && !echoed.contains("x-forwarded-prefix"), "{echoed}");
@@ -53,8 +53,8 @@ async fn dedicated_host_serves_all_paths() {
     // The API remains available under the node's other hostnames.
     assert_ne!(client.send("GET", "/healthz", &[("host", "shop.example")], b"").await.text(), "ok\n");
     assert_eq!(client.send("GET", "/healthz", &[], b"").await.text(), "ok\n");
-    try_deploy(&client, ("other", "web-faulty"), site).await.problem(409, "refused", "no");
-    let handler = try_deploy(&client, ("calls", "counter"), json!({ "hosts": ["calls.example"] })).await;
+    try_deploy(&client, "other", "web-faulty", site).await.problem(409, "refused", "no");
+    let handler = try_deploy(&client, "calls", "counter", json!({ "hosts": ["calls.example"] })).await;
     handler.problem(400, "bad-request", "no");
 }
 
@@ -62,7 +62,7 @@ async fn dedicated_host_serves_all_paths() {
 async fn forwarding_headers_cannot_be_forged() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(0);
-    deploy(&client, ("site", "web-faulty"), json!({ "http": { "key_from": "path:1" } })).await;
+    deploy(&client, "site", "web-faulty", json!({ "http": { "key_from": "path:1" } })).await;
     let forged = [("x-forwarded-for", "203.0.113.9"), ("forwarded", "for=203.0.113.9")];
     let echoed = echo_request(&client, "/w/site/seen", &forged).await;
     for part in ["x-forwarded-for: 127.0.0.1\n", "x-forwarded-proto: http\n", "x-forwarded-prefix: /w/site\n"]
@@ -78,7 +78,8 @@ async fn forwarding_headers_cannot_be_forged() {
     assert!(echoed.contains("x-forwarded-for: 203.0.113.9, 127.0.0.1\n"), "{echoed}");
     deploy(
         &client,
-        ("pages", "web-faulty"),
+        "pages",
+        "web-faulty",
         json!({ "http": { "key_from": "path:1" }, "hosts": ["pages.example"] }),
     )
     .await;
@@ -95,7 +96,7 @@ async fn preflight_needs_no_key_or_token() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
     let site = json!({ "http": { "key_from": "header:x-tenant" }, "callers": "token" });
-    deploy(&client, ("site", "web-faulty"), site).await;
+    deploy(&client, "site", "web-faulty", site).await;
     let preflight = [("origin", "https://a.example"), ("access-control-request-method", "GET")];
     let reply = client.send("OPTIONS", "/w/site/seen", &preflight, b"").await;
     assert!(reply.status == 200 && reply.text().starts_with("Method::Options"), "{reply:?}");
@@ -108,7 +109,7 @@ async fn preflight_discards_writes() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(0);
     let site = json!({ "http": { "key_from": "path:1" }, "callers": "token" });
-    deploy(&client, ("site", "web-session"), site).await;
+    deploy(&client, "site", "web-session", site).await;
     let preflight = [("origin", "https://a.example"), ("access-control-request-method", "POST")];
     let token = format!("Bearer {}", create_token(&client, "shop", "caller").await);
     for key in [key_owned_by(&cluster, 0), key_owned_by(&cluster, 1)] {
@@ -133,7 +134,7 @@ async fn node_address_overrides_workload_host() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(0);
     let with_host = |host: &str| json!({ "http": { "key_from": "path:1" }, "hosts": [host] });
-    deploy(&client, ("site", "web-faulty"), with_host("shop.example")).await;
+    deploy(&client, "site", "web-faulty", with_host("shop.example")).await;
     let health = || async { client.send("GET", "/healthz", &[("host", "shop.example")], b"").await };
     assert_ne!(health().await.text(), "ok\n");
     // This also holds if the node takes the address after the deploy.
@@ -145,7 +146,7 @@ async fn node_address_overrides_workload_host() {
     let (healthy, rejected) = loop {
         cluster.write(ControlCommand::UpdateMember(UpdateMember { member: member.clone() })).await;
         let healthy = health().await;
-        let rejected = try_deploy(&client, ("site", "web-faulty"), with_host("shop.example")).await;
+        let rejected = try_deploy(&client, "site", "web-faulty", with_host("shop.example")).await;
         if cluster.view(0).member_with_host("shop.example").is_some() {
             break (healthy, rejected);
         }
@@ -189,7 +190,7 @@ async fn configured_origins_can_call_api() {
     let other = client.send("OPTIONS", path, &from("https://b.example"), b"").await;
     assert!(!other.headers.contains_key("access-control-allow-origin"), "{other:?}");
     let status = client.admin("GET", "/v1/status", b"").await;
-    assert!(!status.headers.contains_key("access-control-allow-origin"), "it needs a token of the API");
+    assert!(!status.headers.contains_key("access-control-allow-origin"), "an API token is required");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -197,7 +198,7 @@ async fn workload_sets_default_timeout() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
     let site = json!({ "http": { "key_from": "path:1" }, "timeout_ms": 300 });
-    deploy(&client, ("site", "web-faulty"), site).await;
+    deploy(&client, "site", "web-faulty", site).await;
     let late = client.send("GET", "/w/site/wait", &[], b"").await;
     assert_eq!((late.status, &late.json()["code"]), (504, &json!("deadline-exceeded")));
 }
@@ -234,9 +235,9 @@ async fn rollback_and_promotion_check_hosts() {
     let client = cluster.client(0);
     let site = |hosts: &[&str]| json!({ "http": { "key_from": "path:1" }, "hosts": hosts });
     let act = async |path: &str| client.admin("POST", &format!("/v1/workloads/{path}"), b"").await;
-    deploy(&client, ("old", "web-faulty"), site(&["shop.example"])).await;
-    deploy(&client, ("old", "web-faulty"), site(&[])).await;
-    deploy(&client, ("new", "web-faulty"), site(&["shop.example"])).await;
+    deploy(&client, "old", "web-faulty", site(&["shop.example"])).await;
+    deploy(&client, "old", "web-faulty", site(&[])).await;
+    deploy(&client, "new", "web-faulty", site(&["shop.example"])).await;
     let rejected = act("old/rollback").await.problem(409, "refused", "no");
     assert!(rejected["detail"].as_str().unwrap().contains("is in use by new"), "{rejected}");
     assert_eq!(cluster.view(0).hosts["shop.example"], "new");
@@ -244,7 +245,7 @@ async fn rollback_and_promotion_check_hosts() {
     // A token that is not allowed to deploy a hostname cannot promote one either.
     let mut canary = site(&["next.example"]);
     canary["canary"] = "50%".into();
-    deploy(&client, ("new", "web-faulty"), canary).await;
+    deploy(&client, "new", "web-faulty", canary).await;
     let limited = json!({ "name": "team", "role": "deployer", "workloads": ["new"] }).to_string();
     let token = client.admin("POST", "/v1/admin/access", limited.as_bytes()).await.json()["token"].clone();
     let bearer = format!("Bearer {}", token.as_str().unwrap());

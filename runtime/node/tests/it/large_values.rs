@@ -43,7 +43,7 @@ async fn largest_value_round_trips_and_deletes() {
         }
         assert_eq!(internal_rows(&cluster, &key), 0);
         call(&client, &key, "put", &largest).await;
-        assert_eq!(internal_rows(&cluster, &key), 171 + 1, "its parts, and their name");
+        assert_eq!(internal_rows(&cluster, &key), 171 + 1, "the chunks, plus one row that refers to them");
         // The next owner has the value too.
         cluster.hand_over(shard_of_str(&key, SHARDS), 1).await;
         assert!(call(&client, &key, "get", b"").await == largest);

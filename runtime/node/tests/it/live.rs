@@ -70,7 +70,7 @@ impl Subscriber {
     }
 
     pub(crate) async fn line(&mut self) -> Option<String> {
-        timeout(WAIT_MAX, self.lines.next_line()).await.expect("a line comes").unwrap()
+        timeout(WAIT_MAX, self.lines.next_line()).await.expect("a line arrives").unwrap()
     }
 
     /// Returns the name and data of the next event, or `end` if the stream has ended.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use shardloom::objects::messages::warnings::local_stuck;
+use shardloom::objects::messages::warnings::local_blocked;
 use shardloom_objects::key_layout::OUTBOX;
 use shardloom_objects::messages::{
     Channel, DEAD_LETTER, InboxMessage, PENDING, RETAINED, SentMessage, decode, encode, row,
@@ -35,7 +35,7 @@ async fn call(client: &Client, key: &str, method: &str, body: &str) -> String {
 }
 
 /// Waits until a call of `method` returns `expected`.
-async fn wait_for_reply(client: &Client, (workload, key): (&str, &str), method: &str, expected: &str) {
+async fn wait_for_reply(client: &Client, workload: &str, key: &str, method: &str, expected: &str) {
     let mut last = String::new();
     for _ in 0..600 {
         last = client.call(workload, key, method, b"").await.text().to_owned();
@@ -44,7 +44,7 @@ async fn wait_for_reply(client: &Client, (workload, key): (&str, &str), method: 
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    panic!("{method} of {key} in {workload} is {last:?}, and not {expected:?}");
+    panic!("{method} of {key} in {workload} is {last:?}, expected {expected:?}");
 }
 
 /// Waits until a status warning contains `needle`.
@@ -89,14 +89,14 @@ async fn messages_run_once_in_order() {
             call(&client, &keys[from], "chain", &format!("{} 40", keys[to])).await;
         }
         for key in &keys {
-            wait_for_reply(&client, ("w", key), "notes", &lines).await;
+            wait_for_reply(&client, "w", key, "notes", &lines).await;
         }
         call(&client, &keys[0], "pay", &format!("{} 30", keys[1])).await;
-        wait_for_reply(&client, ("w", &keys[1]), "get", "30").await;
+        wait_for_reply(&client, "w", &keys[1], "get", "30").await;
         assert_eq!(call(&client, &keys[0], "get", "").await, "-30");
         call(&client, &keys[0], "pass", &format!("{} 21", keys[1])).await;
-        wait_for_reply(&client, ("w", &keys[0]), "get", "-19").await;
-        wait_for_reply(&client, ("w", &keys[1]), "get", "40").await;
+        wait_for_reply(&client, "w", &keys[0], "get", "-19").await;
+        wait_for_reply(&client, "w", &keys[1], "get", "40").await;
         until("nothing is left of them", || {
             [OUTBOX, PENDING, DUE, DEAD_LETTER].iter().all(|kind| count_rows(&cluster, "w", *kind) == 0)
         })
@@ -145,7 +145,7 @@ async fn cross_workload_send_needs_grant() {
     assert!(rejected.status == 404 && rejected.text().contains(missing), "{}", rejected.text());
     assert_eq!(deploy(&client, "other", "shard", &[]).await, 200);
     assert_eq!(call(&client, "a%20b", "send", "other x who ").await, "sent");
-    wait_for_reply(&client, ("other", "x"), "notes", "message w a%20b\n").await;
+    wait_for_reply(&client, "other", "x", "notes", "message w a%20b\n").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,7 +163,7 @@ async fn messages_wait_for_undeployed_recipient() {
     cluster.hold(0, []);
     wait_for_warning(&client, "messages are queued for other").await;
     assert_eq!(deploy(&client, "other", "object", &[]).await, 200);
-    wait_for_reply(&client, ("other", "x"), "notes", "1\n").await;
+    wait_for_reply(&client, "other", "x", "notes", "1\n").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -194,7 +194,7 @@ async fn restored_messages_are_delivered_after_deploy() {
     cluster.state(shard_of_str("a", SHARDS)).write(&workload, changes).await;
     let manifest = json!({ "component": component, "state_scope": "object" }).to_string();
     assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.as_bytes()).await.status, 200);
-    wait_for_reply(&client, ("w", "x"), "notes", "1\n2\n3\n").await;
+    wait_for_reply(&client, "w", "x", "notes", "1\n2\n3\n").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -219,7 +219,7 @@ async fn delivered_messages_are_retained_during_backup() {
     backup("DELETE", 1).await;
     until("they are let go", || count_rows(&cluster, "w", RETAINED) == 0).await;
     let lines: String = (1..=20).map(|line| format!("{line}\n")).collect();
-    wait_for_reply(&client, ("w", &keys[1]), "notes", &lines).await;
+    wait_for_reply(&client, "w", &keys[1], "notes", &lines).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -231,8 +231,8 @@ async fn rejected_message_becomes_dead_letter() {
     for (method, body) in [("refuse", ""), ("note", "1"), ("refuse", "again"), ("note", "2")] {
         call(&client, "a", "send", &format!("- {key} {method} {body}")).await;
     }
-    wait_for_reply(&client, ("w", &key), "notes", "1\n2\n").await;
-    assert_eq!(call(&client, &key, "get", "").await, "0", "nothing of a refused call remains");
+    wait_for_reply(&client, "w", &key, "notes", "1\n2\n").await;
+    assert_eq!(call(&client, &key, "get", "").await, "0", "a rejected call has no effects");
     let dead_letters = list_messages(&client, "given_up=true").await;
     assert_eq!((dead_letters.len(), list_messages(&client, "").await.len()), (2, 0));
     assert_eq!((&dead_letters[0]["from_key"], &dead_letters[0]["method"]), (&json!("a"), &json!("refuse")));
@@ -259,10 +259,10 @@ async fn trapping_message_blocks_only_its_key() {
     for send in ["- x once first", "- x note second", "- y note third"] {
         call(&client, "a", "send", send).await;
     }
-    wait_for_reply(&client, ("w", "y"), "notes", "third\n").await;
+    wait_for_reply(&client, "w", "y", "notes", "third\n").await;
     assert_eq!(call(&client, "x", "notes", "").await, "");
     call(&client, "x", "note", "ready").await;
-    wait_for_reply(&client, ("w", "x"), "notes", "ready\nfirst\nsecond\n").await;
+    wait_for_reply(&client, "w", "x", "notes", "ready\nfirst\nsecond\n").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -278,7 +278,7 @@ async fn client_sends_once_and_polls_reply() {
         assert_eq!(sent.status, 202, "{}", sent.text());
         locations.push(sent.header("location").to_owned());
     }
-    assert_eq!(locations[0], locations[1], "the second one is the first");
+    assert_eq!(locations[0], locations[1], "the retry is deduplicated");
     let done = client.send("GET", &format!("{}?wait_ms=20000", locations[0]), &[], b"").await;
     assert_eq!((done.status, done.text()), (200, "5"));
     assert_eq!(call(&client, &key, "get", "").await, "5");
@@ -326,7 +326,7 @@ async fn paused_messages_survive_handover() {
     cluster.hand_over(moving, 1).await;
     assert_eq!(client.admin("POST", "/v1/workloads/w/resume", b"").await.status, 200);
     let lines: String = (1..=30).map(|line| format!("{line}\n")).collect();
-    wait_for_reply(&client, ("w", &keys[0]), "notes", &lines).await;
+    wait_for_reply(&client, "w", &keys[0], "notes", &lines).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -347,7 +347,7 @@ async fn rejected_message_runs_after_canary_promotion() {
         .await;
     assert!(list_messages(&client, "").await[0]["trouble"].is_string());
     assert_eq!(client.admin("POST", "/v1/workloads/w/promote", b"{}").await.status, 200);
-    wait_for_reply(&client, ("w", &key_on(1)), "notes", "new\n").await;
+    wait_for_reply(&client, "w", &key_on(1), "notes", "new\n").await;
 }
 
 /// Sends a message from `w` that stays in the sender's outbox, because `other` has no free quota.
@@ -358,8 +358,10 @@ async fn send_blocked_message(cluster: &TestCluster, key: &str, shard_function: 
     let manifest = json!({ "component": component, "limits": limits, "shard_function": shard_function });
     assert_eq!(client.admin("PUT", "/v1/workloads/other", manifest.to_string().as_bytes()).await.status, 200);
     call(&client, &key_owned_by(cluster, 0), "send", &format!("other {key} note hello")).await;
-    until("it does not arrive", || !cluster.server(0).router.deliveries.channels().blocked().is_empty())
-        .await;
+    until("it does not arrive", || {
+        !cluster.server(0).router.follow_up.deliveries.channels().blocked().is_empty()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -367,12 +369,12 @@ async fn blocked_message_warns_until_state_deleted() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(1);
     send_blocked_message(&cluster, "x", Value::Null).await;
-    until("it has waited for long", || !local_stuck(&cluster.server(0)).is_empty()).await;
+    until("it has waited for long", || !local_blocked(&cluster.server(0)).is_empty()).await;
     wait_for_warning(&client, "raise its state_bytes").await;
     assert_eq!(client.admin("DELETE", "/v1/workloads/other?delete_state=true", b"").await.status, 200);
     until("it is gone", || {
         count_rows(&cluster, "w", OUTBOX) == 0
-            && cluster.server(0).router.deliveries.channels().blocked().is_empty()
+            && cluster.server(0).router.follow_up.deliveries.channels().blocked().is_empty()
     })
     .await;
 }
@@ -382,10 +384,11 @@ async fn messages_follow_shard_function_change() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
     send_blocked_message(&cluster, "t1:x", json!(client.upload(&guest("by-tenant")).await)).await;
-    let sent_to = cluster.server(0).router.deliveries.channels().blocked().keys().next().unwrap().shard;
+    let sent_to =
+        cluster.server(0).router.follow_up.deliveries.channels().blocked().keys().next().unwrap().shard;
     assert_ne!(sent_to, shard_of_str("t1:x", SHARDS));
     assert_eq!(deploy(&client, "other", "shard", &[]).await, 200);
-    wait_for_reply(&client, ("other", "t1:x"), "notes", "hello\n").await;
+    wait_for_reply(&client, "other", "t1:x", "notes", "hello\n").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -414,7 +417,7 @@ async fn bulk_retry_runs_dead_letters_once() {
         let reply = client.admin("POST", "/v1/workloads/w/messages/many", many.as_bytes()).await;
         assert_eq!(reply.json()["changed"], changed, "{}", reply.text());
     }
-    wait_for_reply(&client, ("w", "x"), "notes", "1\n2\n3\n").await;
+    wait_for_reply(&client, "w", "x", "notes", "1\n2\n3\n").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -433,7 +436,7 @@ async fn unroutable_message_blocks_no_others() {
         assert_eq!(reply.status, 200, "{}", reply.text());
     };
     deploy_other(json!(client.upload(&function).await), 1 << 20).await;
-    wait_for_reply(&client, ("other", &same_shard_key), "notes", "behind\n").await;
+    wait_for_reply(&client, "other", &same_shard_key, "notes", "behind\n").await;
     wait_for_warning(&client, r#"shard function failed for key \"trap\""#).await;
     let metric = r#"message_channels_held{waits_for="deploy"} 1"#;
     until("the metrics tell of it", || cluster.server(0).metrics.to_text().contains(metric)).await;
@@ -450,12 +453,12 @@ async fn unreadable_message_blocks_no_others() {
     let channel = Channel { workload: "w", shard: shard_of_str("x", SHARDS), origin: 0 };
     let sent = channel.row(MessageName::new(AllRules, Epoch(0), Position(0), 0));
     call(&client, "x", "send", "- x note first").await;
-    wait_for_reply(&client, ("w", "x"), "notes", "first\n").await;
+    wait_for_reply(&client, "w", "x", "notes", "first\n").await;
     let changes =
         [sent, row(PENDING, "x", 0)].map(|key| Change { key, value: Some(Bytes::from_static(b"\x09")) });
     cluster.state(channel.shard).write("w", changes.into()).await;
     call(&client, "x", "send", "- x note second").await;
-    wait_for_reply(&client, ("w", "x"), "notes", "first\nsecond\n").await;
+    wait_for_reply(&client, "w", "x", "notes", "first\nsecond\n").await;
     wait_for_warning(&client, "a message was written by a newer build; other messages are not blocked").await;
     assert_eq!(
         list_messages(&client, "given_up=true").await[0]["trouble"],

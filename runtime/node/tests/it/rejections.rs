@@ -115,7 +115,7 @@ async fn challenge_links_to_resource_metadata() {
         "no",
     );
     let own = client.send("GET", &format!("{well_known}/seen"), &[("host", "open.example")], b"").await;
-    assert!(has_header(&own, "shardloom-workload-version"), "its component answers: {own:?}");
+    assert!(has_header(&own, "shardloom-workload-version"), "the component responds: {own:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,7 +156,7 @@ async fn only_allowed_origins_read_rejections() {
     assert_eq!(allowed.header("access-control-max-age"), "600");
     assert!(
         has_header(&preflight("https://other.example").await, "shardloom-workload-version"),
-        "its component answers"
+        "the component responds"
     );
 
     // The component sets its own CORS headers on its responses.

@@ -47,7 +47,11 @@ async fn never_deployed_state_can_be_deleted() {
     assert_eq!(deleted.status, 200, "{}", deleted.text());
     assert_eq!(deleted.json()["rows_deleted"], 1);
     assert!(!has_row(&cluster));
-    assert_eq!(delete().await.json()["rows_deleted"], 0, "it may have been interrupted");
+    assert_eq!(
+        delete().await.json()["rows_deleted"],
+        0,
+        "deleting again succeeds, in case the first attempt was interrupted"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

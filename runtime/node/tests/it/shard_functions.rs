@@ -126,7 +126,7 @@ async fn write_clears_movable_flag() {
     cluster.write(ControlCommand::SetMovable(movable)).await;
     assert!(cluster.view(1).movable.contains("w"));
     assert_eq!(client.call("w", "acme:1", "get", b"").await.text(), "0");
-    assert!(cluster.view(1).movable.contains("w"), "to read changes nothing");
+    assert!(cluster.view(1).movable.contains("w"), "reading changes nothing");
     assert_eq!(client.call("w", "acme:1", "add", b"5").await.text(), "5");
     assert!(cluster.view(0).movable.is_empty());
     deploy(&client, "w", "word-count", Some("by-tenant")).await.problem(409, "refused", "no");
@@ -264,7 +264,7 @@ async fn owner_detects_misrouted_calls() {
             disagreed += 1;
         }
     }
-    assert!(disagreed > 0, "all calls came to the right shard by chance");
+    assert!(disagreed > 0, "every call reached the right shard by chance");
     let warnings = warnings(&client).await;
     assert!(warnings.iter().any(|warning| warning.contains("shard function of w")), "{warnings:?}");
     // The healthy node keeps serving its own shards.

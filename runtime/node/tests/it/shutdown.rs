@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use crate::test_cluster::TestCluster;
 
 /// Longer than any wait during a node's shutdown.
-const SHUTDOWN_MAX: Duration = Duration::from_secs(30);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn open_connections_are_served_during_shutdown() {
@@ -43,7 +43,7 @@ async fn open_connections_are_served_during_shutdown() {
         new.read_to_string(&mut response).await.unwrap();
         assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
     };
-    tokio::join!(server.finish(SHUTDOWN_MAX), requests);
+    tokio::join!(server.finish(SHUTDOWN_TIMEOUT), requests);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,6 +53,6 @@ async fn idle_connections_do_not_block_shutdown() {
     idle.write_all(b"GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
     idle.read_u8().await.unwrap();
     let _silent = TcpStream::connect(cluster.address(0)).await.unwrap();
-    let result = tokio::time::timeout(SHUTDOWN_MAX, cluster.server(0).finish(SHUTDOWN_MAX * 2)).await;
-    assert!(result.is_ok(), "it waits for them");
+    let result = tokio::time::timeout(SHUTDOWN_TIMEOUT, cluster.server(0).finish(SHUTDOWN_TIMEOUT * 2)).await;
+    assert!(result.is_ok(), "shutdown must not wait for idle connections");
 }

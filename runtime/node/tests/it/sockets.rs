@@ -43,7 +43,7 @@ impl Socket {
     /// Returns the next text message, or the close code.
     async fn next(&mut self) -> String {
         loop {
-            match timeout(WAIT_MAX, self.0.next()).await.expect("a message comes").unwrap().unwrap() {
+            match timeout(WAIT_MAX, self.0.next()).await.expect("a message arrives").unwrap().unwrap() {
                 Message::Text(text) => return text.to_string(),
                 Message::Close(frame) => return frame.unwrap().code.to_string(),
                 _ => {}

@@ -119,7 +119,7 @@ async fn handover_before_head_fails_without_retry() {
         assert!(response.contains(&format!("\"executed\":\"{executed}\"")), "{response}");
         until("the guest has ended", || cluster.server(0).metrics.instances.get() == 0).await;
         let found = cluster.client(1).send("GET", "/w/web-stream/kept", &[("x-key", &key)], b"").await;
-        assert!(["", stored].contains(&found.text()), "all of it or nothing: {found:?}");
+        assert!(["", stored].contains(&found.text()), "the write must be atomic: {found:?}");
         cluster.hand_over(moving, 0).await;
     }
 }

@@ -42,7 +42,7 @@ async fn wait_for_total(client: &Client, key: &str, expected: &str) {
         }
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
-    panic!("the total of {key} is {last}, and not {expected}");
+    panic!("the total of {key} is {last}, expected {expected}");
 }
 
 /// Pauses or resumes the workload's timers.
@@ -125,7 +125,7 @@ async fn rejected_timer_becomes_dead_letter() {
     call(&client, &key, "set", "bad +1 refuse").await;
     call(&client, &key, "set", "far +3600000 add 1").await;
     until("its run is given up", || count_rows(&cluster, &key, DEAD_LETTER) == 1).await;
-    assert_eq!(call(&client, &key, "get", "").await, "0", "nothing of the call remains");
+    assert_eq!(call(&client, &key, "get", "").await, "0", "the call has no effects");
     let dead_letters = list_timers(&client, "given_up=true").await;
     assert_eq!(
         (dead_letters.len(), &dead_letters[0]["name"], &dead_letters[0]["due_unix_ms"]),

@@ -68,7 +68,11 @@ async fn rollback_applies_on_all_nodes() {
     }
     let three = deploy_version(&cluster, "three", None).await;
     assert!(three > two);
-    assert_eq!(post_action(&cluster, "w/rollback").await.json()["version"], one, "not the one that was left");
+    assert_eq!(
+        post_action(&cluster, "w/rollback").await.json()["version"],
+        one,
+        "rollback skips the abandoned version"
+    );
     assert_eq!(post_action(&cluster, &format!("w/rollback?to={two}")).await.json()["version"], two);
     assert_eq!(served_by(&cluster, 0).await, ("two".into(), two));
     let rejected = rejection_detail(&post_action(&cluster, "w/rollback?to=999").await);
@@ -232,7 +236,7 @@ async fn owner_picks_version_after_catching_up() {
     assert_eq!(
         version_via(0, &remote_key).await,
         one + 1,
-        "by what the owner has applied, not by what the router has"
+        "the owner's view selects the version, not the router's"
     );
     assert_eq!(version_via(0, &local_key).await, one);
     let (version, ()) = tokio::join!(version_via(1, &local_key), async {

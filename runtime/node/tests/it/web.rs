@@ -178,7 +178,11 @@ async fn key_source_change_requires_retry() {
         late.problem(503, "resharding", "no");
         assert_eq!(client.send("GET", &path, &key_header, b"").await.status, 404);
         deploy(&client, "web-kv", json!({ "http": { "key_from": "path:1" } })).await;
-        assert_eq!(client.send("GET", &path, &key_header, b"").await.status, 404, "nothing is left of it");
+        assert_eq!(
+            client.send("GET", &path, &key_header, b"").await.status,
+            404,
+            "the rejected request wrote nothing"
+        );
     }
 }
 
@@ -360,7 +364,7 @@ async fn growing_instance_is_recycled() {
         assert_eq!(reply.status, 200, "{}", reply.text());
         instances += u32::from(reply.text() == "1");
     }
-    assert!((7..20).contains(&instances), "{instances} lives of some ten requests each");
+    assert!((7..20).contains(&instances), "{instances} instances; expected about ten requests per instance");
     assert_eq!(cluster.server(0).metrics.instances_recycled.get(), u64::from(instances) - 1);
 }
 

@@ -51,7 +51,7 @@ fn deliver(rows: &mut MemoryState, key: &str, number: u64) {
 fn run_next(rows: &mut MemoryState, key: &str, run: RunOutcome) -> Option<u64> {
     TimerName { key, name: MESSAGES }.read(rows).unwrap()?;
     let (number, message) = inbox::next(AllRules, rows, key).unwrap().unwrap();
-    rows.apply(inbox::record_attempt(rows, (key, number, &message), (run, None), 9).unwrap().writes);
+    rows.apply(inbox::record_attempt(rows, key, number, &message, run, None, 9).unwrap().writes);
     Some(str::from_utf8(&message.body).unwrap().parse().unwrap())
 }
 
@@ -104,7 +104,7 @@ fn messages_run_exactly_once_across_restore() {
                 let mut marks = DeliveryMarks::for_messages([&message]);
                 backup.0.iter().for_each(|(row, value)| marks.add_row(RECEIVER, "w", row.clone(), value));
                 if !marks.is_delivered(&message) {
-                    saved.extend(message.extract_row(("w", "ada"), &sent("ada", number)).unwrap());
+                    saved.extend(message.extract_row("w", "ada", &sent("ada", number)).unwrap());
                 }
             }
             restore(&mut rows, "ada", saved);
@@ -125,8 +125,8 @@ fn reply(bytes: usize) -> GuestReply {
     GuestReply { status: 200, headers: Vec::new(), body: vec![b'r'; bytes].into() }
 }
 
-fn record(rows: &mut MemoryState, (key, id): (&str, &str), reply_bytes: usize, elapsed: Duration) {
-    rows.apply(call(key, id).record_reply(rows, u64::MAX, (1, &reply(reply_bytes)), elapsed).unwrap());
+fn record(rows: &mut MemoryState, key: &str, id: &str, reply_bytes: usize, elapsed: Duration) {
+    rows.apply(call(key, id).record_reply(rows, u64::MAX, 1, &reply(reply_bytes), elapsed).unwrap());
 }
 
 fn look_up(rows: &MemoryState, key: &str, id: &str) -> IdempotencyStatus {
@@ -136,12 +136,12 @@ fn look_up(rows: &MemoryState, key: &str, id: &str) -> IdempotencyStatus {
 #[test]
 fn restore_forgets_undone_calls() {
     let mut rows = MemoryState::default();
-    record(&mut rows, ("ada", "saved"), 1, Duration::ZERO);
+    record(&mut rows, "ada", "saved", 1, Duration::ZERO);
     let backup = rows.clone();
-    record(&mut rows, ("ada", "evicted"), 1, Duration::ZERO);
-    (0..REPLIES_MAX).for_each(|id| record(&mut rows, ("bob", &id.to_string()), 1, Duration::ZERO));
-    record(&mut rows, ("ada", "large"), 40_000, Duration::ZERO);
-    record(&mut rows, ("ada", "recent"), 1, Duration::ZERO);
+    record(&mut rows, "ada", "evicted", 1, Duration::ZERO);
+    (0..REPLIES_MAX).for_each(|id| record(&mut rows, "bob", &id.to_string(), 1, Duration::ZERO));
+    record(&mut rows, "ada", "large", 40_000, Duration::ZERO);
+    record(&mut rows, "ada", "recent", 1, Duration::ZERO);
 
     restore(&mut rows, "ada", extract(&backup, "ada"));
     for id in ["evicted", "large", "recent"] {
@@ -155,9 +155,9 @@ fn restore_forgets_undone_calls() {
 fn restore_adds_missing_records() {
     let (mut backup, mut rows) = (MemoryState::default(), MemoryState::default());
     for id in ["old", "middle", "new"] {
-        record(&mut backup, ("ada", id), 30_000, Duration::ZERO);
+        record(&mut backup, "ada", id, 30_000, Duration::ZERO);
     }
-    record(&mut rows, ("bob", "own"), 1, Duration::ZERO);
+    record(&mut rows, "bob", "own", 1, Duration::ZERO);
     restore(&mut rows, "ada", extract(&backup, "ada"));
     assert_eq!(look_up(&rows, "ada", "old"), IdempotencyStatus::Replied(1, None));
     assert_eq!(look_up(&rows, "ada", "new"), IdempotencyStatus::Replied(1, Some(reply(30_000))));
@@ -167,11 +167,11 @@ fn restore_adds_missing_records() {
 #[test]
 fn records_expire_on_time_after_restore() {
     let mut rows = MemoryState::default();
-    record(&mut rows, ("ada", "undone"), 1, Duration::ZERO);
-    record(&mut rows, ("bob", "old"), 1, Duration::ZERO);
+    record(&mut rows, "ada", "undone", 1, Duration::ZERO);
+    record(&mut rows, "bob", "old", 1, Duration::ZERO);
     restore(&mut rows, "ada", Vec::new());
-    record(&mut rows, ("ada", "undone"), 1, RECORD_AGE_MAX / 2);
-    record(&mut rows, ("bob", "new"), 1, RECORD_AGE_MAX * 3 / 4);
+    record(&mut rows, "ada", "undone", 1, RECORD_AGE_MAX / 2);
+    record(&mut rows, "bob", "new", 1, RECORD_AGE_MAX * 3 / 4);
     assert_eq!(look_up(&rows, "bob", "old"), IdempotencyStatus::Unknown);
     assert_eq!(look_up(&rows, "ada", "undone"), IdempotencyStatus::Replied(1, Some(reply(1))));
 }
@@ -180,7 +180,7 @@ fn records_expire_on_time_after_restore() {
 fn rejects_rows_of_other_keys() {
     let mut rows = MemoryState::default();
     deliver(&mut rows, "adam", 1);
-    record(&mut rows, ("adam", "id"), 1, Duration::ZERO);
+    record(&mut rows, "adam", "id", 1, Duration::ZERO);
     assert!(!rows.0.iter().any(|(row, value)| is_valid_row("ada", row, value)));
     let (row, value) = shared_marker();
     assert!(is_valid_row("ada", &row, &value) && is_shared(&row));

@@ -52,8 +52,8 @@ pub(crate) fn run(dir: &Path, writers: u64, duration: Duration) -> LoadResult {
                     if index.is_multiple_of(PURGE_INTERVAL) {
                         records.push(Record::Purge { log: id, upto: index - PURGE_INTERVAL / 2 });
                     }
-                    let ticket = wal.submit(records).await.expect("the log takes it");
-                    ticket.durable().await.expect("the disk takes it");
+                    let ticket = wal.submit(records).await.expect("the log accepts the records");
+                    ticket.durable().await.expect("the write succeeds");
                     latencies.push(submitted_at.elapsed());
                     appends.fetch_add(1, Ordering::Relaxed);
                     log += writers;

@@ -163,9 +163,9 @@ mod tests {
     fn only_mismatched_groups_are_damaged() {
         let written = [(1, row_counters(3, 30)), (2, row_counters(4, 40)), (3, row_counters(1, 5))];
         let total = scan_counters(&written, &written).total();
-        let found = scan_counters(&[(1, row_counters(3, 30)), (2, row_counters(3, 33))], &written);
-        assert_eq!(found.damaged(Some(total)), BTreeSet::from([vec![2], vec![3]]));
-        assert_eq!(found.damaged(None), BTreeSet::from([vec![2], vec![3]]));
+        let counters = scan_counters(&[(1, row_counters(3, 30)), (2, row_counters(3, 33))], &written);
+        assert_eq!(counters.damaged(Some(total)), BTreeSet::from([vec![2], vec![3]]));
+        assert_eq!(counters.damaged(None), BTreeSet::from([vec![2], vec![3]]));
     }
 
     #[test]
@@ -178,9 +178,9 @@ mod tests {
             "an older build has written it"
         );
         assert_eq!(scan_counters(&written, &written[..1]).damaged(Some(total)), BTreeSet::new());
-        let found = [(1, row_counters(3, 30)), (2, row_counters(3, 33))];
-        assert_eq!(scan_counters(&found, &written[..1]).damaged(Some(total)), BTreeSet::from([vec![2]]));
-        assert_eq!(scan_counters(&found, &[]).damaged(Some(total)), BTreeSet::from([vec![1], vec![2]]));
+        let actual = [(1, row_counters(3, 30)), (2, row_counters(3, 33))];
+        assert_eq!(scan_counters(&actual, &written[..1]).damaged(Some(total)), BTreeSet::from([vec![2]]));
+        assert_eq!(scan_counters(&actual, &[]).damaged(Some(total)), BTreeSet::from([vec![1], vec![2]]));
         assert_eq!(scan_counters(&written, &[]).damaged(None), BTreeSet::from([vec![1], vec![2]]));
     }
 
@@ -189,18 +189,18 @@ mod tests {
         let written = [(1, row_counters(3, 30)), (2, row_counters(4, 40))];
         let total = scan_counters(&written, &written).total();
         // The damage moved a row's key from one group to another.
-        let found = [(1, row_counters(4, 35)), (2, row_counters(3, 35))];
-        let found =
-            |stored| ScanCounters { corrupt: BTreeSet::from([vec![1]]), ..scan_counters(&found, stored) };
+        let actual = [(1, row_counters(4, 35)), (2, row_counters(3, 35))];
+        let actual =
+            |stored| ScanCounters { corrupt: BTreeSet::from([vec![1]]), ..scan_counters(&actual, stored) };
         let both = BTreeSet::from([vec![1], vec![2]]);
-        assert_eq!(found(&written).damaged(Some(total)), both);
-        assert_eq!(found(&[]).damaged(Some(total)), both);
+        assert_eq!(actual(&written).damaged(Some(total)), both);
+        assert_eq!(actual(&[]).damaged(Some(total)), both);
     }
 
     #[test]
     fn stale_counters_are_harmless() {
         let (now, then) = ([(1, row_counters(5, 50))], [(1, row_counters(3, 30))]);
-        let found = scan_counters(&now, &then);
-        assert_eq!(found.damaged(Some(found.total())), BTreeSet::new());
+        let counters = scan_counters(&now, &then);
+        assert_eq!(counters.damaged(Some(counters.total())), BTreeSet::new());
     }
 }

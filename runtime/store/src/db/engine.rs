@@ -97,7 +97,8 @@ pub(super) fn open_when_unlocked(dir: &Path, segment_bytes: usize) -> Result<Sle
 pub(super) fn write<T>(
     dir: &Path,
     step: &'static str,
-    (sled, bytes): (&sled::Db, usize),
+    sled: &sled::Db,
+    bytes: usize,
     change: impl FnOnce() -> sled::Result<T>,
 ) -> Result<T, DbError> {
     run_sled(dir, step, || {
@@ -136,7 +137,7 @@ mod tests {
             for number in 0..200_u32 {
                 let key = (number * 7 % 200).to_be_bytes();
                 let change = || if round == 1 { sled.remove(key) } else { sled.insert(key, &value[..]) };
-                write(dir.path(), "write", (&sled, value.len()), change).unwrap();
+                write(dir.path(), "write", &sled, value.len(), change).unwrap();
                 peak = peak.max(unwritten_bytes(&sled).unwrap());
             }
         }

@@ -2,9 +2,10 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 
 use super::counters::{GroupCounters, RowCounters, RowGrouping, ScanCounters};
 use super::engine::{SEGMENT_BYTES, SledHandle, open, open_when_unlocked};
@@ -17,6 +18,9 @@ use super::sled_log::scan_log;
 use super::summary::{DbSummary, SUMMARY_KEY};
 use super::{CRC_BYTES, Db, DbInner, SLED_FILE, crc, is_intact, run_sled, verify_crc};
 use crate::space::DiskSpace;
+
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_store::db::opening";
 
 /// The file suffix of an unfinished sled snapshot, which sled would mistake for its newest one.
 const UNFINISHED_SUFFIX: &str = ".generating";
@@ -73,9 +77,9 @@ impl Db {
         let DbScan { sled, summary, counters: count, bytes } = DbScan::run(dir, name, None)?;
         let summary = summary.ok_or_else(|| DbError::damaged(dir, "its summary is missing"))?;
         if count.ungrouped != summary.total {
-            let (written, found) = (summary.total.entries, count.ungrouped.entries);
+            let (written, actual) = (summary.total.entries, count.ungrouped.entries);
             let detail =
-                format!("contents do not match the summary ({written} entries written, {found} found)");
+                format!("contents do not match the summary ({written} entries written, {actual} found)");
             return Err(DbError::damaged(dir, detail));
         }
         Ok(Db::new(dir, sled, DbMetadata { summary, counters: None, bytes: bytes as i64 }))
@@ -119,7 +123,7 @@ impl Db {
         let bytes = u64::try_from(metadata.bytes).unwrap_or(0);
         if bytes <= ONLINE_COMPACTION_BYTES_MAX && should_compact(dir, bytes, space)? {
             let new = replacement::compact(dir, &prepare_staging_dir(dir)?, &self.inner.sled())?;
-            *self.inner.sled.write().unwrap_or_else(PoisonError::into_inner) = new;
+            *self.inner.sled.write() = new;
         }
         Ok(())
     }
@@ -191,13 +195,13 @@ fn rebuild_from_intact_rows(
     let scan = scan_log(&file, SEGMENT_BYTES).map_err(DbError::io("read", dir))?;
     let rescue = DbRescue::find_leaves(file, SEGMENT_BYTES, &scan).map_err(DbError::io("read", dir))?;
     let bytes = rescue.bytes;
-    tracing::error!(dir = %dir.display(), bytes, "database is damaged; copying the intact rows");
+    tracing::error!(target: LOG_TARGET, dir = %dir.display(), bytes, "database is damaged; copying the intact rows");
     if !recovery.space.has_reserve(COPY_FACTOR * rescue.bytes + COPY_BYTES) {
         return Err(DbError::NoSpace { dir: dir.to_path_buf() });
     }
     let new = replace(dir, staging, OldDbAction::Keep, |new| {
         let lost = rescue.for_each_row(dir, |key, stored| insert(dir, new, key, stored))?;
-        tracing::error!(dir = %dir.display(), lost, "skipped rows that failed verification");
+        tracing::error!(target: LOG_TARGET, dir = %dir.display(), lost, "skipped rows that failed verification");
         Ok(())
     });
     new.map(drop)
@@ -272,13 +276,13 @@ impl DbScan {
         let (mut ungrouped, mut known) = (count.ungrouped, count.stored.clone());
         let groups = count.groups.keys().chain(count.stored.keys());
         for group in groups.collect::<std::collections::BTreeSet<_>>() {
-            let found = count.groups.get(group).copied().unwrap_or_default();
+            let actual = count.groups.get(group).copied().unwrap_or_default();
             let stored = count.stored.get(group).copied();
-            let row_counters = match stored.filter(|stored| *stored != found) {
-                _ if !damaged.contains(group) => found,
+            let row_counters = match stored.filter(|stored| *stored != actual) {
+                _ if !damaged.contains(group) => actual,
                 Some(stored) => stored,
                 // One row more than exists, so that the group never counts as complete.
-                None => found.plus(RowCounters { entries: 1, sum: 0 }),
+                None => actual.plus(RowCounters { entries: 1, sum: 0 }),
             };
             if stored == Some(row_counters) {
                 continue;

@@ -27,9 +27,9 @@ pub(super) struct Leaf {
 /// Reads a length-prefixed byte string.
 fn read_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(read_varint(input)?).ok()?;
-    let (found, rest) = input.split_at_checked(length)?;
+    let (field, rest) = input.split_at_checked(length)?;
     *input = rest;
-    Some(found)
+    Some(field)
 }
 
 /// Decodes a node. Returns `None` if it is malformed or an index node.

@@ -22,6 +22,9 @@ use super::error::DbError;
 use super::{run_sled, sync};
 use crate::data_dir::{damaged_path, sync_dir};
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_store::db::copying";
+
 /// The name of the marker file in a database that must be kept after it has been replaced.
 const KEEP_MARKER: &str = "kept";
 
@@ -89,7 +92,7 @@ fn clear_staging_dir(dir: &Path, staging: &Path) -> Result<(), DbError> {
     }
     let aside = damaged_path(dir);
     fs::rename(staging, &aside).map_err(DbError::io("rename the damaged copy of", dir))?;
-    tracing::warn!(put_aside = %aside.display(), "keeping the damaged database until all data is recovered");
+    tracing::warn!(target: LOG_TARGET, put_aside = %aside.display(), "keeping the damaged database until all data is recovered");
     sync_parent(dir)
 }
 
@@ -101,7 +104,7 @@ pub(super) fn remove_damaged(dir: &Path) -> Result<(), DbError> {
         let entry = entry.map_err(DbError::io("list the parent directory of", dir))?;
         let is_ours = entry.file_name().to_string_lossy().starts_with(&prefix);
         if is_ours && entry.path().join(KEEP_MARKER).exists() {
-            tracing::info!(
+            tracing::info!(target: LOG_TARGET,
                 dir = %entry.path().display(),
                 "all data is recovered; removing the damaged database"
             );
@@ -133,14 +136,14 @@ pub(super) fn replace(
     swap(dir, staging)?;
     // NFS cannot remove a directory while a file in it is open. The next copy or start removes it.
     if let Err(error) = clear_staging_dir(dir, staging) {
-        tracing::warn!(?error, "cannot remove the replaced database yet");
+        tracing::warn!(target: LOG_TARGET, ?error, "cannot remove the replaced database yet");
     }
     Ok(new)
 }
 
 /// Replaces a database with a compacted copy. The old database stays open.
 pub(super) fn compact(dir: &Path, staging: &Path, old: &sled::Db) -> Result<SledHandle, DbError> {
-    tracing::info!(dir = %dir.display(), "compacting database");
+    tracing::info!(target: LOG_TARGET, dir = %dir.display(), "compacting database");
     replace(dir, staging, OldDbAction::Remove, |new| copy_rows(dir, old, new))
 }
 
@@ -155,7 +158,7 @@ pub(super) fn copy_rows(dir: &Path, old: &sled::Db, new: &sled::Db) -> Result<()
 
 /// Adds a row to a copy.
 pub(super) fn insert(dir: &Path, new: &sled::Db, key: &[u8], value: &[u8]) -> Result<(), DbError> {
-    write(dir, "copy", (new, key.len() + value.len()), || new.insert(key, value)).map(drop)
+    write(dir, "copy", new, key.len() + value.len(), || new.insert(key, value)).map(drop)
 }
 
 /// Marks a database to be kept or removed.

@@ -159,16 +159,16 @@ fn read_leaf(file: &File, changes: &[PageChange]) -> io::Result<Option<Leaf>> {
         match (change.kind, &mut leaf) {
             (MessageKind::Node, _) if change.crc_valid => leaf = pages::decode_leaf(&body),
             (MessageKind::Node, before) => {
-                let Some(mut found) = pages::decode_leaf(&body) else { continue };
+                let Some(mut decoded_leaf) = pages::decode_leaf(&body) else { continue };
                 let old = before.take().map(|before| before.rows).unwrap_or_default();
-                found.rows.retain(|key, stored| key == SUMMARY_KEY || is_intact(key, stored));
-                if let Some(summary) = found.rows.get_mut(SUMMARY_KEY)
+                decoded_leaf.rows.retain(|key, stored| key == SUMMARY_KEY || is_intact(key, stored));
+                if let Some(summary) = decoded_leaf.rows.get_mut(SUMMARY_KEY)
                     && !is_intact(SUMMARY_KEY, summary)
                     && let Some(old) = old.get(SUMMARY_KEY)
                 {
                     summary.clone_from(old);
                 }
-                leaf = Some(found);
+                leaf = Some(decoded_leaf);
             }
             (_, Some(current)) => {
                 let before = (!change.crc_valid).then(|| current.clone());

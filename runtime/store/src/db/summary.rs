@@ -52,21 +52,29 @@ impl DbSummary {
             return Err(damaged());
         }
         let rest = bytes.strip_prefix(MAGIC).ok_or_else(damaged)?;
-        let (found, rest) = rest.split_first_chunk::<4>().ok_or_else(damaged)?;
-        let found = u32::from_le_bytes(*found);
-        if found > FORMAT_VERSION {
-            return Err(DbError::NewerVersion { dir: dir.to_path_buf(), found, known: FORMAT_VERSION });
+        let (version, rest) = rest.split_first_chunk::<4>().ok_or_else(damaged)?;
+        let version = u32::from_le_bytes(*version);
+        if version > FORMAT_VERSION {
+            return Err(DbError::NewerVersion {
+                dir: dir.to_path_buf(),
+                found: version,
+                known: FORMAT_VERSION,
+            });
         }
         let (name_bytes, rest) = rest.split_first_chunk::<4>().ok_or_else(damaged)?;
-        let (found, numbers) =
+        let (name_bytes, numbers) =
             rest.split_at_checked(u32::from_le_bytes(*name_bytes) as usize).ok_or_else(damaged)?;
-        let found = String::from_utf8(found.to_vec()).map_err(|_| damaged())?;
-        if found != name {
-            return Err(DbError::WrongDatabase { dir: dir.to_path_buf(), expected: name.to_owned(), found });
+        let stored_name = String::from_utf8(name_bytes.to_vec()).map_err(|_| damaged())?;
+        if stored_name != name {
+            return Err(DbError::WrongDatabase {
+                dir: dir.to_path_buf(),
+                expected: name.to_owned(),
+                found: stored_name,
+            });
         }
         let (checkpoints, total) = numbers.split_first_chunk::<8>().ok_or_else(damaged)?;
         let total = RowCounters::decode(total).ok_or_else(damaged)?;
-        Ok(DbSummary { name: found, checkpoints: u64::from_le_bytes(*checkpoints), total })
+        Ok(DbSummary { name: stored_name, checkpoints: u64::from_le_bytes(*checkpoints), total })
     }
 }
 

@@ -124,7 +124,7 @@ impl SegmentCleaner {
             return None;
         }
         *self = SegmentCleaner::default();
-        state.queue(slots::set_floor(floor));
+        state.queue(slots::oldest_segment_record(floor));
         Some(floor)
     }
 }

@@ -102,7 +102,7 @@ impl WalCore {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, WalState> {
-        self.state.lock().expect("no code panics while it holds the log's state")
+        self.state.lock().expect("the WAL state lock is poisoned")
     }
 
     /// Blocks the writer until `records` are queued, the log is closing, or the timeout expires.
@@ -113,8 +113,7 @@ impl WalCore {
         timeout: Duration,
     ) -> MutexGuard<'a, WalState> {
         state.wake_at = records;
-        let (mut state, _) =
-            self.wake.wait_timeout(state, timeout).expect("no code panics while it holds the log's state");
+        let (mut state, _) = self.wake.wait_timeout(state, timeout).expect("the WAL state lock is poisoned");
         // While awake, the writer checks the queue itself.
         state.wake_at = usize::MAX;
         state

@@ -74,7 +74,7 @@ pub enum WalError {
         /// The first index of the log.
         first: u64,
     },
-    /// Slots from [`super::SLOT_RESERVED`] up are reserved for the log itself.
+    /// Slots from [`super::FIRST_RESERVED_SLOT`] up are reserved for the log itself.
     #[error("register slot {slot:#x} is reserved")]
     ReservedSlot { slot: u64 },
     /// The options contradict each other.

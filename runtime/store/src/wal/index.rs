@@ -82,7 +82,7 @@ impl WalIndex {
                     changed.insert(*log, None);
                 }
                 Record::Set { slot, .. } | Record::Clear { slot } => {
-                    if *slot >= super::SLOT_RESERVED {
+                    if *slot >= super::FIRST_RESERVED_SLOT {
                         return Err(WalError::ReservedSlot { slot: *slot });
                     }
                 }
@@ -315,7 +315,7 @@ impl WalIndex {
     pub(crate) fn find(&self, log: LogId, range: Range<u64>, bytes_max: usize) -> Vec<(u64, EntrySource)> {
         let Some(entries) = self.logs.get(&log.0) else { return Vec::new() };
         let range = range.start.max(entries.base() + 1)..range.end.min(entries.last() + 1);
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let (mut sources, mut bytes) = (Vec::new(), 0);
         for index in range {
             let (entry, entry_bytes) = match (entries.cached(index), entries.location(index)) {
                 (Some(payload), _) => (EntrySource::Memory(payload.clone()), payload.len()),
@@ -325,12 +325,12 @@ impl WalIndex {
                 _ => break,
             };
             bytes += entry_bytes;
-            if bytes > bytes_max && !found.is_empty() {
+            if bytes > bytes_max && !sources.is_empty() {
                 break;
             }
-            found.push((index, entry));
+            sources.push((index, entry));
         }
-        found
+        sources
     }
 
     pub(crate) fn first(&self, log: LogId) -> Option<u64> {

@@ -62,13 +62,13 @@ pub enum Record {
     Drop { log: LogId },
     /// Sets a small durable register.
     Set {
-        /// Must be below [`super::SLOT_RESERVED`].
+        /// Must be below [`super::FIRST_RESERVED_SLOT`].
         slot: u64,
         value: Bytes,
     },
     /// Deletes a register.
     Clear {
-        /// Must be below [`super::SLOT_RESERVED`].
+        /// Must be below [`super::FIRST_RESERVED_SLOT`].
         slot: u64,
     },
 }

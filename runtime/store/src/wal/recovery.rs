@@ -74,7 +74,7 @@ pub(crate) fn recover(dir: &Path) -> Result<Option<RecoveredLog>, WalError> {
             return Err(segment.damaged(end, format!("batch {} failed verification", replay.next_sequence)));
         }
     }
-    let floor = slots::floor(&replay.index);
+    let floor = slots::oldest_segment(&replay.index);
     if let Some(number) = (floor..first).find(|number| !numbers.contains(number)) {
         return Err(missing(dir, number));
     }
@@ -220,7 +220,7 @@ fn repair_tail(
         debug_assert_ne!(u32_at(&batch.bytes, 0), 0, "a batch starts with its magic number");
         segment.file.write_all_at(&batch.bytes, batch.offset).map_err(&write)?;
     }
-    let torn = usize::try_from(torn_bytes).expect("a tear is smaller than its segment");
+    let torn = usize::try_from(torn_bytes).expect("a torn tail is smaller than its segment");
     segment.file.write_all_at(&vec![0; torn], end).map_err(&write)?;
     segment.file.sync_data().map_err(WalError::failed("fdatasync of", &segment.path))?;
     if end + FRAME_HEADER_BYTES as u64 <= segment.header.file_bytes && next_sequence > 1 {

@@ -13,11 +13,11 @@ async fn wait_for_segments(wal: &Wal, dir: &Path, segments: usize) {
     let deadline = Instant::now() + Duration::from_secs(20);
     let mut progress = wal.progress();
     loop {
-        let found = segment_files(dir).len();
-        if found <= segments {
+        let actual = segment_files(dir).len();
+        if actual <= segments {
             return;
         }
-        assert!(Instant::now() < deadline, "{found} segments: {:?}", wal.stats());
+        assert!(Instant::now() < deadline, "{actual} segments: {:?}", wal.stats());
         let _ = tokio::time::timeout(Duration::from_millis(5), progress.changed()).await;
     }
 }

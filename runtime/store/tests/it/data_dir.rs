@@ -26,7 +26,7 @@ fn write_private_replaces_and_restricts_file() {
     assert_eq!(fs::read(&path).unwrap(), b"second");
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     let names: Vec<_> = fs::read_dir(data.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
-    assert_eq!(names.len(), 2, "a draft is left: {names:?}");
+    assert_eq!(names.len(), 2, "a temporary file remains: {names:?}");
     assert_eq!(fs::metadata(data.path()).unwrap().permissions().mode() & 0o777, 0o700);
 }
 

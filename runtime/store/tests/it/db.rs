@@ -147,7 +147,7 @@ fn bit_flips_are_reported_or_harmless() {
         })
         .collect();
     good.restore(&copy);
-    assert_eq!(read_all(&open(&copy).1), expected, "the copy is good before it is harmed");
+    assert_eq!(read_all(&open(&copy).1), expected, "the copy must be valid before it is corrupted");
     let (mut reported, mut harmless) = (0, 0);
     let started = Instant::now();
     silence_sled();
@@ -222,8 +222,8 @@ fn space_is_preallocated_only_when_needed() {
     let (db, table) = open(&dir.path().join("raft.db"));
     let file = dir.path().join("raft.db/db");
     let preallocated = || {
-        let found = fs::metadata(&file).unwrap();
-        (found.blocks() * 512).saturating_sub(found.len())
+        let metadata = fs::metadata(&file).unwrap();
+        (metadata.blocks() * 512).saturating_sub(metadata.len())
     };
     db.reserve_space(&space, RESERVE_BYTES).unwrap();
     let (reserved, end) = (preallocated(), fs::metadata(&file).unwrap().len());
@@ -302,6 +302,6 @@ fn small_segments_are_migrated() {
         let (db, table) = open(&small);
         assert_eq!((db.checkpoints(), read_all(&table)), (checkpoints, expected.clone()));
         assert_eq!(blob_count(&small), 0);
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "nothing is left of the old one");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "the old database must be removed");
     }
 }

@@ -107,9 +107,9 @@ fn bit_flip_damages_only_its_page() {
         let damaged = damaged(&opened);
         // A page can span the end of one group and the start of the next.
         assert!(damaged.len() <= 2, "byte {at}: {damaged:?}");
-        let found = read_all(&opened.db);
+        let actual = read_all(&opened.db);
         for (group, rows) in written.iter().filter(|(group, _)| !damaged.contains(group)) {
-            assert_eq!(found.get(group), Some(rows), "byte {at}, group {group}");
+            assert_eq!(actual.get(group), Some(rows), "byte {at}, group {group}");
         }
         if damaged.is_empty() {
             harmless += 1
@@ -153,7 +153,7 @@ fn damaged_file_is_preserved() {
     drop(open(&dir, checkpoints));
     let copies = damaged_copies(&dir);
     assert_eq!(copies.len(), 1);
-    assert!(fs::read(copies[0].join(FILE)).unwrap() == bytes, "it is as it was found");
+    assert!(fs::read(copies[0].join(FILE)).unwrap() == bytes, "the database must be unchanged");
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn open_compacts_garbage() {
     assert!(after < 16 << 20, "{after} bytes are left of {before}");
     assert_eq!(opened.db.checkpoints(), checkpoints);
     assert_eq!(read_all(&opened.db)[&1].values().collect::<Vec<_>>(), ["left"]);
-    assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 1, "nothing is left beside it");
+    assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 1, "no other files may remain");
 }
 
 #[derive(Clone, Debug)]

@@ -96,13 +96,13 @@ impl DiskImage {
 
 /// Returns the start and end offsets of a segment's batches, following the documented format.
 pub(crate) fn batches(segment: &[u8]) -> Vec<(usize, usize)> {
-    let (mut at, mut found) = (4096, Vec::new());
+    let (mut at, mut frames) = (4096, Vec::new());
     while segment.len() >= at + 32 && &segment[at..at + 3] == b"SLb" {
         let body = u32::from_le_bytes(segment[at + 16..at + 20].try_into().unwrap()) as usize;
-        found.push((at, at + 32 + body));
+        frames.push((at, at + 32 + body));
         at += 32 + body;
     }
-    found
+    frames
 }
 
 pub(crate) fn segment_files(dir: &Path) -> Vec<PathBuf> {

@@ -36,7 +36,7 @@ fn steps() -> impl Strategy<Value = Vec<WalOp>> {
 }
 
 /// Builds a record that is valid for the model, and applies it to the model.
-fn next_record(model: &mut WalContent, (kind, key, size): (u8, u8, u16), count: u64) -> Record {
+fn next_record(model: &mut WalContent, kind: u8, key: u8, size: u16, count: u64) -> Record {
     let (log, slot) = (LogId(u64::from(key)), u64::from(key));
     let payload = Bytes::from([&count.to_le_bytes()[..], &vec![key; usize::from(size)]].concat());
     match (kind, model.logs.get_mut(&log.0)) {
@@ -90,10 +90,10 @@ async fn run(steps: Vec<WalOp>) -> usize {
     let mut start = DiskImage(BTreeMap::new());
     let mut states = vec![model.clone()];
     for step in steps {
-        if let WalOp::Submit(wanted) = step {
-            let records = wanted.into_iter().map(|wanted| {
+        if let WalOp::Submit(specs) = step {
+            let records = specs.into_iter().map(|(kind, key, size)| {
                 count += 1;
-                next_record(&mut model, wanted, count)
+                next_record(&mut model, kind, key, size, count)
             });
             let _ = wal.submit(records.collect()).await.unwrap();
             states.push(model.clone());
@@ -124,8 +124,8 @@ async fn run(steps: Vec<WalOp>) -> usize {
                 if let Some((cut, _)) = frames.get(keep) {
                     segment[*cut..].fill(0);
                 }
-                let found = read_back(&copy, &torn).unwrap();
-                assert!(states.contains(&found), "a torn log is the log as it once was");
+                let actual = read_back(&copy, &torn).unwrap();
+                assert!(states.contains(&actual), "a torn log must recover to an earlier state");
             }
             _ => {}
         }

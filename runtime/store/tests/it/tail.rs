@@ -50,14 +50,14 @@ async fn torn_tail_truncated_at_every_byte() {
             segment[end..end + 64].fill(0);
             segment[range].fill(0);
             let complete = segment[start..end] == intact.last_segment()[start..end];
-            let found = read_back(&copy, &torn).unwrap();
-            assert_eq!(&found, if complete { after } else { before }, "{name} {cut}");
+            let actual = read_back(&copy, &torn).unwrap();
+            assert_eq!(&actual, if complete { after } else { before }, "{name} {cut}");
             // The truncation persists, and the log accepts new writes.
             let (wal, recovery) = open(&copy);
             assert_eq!(recovery.torn_bytes, 0);
             wal.submit(vec![set(4, "on")]).await.unwrap().durable().await.unwrap();
             drop(wal);
-            let mut expected = found;
+            let mut expected = actual;
             expected.registers.insert(4, "on".into());
             assert_eq!(content(&open(&copy).0).unwrap(), expected);
         }
@@ -77,16 +77,16 @@ async fn corruption_reports_file_and_offset() {
         flipped.last_segment()[at] ^= 1 << (at % 8);
         let before = flipped.clone();
         match read_back(&copy, &flipped) {
-            Ok(found) => {
-                assert!(at >= end, "byte {at} was damaged and nobody saw it");
-                assert_eq!(found, states[3], "byte {at}");
+            Ok(actual) => {
+                assert!(at >= end, "damage to byte {at} was not detected");
+                assert_eq!(actual, states[3], "byte {at}");
             }
             Err(WalError::Damaged { file, offset, .. }) => {
                 assert!(at < end, "byte {at} holds nothing");
                 assert_eq!(file, segment_files(&copy)[0]);
                 let frame = frames.iter().find(|(start, end)| (*start..*end).contains(&at));
                 assert!(frame.map_or(offset < 64, |(start, _)| offset == *start as u64), "{at}: {offset}");
-                assert_eq!(DiskImage::capture(&copy), before, "a refused log is left as it was");
+                assert_eq!(DiskImage::capture(&copy), before, "a rejected log must be unchanged");
             }
             Err(other) => panic!("byte {at}: {other}"),
         }

@@ -69,7 +69,7 @@ async fn invalid_submission_changes_nothing() {
     assert!(matches!(rejection, WalError::TruncateBelowFirst { from: 4, first: 5, .. }), "{rejection}");
     let rejection = wal.submit(vec![append(1, 0, "index 0")]).await.unwrap_err();
     assert!(matches!(rejection, WalError::OutOfOrder { .. }), "{rejection}");
-    let rejection = wal.submit(vec![set(shardloom_store::wal::SLOT_RESERVED, "x")]).await.unwrap_err();
+    let rejection = wal.submit(vec![set(shardloom_store::wal::FIRST_RESERVED_SLOT, "x")]).await.unwrap_err();
     assert!(matches!(rejection, WalError::ReservedSlot { .. }), "{rejection}");
     let rejection = wal.submit(vec![set(1, vec![0; 20 << 10])]).await.unwrap_err();
     assert!(matches!(rejection, WalError::TooLarge { bytes_max: 16384, .. }), "{rejection}");

@@ -1,6 +1,6 @@
 //! Sets the transport's certificate, and replaces connections when it changes.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -69,7 +69,7 @@ impl PeerNet {
     pub async fn renew_links(&self) -> Result<(), TransportError> {
         let member = self.member()?;
         let peers: Vec<Arc<RemotePeer>> = {
-            let peers = self.inner.peers.read().unwrap_or_else(PoisonError::into_inner);
+            let peers = self.inner.peers.read();
             peers.values().cloned().collect()
         };
         let renewed = join_all(peers.iter().map(|peer| self.renew_link(&member, peer))).await;
@@ -98,7 +98,7 @@ impl PeerNet {
         if node == member.node {
             return Some(member.fingerprint);
         }
-        let peers = self.inner.peers.read().unwrap_or_else(PoisonError::into_inner);
+        let peers = self.inner.peers.read();
         peer_chain(&peers.get(&node)?.connection()?)?.first().map(certificate_fingerprint)
     }
 }

@@ -178,7 +178,7 @@ async fn respond(
             return Ok(response
                 .header("content-type", "text/event-stream")
                 .body(body)
-                .expect("it is a response"));
+                .expect("the response is valid"));
         }
     };
     Ok(response.expect("what scripts say makes a response").map(Either::Left))

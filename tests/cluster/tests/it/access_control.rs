@@ -81,8 +81,11 @@ fn unauthorized_response_points_to_login() {
             cluster.request(0, "GET", "/w/shop/mcp").header("origin", "https://app.example").send()?;
         check_rejected(&rejected, 401, "unauthenticated")?;
         let challenge = rejected.header("www-authenticate");
-        let metadata_url =
-            challenge.split("resource_metadata=\"").nth(1).context("no place")?.trim_end_matches('"');
+        let metadata_url = challenge
+            .split("resource_metadata=\"")
+            .nth(1)
+            .context("the challenge has no metadata URL")?
+            .trim_end_matches('"');
         let well_known = cluster.url(0, "/.well-known/oauth-protected-resource/w/shop/mcp");
         ensure!(metadata_url == well_known, "{challenge}");
         ensure!(rejected.header("access-control-allow-origin") == "https://app.example", "{rejected:?}");
@@ -91,7 +94,8 @@ fn unauthorized_response_points_to_login() {
             "{rejected:?}"
         );
 
-        let path = metadata_url.strip_prefix(&cluster.url(0, "")).context("it is elsewhere")?;
+        let path =
+            metadata_url.strip_prefix(&cluster.url(0, "")).context("the metadata URL is not on this node")?;
         let login: Value = cluster.request(0, "GET", path).send()?.ensure_ok()?.json()?;
         ensure!(login["resource"] == cluster.url(0, "/w/shop/mcp"), "{login}");
         ensure!(login["authorization_servers"][0] == "https://login.example", "{login}");
@@ -116,7 +120,7 @@ fn tokens_enforce_workload_scope_and_expiry() {
         };
         let token = create("ci", &["--workload", "preview-*", "--expires-in", "90d"])?;
         let listed = cluster.cli(&["token", "list"])?;
-        let row = listed.lines().find(|row| row.starts_with("ci ")).context("it is not listed")?;
+        let row = listed.lines().find(|row| row.starts_with("ci ")).context("the token is not listed")?;
         ensure!(row.contains("preview-* shop") && row.trim_end().ends_with('Z'), "{row}");
 
         let run_as_ci = |args: &[&str]| -> Result<String> {
@@ -144,7 +148,7 @@ fn tokens_enforce_workload_scope_and_expiry() {
         let followed = follow.timeout(WAIT_MAX).send();
         ensure!(
             followed.is_err() && started.elapsed() < WAIT_MAX,
-            "it is not broken off with the token: {followed:?}"
+            "the feed was not closed when its token became invalid: {followed:?}"
         );
         check_rejected(&cluster.request(0, "GET", "/v1/me").token(&brief).send()?, 401, "unauthenticated")?;
         let listed = cluster.cli(&["token", "list"])?;

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use shardloom_harness::clients::run_clients_during;
 use shardloom_harness::cluster::{Cluster, check};
 use shardloom_harness::http::HttpClient;
 use shardloom_harness::http::call_path;
@@ -94,39 +94,29 @@ fn backup_under_load(
     before: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<Vec<(u64, u64)>> {
     let counters: Vec<ClientCounters> = (0..CLIENTS).map(|_| ClientCounters::default()).collect();
-    let done = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let clients: Vec<_> = counters
-            .iter()
-            .enumerate()
-            .map(|(number, counters)| {
-                let done = &done;
-                scope.spawn(move || run_client(urls, number, counters, done))
-            })
-            .collect();
-        let wait_for_transfers = |count: u64| {
-            let initial = read_counters(&counters, |counters| &counters.transfers);
-            until("every client to go on", WAIT_MAX, || {
-                let now = read_counters(&counters, |counters| &counters.transfers);
-                ensure!(initial.iter().zip(now).all(|(initial, now)| now >= initial + count), "not yet");
-                Ok(())
-            })
-        };
-        let result = (|| {
-            wait_for_transfers(20)?;
-            before(cluster)?;
-            let least = read_counters(&counters, |counters| &counters.acknowledged);
-            cluster.cli(&["backup", &to.display().to_string()])?;
-            let most = read_counters(&counters, |counters| &counters.attempted);
-            wait_for_transfers(20)?;
-            Ok(least.into_iter().zip(most).collect())
-        })();
-        done.store(true, Ordering::Relaxed);
-        for client in clients {
-            client.join().map_err(|_| anyhow!("a client panicked"))??;
-        }
-        result
-    })
+    let wait_for_transfers = |count: u64| {
+        let initial = read_counters(&counters, |counters| &counters.transfers);
+        until("every client to make progress", WAIT_MAX, || {
+            let now = read_counters(&counters, |counters| &counters.transfers);
+            ensure!(
+                initial.iter().zip(now).all(|(initial, now)| now >= initial + count),
+                "a client has made too few calls"
+            );
+            Ok(())
+        })
+    };
+    let back_up = || {
+        wait_for_transfers(20)?;
+        before(cluster)?;
+        let least = read_counters(&counters, |counters| &counters.acknowledged);
+        cluster.cli(&["backup", &to.display().to_string()])?;
+        let most = read_counters(&counters, |counters| &counters.attempted);
+        wait_for_transfers(20)?;
+        Ok(least.into_iter().zip(most).collect())
+    };
+    let client = |number, done: &AtomicBool| run_client(urls, number, &counters[number], done);
+    let (bounds, _) = run_clients_during(0..CLIENTS, client, back_up)?;
+    Ok(bounds)
 }
 
 /// Checks that each shard was saved as a consistent snapshot, with each count within `bounds`.
@@ -138,7 +128,7 @@ fn check_restored(cluster: &Cluster, bounds: &[(u64, u64)]) -> Result<()> {
         let in_range = (*least..=*most).contains(&found);
         ensure!(
             in_range,
-            "client {number} has {found}: {least} were acknowledged before, {most} attempted until then"
+            "client {number} has {found}, expected between {least} (acknowledged) and {most} (attempted)"
         );
         let reply =
             cluster.call(number % 3, "bank", &format!("tenant-{number}"), "balances", b"")?.ensure_ok()?;
@@ -148,7 +138,7 @@ fn check_restored(cluster: &Cluster, bounds: &[(u64, u64)]) -> Result<()> {
     }
     for row in 0..LARGE_ROWS {
         let reply = cluster.call(1, "kv", &format!("large-{row}"), "get", b"")?.ensure_ok()?;
-        ensure!(reply.body == large_value(row), "large row {row} is another");
+        ensure!(reply.body == large_value(row), "large row {row} differs");
     }
     Ok(())
 }
@@ -158,7 +148,7 @@ pub(crate) fn check_cli_fails(cluster: &Cluster, args: &[&str], expected: &str) 
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(
         !output.status.success() && stderr.contains(expected),
-        "{args:?} was not refused with {expected:?}: {stderr}"
+        "{args:?} was not rejected with {expected:?}: {stderr}"
     );
     Ok(())
 }
@@ -171,7 +161,7 @@ fn backup_under_load_restores_elsewhere() {
             let path = call_path("counter", "once", "add");
             cluster.request(0, "POST", &path).header("idempotency-key", "k").body("5").send()?.ensure_ok()
         };
-        ensure!(once(cluster)?.text() == "5", "the first call counts");
+        ensure!(once(cluster)?.text() == "5", "the first call had no effect");
         let directory = cluster.directory().join("backup");
         let urls: Vec<String> = (0..3).map(|node| cluster.url(node, "")).collect();
         let bounds = backup_under_load(cluster, &urls, &directory, |_| Ok(()))?;
@@ -190,12 +180,9 @@ fn backup_under_load_restores_elsewhere() {
             std::fs::write(&shard, original)?;
             other.cli(&["restore", &backup_path])?;
             check_restored(other, &bounds)?;
-            ensure!(
-                once(other)?.text() == "5",
-                "a call under an idempotency key is known after a restore, too"
-            );
+            ensure!(once(other)?.text() == "5", "the idempotency key did not survive the restore");
             let total = other.call(1, "counter", "once", "get", b"")?.ensure_ok()?.text();
-            ensure!(total == "5", "it was counted again: {total}");
+            ensure!(total == "5", "the call was executed again: {total}");
             let workloads: Value = other.admin(0, "GET", "/v1/workloads").send()?.ensure_ok()?.json()?;
             ensure!(workloads[0]["limits"]["state_bytes"] == 1_000_000, "{workloads}");
             ensure!(workloads[0]["config"]["currency"] == "EUR", "{workloads}");
@@ -205,7 +192,7 @@ fn backup_under_load_restores_elsewhere() {
             other.call(0, "counter", "once", "add", b"1")?.ensure_ok()?;
             check_cli_fails(other, &["restore", &backup_path], "differs from the backup")?;
             let total = other.call(1, "counter", "once", "get", b"")?.ensure_ok()?.text();
-            ensure!(total == "6", "the second restore has overwritten something: {total}");
+            ensure!(total == "6", "the second restore overwrote data: {total}");
             Ok(())
         });
         check(Ok(ClusterOptions { shards: 8, nodes: 1, ..options()? }), |small| {
@@ -220,7 +207,7 @@ fn backup_survives_owner_crash() {
     check(options(), |cluster| {
         prepare(cluster)?;
         let leader = cluster.leader()?;
-        let victim = (0..3).find(|node| *node != leader).context("all nodes lead")?;
+        let victim = (0..3).find(|node| *node != leader).context("no follower")?;
         let directory = cluster.directory().join("backup");
         let survivors: Vec<String> =
             (0..3).filter(|node| *node != victim).map(|node| cluster.url(node, "")).collect();
@@ -252,7 +239,7 @@ fn add(cluster: &Cluster, workload: &str, count: &str) -> Result<()> {
 fn check_counts(cluster: &Cluster, workload: &str, expected: &str) -> Result<()> {
     for key in KEYS {
         let found = cluster.call(0, workload, key, "get", b"")?.ensure_ok()?.text();
-        ensure!(found == expected, "{workload} has {found} for {key}, not {expected}");
+        ensure!(found == expected, "{workload} has {found} for {key}, expected {expected}");
     }
     Ok(())
 }
@@ -305,8 +292,8 @@ fn interrupted_restore_resumes_or_aborts() {
         };
         let interrupt = |cluster: &Cluster, backup: &str| {
             let mut process = cluster.cli_command(&["restore", backup])?.spawn()?;
-            until("a restore to be under way", WAIT_MAX, || {
-                ensure!(!in_progress(cluster)?.is_null(), "not yet");
+            until("the restore to start", WAIT_MAX, || {
+                ensure!(!in_progress(cluster)?.is_null(), "a client has made too few calls");
                 Ok(())
             })?;
             process.kill()?;
@@ -314,9 +301,11 @@ fn interrupted_restore_resumes_or_aborts() {
             Ok::<_, anyhow::Error>(())
         };
         interrupt(cluster, &monday)?;
-        ensure!(!in_progress(cluster)?.is_null(), "it has ended before it was interrupted");
-        let deployed =
-            cluster.deploy("counter", "other", &[]).err().context("it is deployed over half a state")?;
+        ensure!(!in_progress(cluster)?.is_null(), "the restore finished before it was interrupted");
+        let deployed = cluster
+            .deploy("counter", "other", &[])
+            .err()
+            .context("a deploy over a partly restored state succeeded")?;
         ensure!(format!("{deployed:#}").contains("a backup is being restored"), "{deployed:#}");
         check_cli_fails(cluster, &["restore", &tuesday], "another backup is being restored")?;
         let third = cluster.directory().join("third").display().to_string();
@@ -328,18 +317,18 @@ fn interrupted_restore_resumes_or_aborts() {
         }
         interrupt(cluster, &monday)?;
         cluster.cli(&["restore", "--give-up"])?;
-        ensure!(in_progress(cluster)?.is_null(), "it is not given up");
+        ensure!(in_progress(cluster)?.is_null(), "the restore was not aborted");
         // Two concurrent restores both succeed, although one of them is late.
         let mut both =
             [cluster.cli_command(&["restore", &tuesday])?, cluster.cli_command(&["restore", &tuesday])?];
         let both = both.each_mut().map(|command| command.spawn());
         for process in both {
-            ensure!(process?.wait()?.success(), "one of two restores at once has failed");
+            ensure!(process?.wait()?.success(), "one of two concurrent restores failed");
         }
         check_counts(cluster, "counter", "3")?;
         for row in 0..LARGE_ROWS {
             let found = cluster.call(0, "kv", &format!("large-{row}"), "get", b"")?.ensure_ok()?;
-            ensure!(found.body == large_value(row), "large row {row} is another");
+            ensure!(found.body == large_value(row), "large row {row} differs");
         }
         Ok(())
     });
@@ -357,13 +346,16 @@ fn backup_excludes_concurrently_deleted_state() {
         add(cluster, "counter", "2")?;
         let backup = cluster.directory().join("backup");
         let mut process = cluster.cli_command(&["backup", &backup.display().to_string()])?.spawn()?;
-        until("some shard to be saved", WAIT_MAX, || {
-            ensure!(std::fs::read_dir(backup.join("shards"))?.next().is_some(), "not yet");
+        until("a shard to be saved", WAIT_MAX, || {
+            ensure!(
+                std::fs::read_dir(backup.join("shards"))?.next().is_some(),
+                "a client has made too few calls"
+            );
             Ok(())
         })?;
         cluster.cli(&["undeploy", "counter", "--delete-state"])?;
         cluster.deploy("counter", "counter", &[])?;
-        ensure!(process.wait()?.success(), "the backup has failed");
+        ensure!(process.wait()?.success(), "the backup failed");
         check(options(), |other| {
             other.cli(&["restore", &backup.display().to_string()])?;
             // The backup may have listed the workloads while `counter` was undeployed.
@@ -414,7 +406,7 @@ fn backup_includes_full_cluster_configuration() {
         check(labelled(), |other| {
             other.cli(&["restore", &backup])?;
             let after = configuration(other)?;
-            ensure!(after == before, "{after:#?} is not {before:#?}");
+            ensure!(after == before, "got {after:#?}, expected {before:#?}");
             let again = back_up(other, "again")?;
             let saved = |backup: &str| {
                 let text = std::fs::read_to_string(Path::new(backup).join("manifest.json"))?;
@@ -422,9 +414,14 @@ fn backup_includes_full_cluster_configuration() {
                 let parts = ["workloads", "undeployed", "settings", "built_in_weigher", "components"];
                 Ok::<_, anyhow::Error>(parts.map(|part| manifest[part].clone()))
             };
-            ensure!(saved(&again)? == saved(&backup)?, "a backup of what was restored holds something else");
-            let moved =
-                other.deploy("counter", "left", &[]).err().context("its keys are looked for elsewhere")?;
+            ensure!(
+                saved(&again)? == saved(&backup)?,
+                "a backup of the restored cluster differs from the original"
+            );
+            let moved = other
+                .deploy("counter", "left", &[])
+                .err()
+                .context("a deploy with a different key mapping succeeded")?;
             ensure!(format!("{moved:#}").contains("has state on"), "{moved:#}");
             other.deploy("counter", "left", &with_function)?;
             check_counts(other, "left", "5")?;

@@ -15,7 +15,7 @@ const KEYS: usize = 20;
 /// Runs `shardloom bench` against the counter guest. Each call adds 1.
 fn bench(cluster: &Cluster, args: &[&str]) -> Result<Value> {
     let printed = cluster.cli(&bench_args(args))?;
-    serde_json::from_str(&printed).context("what was printed is no JSON")
+    serde_json::from_str(&printed).context("the output is not JSON")
 }
 
 fn bench_args<'a>(args: &[&'a str]) -> Vec<&'a str> {
@@ -45,7 +45,7 @@ fn guest_total(cluster: &Cluster) -> Result<u64> {
 }
 
 fn number(value: &Value, name: &str) -> Result<u64> {
-    value[name].as_u64().with_context(|| format!("{name} is no number in {value}"))
+    value[name].as_u64().with_context(|| format!("{name} is not a number in {value}"))
 }
 
 /// Sums one field over all lanes.
@@ -109,8 +109,8 @@ fn wait_for_report(mut child: Child) -> Result<Value> {
     let mut printed = String::new();
     child.stdout.take().context("no standard output")?.read_to_string(&mut printed)?;
     let status = child.wait()?;
-    ensure!(status.success(), "the command ended with {status}: {printed}");
-    serde_json::from_str(&printed).context("what was printed is no JSON")
+    ensure!(status.success(), "the command exited with {status}: {printed}");
+    serde_json::from_str(&printed).context("the output is not JSON")
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn reported_calls_match_guest_count() {
         check_breakdowns(&closed)?;
         ensure!(guest_total(cluster)? == calls, "{calls} were reported, {} counted", guest_total(cluster)?);
         let lane = &closed["lanes"][0];
-        ensure!(lane["nodes"].as_array().map(Vec::len) == Some(3), "not all nodes have answered: {lane:#}");
+        ensure!(lane["nodes"].as_array().map(Vec::len) == Some(3), "not all nodes replied: {lane:#}");
         ensure!(number(&lane["latency_us"], "p50")? > 0, "{lane:#}");
 
         // 300 calls per lane, regardless of latency.
@@ -133,11 +133,14 @@ fn reported_calls_match_guest_count() {
         calls += successful_calls(&open)?;
         check_breakdowns(&open)?;
         ensure!(guest_total(cluster)? == calls, "{calls} were reported, {} counted", guest_total(cluster)?);
-        ensure!(sum(&open, "ok")? + sum(&open, "not_started")? == 600, "not 100 a second: {open:#}");
+        ensure!(
+            sum(&open, "ok")? + sum(&open, "not_started")? == 600,
+            "the rate was not 100 calls per second: {open:#}"
+        );
         let owner = &open["lanes"][0];
         ensure!(
             number(owner, "direct")? == number(owner, "ok")?,
-            "owners were not asked directly: {owner:#}"
+            "calls did not go directly to their owners: {owner:#}"
         );
         let one = &open["lanes"][1];
         ensure!(number(one, "direct")? < number(one, "ok")?, "one node owns everything: {one:#}");
@@ -165,12 +168,12 @@ fn reports_failures_when_node_dies() {
             };
             let (ok, failed, unknown) =
                 (number(lane, "ok")?, number(lane, "failed")?, failures_with("unknown"));
-            ensure!(failed > 0 && failures_with("no") > 0, "through {through} nothing failed: {lane:#}");
-            ensure!(ok > failed, "the others did not go on: {lane:#}");
+            ensure!(failed > 0 && failures_with("no") > 0, "no call through {through} failed: {lane:#}");
+            ensure!(ok > failed, "calls to the other nodes did not continue: {lane:#}");
             let counted = guest_total(cluster)? - before;
             ensure!(
                 (ok..=ok + unknown).contains(&counted),
-                "through {through} {counted} calls were counted, {ok} reported, {unknown} in doubt: {lane:#}"
+                "through {through}, {counted} calls were counted, {ok} reported and {unknown} unknown: {lane:#}"
             );
             cluster.restart(2)?;
             cluster.wait_for_members(3, shardloom_harness::cluster::READY_MAX)?;
@@ -190,7 +193,10 @@ fn interrupted_run_reports_partial_results() {
         ensure!(report["interrupted"] == true, "{report:#}");
         let calls = successful_calls(&report)?;
         ensure!(calls > 0 && guest_total(cluster)? == calls, "{calls} were reported: {report:#}");
-        ensure!(sum(&report, "not_started")? < 50, "calls count as missed that were not yet due: {report:#}");
+        ensure!(
+            sum(&report, "not_started")? < 50,
+            "calls that were not yet due were counted as missed: {report:#}"
+        );
         Ok(())
     });
 }
@@ -212,7 +218,7 @@ fn calls_http_components_by_path() {
         let read =
             ["--path", "/{key}/nothing", "--key-prefix", "none-", "--method", "GET:3", "--method", "HEAD:0"];
         let output = cluster.cli_output(&[args.as_slice(), &read].concat())?;
-        ensure!(!output.status.success(), "no call succeeded, and that was said to be well");
+        ensure!(!output.status.success(), "the command succeeded although every call failed");
         let report: Value = serde_json::from_slice(&output.stdout)?;
         let failure = &report["lanes"][0]["failures"][0];
         ensure!(failure["code"] == "status-404" && failure["executed"] == "yes", "{report:#}");

@@ -33,7 +33,7 @@ fn calls_run_only_on_owner() {
                 let reply = cluster.call(through, "words", &key, "", b"")?.ensure_ok()?;
                 witness.record(&reply)?;
                 ensure!(reply.text().trim() == round.to_string(), "{key}, round {round}: {}", reply.text());
-                let stamp = reply.owner_stamp().context("the reply does not say who answered")?;
+                let stamp = reply.owner_stamp().context("the reply has no owner stamp")?;
                 ensure!(owners.get(&stamp.shard) == Some(&stamp.node), "{stamp:?} is not the owner");
                 ensure!(!reply.header("shardloom-workload-version").is_empty(), "no version in the reply");
             }
@@ -103,12 +103,12 @@ fn huge_body_is_rejected_unread() {
         let with_length = format!("{head}content-length: {GIGABYTE}\r\n\r\n");
         let reply = raw::send(address, with_length.as_bytes(), GIGABYTE, REJECTION_MAX)?;
         ensure!(reply.status == Some(413), "{reply:?}");
-        ensure!(reply.body_bytes_sent < UNREAD_MAX, "{} bytes were taken", reply.body_bytes_sent);
+        ensure!(reply.body_bytes_sent < UNREAD_MAX, "the node accepted {} bytes", reply.body_bytes_sent);
 
         // A chunked body has no declared length, so it is rejected once it exceeds the limit.
         let chunked = format!("{head}transfer-encoding: chunked\r\n\r\n40000000\r\n");
         let reply = raw::send(address, chunked.as_bytes(), GIGABYTE, REJECTION_MAX)?;
-        ensure!(reply.body_bytes_sent < UNREAD_MAX, "{} bytes were taken", reply.body_bytes_sent);
+        ensure!(reply.body_bytes_sent < UNREAD_MAX, "the node accepted {} bytes", reply.body_bytes_sent);
         ensure!(matches!(reply.status, Some(413) | None), "{reply:?}");
         cluster.call(0, "words", "key", "", b"")?.ensure_ok()?;
         Ok(())

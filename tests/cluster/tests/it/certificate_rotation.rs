@@ -28,7 +28,7 @@ fn fingerprints(listing: &Value) -> Result<BTreeSet<String>> {
     let nodes = listing["nodes"].as_array().with_context(|| format!("no nodes: {listing}"))?;
     let texts = nodes.iter().map(|node| {
         let text =
-            node["fingerprint"].as_str().with_context(|| format!("a node that shows nothing: {node}"))?;
+            node["fingerprint"].as_str().with_context(|| format!("a node has no certificate: {node}"))?;
         Ok(text.to_owned())
     });
     texts.collect()
@@ -36,7 +36,7 @@ fn fingerprints(listing: &Value) -> Result<BTreeSet<String>> {
 
 /// Waits until no rotation is in progress and only this authority is trusted.
 fn wait_for_rotation(cluster: &mut Cluster, node: usize, authority: u64) -> Result<()> {
-    cluster.wait("the rotation to end", ROTATION_MAX, |cluster| {
+    cluster.wait("the rotation to finish", ROTATION_MAX, |cluster| {
         let listing = certificates(cluster, node)?;
         ensure!(listing["rotation"].is_null(), "{}", listing["rotation"]);
         let authorities = listing["authorities"].as_array().context("no authorities")?;
@@ -84,15 +84,18 @@ fn rotation_under_load_revokes_old_certificates() {
         ensure!(after.len() == 3 && after.is_disjoint(&before), "{before:?}, then {after:?}");
         let events = cluster.cli(&["events"])?;
         for event in ["phase introduce", "phase switch", "phase retire", "certificates-rotated"] {
-            ensure!(events.contains(event), "{event} is not among the events: {events}");
+            ensure!(events.contains(event), "{event} is missing from the events: {events}");
         }
-        ensure!(cluster.cli(&["audit"])?.contains("rotate the certificates"), "nobody did it");
+        ensure!(
+            cluster.cli(&["audit"])?.contains("rotate the certificates"),
+            "the rotation is not in the audit log"
+        );
 
         // Stop the real node, so that any peer that trusts the old certificate would accept the copy.
         cluster.kill(2)?;
         let index = cluster.add(&[])?;
-        ensure!(cluster.node(index).data_directory() == copy, "the copy is not where the node looks");
-        cluster.wait("the thief to be refused", REJECTED_MAX, |cluster| {
+        ensure!(cluster.node(index).data_directory() == copy, "the copy is not in the node's data directory");
+        cluster.wait("the stolen identity to be rejected", REJECTED_MAX, |cluster| {
             let output = cluster.node(0).log_tail() + &cluster.node(1).log_tail();
             ensure!(output.contains("rejected peer connection"), "{output}");
             ensure!(
@@ -102,7 +105,10 @@ fn rotation_under_load_revokes_old_certificates() {
         })?;
         let nodes = cluster.status(0)?.nodes;
         let id = &nodes.iter().find(|node| node.http == cluster.node(2).addresses.http.to_string());
-        ensure!(id.is_some_and(|node| node.state == NodeState::Silent), "its owner is not silent: {nodes:?}");
+        ensure!(
+            id.is_some_and(|node| node.state == NodeState::Silent),
+            "the node whose identity was stolen is not unreachable: {nodes:?}"
+        );
         if cluster.node_mut(index).check_alive().is_ok() {
             cluster.kill(index)?;
         }
@@ -125,13 +131,13 @@ fn rotation_under_load_revokes_old_certificates() {
 fn check_only_new_token_joins(cluster: &mut Cluster, old_token: &str) -> Result<()> {
     let flags = cluster.join_flags(old_token)?;
     let late = cluster.add(&flags)?;
-    cluster.wait("the old token to be refused", REJECTED_MAX, |cluster| {
+    cluster.wait("the old token to be rejected", REJECTED_MAX, |cluster| {
         let output = cluster.node(late).log_tail();
         ensure!(output.contains("create a new token"), "{output}");
         Ok(())
     })?;
     cluster.kill(late)?;
-    ensure!(cluster.status(0)?.nodes.len() == 3, "it became a member");
+    ensure!(cluster.status(0)?.nodes.len() == 3, "the node joined with the old token");
     cluster.join()?;
     cluster.wait_for_members(4, READY_MAX)?;
     cluster.wait_until_served(READY_MAX)
@@ -146,9 +152,9 @@ fn rotation_survives_crashes_and_elections() {
         cluster.kill(2)?;
         cluster.cli(&["certificates", "rotate", "--wait", "0"])?;
         let again = cluster.cli_output(&["certificates", "rotate"])?;
-        ensure!(!again.status.success(), "a second one was begun");
+        ensure!(!again.status.success(), "a second rotation was started");
         // The rotation waits for the stopped node, and reports that.
-        cluster.wait("the others to be ready", ROTATION_MAX, |cluster| {
+        cluster.wait("the other nodes to be ready", ROTATION_MAX, |cluster| {
             let rotation = &certificates(cluster, 0)?["rotation"];
             ensure!(rotation["phase"] == "introduce" && rotation["confirmed"] == 2, "{rotation}");
             ensure!(rotation["waits_for"][0]["id"] == id.as_str(), "{rotation}");

@@ -37,7 +37,7 @@ fn first_stderr_line(mut command: Command) -> Result<String> {
     let took = started.elapsed();
     child.kill()?;
     child.wait()?;
-    line.with_context(|| format!("{command:?} said nothing for {took:?}"))
+    line.with_context(|| format!("{command:?} printed nothing for {took:?}"))
 }
 
 /// Runs a command in a pseudo-terminal with `typed` as input. Returns whether it succeeded, and its output.
@@ -53,7 +53,8 @@ fn at_terminal(cluster: &Cluster, args: &[&str], typed: &str) -> Result<(bool, S
         };
     }
     command.args(["-qec", &line.join(" "), "/dev/null"]);
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("script")?;
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("cannot start `script`")?;
     child.stdin.take().context("no standard input")?.write_all(typed.as_bytes())?;
     let output = child.wait_with_output()?;
     Ok((output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned()))
@@ -100,8 +101,8 @@ fn waiting_command_explains_why_promptly() {
 
         cluster.kill(leader)?;
         cluster.kill(frozen)?;
-        until("the node to see that nobody leads", WAIT_MAX, || {
-            ensure!(cluster.status(survivor)?.leader.is_none(), "somebody leads");
+        until("the node to see that there is no leader", WAIT_MAX, || {
+            ensure!(cluster.status(survivor)?.leader.is_none(), "there is still a leader");
             Ok(())
         })?;
         let guest = artefacts::guest("counter")?.display().to_string();
@@ -124,7 +125,7 @@ fn logs_names_unreachable_node() {
         cluster.kill(gone)?;
         let output = cluster.cli_output(&["logs"])?;
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(output.status.success(), "the others answer: {stderr}");
+        ensure!(output.status.success(), "the command failed although other nodes are up: {stderr}");
         ensure!(stderr.contains(&format!("node {id} is unreachable")), "{stderr}");
         ensure!(!stderr.contains("cannot reach any node"), "{stderr}");
 
@@ -180,10 +181,11 @@ fn event_times_survive_restart() {
         ensure!(before.iter().all(|(_, at, _)| (started..=now).contains(at)), "{started}, {now}: {before:?}");
         ensure!(
             before.iter().filter(|(.., is_latest)| !is_latest).count() > 1,
-            "nothing is known: {before:?}"
+            "too few earlier events: {before:?}"
         );
 
-        let year = &cluster.cli(&["audit"])?.lines().last().context("no audit")?.trim().to_owned();
+        let year =
+            &cluster.cli(&["audit"])?.lines().last().context("the audit log is empty")?.trim().to_owned();
         let year = year.split_whitespace().nth(1).context("no time")?[..5].to_owned();
         for args in [
             ["token", "list"].as_slice(),
@@ -200,7 +202,7 @@ fn event_times_survive_restart() {
         cluster.restart(node)?;
         cluster.wait_until_served(READY_MAX)?;
         let after = event_times(cluster, node)?;
-        ensure!(after[..before.len()] == before, "{before:?} was told, and now {after:?}");
+        ensure!(after[..before.len()] == before, "the events changed from {before:?} to {after:?}");
         Ok(())
     });
 }
@@ -223,7 +225,7 @@ fn events_report_node_outage_and_return() {
         cluster.cli(&["step-down"])?;
         cluster.restart(node)?;
         wait_for_event(cluster, "node-returned")?;
-        ensure!(wait_for_event(cluster, "node-silent")? == 1, "it was told twice");
+        ensure!(wait_for_event(cluster, "node-silent")? == 1, "the event was reported twice");
         Ok(())
     });
 }
@@ -237,11 +239,11 @@ fn risky_drain_warns_and_prompts() {
         let loss = "one more failure can stop the cluster";
         let state = |cluster: &Cluster| -> Result<NodeState> {
             let nodes = cluster.status(cluster.first_running()?)?.nodes;
-            Ok(nodes.into_iter().find(|node| node.id == id).context("it is gone")?.state)
+            Ok(nodes.into_iter().find(|node| node.id == id).context("the node is no longer a member")?.state)
         };
         let (succeeded, screen) = at_terminal(cluster, &["node", "drain", &id], "no\n")?;
         ensure!(!succeeded && screen.contains(loss) && screen.contains("nothing was changed"), "{screen}");
-        ensure!(state(cluster)? == NodeState::Live, "it is drained all the same");
+        ensure!(state(cluster)? == NodeState::Live, "the node was drained anyway");
 
         let output = cluster.cli_output(&["node", "drain", &id, "--wait", "0"])?;
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -260,7 +262,7 @@ fn deletion_warns_of_messages_and_timers() {
         for key in ["bob", "eve"] {
             cluster.cli(&["send", "accounts", key, "--method", "refuse"])?;
         }
-        cluster.wait("both messages to be given up", WAIT_MAX, |cluster| {
+        cluster.wait("both messages to be dead-lettered", WAIT_MAX, |cluster| {
             let listed = cluster.cli(&["messages", "accounts", "--given-up"])?;
             ensure!(listed.contains("bob") && listed.contains("eve"), "{listed}");
             Ok(())
@@ -284,14 +286,17 @@ fn deletion_prompts_with_state_size() {
             !succeeded && screen.contains(" B of state on ") && screen.contains("nothing was changed"),
             "{screen}"
         );
-        ensure!(cluster.call(0, "counter", "a", "get", b"")?.ensure_ok()?.text() == "5", "the state is gone");
+        ensure!(
+            cluster.call(0, "counter", "a", "get", b"")?.ensure_ok()?.text() == "5",
+            "the state was deleted"
+        );
 
         let (succeeded, screen) = at_terminal(cluster, &undeploy, "yes\n")?;
         ensure!(succeeded && screen.contains("undeployed counter and deleted"), "{screen}");
         cluster.deploy("counter", "counter", &[])?;
         ensure!(
             cluster.call(0, "counter", "a", "get", b"")?.ensure_ok()?.text() != "5",
-            "the state is there"
+            "the state was not deleted"
         );
         let (succeeded, screen) = at_terminal(cluster, &[&undeploy[..], &["--yes"]].concat(), "")?;
         ensure!(succeeded && !screen.contains("Continue?"), "{screen}");

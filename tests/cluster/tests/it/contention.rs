@@ -6,6 +6,7 @@ use std::thread;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use shardloom_harness::ClusterOptions;
+use shardloom_harness::clients::join_client;
 use shardloom_harness::cluster::{Cluster, READY_MAX, check};
 use shardloom_harness::http::HttpClient;
 use shardloom_harness::http::call_path;
@@ -40,7 +41,7 @@ fn keys_of(cluster: &Cluster, owner: usize, count: usize) -> Result<Vec<String>>
     let mut keys = Vec::new();
     for number in 0.. {
         let key = format!("k{number}");
-        let stamp = cluster.call(owner, "echo", &key, "", b"")?.owner_stamp().context("no stamp")?;
+        let stamp = cluster.call(owner, "echo", &key, "", b"")?.owner_stamp().context("no owner stamp")?;
         if stamp.node == id {
             keys.push(key);
         }
@@ -59,7 +60,7 @@ fn waiting_large_calls_block_nothing() {
         cluster.deploy("web-faulty", "waits", &flags)?;
         let (ingress, owner) = (0, 1);
         let keys = keys_of(cluster, owner, WAITING + 1)?;
-        let (free, busy) = keys.split_last().context("there are keys")?;
+        let (free, busy) = keys.split_last().context("no keys")?;
         let url = cluster.url(ingress, "/w/waits/wait");
         thread::scope(|scope| {
             for key in busy {
@@ -74,7 +75,7 @@ fn waiting_large_calls_block_nothing() {
                     request.body(vec![b'x'; LARGE_BYTES]).timeout(READY_MAX).send()
                 });
             }
-            cluster.wait("the calls to wait at the owner", READY_MAX, |cluster| {
+            cluster.wait("the calls to queue at the owner", READY_MAX, |cluster| {
                 let in_flight = calls_in_flight(cluster, owner)?;
                 ensure!(in_flight >= WAITING, "{in_flight} of {WAITING}");
                 Ok(())
@@ -125,9 +126,9 @@ fn calls_of_disconnected_clients_never_start() {
                 Ok(stream)
             };
             let clients = (0..IMPATIENT).map(|_| start_call()).collect::<Result<Vec<_>>>()?;
-            cluster.wait("the calls to wait", READY_MAX, is_busy(1 + IMPATIENT))?;
+            cluster.wait("the calls to queue", READY_MAX, is_busy(1 + IMPATIENT))?;
             drop(clients);
-            busy.join().map_err(|_| anyhow!("the client panicked"))??;
+            busy.join().map_err(|_| anyhow::anyhow!("the client panicked"))??;
             // The busy guest releases the shard when it times out, or slightly later on a loaded machine.
             let http = HttpClient::new();
             let request =
@@ -135,7 +136,7 @@ fn calls_of_disconnected_clients_never_start() {
             let done = request.body("get done").timeout(READY_MAX).send()?.ensure_ok()?.text();
             ensure!(
                 done.trim() == "none",
-                "{done} of {IMPATIENT} calls that nobody waited for were carried out by way of node {ingress}, {padding} bytes too large"
+                "{done} of {IMPATIENT} abandoned calls were executed through node {ingress}, with {padding} bytes of padding"
             );
         }
         Ok(())
@@ -158,7 +159,7 @@ fn cpu_bound_guests_do_not_starve() {
                     })
                 })
                 .collect();
-            cluster.wait("the callers to be many", READY_MAX, |cluster| {
+            cluster.wait("enough concurrent callers", READY_MAX, |cluster| {
                 let in_flight = calls_in_flight(cluster, 0)?;
                 ensure!(in_flight > 1, "{in_flight}");
                 Ok(())
@@ -166,7 +167,7 @@ fn cpu_bound_guests_do_not_starve() {
             for round in 0..30 {
                 cluster.call(round % 3, "counter", &round.to_string(), "add", b"1")?.ensure_ok()?;
             }
-            let answers = callers.into_iter().map(|caller| caller.join().map_err(|_| anyhow!("a panic"))?);
+            let answers = callers.into_iter().map(|caller| join_client(caller)?);
             answers.collect::<Result<Vec<u16>>>()
         })?;
         ensure!(statuses.iter().all(|status| *status == 200), "{statuses:?}");
@@ -188,12 +189,12 @@ fn memory_limit_evicts_without_failing_calls() {
             for round in 1..=2 {
                 for key in 0..1000 {
                     let reply = cluster.call(0, "words", &format!("k{key}"), "add", b"1")?.ensure_ok()?;
-                    ensure!(reply.text() == round.to_string(), "k{key} counts {}", reply.text());
+                    ensure!(reply.text() == round.to_string(), "k{key} has the total {}", reply.text());
                 }
             }
             let warm: u64 = cluster.metric(0, "shardloom_instances")?;
             let evicted: u64 = cluster.metric(0, "shardloom_instances_evicted_total")?;
-            ensure!(warm < 128 && evicted > 0, "{warm} instances are warm, {evicted} had to go");
+            ensure!(warm < 128 && evicted > 0, "{warm} instances are warm, {evicted} were evicted");
             Ok(())
         },
     );

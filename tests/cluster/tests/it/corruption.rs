@@ -87,7 +87,7 @@ fn intact_keys(cluster: &Cluster, node: usize) -> Result<Vec<usize>> {
                 ensure!(reply.text() == value(key), "k{key} reads {:?}", reply.text());
                 intact.push(key);
             }
-            404 => bail!("k{key} is gone"),
+            404 => bail!("k{key} is missing"),
             _ => println!("k{key}: {} {}", reply.status, reply.text()),
         }
     }
@@ -106,7 +106,7 @@ fn wait_until_flushed(cluster: &Cluster) -> Result<()> {
         put_all(cluster, 1)?;
         until(flush, READY_MAX, || {
             for (node, before) in nodes.iter().zip(&before) {
-                ensure!(rounds(*node)? > *before, "there was none on node {node}");
+                ensure!(rounds(*node)? > *before, "node {node} has not completed a round");
             }
             Ok(())
         })?;
@@ -138,13 +138,13 @@ fn corruption_on_every_replica_loses_nothing() {
         (0..3).try_for_each(|node| cluster.restart(node))?;
         cluster.wait_until_served(READY_MAX)?;
         for node in 0..3 {
-            ensure!(intact_keys(cluster, node)?.len() == KEYS, "not every value is there");
+            ensure!(intact_keys(cluster, node)?.len() == KEYS, "values are missing");
         }
         // The rebuilt replicas are durable, so any one disk can be lost.
         cluster.wait_until_settled(READY_MAX)?;
         cluster.kill(0)?;
         cluster.wait_until_served(READY_MAX)?;
-        ensure!(intact_keys(cluster, 1)?.len() == KEYS, "not every value is there without the first node");
+        ensure!(intact_keys(cluster, 1)?.len() == KEYS, "values are missing without the first node");
         Ok(())
     });
 }
@@ -158,13 +158,13 @@ fn sole_replica_corruption_affects_one_shard() {
         cluster.kill(0)?;
         flip(&cluster.node(0).data_directory(), &value(7))?;
         cluster.restart(0)?;
-        cluster.wait("the sound shards to be served", READY_MAX, |cluster| {
+        cluster.wait("the intact shards to be served", READY_MAX, |cluster| {
             let served = cluster.status(0)?.shards.served;
-            ensure!(served == 63, "{served} are");
+            ensure!(served == 63, "{served} shards are served");
             Ok(())
         })?;
         let left = intact_keys(cluster, 0)?;
-        ensure!(left.len() >= KEYS - 8 && !left.contains(&7), "{left:?} are left");
+        ensure!(left.len() >= KEYS - 8 && !left.contains(&7), "intact keys: {left:?}");
         let warnings = cluster.status(0)?.warnings;
         ensure!(warnings.iter().any(|text| text.contains("is damaged on this node's disk")), "{warnings:?}");
         let output = cluster.cli(&["repair", "shards", "--unavailable", "--accept-data-loss"])?;
@@ -173,12 +173,12 @@ fn sole_replica_corruption_affects_one_shard() {
         // The log may still have held the value.
         let is_valid = reply.status == 404 || (reply.status == 200 && reply.text() == value(7));
         ensure!(is_valid, "the damaged value reads {:?}", reply.text());
-        ensure!(count_intact_except(cluster, 7)? == KEYS - 1, "more than the damaged value is lost");
+        ensure!(count_intact_except(cluster, 7)? == KEYS - 1, "undamaged values were lost");
         cluster.call(0, "kv", "k7", "put", value(7).as_bytes())?.ensure_ok()?;
         cluster.kill(0)?;
         cluster.restart(0)?;
         cluster.wait_until_served(READY_MAX)?;
-        ensure!(intact_keys(cluster, 0)?.len() == KEYS, "not every value is there after another start");
+        ensure!(intact_keys(cluster, 0)?.len() == KEYS, "values are missing after another restart");
         Ok(())
     });
 }
@@ -204,7 +204,7 @@ fn complete_log_repairs_sole_replica() {
         flip(&cluster.node(0).data_directory(), &value(7))?;
         cluster.restart(0)?;
         cluster.wait_until_served(READY_MAX)?;
-        ensure!(intact_keys(cluster, 0)?.len() == KEYS, "not every value is there");
+        ensure!(intact_keys(cluster, 0)?.len() == KEYS, "values are missing");
         Ok(())
     });
 }
@@ -215,13 +215,16 @@ fn check_detection(cluster: &mut Cluster, id: &str, shards: usize) -> Result<boo
     let ready = wait_for_ready_or_exit(cluster, &mut exited);
     if let Some(success) = exited {
         let log = cluster.node(0).log_tail();
-        ensure!(!success, "it ended as if all were well");
-        ensure!(mentions_corruption(&log), "it ended without saying why:\n{log}");
+        ensure!(!success, "the node exited successfully despite the corruption");
+        ensure!(mentions_corruption(&log), "the node exited without reporting the corruption:\n{log}");
         return Ok(true);
     }
     ready?;
     let status = cluster.status(0)?;
-    ensure!(status.cluster_id == id && status.shards.total as usize == shards, "another cluster: {status:?}");
+    ensure!(
+        status.cluster_id == id && status.shards.total as usize == shards,
+        "the cluster ID or the shard count changed: {status:?}"
+    );
     let reply = cluster.call(0, "words", "key", "add", b"1")?;
     if reply.status == 200 {
         return Ok(false);
@@ -230,7 +233,7 @@ fn check_detection(cluster: &mut Cluster, id: &str, shards: usize) -> Result<boo
     let log = cluster.node(0).log_tail();
     ensure!(
         mentions_corruption(&reply.text()) || mentions_corruption(&log),
-        "the call failed without saying why: {}",
+        "the call failed without reporting the corruption: {}",
         reply.text()
     );
     Ok(true)
@@ -248,7 +251,7 @@ fn wait_for_ready_or_exit(cluster: &mut Cluster, exited: &mut Option<bool>) -> R
             return Ok(());
         }
         if std::time::Instant::now() > deadline {
-            bail!("neither ready nor ended: {}", cluster.node(0).log_tail());
+            bail!("the node is not ready and has not exited: {}", cluster.node(0).log_tail());
         }
     }
 }
@@ -261,6 +264,6 @@ fn mentions_corruption(text: &str) -> bool {
 /// Makes a sparse copy of a directory.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     let status = Command::new("cp").args(["-a", "--sparse=always"]).arg(from).arg(to).status()?;
-    ensure!(status.success(), "cp ended with {status}");
+    ensure!(status.success(), "cp exited with {status}");
     Ok(())
 }

@@ -24,7 +24,7 @@ fn write_file(cluster: &Cluster, name: &str, bytes: &[u8]) -> Result<PathBuf> {
 /// Runs a deploy that must fail, and returns its stderr.
 fn deploy_error(cluster: &Cluster, path: &std::path::Path) -> Result<String> {
     let output = cluster.cli_output(&["deploy", &path.display().to_string(), "--name", "bad"])?;
-    ensure!(!output.status.success(), "the deploy of {} went through", path.display());
+    ensure!(!output.status.success(), "the deploy of {} succeeded", path.display());
     Ok(String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
@@ -60,7 +60,7 @@ fn readiness_waits_for_recompilation() {
             cluster.request(0, "GET", "/readyz").send()?.ensure_ok().map(drop)
         })?;
         let ready = compiled_files(cluster)?.len();
-        ensure!(ready == guests.len(), "it is ready with {ready} of {} components", guests.len());
+        ensure!(ready == guests.len(), "the node is ready with {ready} of {} components", guests.len());
         Ok(())
     });
 }
@@ -79,7 +79,7 @@ fn invalid_components_are_rejected() {
         let component = std::fs::read(artefacts::guest("word-count")?)?;
         deploy_error(cluster, &write_file(cluster, "half.wasm", &component[..component.len() / 2])?)?;
         let stderr = deploy_error(cluster, &artefacts::guest("by-tenant")?)?;
-        ensure!(!stderr.is_empty(), "a shard function is no handler");
+        ensure!(!stderr.is_empty(), "no error for a shard function deployed as a handler");
         check_unchanged(cluster)
     });
 }
@@ -134,14 +134,17 @@ fn new_node_runs_existing_workloads() {
         let id = cluster.id_of(late)?;
         cluster.wait("the new node to run calls", Duration::from_secs(60), |cluster| {
             let shards = cluster.shards(0)?;
-            ensure!(shards.iter().any(|shard| shard.owner.as_ref() == Some(&id)), "it owns nothing");
+            ensure!(
+                shards.iter().any(|shard| shard.owner.as_ref() == Some(&id)),
+                "the new node owns no shards"
+            );
             let answered = (0..200).any(|key| {
                 let reply = cluster
                     .call(late, "words", &format!("k{key}"), "", b"")
                     .and_then(|reply| reply.ensure_ok());
                 reply.ok().and_then(|reply| reply.owner_stamp()).is_some_and(|stamp| stamp.node == id)
             });
-            ensure!(answered, "it answers nothing");
+            ensure!(answered, "the new node has served no calls");
             Ok(())
         })
     });

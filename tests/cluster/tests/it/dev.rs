@@ -61,7 +61,7 @@ impl DevProcess {
     fn run(&mut self, mut command: Command, nodes: u16) -> Result<()> {
         command.args(["--http-port", &self.port.to_string()]);
         let (out, err) = (File::create(self.file("out"))?, File::create(self.file("err"))?);
-        self.child = Some(command.stdout(out).stderr(err).spawn().context("shardloom dev")?);
+        self.child = Some(command.stdout(out).stderr(err).spawn().context("cannot start `shardloom dev`")?);
         self.wait_for("out", &format!("serves 16 shards on {nodes} node(s)"))
     }
 
@@ -78,7 +78,7 @@ impl DevProcess {
         until(&format!("{expected:?}"), READY_MAX * 2, || {
             ensure!(
                 self.read_output(name).contains(expected),
-                "it said {}{}",
+                "unexpected output: {}{}",
                 self.read_output("out"),
                 self.read_output("err")
             );
@@ -89,7 +89,7 @@ impl DevProcess {
 
     /// Fails if the process has exited.
     fn check_running(&mut self) -> Result<()> {
-        let child = self.child.as_mut().context("it was not started")?;
+        let child = self.child.as_mut().context("the process was not started")?;
         if let Some(status) = child.try_wait()? {
             let message = format!("it ended by itself ({status}): {}", self.read_output("err"));
             return Err(wait::FatalError(message).into());
@@ -98,9 +98,9 @@ impl DevProcess {
     }
 
     fn signal(&self, signal: &str) -> Result<()> {
-        let child = self.child.as_ref().context("it was not started")?;
+        let child = self.child.as_ref().context("the process was not started")?;
         let status = Command::new("kill").args([&format!("-{signal}"), &child.id().to_string()]).status()?;
-        ensure!(status.success(), "no signal {signal}");
+        ensure!(status.success(), "cannot send {signal}");
         Ok(())
     }
 
@@ -111,9 +111,11 @@ impl DevProcess {
 
     fn stop_with(&mut self, signal: &str) -> Result<()> {
         self.signal(signal)?;
-        let child = self.child.as_mut().context("it was not started")?;
-        let status = until("the end", EXIT_MAX, || child.try_wait()?.context("it still runs"))?;
-        ensure!(status.success(), "it ended with {status}: {}", self.read_output("err"));
+        let child = self.child.as_mut().context("the process was not started")?;
+        let status = until("the process to exit", EXIT_MAX, || {
+            child.try_wait()?.context("the process is still running")
+        })?;
+        ensure!(status.success(), "the process exited with {status}: {}", self.read_output("err"));
         self.child = None;
         Ok(())
     }
@@ -145,7 +147,7 @@ impl DevProcess {
 
     fn id_of(&self, index: u16) -> Result<String> {
         let id = self.ids()?.into_iter().find(|(number, _)| *number == index);
-        Ok(id.with_context(|| format!("node {index} is no member"))?.1)
+        Ok(id.with_context(|| format!("node {index} is not a member"))?.1)
     }
 
     /// Drains and removes a node, then waits until the process reports it and continues with the other nodes.
@@ -155,7 +157,7 @@ impl DevProcess {
         self.cli(&["node", "remove", &id])?;
         self.wait_for("err", &format!("node-{index} was removed from the cluster and has stopped"))?;
         self.cli(&["status", "--wait", "60"])?;
-        ensure!(self.ids()?.iter().all(|(number, _)| *number != index), "it is a member still");
+        ensure!(self.ids()?.iter().all(|(number, _)| *number != index), "the node is still a member");
         self.check_running()
     }
 }
@@ -181,13 +183,13 @@ fn ports_are_free(port: u16) -> bool {
 /// Runs a command that must fail, and returns its error.
 fn cli_error(dev: &DevProcess, args: &[&str]) -> Result<String> {
     match dev.cli(args) {
-        Ok(output) => bail!("{args:?} was taken: {output}"),
+        Ok(output) => bail!("{args:?} was accepted: {output}"),
         Err(error) => Ok(error.to_string()),
     }
 }
 
 fn check_exists(path: &Path) -> Result<()> {
-    ensure!(path.exists(), "{} is not there", path.display());
+    ensure!(path.exists(), "{} does not exist", path.display());
     Ok(())
 }
 
@@ -239,9 +241,9 @@ fn temporary_cluster_cleans_up_on_signals() -> Result<()> {
     for signal in ["TERM", "HUP"] {
         // The tests may themselves run under nohup, and children inherit ignored signals.
         dev.run(started_by("env", &["--default-signal=HUP"])?, 1)?;
-        ensure!(left()? == 1, "its directory is elsewhere");
+        ensure!(left()? == 1, "the temporary directory is not in the expected location");
         dev.stop_with(signal)?;
-        ensure!(left()? == 0, "after {signal} something is left");
+        ensure!(left()? == 0, "files remain after {signal}");
     }
     // Under nohup, the process survives SIGHUP.
     dev.run(started_by("nohup", &[])?, 1)?;

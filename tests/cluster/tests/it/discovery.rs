@@ -81,7 +81,7 @@ impl Machines {
 
     /// Waits until these machines form one serving cluster, and returns its ID.
     fn wait_for_cluster(&mut self, indices: &[usize]) -> Result<String> {
-        let result = until("one cluster", BOOTSTRAP_MAX, || {
+        let result = until("a single cluster to form", BOOTSTRAP_MAX, || {
             let mut clusters = BTreeSet::new();
             for index in indices {
                 self.nodes[*index].check_alive()?;
@@ -104,7 +104,8 @@ impl Machines {
 
 #[test]
 fn simultaneous_start_forms_one_cluster() {
-    let runs = std::env::var("SHARDLOOM_RUNS").map_or(RUNS, |runs| runs.parse().expect("a number"));
+    let runs =
+        std::env::var("SHARDLOOM_RUNS").map_or(RUNS, |runs| runs.parse().expect("the value is a number"));
     for seed in 0..runs {
         bootstrap_with_crashes(seed).unwrap_or_else(|error| panic!("seed {seed}: {error:#}"));
     }
@@ -129,14 +130,14 @@ fn bootstrap_with_crashes(seed: u64) -> Result<()> {
     let cluster = wait_until_serving(&mut machines, &others)?;
     machines.start(second)?;
     let all = machines.wait_for_cluster(&[0, 1, 2, 3, 4])?;
-    ensure!(all == cluster, "{all} and {cluster}");
+    ensure!(all == cluster, "the cluster ID is {all}, expected {cluster}");
     println!("seed {seed}: nodes {first} and {second} were killed after {moments:?} ms; one cluster");
     Ok(())
 }
 
 /// Waits until these machines serve, whether or not the stopped machine is a member.
 fn wait_until_serving(machines: &mut Machines, indices: &[usize]) -> Result<String> {
-    let result = until("a cluster without the one that is away", BOOTSTRAP_MAX, || {
+    let result = until("a cluster to form without the absent node", BOOTSTRAP_MAX, || {
         let mut clusters = BTreeSet::new();
         for index in indices {
             machines.nodes[*index].check_alive()?;

@@ -50,8 +50,11 @@ fn erase_removes_only_target_object() {
         call_text(cluster, "timed", CUSTOMER, "set", &format!("remind +3600000 add {PRIVATE}"))?;
         call_text(cluster, "timed", CUSTOMER, "keep", &format!("session 3600000 {PRIVATE}"))?;
         call_text(cluster, "kv", CUSTOMER, "put", &PRIVATE.repeat(20_000))?;
-        cluster.wait("a message to be given up", WAIT_MAX, |cluster| {
-            ensure!(cluster.cli(&["messages", "posted", "--given-up"])?.contains(CUSTOMER), "not yet");
+        cluster.wait("a message to be dead-lettered", WAIT_MAX, |cluster| {
+            ensure!(
+                cluster.cli(&["messages", "posted", "--given-up"])?.contains(CUSTOMER),
+                "a client has made too few calls"
+            );
             Ok(())
         })?;
         ensure!(is_in_backup(cluster, "before", PRIVATE)?);
@@ -64,14 +67,14 @@ fn erase_removes_only_target_object() {
         ensure!(!is_in_backup(cluster, "after", PRIVATE)? && !is_in_backup(cluster, "keys", CUSTOMER)?);
         let logs = cluster.cli(&["audit"])? + &cluster.cli(&["logs"])?;
         ensure!(logs.contains("erase the object of kv") && !logs.contains(CUSTOMER), "{logs}");
-        ensure!(note(1)?.status == 502, "a retry has brought the note back");
+        ensure!(note(1)?.status == 502, "a retry restored the erased note");
 
         call_text(cluster, "posted", &similar_key, "add", "5")?;
         let again = cluster.cli(&["erase", "posted", CUSTOMER])?;
         ensure!(again.contains("has no data in"), "{again}");
         ensure!(call_text(cluster, "posted", &similar_key, "get", "")? == "5");
         let sent = cluster.cli(&["send", "posted", CUSTOMER, "--method", "add", "--body", "1", "--wait"])?;
-        ensure!(sent.trim() == "1", "a new object does not begin empty: {sent}");
+        ensure!(sent.trim() == "1", "the new object is not empty: {sent}");
         let idle = cluster.cli(&["state", "posted", CUSTOMER, "--delete", "nonsense"])?;
         ensure!(idle.starts_with("changed 0 row(s)"), "{idle}");
         Ok(())
@@ -100,10 +103,10 @@ fn handler_erases_object_on_commit() {
         ensure!(call_text(cluster, "w", "ada", "get", "")? == "0");
 
         cluster.cli(&["resume", "w"])?;
-        cluster.wait("the balances to be bob's, and the rest gone", WAIT_MAX, |cluster| {
+        cluster.wait("only bob's balance to remain", WAIT_MAX, |cluster| {
             let left = [cluster.cli(&["objects", "w"])?, cluster.cli(&["timers", "w"])?];
             ensure!(left[0] == "bob\n" && left[1].matches("statement").count() == 1, "{left:?}");
-            ensure!(call_text(cluster, "w", "bob", "get", "")? == "60", "not yet");
+            ensure!(call_text(cluster, "w", "bob", "get", "")? == "60", "a client has made too few calls");
             Ok(())
         })?;
 

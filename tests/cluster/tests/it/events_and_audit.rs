@@ -28,7 +28,7 @@ impl EventSubscriber {
             curl.arg("-H").arg(format!("last-event-id: {last}"));
         }
         curl.arg(cluster.url(index, "/v1/events?since=0")).stdin(Stdio::null());
-        let curl = curl.stdout(File::create(&path)?).spawn().context("curl")?;
+        let curl = curl.stdout(File::create(&path)?).spawn().context("cannot start `curl`")?;
         Ok(EventSubscriber { curl, path })
     }
 
@@ -68,7 +68,7 @@ fn event_stream_resumes_on_another_node() {
     check(ClusterOptions::new(3), |cluster| {
         let subscriber = EventSubscriber::start(cluster, 1, None)?;
         cluster.deploy("word-count", "words", &[])?;
-        wait::until("the deploy among the events", SEEN_MAX, || {
+        wait::until("the deploy event", SEEN_MAX, || {
             ensure!(
                 subscriber.received()?.iter().any(|(_, kind)| kind == "deployed"),
                 "{:?}",
@@ -79,11 +79,11 @@ fn event_stream_resumes_on_another_node() {
         cluster.kill(1)?;
         let first = subscriber.received()?;
         drop(subscriber);
-        let last = first.last().context("nothing was seen")?.0;
+        let last = first.last().context("no events were received")?.0;
         let second = EventSubscriber::start(cluster, 2, Some(last))?;
         cluster.wait_until_served(READY_MAX)?;
         cluster.cli(&["undeploy", "words"])?;
-        wait::until("the move and the undeploy among the events", SEEN_MAX, || {
+        wait::until("the move and undeploy events", SEEN_MAX, || {
             let received = second.received()?;
             let has = |expected: &str| received.iter().any(|(_, kind)| kind == expected);
             ensure!(has("shards-moved") && has("undeployed"), "{received:?}");
@@ -91,11 +91,11 @@ fn event_stream_resumes_on_another_node() {
         })?;
         let mut all = first;
         all.extend(second.received()?);
-        let end = all.last().context("nothing was seen")?.0;
+        let end = all.last().context("no events were received")?.0;
         for node in [0, 2] {
             let retained: Vec<_> =
                 retained_events(cluster, node)?.into_iter().filter(|(index, _)| *index <= end).collect();
-            ensure!(retained == all, "node {node} tells {retained:?}, and what was seen is {all:?}");
+            ensure!(retained == all, "node {node} reports {retained:?}, but the subscriber received {all:?}");
         }
         let types = ["founded", "member-joined", "voters-changed", "shards-proposed"];
         for kind in types {
@@ -108,10 +108,10 @@ fn event_stream_resumes_on_another_node() {
         ensure!(first["index"].as_u64() > Some(last), "{first}");
         cluster.restart(1)?;
         cluster.wait_until_served(READY_MAX)?;
-        wait::until("the same events on the node that came back", SEEN_MAX, || {
+        wait::until("the restarted node to have the same events", SEEN_MAX, || {
             let retained: Vec<_> =
                 retained_events(cluster, 1)?.into_iter().filter(|(index, _)| *index <= end).collect();
-            ensure!(retained == all, "it tells {retained:?}");
+            ensure!(retained == all, "the node reports {retained:?}");
             Ok(())
         })
     });
@@ -134,7 +134,7 @@ fn roles_are_enforced_and_audited() {
         let guest = shardloom_harness::artefacts::guest("word-count")?.display().to_string();
         let deploy = ["deploy", guest.as_str(), "--name", "words"];
 
-        ensure!(run_with_token(cluster, &board, &["status"])?.0, "a reader sees");
+        ensure!(run_with_token(cluster, &board, &["status"])?.0, "a reader token cannot read the status");
         let (succeeded, output) = run_with_token(cluster, &board, &deploy)?;
         ensure!(!succeeded && output.contains("board") && output.contains("deployer"), "{output}");
         let (succeeded, output) = run_with_token(cluster, &ci, &deploy)?;
@@ -143,7 +143,7 @@ fn roles_are_enforced_and_audited() {
         ensure!(!succeeded && output.contains("admin"), "{output}");
         cluster.cli(&["settings", "set", "replicas=2"])?;
         let unknown = cluster.cli_output(&["node", "drain", "00000000000000ff"])?;
-        ensure!(!unknown.status.success(), "a node that is none was drained");
+        ensure!(!unknown.status.success(), "an unknown node was drained");
         cluster.cli(&["token", "revoke", "ci"])?;
         let (succeeded, output) = run_with_token(cluster, &ci, &["status"])?;
         ensure!(!succeeded && output.contains("unauthenticated"), "{output}");
@@ -178,12 +178,12 @@ fn roles_are_enforced_and_audited() {
         let joined = format!("node {}", cluster.id_of(1)?);
         ensure!(is_audited(&joined, "join as node", "done"), "no join by {joined} in {audit:#}");
         for secret in [&board, &ci] {
-            ensure!(!cluster.cli(&["audit", "--json"])?.contains(secret), "a secret is in the audit");
+            ensure!(!cluster.cli(&["audit", "--json"])?.contains(secret), "a secret is in the audit log");
             ensure!(!logs_contain(cluster.directory(), secret)?, "a secret is in a node's log");
         }
         let others: Value = cluster.admin(2, "GET", "/v1/audit").send()?.ensure_ok()?.json()?;
         let here: Value = cluster.admin(0, "GET", "/v1/audit").send()?.ensure_ok()?.json()?;
-        ensure!(others == here, "the nodes' audits differ");
+        ensure!(others == here, "the nodes' audit logs differ");
         Ok(())
     });
 }

@@ -111,10 +111,10 @@ fn run_readme_within(cluster: &Cluster, example: &str, timeout: Duration) -> Res
     let readme = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let steps = parse_steps(&readme)?;
     ensure!(!steps.is_empty(), "{} has no commands", path.display());
-    let files = tempfile::tempdir().context("a directory for what curl keeps")?;
+    let files = tempfile::tempdir().context("cannot create a directory for curl's files")?;
     for step in steps {
         let within = if step.is_read_only() { timeout } else { Duration::ZERO };
-        until("what the README says", within, || check_step(cluster, files.path(), &step))?;
+        until("the output shown in the README", within, || check_step(cluster, files.path(), &step))?;
     }
     Ok(())
 }
@@ -128,9 +128,9 @@ fn check_step(
     let done = run(cluster, files, words.clone())?;
     let (printed, stderr) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
     let fails = output.starts_with(ERROR_PREFIX);
-    ensure!(done.status.success() != fails, "{words:?} ended with {}: {stderr}", done.status);
+    ensure!(done.status.success() != fails, "{words:?} exited with {}: {stderr}", done.status);
     let found = if fails { stderr.trim() } else { printed.trim() };
-    ensure!(output.is_empty() || found == output, "{words:?}\nanswered {found}\ninstead of {output}");
+    ensure!(output.is_empty() || found == output, "{words:?}\nprinted {found}\nexpected {output}");
     Ok(())
 }
 
@@ -145,7 +145,7 @@ fn run(cluster: &Cluster, files: &Path, mut words: Vec<String>) -> Result<Output
             let (written, actual) = (authority(node), cluster.url(index, ""));
             curl.args(["--connect-to", &format!("{written}:{}", authority(&actual))]);
         }
-        return curl.current_dir(files).args(words).output().context("curl");
+        return curl.current_dir(files).args(words).output().context("cannot start `curl`");
     }
     let words: Vec<String> = words.into_iter().map(resolve_guest_path).collect::<Result<_>>()?;
     cluster.cli_output(&words.iter().map(String::as_str).collect::<Vec<_>>())
@@ -174,7 +174,7 @@ fn parse_steps(readme: &str) -> Result<Vec<ReadmeStep>> {
             let words = split_command(command);
             ensure!(
                 words.first().is_some_and(|word| word == "shardloom" || word == "curl"),
-                "neither a command of ours nor curl: {command}"
+                "not a shardloom or curl command: {command}"
             );
             steps.push(ReadmeStep { args: words, output: String::new() });
         } else if in_console {
@@ -215,5 +215,5 @@ fn parses_console_blocks() {
         step(&["shardloom", "call", "a", "--body", "{\"b\": 1}", ""], "one\ntwo"),
         step(&["shardloom", "status"], ""),
     ];
-    assert_eq!(parse_steps(readme).expect("the README is in order"), expected);
+    assert_eq!(parse_steps(readme).expect("the README is well-formed"), expected);
 }

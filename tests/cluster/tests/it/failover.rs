@@ -18,14 +18,14 @@ const KEYS: usize = 40;
 fn follower(cluster: &Cluster) -> Result<usize> {
     let leader = cluster.leader()?;
     let other = cluster.running().map(|node| node.index).find(|index| *index != leader);
-    other.context("all nodes lead")
+    other.context("no follower")
 }
 
 /// Calls every key through every running node, retrying until all succeed.
 fn call_all_keys(cluster: &Cluster, witness: &mut EpochChecker) -> Result<()> {
     for key in 0..KEYS {
         for node in cluster.running().map(|node| node.index).collect::<Vec<_>>() {
-            cluster.wait("an answer", FAILOVER_MAX, |cluster| {
+            cluster.wait("a reply", FAILOVER_MAX, |cluster| {
                 let reply = cluster.call(node, "words", &format!("k{key}"), "", b"")?.ensure_ok()?;
                 witness.record(&reply)
             })?;
@@ -58,11 +58,11 @@ fn killed_owner_fails_over() {
         cluster.kill(victim)?;
         wait_for_failover(cluster, &id)?;
         call_all_keys(cluster, &mut witness)?;
-        cluster.wait("the victim to be silent", FAILOVER_MAX, |cluster| {
+        cluster.wait("the victim to be unreachable", FAILOVER_MAX, |cluster| {
             let state =
                 cluster.status(cluster.first_running()?)?.nodes.into_iter().find(|node| node.id == id);
-            let state = state.context("it is no member any more")?.state;
-            ensure!(state == NodeState::Silent, "it is {state}");
+            let state = state.context("the victim is no longer a member")?.state;
+            ensure!(state == NodeState::Silent, "the victim is {state}");
             Ok(())
         })?;
 
@@ -84,7 +84,7 @@ fn killed_leader_fails_over() {
         let id = cluster.id_of(victim)?;
         cluster.kill(victim)?;
         wait_for_failover(cluster, &id)?;
-        ensure!(cluster.leader()? != victim, "a dead node leads");
+        ensure!(cluster.leader()? != victim, "the killed node is still the leader");
         call_all_keys(cluster, &mut witness)?;
         witness.verify()
     });
@@ -104,12 +104,12 @@ fn suspended_owner_never_serves_old_epoch() {
         let survivors: Vec<usize> =
             cluster.running().map(|node| node.index).filter(|index| *index != victim).collect();
         for key in 0..KEYS {
-            cluster.wait("an answer", FAILOVER_MAX, |cluster| {
+            cluster.wait("a reply", FAILOVER_MAX, |cluster| {
                 let reply =
                     cluster.call(survivors[key % 2], "words", &format!("k{key}"), "", b"")?.ensure_ok()?;
                 ensure!(
                     reply.owner_stamp().is_some_and(|stamp| stamp.node != id),
-                    "the halted node answered"
+                    "the paused node served the call"
                 );
                 witness.record(&reply)
             })?;
@@ -137,14 +137,14 @@ fn quorum_loss_rejects_calls() {
         for victim in (0..3).filter(|index| *index != survivor) {
             cluster.kill(victim)?;
         }
-        cluster.wait("a refusal", FAILOVER_MAX, |cluster| {
+        cluster.wait("a call to be rejected", FAILOVER_MAX, |cluster| {
             let reply = cluster.call(survivor, "words", "key", "", b"")?;
             ensure!(matches!(reply.status, 503 | 504), "{}: {}", reply.status, reply.text());
             Ok(())
         })?;
-        cluster.wait("the survivor to say that it is not ready", FAILOVER_MAX, |cluster| {
+        cluster.wait("the survivor to report that it is not ready", FAILOVER_MAX, |cluster| {
             let ready = cluster.request(survivor, "GET", "/readyz").send()?;
-            ensure!(ready.status == 503, "it says that it is ready");
+            ensure!(ready.status == 503, "the survivor reports that it is ready");
             Ok(())
         })?;
         for victim in (0..3).filter(|index| *index != survivor) {

@@ -25,7 +25,7 @@ fn failures(cluster: &Cluster, workload: &str) -> Result<Vec<Value>> {
 
 fn errors(cluster: &Cluster, workload: &str) -> Result<u64> {
     let output: Value = serde_json::from_str(&cluster.cli(&["workloads", workload, "--json"])?)?;
-    output["versions"][0]["errors"].as_u64().context("no errors are counted")
+    output["versions"][0]["errors"].as_u64().context("no error count")
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn suggested_log_command_works_after_restart() {
 
         let reader = cluster.cli(&["token", "create", "--name", "viewer", "--role", "reader"])?;
         cluster.call(0, "w", "a", "failed", b"no session secret")?;
-        cluster.wait("its line", WAIT_MAX, |cluster| {
+        cluster.wait("the failure's log line", WAIT_MAX, |cluster| {
             ensure!(cluster.cli(&["logs"])?.contains("no session secret"));
             Ok(())
         })?;
@@ -115,11 +115,11 @@ fn counts_failures_and_manages_dead_letters() {
         ensure!(log.contains("method \"GET /spin\"") && !log.contains("secret"), "{log}");
 
         ensure!(cluster.cli(&["timers", "w", "--run-all"])?.starts_with("retrying 3 dead-lettered timer(s)"));
-        cluster.wait("them to fail again", WAIT_MAX, |cluster| check_counts(cluster, 6))?;
+        cluster.wait("the timers to fail again", WAIT_MAX, |cluster| check_counts(cluster, 6))?;
         ensure!(cluster.cli(&["timers", "w", "--drop-all"])?.starts_with("deleted 2 dead-lettered timer(s)"));
         let audit = cluster.cli(&["audit"])?;
         ensure!(audit.contains("drop 2 timer(s) in w") && !audit.contains("drop the timer"), "{audit}");
-        ensure!(cluster.cli(&["timers", "w"])?.contains("daily"), "the repeated one is gone");
+        ensure!(cluster.cli(&["timers", "w"])?.contains("daily"), "the repeating timer is missing");
         // A timer that is set again between the listing and the change is no longer a dead letter.
         cluster.call(0, "w", "bob", "set", b"once +600000 add 1")?.ensure_ok()?;
         for act in ["run", "drop"] {
@@ -129,7 +129,7 @@ fn counts_failures_and_manages_dead_letters() {
         }
 
         cluster.cli(&["undeploy", "slow"])?;
-        cluster.wait("its series to go", WAIT_MAX, |cluster| {
+        cluster.wait("the metric series to be removed", WAIT_MAX, |cluster| {
             let metrics = cluster.admin(0, "GET", "/metrics").send()?.ensure_ok()?.text();
             ensure!(!metrics.contains("\"slow\""), "{metrics}");
             Ok(())
@@ -146,7 +146,7 @@ fn quota_warning_and_access_log() {
         for (bytes, warnings) in [(7_000, 0), (9_000, 1)] {
             cluster.call(0, "w", "ada", "put", &vec![b'x'; bytes])?.ensure_ok()?;
             for node in 0..cluster.size() {
-                cluster.wait("the warnings to be right", WAIT_MAX, |cluster| {
+                cluster.wait("the expected warnings", WAIT_MAX, |cluster| {
                     let all = cluster.status(node)?.warnings;
                     ensure!(
                         all.iter().filter(|warning| warning.starts_with("w uses 90%")).count() == warnings,
@@ -158,7 +158,10 @@ fn quota_warning_and_access_log() {
         }
         cluster.wait("the access log", WAIT_MAX, |cluster| {
             let log = std::fs::read_to_string(cluster.node(0).log_path())?;
-            ensure!(log.matches("method=POST path=\"/v1/call/w/ada\" status=200").count() == 2, "not yet");
+            ensure!(
+                log.matches("method=POST path=\"/v1/call/w/ada\" status=200").count() == 2,
+                "a client has made too few calls"
+            );
             Ok(())
         })
     });

@@ -15,7 +15,7 @@ const AGREE_MAX: Duration = Duration::from_secs(60);
 #[test]
 fn three_nodes_agree_on_owners() {
     check(ClusterOptions::new(3), |cluster| {
-        let shards = cluster.wait("one view on all nodes", AGREE_MAX, |cluster| {
+        let shards = cluster.wait("all nodes to have the same view", AGREE_MAX, |cluster| {
             let views: Vec<Vec<Shard>> = (0..3).map(|index| cluster.shards(index)).collect::<Result<_>>()?;
             ensure!(views.windows(2).all(|pair| pair[0] == pair[1]), "the views differ");
             Ok(views.into_iter().next().unwrap_or_default())
@@ -100,7 +100,7 @@ fn shard_filters_reject_unknown_values() {
             (["--busiest", "0"], "1.."),
         ] {
             match cluster.cli(&[["shards"].as_slice(), &args].concat()) {
-                Ok(output) => bail!("{args:?} was taken: {output}"),
+                Ok(output) => bail!("{args:?} was accepted: {output}"),
                 Err(error) => ensure!(error.to_string().contains(expected), "{error}"),
             }
         }
@@ -142,7 +142,7 @@ fn step_down_elects_another_leader() {
         cluster.cli(&["step-down"])?;
         cluster.wait("another leader", AGREE_MAX, |cluster| {
             let after = cluster.leader()?;
-            ensure!(after != before, "node {before} leads still");
+            ensure!(after != before, "node {before} is still the leader");
             Ok(())
         })?;
         cluster.wait_until_served(AGREE_MAX)

@@ -27,13 +27,13 @@ fn options(nodes: usize) -> Result<ClusterOptions> {
 
 /// Restarts node 0 with its data on a small disk. Returns `None` if this machine cannot mount one.
 fn restart_on_small_disk(cluster: &mut Cluster) -> Result<Option<SmallDisk>> {
-    ensure!(cluster.terminate(0).is_ok(), "it does not end");
+    ensure!(cluster.terminate(0).is_ok(), "the node did not shut down");
     let data = cluster.node(0).data_directory();
     let aside = data.with_extension("aside");
     std::fs::rename(&data, &aside)?;
     let Some(disk) = SmallDisk::mount(&data, DISK_MIB)? else { return Ok(None) };
     let copied = Command::new("cp").arg("-a").arg(aside.join(".")).arg(&data).status()?;
-    ensure!(copied.success(), "cp ended with {copied}");
+    ensure!(copied.success(), "cp exited with {copied}");
     cluster.restart(0)?;
     cluster.wait_until_served(READY_MAX)?;
     Ok(Some(disk))
@@ -69,17 +69,14 @@ fn shards_leave_full_node_and_return() {
             disk.fill()?;
             until("the full node to own nothing", MOVE_MAX, || {
                 let (owner, replica) = owned(cluster)?;
-                ensure!(owner == 0, "it owns {owner}");
-                ensure!(replica == 64, "it is a replica of {replica} only");
+                ensure!(owner == 0, "the full node owns {owner} shards");
+                ensure!(replica == 64, "the full node has only {replica} replicas");
                 Ok(())
             })?;
             for index in 0..3 {
                 let alarm = |text: &String| text.contains(&id) && text.contains("is full");
-                until("the alarm", MOVE_MAX, || {
-                    ensure!(
-                        cluster.status(index)?.warnings.iter().any(alarm),
-                        "node {index} does not raise it"
-                    );
+                until("the warning", MOVE_MAX, || {
+                    ensure!(cluster.status(index)?.warnings.iter().any(alarm), "node {index} has no warning");
                     Ok(())
                 })?;
             }
@@ -87,10 +84,10 @@ fn shards_leave_full_node_and_return() {
             more()?;
             disk.free()?;
             until("the node to own shards again", MOVE_MAX, || {
-                ensure!(owned(cluster)?.0 > 0, "it owns none");
+                ensure!(owned(cluster)?.0 > 0, "the node owns no shards");
                 Ok(())
             })?;
-            until("the end of the alarm", MOVE_MAX, || {
+            until("the warning to clear", MOVE_MAX, || {
                 let warnings = cluster.status(0)?.warnings;
                 ensure!(!warnings.iter().any(|text| text.contains("is full")), "{warnings:?}");
                 check_metric(cluster, small, "shardloom_disk_full 0")
@@ -118,10 +115,10 @@ fn full_cluster_rejects_only_writes() {
         }
         total += 1;
         disk.fill()?;
-        let rejected = until("a call to be refused", MOVE_MAX, || {
+        let rejected = until("a call to be rejected", MOVE_MAX, || {
             let reply = cluster.call(0, "counter", "0", "add", b"1")?;
             total += u64::from(reply.status == 200);
-            ensure!(reply.status == 507, "it said {}: {}", reply.status, reply.text());
+            ensure!(reply.status == 507, "status {}: {}", reply.status, reply.text());
             reply.json::<Value>()
         })?;
         ensure!(rejected["code"] == "disk-full" && rejected["executed"] == "no", "{rejected}");
@@ -136,20 +133,19 @@ fn full_cluster_rejects_only_writes() {
                 .parse()?;
             ensure!(count == if key == 0 { total } else { 1 }, "key {key} reads {count}");
         }
-        until("the alarm", READY_MAX, || {
+        until("the warning", READY_MAX, || {
             let warnings = cluster.status(0)?.warnings;
             ensure!(warnings.iter().any(|text| text.contains("MiB is free")), "{warnings:?}");
             Ok(())
         })?;
-        let upload =
-            cluster.deploy("kv", "kv", &[]).err().context("a component was taken in on a full disk")?;
+        let upload = cluster.deploy("kv", "kv", &[]).err().context("a deploy succeeded on a full disk")?;
         ensure!(format!("{upload:#}").contains("disk space"), "{upload:#}");
         disk.free()?;
-        until("a call to be carried out again", MOVE_MAX, || {
+        until("a call to succeed again", MOVE_MAX, || {
             cluster.call(0, "counter", "0", "add", b"1")?.ensure_ok()
         })?;
         let count: u64 = cluster.call(0, "counter", "0", "get", b"")?.ensure_ok()?.text().trim().parse()?;
-        ensure!(count == total + 1, "the counter reads {count}, after {total} and one more");
+        ensure!(count == total + 1, "the counter reads {count}, expected {total} + 1");
         cluster.node_mut(0).check_alive()?;
         cluster.kill(0)
     });
@@ -175,16 +171,16 @@ fn deletes_free_a_full_disk() {
                 written += 1;
             }
         })?;
-        ensure!(written > 500, "only {written} values have found room");
+        ensure!(written > 500, "only {written} values fit");
         for key in 0..written / 2 {
             cluster.call(0, "kv", &format!("key {key}"), "delete", b"")?.ensure_ok()?;
         }
         let gone = cluster.call(0, "kv", "key 1", "get", b"")?;
-        ensure!(gone.status == 404, "a deleted key is there: {}", gone.status);
+        ensure!(gone.status == 404, "a deleted key still exists: {}", gone.status);
         // Undeploying deletes the rest.
         let output = cluster.cli(&["undeploy", "kv", "--delete-state"])?;
         println!("{output}");
-        until("a call that writes to be carried out again", MOVE_MAX, || {
+        until("a write to succeed again", MOVE_MAX, || {
             cluster.call(0, "counter", "small", "add", b"1")?.ensure_ok()
         })?;
         let output = cluster.call(0, "counter", "small", "get", b"")?.ensure_ok()?.text();
@@ -205,22 +201,27 @@ fn deletes_work_on_externally_filled_disk() {
             cluster.call(0, "kv", key, "put", &vec![b'v'; bytes])?.ensure_ok()?;
         }
         disk.fill()?;
-        until("the disk to count as full", MOVE_MAX, || check_metric(cluster, 0, "shardloom_disk_full 1"))?;
+        until("the disk to be reported as full", MOVE_MAX, || {
+            check_metric(cluster, 0, "shardloom_disk_full 1")
+        })?;
         for key in &keys {
             // Use an idempotency key, like a retrying client. The stored reply may be larger than the deleted
             // value.
             let delete = cluster.request(0, "POST", &call_path("kv", key, "delete"));
             delete.header("idempotency-key", "once").send()?.ensure_ok()?;
             let rejected = cluster.call(0, "kv", "more", "put", b"value")?;
-            ensure!(rejected.status == 507, "a value was taken on: {}", rejected.status);
+            ensure!(rejected.status == 507, "a write was accepted: {}", rejected.status);
         }
         cluster.node_mut(0).check_alive()?;
         disk.free()?;
-        until("a call that writes to be carried out again", MOVE_MAX, || {
+        until("a write to succeed again", MOVE_MAX, || {
             cluster.call(0, "kv", "more", "put", b"value")?.ensure_ok()
         })?;
         for key in &keys {
-            ensure!(cluster.call(0, "kv", key, "get", b"")?.status == 404, "{key} is there again");
+            ensure!(
+                cluster.call(0, "kv", key, "get", b"")?.status == 404,
+                "the deleted key {key} reappeared"
+            );
         }
         cluster.node_mut(0).check_alive()?;
         cluster.kill(0)
@@ -259,11 +260,11 @@ fn full_disk_during_startup_loses_nothing() {
             disk.free()?;
             if let Some(status) = exited {
                 println!("full after {moment:?}: {status}");
-                ensure!(status.code() == Some(EXIT_DISK_FULL), "it ended with {status}");
+                ensure!(status.code() == Some(EXIT_DISK_FULL), "the node exited with {status}");
                 cluster.restart(0)?;
             }
             cluster.wait_until_served(READY_MAX)?;
-            until("the disk to count as free", MOVE_MAX, || {
+            until("the disk to be reported as free", MOVE_MAX, || {
                 check_metric(cluster, 0, "shardloom_disk_full 0")
             })?;
         }
@@ -274,6 +275,6 @@ fn full_disk_during_startup_loses_nothing() {
 /// Checks that a node's metrics contain `line`.
 fn check_metric(cluster: &Cluster, index: usize, line: &str) -> Result<()> {
     let text = cluster.admin(index, "GET", "/metrics").send()?.ensure_ok()?.text();
-    ensure!(text.lines().any(|found| found == line), "there is no {line:?}");
+    ensure!(text.lines().any(|found| found == line), "{line:?} is missing");
     Ok(())
 }

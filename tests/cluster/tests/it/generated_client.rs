@@ -47,6 +47,6 @@ fn run(cluster: &Cluster, directory: &Path, program: &str, args: &[&str]) -> Res
         .output()
         .with_context(|| program.to_owned())?;
     let (stdout, stderr) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
-    ensure!(done.status.success(), "{program} {args:?} ended with {}: {stdout}{stderr}", done.status);
+    ensure!(done.status.success(), "{program} {args:?} exited with {}: {stdout}{stderr}", done.status);
     Ok(stdout.into_owned())
 }

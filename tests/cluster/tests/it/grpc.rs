@@ -45,7 +45,7 @@ impl TallyClient {
 
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        request.metadata_mut().insert("x-account", self.account.parse().expect("it is ASCII"));
+        request.metadata_mut().insert("x-account", self.account.parse().expect("the value is ASCII"));
         request
     }
 
@@ -103,7 +103,7 @@ fn grpc_works_through_any_node() {
                 for node in 0..3 {
                     let mut client = TallyClient::connect(cluster, node, host, "ada").await?;
                     ensure!(client.add(2).await? == total + 2, "node {node}, {host}");
-                    let rejected = client.add(-1).await.err().context("an amount below 0 is refused")?;
+                    let rejected = client.add(-1).await.err().context("a negative amount was accepted")?;
                     ensure!(rejected.code() == Code::FailedPrecondition, "{rejected:?}");
                     ensure!(rejected.message() == "nothing is taken back", "{rejected:?}");
                     total = client.add_all(&[1, 2, 3]).await?;
@@ -131,6 +131,6 @@ async fn check_bidirectional(client: &mut TallyClient) -> Result<()> {
         ensure!(sums.message().await? == Some(amount(sum)), "after {value}");
     }
     drop(sender);
-    ensure!(sums.message().await?.is_none(), "the end of one side ends the other");
+    ensure!(sums.message().await?.is_none(), "the response stream did not end with the request stream");
     Ok(())
 }

@@ -22,13 +22,13 @@ fn passes_h2spec() {
         let address = cluster.node(0).addresses.http;
         let mut suite = Command::new("h2spec");
         suite.args(["--strict", "-h", &address.ip().to_string(), "-p", &address.port().to_string()]);
-        let output = suite.args(["-P", "/w/site/seen"]).output().context("h2spec")?;
+        let output = suite.args(["-P", "/w/site/seen"]).output().context("cannot run `h2spec`")?;
         let report = String::from_utf8_lossy(&output.stdout).into_owned();
         let (_, end) = report.split_once("Failures:").with_context(|| report.clone())?;
         let failures: Vec<&str> = end.lines().filter(|line| line.contains('×')).collect();
         let is_unexpected = |line: &&&str| !EXPECTED_FAILURES.iter().any(|expected| line.ends_with(expected));
         ensure!(failures.iter().filter(is_unexpected).count() == 0, "{end}");
-        ensure!(report.contains("147 tests"), "not all of the suite has run: {end}");
+        ensure!(report.contains("147 tests"), "not all tests of the suite ran: {end}");
         Result::Ok(())
     });
 }

@@ -62,7 +62,7 @@ fn check_health(cluster: &Cluster, node: usize, trusted: &CertificatePair) -> Re
     curl.args(["-sS", "--max-time", "10", "--fail", "--cacert"]).arg(file);
     curl.args(["--connect-to", &format!("{HOST}:{}:{address}", address.port())]);
     curl.arg(format!("https://{HOST}:{}/healthz", address.port()));
-    let output = curl.output().context("curl")?;
+    let output = curl.output().context("cannot start `curl`")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }
@@ -74,13 +74,13 @@ fn reloads_replaced_certificate() {
         files.write(&FIRST)?;
         let token = cluster.create_token()?;
         let node = cluster.add(&[cluster.join_flags(&token)?.as_slice(), &files.flags()].concat())?;
-        until("the node to live", RELOAD_MAX, || check_health(cluster, node, &FIRST))?;
+        until("the node to be live", RELOAD_MAX, || check_health(cluster, node, &FIRST))?;
 
         let mut health = cluster.cli_command(&["health"])?;
         health.env_remove("SHARDLOOM_SERVER").env_remove("SHARDLOOM_ADMIN_TOKEN");
         health.env("SHARDLOOM_HTTP", cluster.node(node).addresses.http.to_string());
-        until("the node to be ready, to its own machine", RELOAD_MAX, || {
-            ensure!(health.output()?.status.success(), "not yet");
+        until("the node to report ready to a local client", RELOAD_MAX, || {
+            ensure!(health.output()?.status.success(), "a client has made too few calls");
             Ok(())
         })?;
         ensure!(health.env("SHARDLOOM_HTTP", "127.0.0.1:9").output()?.status.code() == Some(1));
@@ -106,8 +106,8 @@ fn reloads_replaced_certificate() {
         // A partial replacement is ignored.
         fs::write(&files.key, "no key")?;
         let expected = "keeping the previous one";
-        until("the node to say so", RELOAD_MAX, || {
-            ensure!(cluster.node(node).log_tail().contains(expected), "nothing is said");
+        until("the message in the node's log", RELOAD_MAX, || {
+            ensure!(cluster.node(node).log_tail().contains(expected), "the message is not in the log");
             Ok(())
         })?;
         check_health(cluster, node, &FIRST)?;
@@ -115,7 +115,7 @@ fn reloads_replaced_certificate() {
         files.write(&SECOND)?;
         until("the new certificate", RELOAD_MAX, || check_health(cluster, node, &SECOND))?;
         let rejected =
-            check_health(cluster, node, &FIRST).err().context("the old certificate is shown still")?;
+            check_health(cluster, node, &FIRST).err().context("the old certificate is still served")?;
         ensure!(rejected.to_string().contains("certificate"), "{rejected:#}");
         Ok(())
     });

@@ -154,7 +154,8 @@ fn clock_steps_warn_without_failing_calls() {
         cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
         survive(cluster, VictimRole::Follower, fault)?;
         let victim = (0..cluster.size()).find(|node| !cluster.node(*node).environment.is_empty());
-        WrongClock::for_node(cluster.node(victim.context("no node has the clock")?)).set_offset(7_200)?;
+        WrongClock::for_node(cluster.node(victim.context("the victim's clock cannot be changed")?))
+            .set_offset(7_200)?;
         cluster.wait("a warning", RECOVERY_MAX, |cluster| {
             let status = cluster.cli(&["status"])?;
             ensure!(status.contains("the clock of node"), "{status}");

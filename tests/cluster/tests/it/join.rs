@@ -20,8 +20,8 @@ fn start_rejected_node(cluster: &mut Cluster, flags: &[String]) -> Result<String
     let members = cluster.status(0)?.nodes.len();
     let index = cluster.add(flags)?;
     let status = cluster.node_mut(index).wait_for_exit(REJECTION_MAX)?;
-    ensure!(!status.success(), "it ended as if all were well");
-    ensure!(cluster.status(0)?.nodes.len() == members, "it became a member");
+    ensure!(!status.success(), "the node exited successfully despite the corruption");
+    ensure!(cluster.status(0)?.nodes.len() == members, "the node joined with the old token");
     Ok(cluster.node(index).log_tail())
 }
 
@@ -48,14 +48,14 @@ fn expired_token_is_rejected() {
         let created = Instant::now();
         let token = cluster.cli(&["token", "create", "--expires-in", "1"])?.trim().to_owned();
         let flags = cluster.join_flags(&token)?;
-        wait::until("the token to be too old", READY_MAX, || {
-            ensure!(created.elapsed() > TOKEN_EXPIRY_WAIT, "it is young");
+        wait::until("the token to expire", READY_MAX, || {
+            ensure!(created.elapsed() > TOKEN_EXPIRY_WAIT, "the token has not expired yet");
             Ok(())
         })?;
         let log = start_rejected_node(cluster, &flags)?;
         ensure!(log.contains("token") && log.contains("expired"), "an expired token: {log}");
         let output = cluster.cli_output(&["token", "create", "--expires-in", "0"])?;
-        ensure!(!output.status.success(), "a token that is never good was made");
+        ensure!(!output.status.success(), "a token that can never be valid was created");
         Ok(())
     });
 }
@@ -67,13 +67,13 @@ fn foreign_token_is_rejected() {
         let flags = cluster.join_flags(&other.create_token()?)?;
         // The node may exit or retry, but it must log the reason and join neither cluster.
         let index = cluster.add(&flags)?;
-        cluster.wait("the reason in its log", REJECTION_MAX, |cluster| {
+        cluster.wait("the reason in the node's log", REJECTION_MAX, |cluster| {
             let log = cluster.node(index).log_tail();
             ensure!(log.contains("cluster") || log.contains("certificate"), "{log}");
             Ok(())
         })?;
-        ensure!(cluster.status(0)?.nodes.len() == 1, "it became a member");
-        ensure!(other.status(0)?.nodes.len() == 1, "it became a member there");
+        ensure!(cluster.status(0)?.nodes.len() == 1, "the node joined with the old token");
+        ensure!(other.status(0)?.nodes.len() == 1, "the node joined the other cluster");
         Ok(())
     });
 }
@@ -88,10 +88,10 @@ fn data_directory_cannot_switch_clusters() {
         let flags = cluster.join_flags(&cluster.create_token()?)?;
         other.node_mut(foreign_node).start(&flags)?;
         let status = other.node_mut(foreign_node).wait_for_exit(REJECTION_MAX)?;
-        ensure!(!status.success(), "it ended as if all were well");
+        ensure!(!status.success(), "the node exited successfully despite the corruption");
         let log = other.node(foreign_node).log_tail();
         ensure!(log.contains("cluster"), "{log}");
-        ensure!(cluster.status(0)?.nodes.len() == 1, "it became a member");
+        ensure!(cluster.status(0)?.nodes.len() == 1, "the node joined with the old token");
         Ok(())
     });
 }
@@ -107,10 +107,10 @@ fn clone_of_live_node_is_rejected() {
         cluster.wait_until_served(READY_MAX)?;
 
         let index = cluster.add(&[])?;
-        ensure!(cluster.node(index).data_directory() == copy, "the copy is not where the node looks");
+        ensure!(cluster.node(index).data_directory() == copy, "the copy is not in the node's data directory");
         let original = cluster.id_of(2)?;
         // The clone may exit or wait, but it must not replace the original while that is alive.
-        cluster.wait("three members, the first in its place", READY_MAX, |cluster| {
+        cluster.wait("three members, including the first node", READY_MAX, |cluster| {
             let nodes = cluster.status(0)?.nodes;
             let http = cluster.node(2).addresses.http.to_string();
             ensure!(nodes.len() == 3, "{nodes:?}");
@@ -165,7 +165,7 @@ fn manual_policy_waits_for_operator() {
         }
         cluster.cli(&["node", "add", &pending])?;
         cluster.wait_for_members(2, READY_MAX)?;
-        wait::until("shards on both", READY_MAX, || {
+        wait::until("both nodes to own shards", READY_MAX, || {
             let nodes = cluster.status(0)?.nodes;
             ensure!(nodes.iter().all(|node| node.shards_owned > 0), "{nodes:?}");
             Ok(())
@@ -182,9 +182,9 @@ fn removed_pending_node_exits_with_reason() {
         let pending = wait_for_pending(cluster)?;
         cluster.cli(&["node", "remove", &pending])?;
         let status = cluster.node_mut(newcomer).wait_for_exit(REJECTION_MAX)?;
-        ensure!(status.code() == Some(1), "it ended with {status}");
+        ensure!(status.code() == Some(1), "the node exited with {status}");
         let log = cluster.node(newcomer).log_tail();
-        ensure!(log.contains("was removed from the cluster"), "it said:\n{log}");
+        ensure!(log.contains("was removed from the cluster"), "unexpected log:\n{log}");
         Ok(())
     });
 }
@@ -193,6 +193,6 @@ fn removed_pending_node_exits_with_reason() {
 fn wait_for_pending(cluster: &mut Cluster) -> Result<String> {
     cluster.wait("the node to be pending", READY_MAX, |cluster| {
         let nodes = cluster.status(0)?.nodes;
-        Ok(nodes.into_iter().find(|node| node.state == NodeState::Pending).context("none is pending")?.id)
+        Ok(nodes.into_iter().find(|node| node.state == NodeState::Pending).context("no node is pending")?.id)
     })
 }

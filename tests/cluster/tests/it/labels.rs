@@ -31,7 +31,10 @@ fn required_label_restricts_owners() {
     check(ClusterOptions::new(2), |cluster| {
         wait_for_newest_level(cluster)?;
         let wanted = ["--require-label", "disk=nvme"];
-        let rejected = cluster.deploy("counter", "counter", &wanted).err().context("nobody has the label")?;
+        let rejected = cluster
+            .deploy("counter", "counter", &wanted)
+            .err()
+            .context("the deploy succeeded although no node has the label")?;
         ensure!(format!("{rejected:#}").contains("no live node has disk=nvme"), "{rejected:#}");
         for label in ["disk=nvme", "disk=tape"] {
             let token = cluster.create_token()?;
@@ -45,7 +48,7 @@ fn required_label_restricts_owners() {
         let with_label = ids[2].as_str();
         let shards = cluster.shards(0)?;
         let elsewhere = shards.iter().find(|shard| shard.owner.as_deref() != Some(with_label));
-        let moved = elsewhere.context("one owns all")?.shard;
+        let moved = elsewhere.context("one node owns all shards")?.shard;
         cluster.deploy("counter", "counter", &wanted)?;
         wait_for_owners(cluster, &[with_label])?;
         for index in 0..4 {
@@ -54,7 +57,10 @@ fn required_label_restricts_owners() {
             }
         }
         let shards = cluster.shards(0)?;
-        ensure!(shards.iter().all(|shard| shard.replicas.len() == 3), "copies are on any node");
+        ensure!(
+            shards.iter().all(|shard| shard.replicas.len() == 3),
+            "the label restricted the replicas as well"
+        );
         let report: Value = serde_json::from_str(&cluster.cli(&["why", &moved.to_string(), "--json"])?)?;
         let history = report["history"].as_array().context("no history")?;
         let is_label_move = |change: &Value| change["reasons"][0]["reason"] == "label-missing";
@@ -65,11 +71,14 @@ fn required_label_restricts_owners() {
         ensure!(warnings.iter().any(is_label_warning), "{warnings:?}");
         let nodes: Value = serde_json::from_str(&cluster.cli(&["nodes", "--json"])?)?;
         let row = nodes.as_array().and_then(|all| all.iter().find(|node| node["id"] == ids[3].as_str()));
-        let lacks = row.context("it is not listed")?["lacks_labels"].to_string();
+        let lacks = row.context("the token is not listed")?["lacks_labels"].to_string();
         ensure!(lacks.contains("disk=nvme (required by counter)"), "{lacks}");
         cluster.wait_until_settled(READY_MAX)?;
         let plan: Value = serde_json::from_str(&cluster.cli(&["plan", "--json"])?)?;
-        ensure!(plan["moves"].as_array().is_some_and(Vec::is_empty), "the plan would undo it: {plan:#}");
+        ensure!(
+            plan["moves"].as_array().is_some_and(Vec::is_empty),
+            "the plan would undo the placement: {plan:#}"
+        );
         // When the only labelled node dies, unlabelled owners are better than none.
         cluster.kill(2)?;
         cluster.wait_until_served(READY_MAX)?;

@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use shardloom_api::shards::Shard;
 use shardloom_harness::ClusterOptions;
+use shardloom_harness::clients::run_clients_during;
 use shardloom_harness::cluster::{Cluster, check};
 use shardloom_harness::http::{HttpClient, call_path};
 
@@ -71,7 +72,7 @@ impl Register<'_> {
         let last = self.last.iter().copied().find(|number| value(*number) == found);
         let summary = (found.len(), found.first());
         let last =
-            last.with_context(|| format!("{}: {summary:?}, and not one of {:?}", self.key, self.last))?;
+            last.with_context(|| format!("{}: got {summary:?}, expected one of {:?}", self.key, self.last))?;
         self.last = vec![last];
         Ok(())
     }
@@ -94,7 +95,7 @@ impl Register<'_> {
 fn largest_shard_bytes(cluster: &Cluster) -> Result<u64> {
     let shards: Vec<Shard> = serde_json::from_str(&cluster.cli(&["shards", "--busiest", "--json"])?)?;
     let loads = shards.into_iter().filter_map(|shard| shard.load);
-    ensure!(loads.clone().all(|load| load.load_told), "not all owners tell how much they keep");
+    ensure!(loads.clone().all(|load| load.load_told), "not all owners have reported their state size");
     loads.map(|load| load.state_bytes).max().context("no shards")
 }
 
@@ -103,35 +104,28 @@ fn large_values_survive_crashes_without_leaks() {
     check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("kv", "w", &["--state-scope", "object"])?;
-        let nodes: Vec<String> = (0..cluster.size()).map(|node| cluster.url(node, "")).collect();
-        let done = AtomicBool::new(false);
+        let nodes = cluster.urls();
         let key = |client| format!("key-{client}");
-        thread::scope(|scope| {
-            let clients: Vec<_> = (0..CLIENTS)
-                .map(|client| {
-                    let (http, nodes) = (HttpClient::with_connections(1), &nodes[..]);
-                    let register =
-                        Register { http, nodes, key: key(client), last: Vec::new(), next_node: client };
-                    scope.spawn(|| register.run(&done))
-                })
-                .collect();
-            let result = (0..cluster.size()).try_for_each(|victim| {
+        let registers = (0..CLIENTS).map(|client| Register {
+            http: HttpClient::with_connections(1),
+            nodes: &nodes,
+            key: key(client),
+            last: Vec::new(),
+            next_node: client,
+        });
+        run_clients_during(registers, Register::run, || {
+            (0..cluster.size()).try_for_each(|victim| {
                 cluster.kill(victim)?;
                 cluster.restart(victim)?;
                 cluster.wait_until_served(WAIT_MAX)
-            });
-            done.store(true, Ordering::Relaxed);
-            for client in clients {
-                client.join().map_err(|_| anyhow!("a client panicked"))??;
-            }
-            result
+            })
         })?;
-        cluster.wait("the size of the values to be told", WAIT_MAX, |cluster| {
+        cluster.wait("the size of the values to be reported", WAIT_MAX, |cluster| {
             let most = largest_shard_bytes(cluster)?;
             ensure!(most > LEFT_BYTES_MAX, "{most} bytes");
             Ok(())
         })?;
-        cluster.wait("the values and their parts to go", WAIT_MAX, |cluster| {
+        cluster.wait("the values and their parts to be deleted", WAIT_MAX, |cluster| {
             for client in 0..CLIENTS {
                 cluster.call(0, "w", &key(client), "delete", b"")?.ensure_ok()?;
             }

@@ -31,7 +31,7 @@ fn site_partition_causes_no_stale_reads() {
     check(ClusterOptions::new(3).and_then(|options| Fault::TwoSites.configure(options)), |cluster| {
         SharedLoad::WORKLOADS.iter().try_for_each(|guest| cluster.deploy(guest, guest, &[]))?;
         let sites = Sites::split(cluster)?;
-        let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
+        let nodes = cluster.urls();
         let (steady, clients, seed) = (Vec::new(), 6, 21);
         let load = SharedLoad {
             healthy: steady,
@@ -79,7 +79,7 @@ fn longer_local_lease_never_serves_stale() {
         cluster.deploy("counter", "counter", &[])?;
         let isolated = add_node_with_settings(cluster, "timings.lease_ms=15000")?;
         let (leader, id) = (cluster.leader()?, cluster.id_of(isolated)?);
-        ensure!(leader != isolated, "the last node to come leads");
+        ensure!(leader != isolated, "the last node to join is the leader");
         let add = |cluster: &Cluster, key: usize| {
             cluster
                 .call(leader, "counter", &format!("k{key}"), "add", b"1")?
@@ -92,14 +92,14 @@ fn longer_local_lease_never_serves_stale() {
         Fault::Isolated.inject(cluster, isolated, 0)?;
         ensure!(
             cluster.shards(leader)?.iter().all(|shard| shard.owner.as_ref() != Some(&id)),
-            "it owns some"
+            "the isolated node still owns shards"
         );
         for key in 0..KEYS {
             cluster.wait("a write", FAILOVER_MAX, |cluster| add(cluster, key))?;
         }
         for key in 0..KEYS {
             let old = read(cluster, isolated, key)?;
-            ensure!(old.as_deref() != Some("1"), "k{key}: the node that is cut off answers what is old");
+            ensure!(old.as_deref() != Some("1"), "k{key}: the isolated node served a stale read");
         }
         Fault::Isolated.heal(cluster, isolated)?;
         cluster.wait_for_members(3, READY_MAX)
@@ -122,7 +122,7 @@ fn leases_survive_slow_heartbeats() {
             }
             thread::sleep(POLL_INTERVAL);
         }
-        ensure!(without == 0, "{without} of {polls} times a node had no lease");
+        ensure!(without == 0, "a node had no lease in {without} of {polls} polls");
         Ok(())
     });
 }

@@ -33,10 +33,10 @@ fn clients_receive_events_once_despite_crashes() {
         let count = kill_while_adding(cluster, other)?;
         wait_for(&mut via_other, count)?;
         for subscriber in &via_other {
-            ensure!(subscriber.stderr()?.contains("break: "), "{} has had no break", subscriber.name);
+            ensure!(subscriber.stderr()?.contains("break: "), "{} was not disconnected", subscriber.name);
             ensure!(
                 subscriber.received()?.states == 1,
-                "{} has not gone on behind its last event",
+                "{} did not resume after its last event",
                 subscriber.name
             );
         }
@@ -48,7 +48,7 @@ fn clients_receive_events_once_despite_crashes() {
         wait_for(&mut all, count)?;
 
         // Ephemeral events may be lost, so send them until every subscriber has one.
-        until("a hint for each", READY_MAX, || {
+        until("every subscriber to get the ephemeral event", READY_MAX, || {
             call(cluster, "hint", "typing süß: 蟹")?;
             for subscriber in &all {
                 let hint = subscriber.received()?.hint;
@@ -59,7 +59,9 @@ fn clients_receive_events_once_despite_crashes() {
 
         cluster.cli(&["undeploy", "live"])?;
         for subscriber in &mut all {
-            until("the feed to be refused", READY_MAX, || subscriber.child.try_wait()?.context("it runs"))?;
+            until("the feed to be rejected", READY_MAX, || {
+                subscriber.child.try_wait()?.context("the subscriber is still running")
+            })?;
             let stderr = subscriber.stderr()?;
             let mut error_lines = stderr.lines().filter(|line| !line.starts_with("break: "));
             ensure!(
@@ -67,7 +69,7 @@ fn clients_receive_events_once_despite_crashes() {
                 "{}: {stderr}",
                 subscriber.name
             );
-            ensure!(subscriber.received()?.count == Some(count), "{} has another count", subscriber.name);
+            ensure!(subscriber.received()?.count == Some(count), "{} has the wrong count", subscriber.name);
         }
         Ok(())
     });
@@ -94,17 +96,17 @@ fn call(cluster: &Cluster, method: &str, body: &str) -> Result<Reply> {
 }
 
 fn owner(cluster: &Cluster) -> Result<usize> {
-    cluster.index_of(&call(cluster, "get", "")?.owner_stamp().context("the reply names no node")?.node)
+    cluster.index_of(&call(cluster, "get", "")?.owner_stamp().context("the reply has no owner stamp")?.node)
 }
 
 fn wait_for(subscribers: &mut [Subscriber], count: u64) -> Result<()> {
     for subscriber in subscribers {
-        until(&format!("{} to be at {count}", subscriber.name), READY_MAX, || {
+        until(&format!("{} to reach {count}", subscriber.name), READY_MAX, || {
             if let Some(status) = subscriber.child.try_wait()? {
                 bail!(FatalError(format!("it has ended with {status}: {}", subscriber.stderr()?)));
             }
             let received = subscriber.received()?.count;
-            ensure!(received == Some(count), "it is at {received:?}: {}", subscriber.stderr()?);
+            ensure!(received == Some(count), "the subscriber is at {received:?}: {}", subscriber.stderr()?);
             Ok(())
         })?;
     }

@@ -1,14 +1,15 @@
 //! Checks the call histories of shared objects, and the totals of bank transfers, while nodes fail.
 //! `cargo xtask faults` does the same for longer and with more kinds of faults.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::bank::{self, BankLoad};
+use shardloom_harness::clients::wait_for_more_calls;
 use shardloom_harness::cluster::{Cluster, check};
 use shardloom_harness::shared::{SharedLoad, SharedReport};
-use shardloom_harness::{ClusterOptions, until};
 
 use crate::upgrades::wait_for_newest_level;
 
@@ -19,17 +20,14 @@ const OPS_PER_STEP: u64 = 300;
 
 /// Waits until `count` more calls have completed.
 fn wait_for_calls(completed: &AtomicU64, count: u64) -> Result<()> {
-    let before = completed.load(Ordering::Relaxed);
-    until("calls to be answered", FAILOVER_MAX, || {
-        ensure!(completed.load(Ordering::Relaxed) >= before + count, "they are not");
-        Ok(())
-    })
+    wait_for_more_calls(completed, count, FAILOVER_MAX)
 }
 
 /// Runs `act` on the victims while clients call all nodes. Errors include the seed.
 fn under_load(
     cluster: &mut Cluster,
-    (seed, victims): (u64, &[usize]),
+    seed: u64,
+    victims: &[usize],
     act: impl FnOnce(&mut Cluster, &AtomicU64) -> Result<()>,
 ) -> Result<SharedReport> {
     // Object scope requires the newest format level.
@@ -39,10 +37,9 @@ fn under_load(
         let nodes = (0..cluster.size()).filter(|index| victims.contains(index) == is_victim);
         nodes.map(|index| cluster.url(index, "")).collect::<Vec<_>>()
     };
-    let (steady, is_victim) = (urls(false), urls(true));
     let load = SharedLoad {
-        healthy: steady,
-        faulty: is_victim,
+        healthy: urls(false),
+        faulty: urls(true),
         clients: 6,
         seed,
         name: format!("s{seed}"),
@@ -78,7 +75,7 @@ fn wait_for_failover(cluster: &Cluster, victim: &str, survivor: usize) -> Result
 fn linearizable_and_available_after_owner_crash() {
     check(ClusterOptions::new(3), |cluster| {
         let (victim, seed) = (follower(cluster)?, 11);
-        let record = under_load(cluster, (seed, &[victim]), |cluster, completed| {
+        let record = under_load(cluster, seed, &[victim], |cluster, completed| {
             cluster.kill(victim)?;
             wait_for_calls(completed, OPS_PER_STEP)?;
             cluster.restart(victim)
@@ -92,7 +89,7 @@ fn linearizable_after_owner_suspension() {
     check(ClusterOptions::new(3), |cluster| {
         let (victim, seed) = (follower(cluster)?, 12);
         let id = cluster.id_of(victim)?;
-        let record = under_load(cluster, (seed, &[victim]), |cluster, completed| {
+        let record = under_load(cluster, seed, &[victim], |cluster, completed| {
             cluster.pause(victim)?;
             wait_for_failover(cluster, &id, (victim + 1) % 3)?;
             wait_for_calls(completed, OPS_PER_STEP)?;
@@ -106,7 +103,7 @@ fn linearizable_after_owner_suspension() {
 fn linearizable_after_full_crash() {
     check(ClusterOptions::new(3), |cluster| {
         let seed = 13;
-        let record = under_load(cluster, (seed, &[0, 1, 2]), |cluster, _| {
+        let record = under_load(cluster, seed, &[0, 1, 2], |cluster, _| {
             (0..3).try_for_each(|index| cluster.kill(index))?;
             (0..3).try_for_each(|index| cluster.restart(index))
         })?;
@@ -118,21 +115,21 @@ fn linearizable_after_full_crash() {
 fn crashes_and_drains_conserve_money() {
     check(ClusterOptions::new(3), |cluster| {
         cluster.deploy(bank::WORKLOAD, bank::WORKLOAD, &[])?;
-        let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
+        let nodes = cluster.urls();
         let load =
             BankLoad { nodes, clients: 4, seed: 14, name: "bank".to_owned(), completed: AtomicU64::new(0) };
         let ((), counts) = load.run_during(|| {
             for victim in [follower(cluster)?, cluster.leader()?] {
                 let drained = cluster.id_of((victim + 1) % 3)?;
                 wait_for_calls(&load.completed, OPS_PER_STEP)?;
-                cluster.wait("the node drained", FAILOVER_MAX, |cluster| {
+                cluster.wait("the node to be drained", FAILOVER_MAX, |cluster| {
                     cluster.cli(&["node", "drain", &drained])
                 })?;
                 wait_for_calls(&load.completed, OPS_PER_STEP)?;
                 cluster.kill(victim)?;
                 cluster.restart(victim)?;
                 // The leader may just have been killed, which can lose the response, so retry.
-                cluster.wait("the drained node added again", FAILOVER_MAX, |cluster| {
+                cluster.wait("the drained node to be added again", FAILOVER_MAX, |cluster| {
                     cluster.cli(&["node", "add", &drained])
                 })?;
                 cluster.wait_for_members(3, FAILOVER_MAX)?;
@@ -140,7 +137,10 @@ fn crashes_and_drains_conserve_money() {
             }
             wait_for_calls(&load.completed, OPS_PER_STEP)
         })?;
-        ensure!(counts.transfers > OPS_PER_STEP && counts.checks > OPS_PER_STEP, "too little was done");
+        ensure!(
+            counts.transfers > OPS_PER_STEP && counts.checks > OPS_PER_STEP,
+            "too few operations completed"
+        );
         Ok(())
     });
 }

@@ -50,7 +50,7 @@ fn corrupt_log_is_renamed_and_rebuilt() {
         let victim = (cluster.leader()? + 1) % 3;
         check_rebuild(cluster, victim, LostData::Log, damage_log)?;
         let aside = cluster.node(victim).data_directory().join("wal.damaged-1");
-        ensure!(aside.is_dir(), "{} is not there", aside.display());
+        ensure!(aside.is_dir(), "{} does not exist", aside.display());
         Ok(())
     });
 }
@@ -64,8 +64,8 @@ fn sole_voter_without_log_exits() {
         cluster.restart(voter)?;
         let status = cluster.node_mut(voter).wait_for_exit(EXIT_MAX)?;
         let log = cluster.node(voter).log_tail();
-        ensure!(status.code() == Some(65), "it ended with {status}:\n{log}");
-        ensure!(log.contains("the only voter") && log.contains("put it back"), "it says:\n{log}");
+        ensure!(status.code() == Some(65), "the node exited with {status}:\n{log}");
+        ensure!(log.contains("the only voter") && log.contains("put it back"), "unexpected log:\n{log}");
         Ok(())
     });
 }
@@ -97,7 +97,7 @@ fn check_rebuild(
         // Before the first flush, the logs hold everything, so deleting the database would lose nothing.
         until("a flush", REBUILD_MAX, || {
             let metrics = cluster.admin(victim, "GET", "/metrics").send()?.ensure_ok()?.text();
-            ensure!(!metrics.contains("shardloom_state_flushes_total 0"), "there was none");
+            ensure!(!metrics.contains("shardloom_state_flushes_total 0"), "no flush yet");
             Ok(())
         })?;
         cluster.kill(victim)?;
@@ -110,8 +110,11 @@ fn check_rebuild(
         until("new replicas of all shards", REBUILD_MAX, || {
             let shards = cluster.shards(others[0])?;
             let old = shards.iter().zip(&before).filter(|(shard, before)| shard.epoch <= **before).count();
-            ensure!(old == 0 || lost == LostData::States, "{old} shards are as they were");
-            ensure!(shards.iter().all(|shard| shard.state == ShardState::Served), "not all are served");
+            ensure!(old == 0 || lost == LostData::States, "{old} shards are unchanged");
+            ensure!(
+                shards.iter().all(|shard| shard.state == ShardState::Served),
+                "not all shards are served"
+            );
             Ok(())
         })?;
         until("three voters", REBUILD_MAX, || {
@@ -135,7 +138,7 @@ fn check_rebuild(
     let values: Vec<u64> = keys.iter().map(|key| read(cluster, key)).collect::<Result<_>>()?;
     ensure!(
         values.iter().sum::<u64>() >= tally.writes,
-        "{} were added up, {} written",
+        "the counters sum to {}, but {} writes were acknowledged",
         values.iter().sum::<u64>(),
         tally.writes
     );
@@ -143,7 +146,7 @@ fn check_rebuild(
     cluster.wait_until_served(READY_MAX)?;
     for (key, value) in keys.iter().zip(values) {
         let now = read(cluster, key)?;
-        ensure!(now == value, "{key} reads {now}, it was {value}");
+        ensure!(now == value, "{key} reads {now}, expected {value}");
     }
     cluster.call(victim, "counter", &keys[0], "add", b"1")?.ensure_ok()?;
     Ok(())

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use shardloom_harness::clients::{join_client, run_clients};
 use shardloom_harness::cluster::{Cluster, check};
 use shardloom_harness::http::Reply;
 use shardloom_harness::http::call_path;
@@ -39,7 +40,7 @@ enum LostReplyScenario {
 
 fn runs() -> Result<usize> {
     match std::env::var("SHARDLOOM_RUNS") {
-        Ok(runs) => runs.parse().context("SHARDLOOM_RUNS is no number"),
+        Ok(runs) => runs.parse().context("SHARDLOOM_RUNS is not a number"),
         Err(_) => Ok(RUNS),
     }
 }
@@ -56,7 +57,7 @@ fn lost_reply_call_executes_once() {
         for run in 0..runs()? {
             let scenario =
                 if run % 2 == 0 { LostReplyScenario::Relayed } else { LostReplyScenario::OwnerKilled };
-            lose_a_reply(cluster, (&relay, owner), run, scenario)
+            lose_a_reply(cluster, &relay, owner, run, scenario)
                 .with_context(|| format!("run {run}, {scenario:?}"))?;
         }
         Ok(())
@@ -66,7 +67,8 @@ fn lost_reply_call_executes_once() {
 /// Runs one scenario in which the owner receives a forwarded call, but its reply is dropped.
 fn lose_a_reply(
     cluster: &mut Cluster,
-    (relay, owner): (&Relay, usize),
+    relay: &Relay,
+    owner: usize,
     run: usize,
     scenario: LostReplyScenario,
 ) -> Result<()> {
@@ -78,7 +80,7 @@ fn lose_a_reply(
     let leader = cluster.leader()?;
     let ingress = 3 - owner - leader;
     let keys = keys_of_one_shard(cluster, owner, run)?;
-    let (call_key, others) = keys.split_first().context("there are keys")?;
+    let (call_key, others) = keys.split_first().context("no keys")?;
     let url = |node: usize, key: &str| cluster.url(node, &call_path(WORKLOAD, key, "add"));
     let ingress_url = url(ingress, call_key);
     let writer_urls: Vec<String> = others.iter().map(|key| url(owner, key)).collect();
@@ -86,22 +88,19 @@ fn lose_a_reply(
     relay.drop_packets_to(cluster.node(ingress).addresses.peer.ip());
     let reply = thread::scope(|scope| {
         let call = scope.spawn(|| add(&HttpClient::new(), &ingress_url));
-        until("the call to be carried out", STEP_MAX, || {
+        until("the call to be executed", STEP_MAX, || {
             let total = cluster.call(owner, WORKLOAD, call_key, "get", b"")?.ensure_ok()?.text();
             ensure!(total == "1", "the total is {total}");
             Ok(())
         })?;
         // Suspend the forwarding node, or it would retry before the others have written.
         cluster.pause(ingress)?;
-        let writers: Vec<_> = writer_urls.iter().map(|url| scope.spawn(|| write(url))).collect();
-        for writer in writers {
-            writer.join().map_err(|_| anyhow!("a writer panicked"))??;
-        }
+        run_clients(&writer_urls, |url| write(url))?;
         if scenario == LostReplyScenario::OwnerKilled {
             cluster.pause(owner)?;
         }
         cluster.resume(ingress)?;
-        call.join().map_err(|_| anyhow!("the caller panicked"))?
+        join_client(call)?
     })?;
     relay.heal()?;
     if scenario == LostReplyScenario::OwnerKilled {
@@ -114,7 +113,7 @@ fn lose_a_reply(
         let found = cluster.call(ingress, WORKLOAD, key, "get", b"")?.ensure_ok()?.text();
         ensure!(
             found == total.to_string(),
-            "{key} counts {found}, not {total}; the caller was told {reply:?}"
+            "{key} reads {found}, expected {total}; the caller got {reply:?}"
         );
     }
     Ok(())
@@ -130,7 +129,7 @@ fn keys_of_one_shard(cluster: &Cluster, owner: usize, run: usize) -> Result<Vec<
             .call(owner, WORKLOAD, &key, "get", b"")?
             .ensure_ok()?
             .owner_stamp()
-            .context("no stamp")?;
+            .context("no owner stamp")?;
         if stamp.node != id {
             continue;
         }
@@ -161,7 +160,7 @@ fn write(url: &str) -> Result<()> {
 /// the call executed.
 fn check_reply(reply: &Reply, scenario: LostReplyScenario) -> Result<()> {
     if reply.status == 200 {
-        ensure!(reply.text() == "1", "the call was carried out twice: {reply:?}");
+        ensure!(reply.text() == "1", "the call was executed twice: {reply:?}");
         return Ok(());
     }
     let problem: serde_json::Value = reply.json()?;

@@ -189,7 +189,7 @@ fn follow(page: &str) -> Result<()> {
     for step in &here {
         // Retry read-only commands, since timers and messages take effect asynchronously.
         let within = if is_read_only(&step.text) { VISIBLE_MAX } else { Duration::ZERO };
-        let done = until("what the page says", within, || session.run_step(step));
+        let done = until("the output shown on the page", within, || session.run_step(step));
         done.with_context(|| format!("{page}:{}: {}\n{}", step.line, step.text, session.logs()))?;
     }
     session.check_background().with_context(|| page.to_owned())
@@ -215,7 +215,7 @@ impl PageSession {
         fs::create_dir(&target)?;
         symlink(fs::canonicalize(artefacts::binary()?)?, programs.join("shardloom"))?;
         let guests = fs::canonicalize(artefacts::guest("word-count")?)?;
-        symlink(guests.parent().context("the guests are in no directory")?, target.join("guests"))?;
+        symlink(guests.parent().context("the guests have no parent directory")?, target.join("guests"))?;
         let (port, reserved) = free_ports()?;
         let port_offset = port - PAGES_PORT;
         Ok(PageSession {
@@ -243,11 +243,11 @@ impl PageSession {
             ExpectedResult::Success | ExpectedResult::Elsewhere => String::new(),
         };
         let fails = expected.starts_with(ERROR_PREFIX);
-        ensure!(done.status.success() != fails, "it ended with {}: {stderr}{printed}", done.status);
+        ensure!(done.status.success() != fails, "the command exited with {}: {stderr}{printed}", done.status);
         let found = if fails { stderr.trim() } else { printed.trim() };
         ensure!(
             expected.is_empty() || matches_pattern(found, &expected),
-            "it answered\n{found}\ninstead of\n{expected}"
+            "the command printed\n{found}\nexpected\n{expected}"
         );
         if assigned.is_some() {
             self.variables.push_str(&printed);
@@ -275,14 +275,14 @@ impl PageSession {
         if !is_server(&text) {
             return Ok(());
         }
-        until("it to serve", READY_MAX, || {
+        until("the cluster to serve", READY_MAX, || {
             if let Some((server, _)) = self.running.last_mut()
                 && let Some(status) = server.try_wait()?
             {
                 return Err(wait::FatalError(format!("it ended with {status}")).into());
             }
             if text.starts_with("shardloom dev") {
-                ensure!(fs::read_to_string(&log)?.contains(" serves "), "its nodes form a cluster");
+                ensure!(fs::read_to_string(&log)?.contains(" serves "), "the cluster is still forming");
                 return Ok(());
             }
             let own = format!("127.0.0.1:{}", PAGES_PORT + self.port_offset);
@@ -320,7 +320,7 @@ impl PageSession {
             let exited = server.try_wait()?;
             let output = fs::read_to_string(log)?;
             let fine = exited.is_none_or(|status| status.success()) || output.contains(REMOVED);
-            ensure!(fine, "it ended with {exited:?}: {output}");
+            ensure!(fine, "the command exited with {exited:?}: {output}");
         }
         Ok(())
     }
@@ -330,7 +330,9 @@ impl Drop for PageSession {
     fn drop(&mut self) {
         for (server, _) in &mut self.running {
             let _ = server.kill();
-            let _ = until("the end", EXIT_MAX, || server.try_wait()?.context("it still runs"));
+            let _ = until("the process to exit", EXIT_MAX, || {
+                server.try_wait()?.context("the process is still running")
+            });
         }
     }
 }
@@ -407,7 +409,7 @@ fn parse_steps(page: &str) -> Result<Vec<PageStep>> {
         if let Some(info) = line.strip_prefix("```") {
             let known = ["", "console", "sh", "sh elsewhere", "ini"].contains(&info);
             let shell = ["sh", "bash", "console", "zsh"].iter().any(|word| info.starts_with(word));
-            ensure!(known || !shell, "line {number}: nobody knows how to run {info:?}");
+            ensure!(known || !shell, "line {number}: cannot run a block of type {info:?}");
             fence = if fence.is_some() { None } else { Some(info) };
             continue;
         }
@@ -445,7 +447,7 @@ fn parse_steps(page: &str) -> Result<Vec<PageStep>> {
 fn check_flags(text: &str) -> Result<()> {
     let mut text = text.to_owned();
     while let Some(at) = text.rfind("$(") {
-        let end = at + text[at..].find(')').context("a substitution does not end")?;
+        let end = at + text[at..].find(')').context("unterminated substitution")?;
         check_flags(&text[at + 2..end])?;
         text.replace_range(at..=end, "x");
     }

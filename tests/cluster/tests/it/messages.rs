@@ -48,7 +48,7 @@ fn balances(cluster: &Cluster) -> Result<Vec<i64>> {
 fn wait_for_balances(cluster: &Cluster, expected: &[i64]) -> Result<()> {
     cluster.wait("all payments to arrive", WAIT_MAX, |cluster| {
         let found = balances(cluster)?;
-        ensure!(found == expected, "{found:?}, and not {expected:?}");
+        ensure!(found == expected, "got {found:?}, expected {expected:?}");
         Ok(())
     })?;
     for kind in [&["messages", "w"][..], &["messages", "w", "--given-up"]] {
@@ -104,7 +104,7 @@ fn restore_delivers_each_payment_once() {
             let paying =
                 scope.spawn(|| (0..8).try_for_each(|round| pay(own, round * PAYMENTS, &mut expected)));
             own.cli(&["backup", &backup])?;
-            paying.join().map_err(|_| anyhow::anyhow!("paying has failed"))?
+            paying.join().map_err(|_| anyhow::anyhow!("the paying client failed"))?
         })?;
         wait_for_balances(cluster, &expected)?;
         check(options(), |other| {
@@ -113,7 +113,7 @@ fn restore_delivers_each_payment_once() {
             other.cli(&["resume", "w"])?;
             // Payments that were debited but not yet credited arrive, and none arrives twice. If only the
             // receiver's shard was copied after a payment, the debit is missing.
-            other.wait("the payments that were under way to arrive", WAIT_MAX, |other| {
+            other.wait("the payments in flight to arrive", WAIT_MAX, |other| {
                 let left = other.cli(&["messages", "w"])?;
                 ensure!(left.trim() == "no messages", "{left}");
                 let sum: i64 = balances(other)?.iter().sum();

@@ -27,7 +27,7 @@ fn rebalance(cluster: &Cluster) -> Result<usize> {
     let moves = plan["moves"].as_array().context("no moves")?.clone();
     let id = plan["plan"].as_str().context("no plan")?;
     run_timed(cluster, &["rebalance", "now", "--plan", id])?;
-    cluster.wait("the plan to be carried out", MOVE_MAX, |cluster| {
+    cluster.wait("the plan to be executed", MOVE_MAX, |cluster| {
         let owners = owners(cluster)?;
         for planned in &moves {
             let shard = planned["shard"].as_u64().context("no shard")? as usize;
@@ -61,7 +61,7 @@ fn membership_changes_fail_no_calls() {
             run_timed(cluster, &["rebalance", "pause"])?;
             run_timed(cluster, &["node", "add", &last])?;
             let moved = rebalance(cluster)?;
-            ensure!(owners(cluster)?.contains(&Some(last)), "who was drained has nothing back");
+            ensure!(owners(cluster)?.contains(&Some(last)), "the drained node got no shards back");
             run_timed(cluster, &["rebalance", "resume"])?;
             progress.wait_for_calls(CALLS_BETWEEN)?;
 
@@ -71,8 +71,8 @@ fn membership_changes_fail_no_calls() {
             cluster.wait_until_settled(MOVE_MAX)?;
             let fourth = cluster.id_of(fourth)?;
             // The node gets shards once it has compiled the deployed components.
-            cluster.wait("who has joined to own shards", MOVE_MAX, |cluster| {
-                ensure!(owners(cluster)?.contains(&Some(fourth.clone())), "it owns nothing");
+            cluster.wait("the new node to own shards", MOVE_MAX, |cluster| {
+                ensure!(owners(cluster)?.contains(&Some(fourth.clone())), "the new node owns no shards");
                 Ok(())
             })?;
             progress.wait_for_calls(CALLS_BETWEEN)?;
@@ -105,7 +105,7 @@ fn any_unique_identifier_selects_node() {
         }
         ensure!(cluster.cli(&["nodes"])?.contains(" third "), "the name is not shown");
         cluster.kill(third)?;
-        cluster.wait("the warning to name it", READY_MAX, |cluster| {
+        cluster.wait("the warning to name the node", READY_MAX, |cluster| {
             let output = String::from_utf8_lossy(&cluster.cli_output(&["status"])?.stdout).into_owned();
             ensure!(output.contains(&format!("node {id} (third, {address})")), "{output}");
             Ok(())

@@ -1,11 +1,11 @@
 //! Nodes stop, all at once or one at a time, and restart from their disks. Also covers draining and removal.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
+use shardloom_harness::clients::run_clients_during;
 use shardloom_harness::cluster::{Cluster, check};
 use shardloom_harness::http::call_path;
 use shardloom_harness::{ClusterOptions, HttpClient};
@@ -32,13 +32,13 @@ fn killed_cluster_recovers_from_disk() {
             ensure!(after.epoch > before.epoch && after.shards.all_served(), "epoch {}", after.epoch);
             Ok(after)
         })?;
-        ensure!(after.cluster_id == before.cluster_id, "another cluster");
+        ensure!(after.cluster_id == before.cluster_id, "the cluster ID changed");
         let ids = |status: &shardloom_api::status::Status| {
             let mut ids: Vec<String> = status.nodes.iter().map(|node| node.id.clone()).collect();
             ids.sort();
             ids
         };
-        ensure!(ids(&before) == ids(&after), "other nodes");
+        ensure!(ids(&before) == ids(&after), "the members changed");
         let workloads: Vec<Value> = cluster.admin(1, "GET", "/v1/workloads").send()?.ensure_ok()?.json()?;
         ensure!(workloads.len() == 1 && workloads[0]["name"] == "words", "{workloads:?}");
         cluster.call(1, "words", "key", "", b"")?.ensure_ok()?;
@@ -51,22 +51,14 @@ fn rolling_restart_fails_no_call() {
     check(ClusterOptions::new(3), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         let nodes: Vec<String> = (0..3).map(|index| cluster.url(index, "")).collect();
-        let (done, calls) = (AtomicBool::new(false), AtomicU64::new(0));
-        thread::scope(|scope| {
-            let client = |seed: usize| {
-                let (nodes, done, calls) = (&nodes, &done, &calls);
-                move || client(nodes, seed, done, calls)
-            };
-            let clients = [scope.spawn(client(0)), scope.spawn(client(1))];
-            let restarted = rolling_restart(cluster);
-            done.store(true, Ordering::Relaxed);
-            for client in clients {
-                client.join().map_err(|_| anyhow!("a client panicked"))??;
-            }
-            restarted
-        })?;
+        let calls = AtomicU64::new(0);
+        run_clients_during(
+            0..2,
+            |seed, done| client(&nodes, seed, done, &calls),
+            || rolling_restart(cluster),
+        )?;
         let calls = calls.load(Ordering::Relaxed);
-        ensure!(calls > 100, "only {calls} calls were made: that shows nothing");
+        ensure!(calls > 100, "too few calls to prove anything: {calls}");
         Ok(())
     });
 }
@@ -116,12 +108,17 @@ fn drained_node_can_be_removed() {
     check(ClusterOptions::new(4), |cluster| {
         let id = cluster.id_of(3)?;
         cluster.cli(&["node", "drain", &id, "--wait", "60"])?;
-        let state = cluster.status(0)?.nodes.into_iter().find(|node| node.id == id).context("no member")?;
+        let state = cluster
+            .status(0)?
+            .nodes
+            .into_iter()
+            .find(|node| node.id == id)
+            .context("the node is not a member")?;
         ensure!(state.shards_owned == 0, "{state:?}");
         cluster.terminate(3)?;
         cluster.cli(&["node", "remove", &id])?;
         cluster.wait("the removal", RECOVERY_MAX, |cluster| {
-            ensure!(cluster.status(0)?.nodes.iter().all(|node| node.id != id), "it is a member still");
+            ensure!(cluster.status(0)?.nodes.iter().all(|node| node.id != id), "the node is still a member");
             Ok(())
         })?;
         cluster.wait_until_served(RECOVERY_MAX)
@@ -135,9 +132,9 @@ fn removed_node_logs_and_exits() {
         cluster.cli(&["node", "drain", &id, "--wait", "60"])?;
         cluster.cli(&["node", "remove", &id])?;
         let status = cluster.node_mut(3).wait_for_exit(RECOVERY_MAX)?;
-        ensure!(status.code() == Some(1), "it ended with {status}");
+        ensure!(status.code() == Some(1), "the node exited with {status}");
         let log = cluster.node(3).log_tail();
-        ensure!(log.contains("was removed from the cluster"), "it said:\n{log}");
+        ensure!(log.contains("was removed from the cluster"), "unexpected log:\n{log}");
         cluster.wait_until_served(RECOVERY_MAX)
     });
 }
@@ -147,7 +144,7 @@ fn last_member_cannot_leave() {
     check(ClusterOptions::new(2), |cluster| {
         let (first, second) = (cluster.id_of(0)?, cluster.id_of(1)?);
         let expect_rejected = |cluster: &Cluster, args: &[&str], why: &str| match cluster.cli(args) {
-            Ok(output) => bail!("{args:?} was taken: {output}"),
+            Ok(output) => bail!("{args:?} was accepted: {output}"),
             Err(error) if error.to_string().contains(why) => Ok(()),
             Err(error) => Err(error),
         };

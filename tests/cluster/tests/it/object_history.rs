@@ -24,13 +24,13 @@ fn deploy_shop(cluster: &Cluster) -> Result<()> {
     cluster.deploy("posted", "shop", &["--state-scope", "object"])
 }
 
-fn call(cluster: &Cluster, (workload, key): (&str, &str), method: &str, body: &str) -> Result<String> {
+fn call(cluster: &Cluster, workload: &str, key: &str, method: &str, body: &str) -> Result<String> {
     Ok(cluster.call(cluster.first_running()?, workload, key, method, body.as_bytes())?.ensure_ok()?.text())
 }
 
 fn wait_for_balance(cluster: &Cluster, key: &str, expected: &str) -> Result<()> {
     cluster.wait(&format!("{key} to have {expected}"), DEADLINE, |cluster| {
-        let balance = call(cluster, ("shop", key), "get", "")?;
+        let balance = call(cluster, "shop", key, "get", "")?;
         ensure!(balance == expected, "the balance is {balance}");
         Ok(())
     })
@@ -60,7 +60,7 @@ fn restore_key_replaces_pending_messages() {
     check(options(3), |cluster| {
         deploy_shop(cluster)?;
         let send = |key, amount| cluster.cli(&["send", "shop", key, "--method", "add", "--body", amount]);
-        call(cluster, ("shop", "ada"), "add", "10")?;
+        call(cluster, "shop", "ada", "add", "10")?;
         cluster.cli(&["pause", "shop"])?;
         send("ada", "50")?;
         let backup = back_up(cluster, "monday")?;
@@ -86,7 +86,7 @@ fn restore_key_delivers_in_flight_once() {
         // The quota rejects deliveries, so the message stays with its sender.
         cluster.deploy("posted", "shop", &["--state-scope", "object", "--limit", "state_bytes=1"])?;
         cluster.deploy("posted", "till", &["--state-scope", "object", "--grant", "call:shop"])?;
-        let pay = |amount: u32| call(cluster, ("till", "one"), "send", &format!("shop ada add {amount}"));
+        let pay = |amount: u32| call(cluster, "till", "one", "send", &format!("shop ada add {amount}"));
         pay(50)?;
         let backup = back_up(cluster, "monday")?;
 
@@ -121,7 +121,7 @@ fn restore_key_rolls_back_idempotency_records() {
             let replies =
                 [add("ada", "saved", "10")?, add("ada", "undone", "50")?, add("bob", "other", "7")?];
             ensure!(replies == ["10", "60", "7"], "{replies:?}");
-            let balance = call(cluster, ("shop", "ada"), "get", "")?;
+            let balance = call(cluster, "shop", "ada", "get", "")?;
             ensure!(balance == "60", "the balance is {balance}");
         }
         Ok(())
@@ -134,8 +134,8 @@ fn interrupted_backup_retains_no_erased_messages() {
         deploy_shop(cluster)?;
         // A backup that starts and never ends.
         cluster.admin(0, "POST", "/v1/admin/backup/messages?backup=1").send()?.ensure_ok()?;
-        call(cluster, ("shop", "till"), "send", &format!("- {CUSTOMER} add 5"))?;
-        call(cluster, ("shop", "till"), "send", "- bob add 7")?;
+        call(cluster, "shop", "till", "send", &format!("- {CUSTOMER} add 5"))?;
+        call(cluster, "shop", "till", "send", "- bob add 7")?;
         wait_for_balance(cluster, CUSTOMER, "5")?;
         wait_for_balance(cluster, "bob", "7")?;
         ensure!(backup_contains(cluster, "before", CUSTOMER)?);
@@ -146,7 +146,7 @@ fn interrupted_backup_retains_no_erased_messages() {
         let backup = cluster.directory().join("after").display().to_string();
         cluster.cli(&["restore", &backup, "--workload", "shop"])?;
         cluster.cli(&["resume", "shop"])?;
-        call(cluster, ("shop", "till"), "send", "- bob add 1")?;
+        call(cluster, "shop", "till", "send", "- bob add 1")?;
         wait_for_balance(cluster, "bob", "8")?;
         wait_for_balance(cluster, CUSTOMER, "0")
     });
@@ -162,10 +162,10 @@ fn erase_drops_recent_calls() {
     check(options(1), |cluster| {
         cluster.deploy("closing", "w", &["--state-scope", "object"])?;
         for key in ["ada", "cy", "di"] {
-            call(cluster, ("w", key), "add", "30")?;
+            call(cluster, "w", key, "add", "30")?;
         }
         cluster.cli(&["erase", "w", "ada"])?;
-        call(cluster, ("w", "cy"), "close", "bob")?;
+        call(cluster, "w", "cy", "close", "bob")?;
         for (key, expected) in [("ada", 0), ("cy", 0), ("di", 1)] {
             let found = location(cluster, "w", key)?;
             ensure!(found["calls"].as_array().map_or(0, Vec::len) == expected, "{key}: {found}");
@@ -178,13 +178,13 @@ fn erase_drops_recent_calls() {
 fn erase_reaches_offline_former_owner() {
     check(options(3), |cluster| {
         deploy_shop(cluster)?;
-        call(cluster, ("shop", CUSTOMER), "add", "5")?;
+        call(cluster, "shop", CUSTOMER, "add", "5")?;
         ensure!(cluster.call(0, "shop", CUSTOMER, "trap", b"")?.code() == "guest-trap");
         let files: Vec<_> = cluster.data_directories().iter().map(|data| data.join("failures")).collect();
         let has_key =
             |node: usize| fs::read_to_string(&files[node]).is_ok_and(|text| text.contains(CUSTOMER));
         let owner = cluster.wait("the failure to be saved", DEADLINE, |_| {
-            (0..3).find(|node| has_key(*node)).context("no node has saved it")
+            (0..3).find(|node| has_key(*node)).context("no node has saved the failure")
         })?;
 
         cluster.kill(owner)?;

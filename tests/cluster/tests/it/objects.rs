@@ -69,7 +69,7 @@ fn large_object_is_listed_in_pages() {
             }
         }
         let expected: Vec<String> = (0..ROWS).map(|row| format!("\"row-{row:03}\"")).collect();
-        ensure!(found == expected, "{} rows are shown, the last is {:?}", found.len(), found.last());
+        ensure!(found == expected, "{} rows were returned, the last is {:?}", found.len(), found.last());
         Ok(())
     });
 }
@@ -106,7 +106,10 @@ fn object_state_survives_crash_and_restore() {
             check_objects(other)?;
             other.cli(&["undeploy", "carts", "--delete-state"])?;
             other.cli(&["restore", &backups[1]])?;
-            let rejected = other.deploy("scripted", "carts", &[]).err().context("the scope is forgotten")?;
+            let rejected = other
+                .deploy("scripted", "carts", &[])
+                .err()
+                .context("a deploy without the state scope succeeded")?;
             ensure!(format!("{rejected:#}").contains("--state-scope object"), "{rejected:#}");
             other.deploy("scripted", "carts", &["--state-scope", "object"])?;
             check_objects(other)

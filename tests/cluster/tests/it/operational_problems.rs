@@ -35,7 +35,7 @@ fn blocked_log_does_not_stall_node() {
     check(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let pipe = cluster.directory().join("log-pipe");
-        ensure!(Command::new("mkfifo").arg(&pipe).status()?.success(), "no pipe was made");
+        ensure!(Command::new("mkfifo").arg(&pipe).status()?.success(), "mkfifo failed");
         // Hold the pipe open without reading from it.
         let reader = OpenOptions::new().read(true).write(true).open(&pipe)?;
         let node = cluster.leader()?;
@@ -47,7 +47,7 @@ fn blocked_log_does_not_stall_node() {
         let dropped: u64 = cluster.metric(node, "shardloom_log_lines_dropped_total")?;
         ensure!(dropped > 0, "the pipe was never full");
         drop(reader);
-        ensure!(add(cluster, node, "k")? == "501", "the reader has left");
+        ensure!(add(cluster, node, "k")? == "501", "the call failed after the pipe's reader exited");
         cluster.terminate(node)
     });
 }
@@ -70,7 +70,7 @@ fn survives_more_clients_than_descriptors() {
         }
         drop(clients);
         cluster.wait("node 1 to answer again", READY_MAX, |cluster| cluster.status(0).map(drop))?;
-        ensure!(cluster.running().count() == 3, "a node has ended");
+        ensure!(cluster.running().count() == 3, "a node exited");
         Ok(())
     });
 }
@@ -101,8 +101,8 @@ fn cluster_survives_all_addresses_changing() {
             cluster.restart_with(node, &["--join".into(), peers.join(",")])?;
         }
         cluster.wait_until_settled(READY_MAX)?;
-        ensure!(add(cluster, 2, "k")? == "2", "it is the same cluster");
-        cluster.wait("the new addresses in the control log", READY_MAX, |cluster| {
+        ensure!(add(cluster, 2, "k")? == "2", "the counter lost its value");
+        cluster.wait("the new addresses in the Raft log", READY_MAX, |cluster| {
             let nodes: Vec<Value> = cluster.admin(1, "GET", "/v1/nodes").send()?.ensure_ok()?.json()?;
             let is_there = |node: &Value| peers.iter().any(|peer| node["peer"] == **peer);
             ensure!(nodes.iter().all(is_there), "{nodes:?}");
@@ -120,7 +120,7 @@ fn rejects_stale_disk_copy() {
         cluster.terminate(node)?;
         let data = cluster.node(node).data_directory();
         let copy = data.with_extension("copy");
-        ensure!(Command::new("cp").args(["-a"]).arg(&data).arg(&copy).status()?.success(), "no copy");
+        ensure!(Command::new("cp").args(["-a"]).arg(&data).arg(&copy).status()?.success(), "cp failed");
         cluster.restart(node)?;
         cluster.wait_until_settled(READY_MAX)?;
         if cluster.leader()? == node {
@@ -146,7 +146,7 @@ fn rejects_stale_disk_copy() {
         ensure!(exit_status.code() == Some(65), "{exit_status}");
         let log = cluster.node(node).log_tail();
         ensure!(log.contains("older copy"), "{log}");
-        ensure!(cluster.running().count() == 2, "it took another node with it");
+        ensure!(cluster.running().count() == 2, "another node exited as well");
         ensure!(add(cluster, leader, "k")? == "1");
         // As the error message advises, the node starts fresh without its logs.
         fs::rename(data.join("wal"), data.join("wal.old"))?;
@@ -172,9 +172,9 @@ fn status_leads_with_problem_and_fix() {
         cluster.cli(&["status", "--wait", "60", "--all-nodes"])?;
         let ids = (0..3).map(|index| cluster.id_of(index)).collect::<Result<Vec<_>>>()?;
         cluster.kill(1)?;
-        let degraded = cluster.wait("a word of the dead node", READY_MAX, |cluster| {
+        let degraded = cluster.wait("a report of the dead node", READY_MAX, |cluster| {
             let (text, code) = status(cluster, 0)?;
-            let first = text.lines().next().context("it says nothing")?.to_owned();
+            let first = text.lines().next().context("the output is empty")?.to_owned();
             ensure!(first.contains(&ids[1]) && code == Some(0), "{code:?}: {text}");
             Ok(first)
         })?;
@@ -182,9 +182,9 @@ fn status_leads_with_problem_and_fix() {
         cluster.cli(&["status", "--wait", "60"])?;
         check_cli_fails(cluster, &["status", "--wait", "1", "--all-nodes"], &ids[1])?;
         cluster.kill(2)?;
-        let down = cluster.wait("a word of the outage", READY_MAX, |cluster| {
+        let down = cluster.wait("a report of the outage", READY_MAX, |cluster| {
             let (text, code) = status(cluster, 0)?;
-            let first = text.lines().next().context("it says nothing")?.to_owned();
+            let first = text.lines().next().context("the output is empty")?.to_owned();
             // This node's own lease lasts slightly longer than the others'.
             ensure!(first.starts_with("DOWN") && first.contains("no leader"), "{code:?}: {text}");
             ensure!(code == Some(1), "{code:?}");

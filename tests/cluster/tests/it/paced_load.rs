@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
+use shardloom_harness::HttpClient;
+use shardloom_harness::clients::{run_clients_during, wait_for_more_calls};
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::call_path;
-use shardloom_harness::{HttpClient, until};
 
 /// The name under which the `counter` guest must be deployed.
 pub(crate) const WORKLOAD: &str = "w";
@@ -70,12 +71,7 @@ pub(crate) struct PacedProgress {
 impl PacedProgress {
     /// Waits until `count` more calls are answered.
     pub(crate) fn wait_for_calls(&self, count: u64) -> Result<()> {
-        let initial = self.answered.load(Ordering::Relaxed);
-        until("calls to be answered", CALLS_TIMEOUT, || {
-            let answered = self.answered.load(Ordering::Relaxed) - initial;
-            ensure!(answered >= count, "{answered} of {count} are");
-            Ok(())
-        })
+        wait_for_more_calls(&self.answered, count, CALLS_TIMEOUT)
     }
 }
 
@@ -84,22 +80,18 @@ pub(crate) fn under_load<T>(
     nodes: &[String],
     action: impl FnOnce(&PacedProgress) -> Result<T>,
 ) -> Result<(T, PacedReport)> {
-    let (done, progress) = (AtomicBool::new(false), PacedProgress::default());
-    thread::scope(|scope| {
-        let (done, progress) = (&done, &progress);
-        let clients: Vec<_> =
-            (0..CLIENTS).map(|number| scope.spawn(move || client(number, nodes, done, progress))).collect();
-        let result = action(progress);
-        done.store(true, Ordering::Relaxed);
-        let mut observed = PacedReport::default();
-        for client in clients {
-            let PacedReport { samples, shards } =
-                client.join().map_err(|_| anyhow!("a client panicked"))??;
-            observed.samples.extend(samples);
-            observed.shards.extend(shards);
-        }
-        Ok((result?, observed))
-    })
+    let progress = PacedProgress::default();
+    let (result, reports) = run_clients_during(
+        0..CLIENTS,
+        |number, done| client(number, nodes, done, &progress),
+        || action(&progress),
+    )?;
+    let mut observed = PacedReport::default();
+    for PacedReport { samples, shards } in reports {
+        observed.samples.extend(samples);
+        observed.shards.extend(shards);
+    }
+    Ok((result, observed))
 }
 
 fn client(
@@ -137,7 +129,7 @@ fn client(
                 totals[sequence % KEYS]
             );
             totals[sequence % KEYS] = total;
-            let stamp = reply.owner_stamp().context("an answer without a stamp")?;
+            let stamp = reply.owner_stamp().context("the reply has no owner stamp")?;
             observed.shards.insert(key.clone(), u64::from(stamp.shard));
             progress.answered.fetch_add(1, Ordering::Relaxed);
             CallResult::Version(reply.header("shardloom-workload-version").parse()?)
@@ -191,11 +183,11 @@ impl PacedReport {
                 continue;
             }
             if let CallResult::Version(version) = sample.result {
-                ensure!(versions.contains(&version), "{sample:?}, not by one of {versions:?}");
+                ensure!(versions.contains(&version), "{sample:?} was not served by any of {versions:?}");
                 count += 1;
             }
         }
-        ensure!(count > 0, "no call was between two steps");
+        ensure!(count > 0, "no call ran between two steps");
         Ok(())
     }
 

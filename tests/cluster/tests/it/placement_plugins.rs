@@ -18,7 +18,7 @@ fn shards_of(cluster: &Cluster, tenant: &str) -> Result<BTreeSet<u32>> {
         .map(|key| {
             let reply =
                 cluster.call(key % 3, "tenants", &format!("{tenant}:item-{key}"), "", b"")?.ensure_ok()?;
-            Ok(reply.owner_stamp().context("the reply does not say who answered")?.shard)
+            Ok(reply.owner_stamp().context("the reply has no owner stamp")?.shard)
         })
         .collect()
 }
@@ -50,7 +50,7 @@ fn weigher_balances_load() {
         let weigher = artefacts::guest("by-busy-time")?.display().to_string();
         cluster.cli(&["weigher", "set", &weigher])?;
         // Load is sampled periodically and smoothed, so the weigher sees it only after several calls.
-        cluster.wait("weights that tell busy shards from idle ones", REBALANCE_MAX, |cluster| {
+        cluster.wait("weights that distinguish busy shards from idle ones", REBALANCE_MAX, |cluster| {
             load(cluster, &keys)?;
             let reply: Value = serde_json::from_str(&cluster.cli(&["weigher", "run", "--json"])?)?;
             ensure!(reply["weights"]["max"].as_u64() > reply["weights"]["min"].as_u64(), "{reply}");
@@ -96,16 +96,19 @@ fn failing_weigher_alarms_and_keeps_weights() {
             ensure!(before.iter().all(|weight| *weight >= 10), "{before:?}");
             let weigher = artefacts::guest("faulty-weigher")?.display().to_string();
             let rejected = cluster.cli_output(&["weigher", "set", &weigher])?;
-            ensure!(!rejected.status.success(), "a weigher that gives no weights was taken as fine");
+            ensure!(!rejected.status.success(), "a weigher that returns no weights was accepted");
             for node in 0..2 {
                 ensure!(weights(cluster, node)? == before, "the weights have changed on node {node}");
-                let status = cluster.wait("the alarm", REBALANCE_MAX, |cluster| {
+                let status = cluster.wait("the warning", REBALANCE_MAX, |cluster| {
                     let reply = cluster.admin(node, "GET", "/v1/status").send()?.ensure_ok()?;
                     let warnings = reply.json::<Value>()?["warnings"].to_string();
-                    ensure!(warnings.contains(expected), "node {node} warns of {warnings}");
+                    ensure!(warnings.contains(expected), "node {node} has the warnings {warnings}");
                     Ok(warnings)
                 })?;
-                ensure!(status.contains("shardloom weigher unset"), "it does not say what to do: {status}");
+                ensure!(
+                    status.contains("shardloom weigher unset"),
+                    "the status does not suggest a fix: {status}"
+                );
                 cluster.call(node, "words", "key", "", b"")?.ensure_ok()?;
             }
             let output = cluster.cli(&["status"])?;
@@ -113,7 +116,10 @@ fn failing_weigher_alarms_and_keeps_weights() {
             let output = cluster.cli(&["weigher", "show"])?;
             ensure!(output.contains("alarm") && output.contains(expected), "{output}");
             cluster.cli(&["weigher", "unset"])?;
-            ensure!(!cluster.cli(&["status"])?.contains(expected), "the alarm has outlived the weigher");
+            ensure!(
+                !cluster.cli(&["status"])?.contains(expected),
+                "the warning remains after the weigher was removed"
+            );
             Ok(())
         });
     }
@@ -126,7 +132,7 @@ fn weigher_survives_leader_failover() {
         let keys = hot_keys(cluster, &cluster.id_of(1)?)?;
         load(cluster, &keys)?;
         cluster.cli(&["weigher", "set", "--built-in", "by-load"])?;
-        cluster.wait("weights that tell busy shards from idle ones", REBALANCE_MAX, |cluster| {
+        cluster.wait("weights that distinguish busy shards from idle ones", REBALANCE_MAX, |cluster| {
             load(cluster, &keys)?;
             cluster.cli(&["weigher", "run"])?;
             let weights = weights(cluster, 0)?;
@@ -138,7 +144,7 @@ fn weigher_survives_leader_failover() {
         cluster.kill(leader)?;
         let next = cluster.wait("the next leader", REBALANCE_MAX, |cluster| {
             let next = cluster.leader()?;
-            ensure!(next != leader, "the node that died is still named");
+            ensure!(next != leader, "the dead node is still reported as the leader");
             Ok(next)
         })?;
         let after = weights(cluster, next)?;
@@ -172,7 +178,7 @@ fn transfer_within_tenant_is_atomic() {
             let key = ["acme:ann", "acme:bob", "acme"][round % 3];
             let moved = call(round % 3, key, "transfer", r#"{"from": "ann", "to": "bob", "amount": 10}"#)?
                 .ensure_ok()?;
-            shards.insert(moved.owner_stamp().context("no stamp")?.shard);
+            shards.insert(moved.owner_stamp().context("no owner stamp")?.shard);
             let (ann, bob) = (90 - 10 * round, 10 + 10 * round);
             ensure!(moved.text() == format!(r#"{{"ann":{ann},"bob":{bob}}}"#), "{}", moved.text());
         }
@@ -184,7 +190,7 @@ fn transfer_within_tenant_is_atomic() {
         ensure!(balances.text() == r#"{"ann":0,"bob":100}"#, "{}", balances.text());
 
         // After the owner dies, both accounts fail over together.
-        let owner = cluster.index_of(&balances.owner_stamp().context("no stamp")?.node)?;
+        let owner = cluster.index_of(&balances.owner_stamp().context("no owner stamp")?.node)?;
         cluster.kill(owner)?;
         let other = (owner + 1) % 3;
         let balances = cluster.wait("the next owner", REBALANCE_MAX, |cluster| {
@@ -196,7 +202,7 @@ fn transfer_within_tenant_is_atomic() {
         cluster.deploy("bank", "apart", &[])?;
         let shard = |key: &str| {
             let reply = cluster.call(other, "apart", key, "balances", b"")?.ensure_ok()?;
-            Ok::<u32, anyhow::Error>(reply.owner_stamp().context("no stamp")?.shard)
+            Ok::<u32, anyhow::Error>(reply.owner_stamp().context("no owner stamp")?.shard)
         };
         ensure!(
             shard("acme:ann")? != shard("acme:bob")?,
@@ -224,7 +230,7 @@ fn failing_shard_function_spares_other_keys() {
         let by_tenant = artefacts::guest("by-tenant")?.display().to_string();
         let file = artefacts::guest("word-count")?;
         let rejected = cluster.deploy_file(&file, "words", &["--shard-function", &by_tenant]);
-        let message = rejected.err().context("the deploy went through")?.to_string();
+        let message = rejected.err().context("the deploy succeeded")?.to_string();
         ensure!(message.contains("words has state") && message.contains("another name"), "{message}");
         cluster.deploy_file(&file, "other-words", &["--shard-function", &by_tenant])?;
         cluster.cli(&["undeploy", "words", "--delete-state"])?;
@@ -235,7 +241,7 @@ fn failing_shard_function_spares_other_keys() {
         ensure!(served.text() == "1", "{}", served.text());
         ensure!(
             !cluster.cli(&["status"])?.contains("the shard function of words"),
-            "the alarm has outlived the function"
+            "the warning remains after the function was removed"
         );
         Ok(())
     });
@@ -247,7 +253,7 @@ fn hot_keys(cluster: &Cluster, owner: &str) -> Result<Vec<String>> {
     for key in 0..400 {
         let key = format!("hot-{key}");
         let stamp =
-            cluster.call(0, "busy", &key, "ok", b"")?.ensure_ok()?.owner_stamp().context("no stamp")?;
+            cluster.call(0, "busy", &key, "ok", b"")?.ensure_ok()?.owner_stamp().context("no owner stamp")?;
         if stamp.node == owner {
             by_shard.insert(stamp.shard, key);
         }
@@ -255,7 +261,7 @@ fn hot_keys(cluster: &Cluster, owner: &str) -> Result<Vec<String>> {
             break;
         }
     }
-    ensure!(by_shard.len() >= 4, "only {} shards of one node were met", by_shard.len());
+    ensure!(by_shard.len() >= 4, "only {} shards were found on one node", by_shard.len());
     Ok(by_shard.into_values().collect())
 }
 
@@ -265,7 +271,7 @@ fn load(cluster: &Cluster, keys: &[String]) -> Result<BTreeMap<String, u32>> {
     for _ in 0..5 {
         for key in keys {
             let reply = cluster.call(0, "busy", key, "slow", b"20")?.ensure_ok()?;
-            *calls.entry(reply.owner_stamp().context("no stamp")?.node).or_default() += 1;
+            *calls.entry(reply.owner_stamp().context("no owner stamp")?.node).or_default() += 1;
         }
     }
     Ok(calls)

@@ -70,7 +70,7 @@ fn with_compilers(command: &mut Command, directory: &Path) -> Result<Output> {
     for cache in ["ZIG_GLOBAL_CACHE_DIR", "ZIG_LOCAL_CACHE_DIR"] {
         command.env(cache, tool("zig-cache"));
     }
-    command.current_dir(directory).output().context("the command line")
+    command.current_dir(directory).output().context("cannot run the CLI")
 }
 
 fn run(cluster: &Cluster, args: &[&str]) -> Result<Output> {
@@ -95,7 +95,7 @@ fn edit(cluster: &Cluster, file: &str, from: &str, to: &str) -> Result<()> {
 
 fn expect_greeting(cluster: &Cluster, expected: &str) -> Result<()> {
     let reply = cluster.call(0, "greeter", "ada", "", b"Hello")?.ensure_ok()?;
-    ensure!(reply.text().contains(expected), "it answered {}", reply.text());
+    ensure!(reply.text().contains(expected), "unexpected reply: {}", reply.text());
     Ok(())
 }
 
@@ -114,7 +114,7 @@ fn deploy_rebuilds_stale_source_or_fails() {
         expect_greeting(cluster, "(welcomed 2 times)")?;
 
         edit(cluster, "greeter/handler.c", "SL_SERVE(answer)", "SL_SERVE(answer")?;
-        ensure!(!run(cluster, &["build", "greeter"])?.status.success(), "it was built");
+        ensure!(!run(cluster, &["build", "greeter"])?.status.success(), "the build succeeded");
         let rejected = run(cluster, &["deploy", "greeter"])?;
         let stderr = String::from_utf8_lossy(&rejected.stderr);
         ensure!(!rejected.status.success() && stderr.contains("nothing was deployed"), "{stderr}");
@@ -164,11 +164,14 @@ fn deploy_reports_changes() {
         let deploy = ["deploy", component.as_str(), "--name", "words"];
         let with = |flags: &[&'static str]| [&deploy[..], flags].concat();
         let first = ["--config", "tone=calm", "--config", "size=1", "--limit", "deadline_ms=200"];
-        ensure!(!run_ok(cluster, &with(&first))?.contains("changes from"), "there was nothing before");
+        ensure!(
+            !run_ok(cluster, &with(&first))?.contains("changes from"),
+            "the first deploy reported changes"
+        );
 
         let later = run(cluster, &with(&["--config", "size=2"]))?;
         let (out, stderr) = (String::from_utf8_lossy(&later.stdout), String::from_utf8_lossy(&later.stderr));
-        ensure!(out == "words version 2 is deployed, confirmed by 1 node(s)\n", "for scripts: {out}");
+        ensure!(out == "words version 2 is deployed, confirmed by 1 node(s)\n", "unexpected stdout: {out}");
         for line in [
             "changes from version 1",
             "config tone removed\n",
@@ -178,7 +181,7 @@ fn deploy_reports_changes() {
         ] {
             ensure!(stderr.contains(line), "no {line:?} in {stderr}");
         }
-        ensure!(!stderr.contains("calm"), "a value that may be a secret is shown: {stderr}");
+        ensure!(!stderr.contains("calm"), "a value that may be a secret was printed: {stderr}");
 
         // A canary is compared with the current version, and so is the first deploy after a rollback.
         let canary =
@@ -212,11 +215,11 @@ fn keys_on_one_shard_are_isolated() {
         run_ok(cluster, &["deploy", "cart", "--state-scope", "shard"])?;
         for (path, expected) in [("ada/tea", "tea\n"), ("bob/cup", "cup\n"), ("ada/milk", "milk\ntea\n")] {
             let reply = cluster.request(0, "PUT", &format!("/w/cart/{path}")).send()?.ensure_ok()?;
-            ensure!(reply.text() == expected, "{path} sees {}", reply.text());
+            ensure!(reply.text() == expected, "{path} returned {}", reply.text());
         }
         // A NUL byte does not terminate a name.
         let reply = cluster.request(0, "PUT", "/w/cart/ada%00x/hat").send()?.ensure_ok()?;
-        ensure!(reply.text() == "hat\n", "it sees {}", reply.text());
+        ensure!(reply.text() == "hat\n", "unexpected reply: {}", reply.text());
         Ok(())
     });
 }
@@ -281,7 +284,7 @@ fn go_project_works_in_both_styles() -> Result<()> {
         }
         expect_greeting(cluster, "Hello, ada (greeted 1 times)")?;
         let reply = cluster.request(0, "GET", "/w/site/ada").send()?.ensure_ok()?;
-        ensure!(reply.text() == "ada has been visited 1 times\n", "it says {}", reply.text());
+        ensure!(reply.text() == "ada has been visited 1 times\n", "unexpected reply: {}", reply.text());
         Ok(())
     });
     Ok(())
@@ -315,7 +318,7 @@ fn c_build_ignores_system_headers() -> Result<()> {
     fs::write(machine.join("word.h"), "")?;
     for variable in ["CPATH", "C_INCLUDE_PATH"] {
         let rejected = run_offline(root, &["build", "greeter"], &[(variable, machine.clone())])?;
-        ensure!(!rejected.status.success(), "{variable} brought a header of the machine");
+        ensure!(!rejected.status.success(), "{variable} exposed a system header to the build");
     }
     fs::rename(machine.join("word.h"), root.join("greeter/word.h"))?;
     run_offline_ok(root, &["build", "greeter"], &[])
@@ -360,7 +363,7 @@ fn instances_get_distinct_random_numbers() -> Result<()> {
             // Keys on different shards run on different instances.
             let draw = |key| Ok(cluster.call(0, language, &format!("k{key}"), "", b"")?.ensure_ok()?.text());
             let drawn = (0..20).map(draw).collect::<Result<BTreeSet<String>>>()?;
-            ensure!(drawn.len() == 20, "{language} draws only {drawn:?}");
+            ensure!(drawn.len() == 20, "{language} generated only {drawn:?}");
         }
         Ok(())
     });
@@ -419,6 +422,6 @@ fn python_build_uses_only_project_packages() -> Result<()> {
     let component = fs::read(root.join("greeter/greeter.wasm"))?;
     let holds = |word: &str| component.windows(word.len()).any(|part| part == word.as_bytes());
     ensure!(holds("a word of the project"), "the project's package is missing");
-    ensure!(!holds("a word of the machine"), "a package of the machine is in the component");
+    ensure!(!holds("a word of the machine"), "a system package is in the component");
     Ok(())
 }

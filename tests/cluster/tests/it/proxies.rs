@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::capability::Capability;
+use shardloom_harness::clients::run_clients;
 use shardloom_harness::cluster::{Cluster, check};
 use shardloom_harness::http::call_path;
 use shardloom_harness::proxy::Proxy;
@@ -53,22 +54,13 @@ fn send_requests(proxy: SocketAddr, rounds: usize) -> Result<()> {
     let http = HttpClient::new();
     let mut random = Random::new(7, 0);
     for round in 0..rounds {
-        thread::scope(|scope| {
-            let clients: Vec<_> = (0..CLIENTS)
-                .map(|client| {
-                    let http = http.clone();
-                    scope.spawn(move || {
-                        for _ in 0..REQUESTS / CLIENTS {
-                            let path = call_path("counter", &format!("{proxy}-{client}"), "add");
-                            let reply =
-                                http.request("POST", format!("http://{proxy}{path}")).body(b"1").send()?;
-                            ensure!(reply.status == 200, "round {round}: {} {}", reply.status, reply.text());
-                        }
-                        Ok(())
-                    })
-                })
-                .collect();
-            clients.into_iter().try_for_each(|client| client.join().expect("no client panics"))
+        run_clients(0..CLIENTS, |client| {
+            for _ in 0..REQUESTS / CLIENTS {
+                let path = call_path("counter", &format!("{proxy}-{client}"), "add");
+                let reply = http.request("POST", format!("http://{proxy}{path}")).body(b"1").send()?;
+                ensure!(reply.status == 200, "round {round}: {} {}", reply.status, reply.text());
+            }
+            Ok(())
         })?;
         thread::sleep(Duration::from_millis(IDLE_MS - 50 + random.below(100) as u64));
     }
@@ -103,11 +95,7 @@ fn proxies_forward_requests_and_client_address() {
         let _nginx = Proxy::nginx(&config_for("nginx")?, cluster.directory(), at_nginx)?;
         let _haproxy = Proxy::haproxy(&config_for("haproxy")?, cluster.directory(), at_haproxy)?;
         let _caddy = Proxy::caddy(&config_for("caddyfile")?, cluster.directory(), at_caddy)?;
-        let results: Vec<Result<()>> = thread::scope(|scope| {
-            let sender = proxies.map(|proxy| scope.spawn(move || send_requests(proxy, rounds)));
-            sender.map(|sender| sender.join().expect("nobody panics")).into()
-        });
-        results.into_iter().collect::<Result<()>>()?;
+        run_clients(proxies, |proxy| send_requests(proxy, rounds))?;
 
         for proxy in proxies {
             let headers = HttpClient::new()
@@ -122,7 +110,7 @@ fn proxies_forward_requests_and_client_address() {
                 .request("POST", format!("http://{proxy}/w/stream/count"))
                 .body(large.clone())
                 .send()?;
-            ensure!(counted.ensure_ok()?.text() == large.len().to_string(), "not all bytes came");
+            ensure!(counted.ensure_ok()?.text() == large.len().to_string(), "not all bytes arrived");
         }
         Ok(())
     });

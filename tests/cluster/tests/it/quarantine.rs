@@ -18,7 +18,7 @@ const OUTAGES_MAX: u32 = 12;
 
 /// Returns a member's status as reported by node `via`.
 fn member_status(cluster: &Cluster, via: usize, id: &str) -> Result<Node> {
-    cluster.status(via)?.nodes.into_iter().find(|node| node.id == id).context("it is no member")
+    cluster.status(via)?.nodes.into_iter().find(|node| node.id == id).context("the node is not a member")
 }
 
 fn wait_for(
@@ -53,24 +53,30 @@ fn flapping_node_is_quarantined_until_released() {
         loop {
             cluster.kill(victim)?;
             outages += 1;
-            wait_for(cluster, other, &id, "its silence", |node| node.state == NodeState::Silent)?;
+            wait_for(cluster, other, &id, "the node to be unreachable", |node| {
+                node.state == NodeState::Silent
+            })?;
             cluster.call(other, "counter", "k", "add", b"1")?.ensure_ok()?;
             cluster.restart(victim)?;
-            let node = wait_for(cluster, other, &id, "its return", |node| node.state != NodeState::Silent)?;
+            let node =
+                wait_for(cluster, other, &id, "the node to return", |node| node.state != NodeState::Silent)?;
             if node.state == NodeState::Quarantined {
                 break;
             }
-            ensure!(outages < OUTAGES_MAX, "it goes on as {node:?}");
+            ensure!(outages < OUTAGES_MAX, "the node was never quarantined: {node:?}");
         }
-        ensure!(outages >= 4, "{outages} outages were enough");
-        wait_for(cluster, other, &id, "it to own nothing", |node| node.shards_owned == 0)?;
+        ensure!(outages >= 4, "the node was quarantined after only {outages} outages");
+        wait_for(cluster, other, &id, "the node to own no shards", |node| node.shards_owned == 0)?;
         cluster.wait_until_settled(READY_MAX)?;
-        ensure!(member_status(cluster, other, &id)?.shards_owned == 0, "it owns shards again");
-        ensure!(replica_count(cluster, other, &id)? == 64, "it keeps its replicas");
+        ensure!(
+            member_status(cluster, other, &id)?.shards_owned == 0,
+            "the quarantined node owns shards again"
+        );
+        ensure!(replica_count(cluster, other, &id)? == 64, "the quarantined node lost replicas");
         let alarm = |text: &String| text.contains(&id) && text.contains("shardloom node release");
         for index in 0..3 {
             let warnings = cluster.status(index)?.warnings;
-            ensure!(warnings.iter().any(alarm), "node {index} raises no alarm: {warnings:?}");
+            ensure!(warnings.iter().any(alarm), "node {index} has no quarantine warning: {warnings:?}");
         }
         let nodes = cluster.cli(&["nodes"])?;
         ensure!(nodes.lines().any(|line| line.contains(&id) && line.contains("quarantined")), "{nodes}");
@@ -82,7 +88,8 @@ fn flapping_node_is_quarantined_until_released() {
             }
         }
         cluster.cli(&["node", "release", &id])?;
-        let node = wait_for(cluster, other, &id, "it to own shards again", |node| node.shards_owned > 0)?;
+        let node =
+            wait_for(cluster, other, &id, "the node to own shards again", |node| node.shards_owned > 0)?;
         ensure!(node.state == NodeState::Live, "{node:?}");
         let status = cluster.status(victim)?;
         ensure!(!status.warnings.iter().any(alarm), "{:?}", status.warnings);
@@ -99,10 +106,10 @@ fn manual_quarantine_reports_reason() {
         let id = cluster.id_of(1)?;
         let shards = cluster.shards(0)?;
         let owned = shards.iter().find(|shard| shard.owner.as_deref() == Some(&id));
-        let shard = owned.context("it owns nothing")?.shard;
+        let shard = owned.context("the new node owns no shards")?.shard;
         let output = cluster.cli(&["node", "quarantine", &id, "--reason", "its memory is faulty"])?;
         ensure!(output.contains("quarantined"), "{output}");
-        wait_for(cluster, 0, &id, "it to own nothing", |node| node.shards_owned == 0)?;
+        wait_for(cluster, 0, &id, "the node to own no shards", |node| node.shards_owned == 0)?;
         let why: Value = serde_json::from_str(&cluster.cli(&["why", &shard.to_string(), "--json"])?)?;
         let last = why["history"].as_array().and_then(|all| all.last()).context("no history")?;
         ensure!(
@@ -110,14 +117,17 @@ fn manual_quarantine_reports_reason() {
             "{why:#}"
         );
         let plan: Value = serde_json::from_str(&cluster.cli(&["plan", "--json"])?)?;
-        ensure!(plan["moves"].as_array().is_some_and(Vec::is_empty), "the plan would undo it: {plan:#}");
+        ensure!(
+            plan["moves"].as_array().is_some_and(Vec::is_empty),
+            "the plan would undo the placement: {plan:#}"
+        );
         // Quarantining a second of three nodes would affect a majority.
         let rejected = cluster.cli_output(&["node", "quarantine", &cluster.id_of(2)?])?;
         let stderr = String::from_utf8_lossy(&rejected.stderr).into_owned();
         ensure!(!rejected.status.success() && stderr.contains("fewer than half"), "{stderr}");
         let nodes: Value = serde_json::from_str(&cluster.cli(&["nodes", "--json"])?)?;
         let row = nodes.as_array().and_then(|all| all.iter().find(|node| node["id"] == id.as_str()));
-        let row = row.context("it is not listed")?;
+        let row = row.context("the token is not listed")?;
         ensure!(row["quarantine"] == "its memory is faulty" && row["state"] == "quarantined", "{row:#}");
         // The quarantine survives a restart of the whole cluster.
         for index in 0..3 {
@@ -127,11 +137,11 @@ fn manual_quarantine_reports_reason() {
             cluster.restart(index)?;
         }
         cluster.wait_until_served(READY_MAX)?;
-        wait_for(cluster, 0, &id, "it to be back", |node| {
+        wait_for(cluster, 0, &id, "the node to be back", |node| {
             node.state == NodeState::Quarantined && node.shards_owned == 0
         })?;
         cluster.cli(&["node", "release", &id])?;
-        wait_for(cluster, 0, &id, "it to own shards again", |node| node.shards_owned > 0)?;
+        wait_for(cluster, 0, &id, "the node to own shards again", |node| node.shards_owned > 0)?;
         let events = cluster.cli(&["events"])?;
         ensure!(events.contains("node-quarantined") && events.contains("node-released"), "{events}");
         Ok(())

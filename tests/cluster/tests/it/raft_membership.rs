@@ -78,12 +78,12 @@ fn concurrent_shutdowns_leave_a_leader() {
     check(ClusterOptions::new(4), |cluster| {
         let pids = [0, 1].map(|node| cluster.node(node).pid());
         for pid in pids {
-            let pid = pid.context("it does not run")?.to_string();
+            let pid = pid.context("the node is not running")?.to_string();
             ensure!(std::process::Command::new("kill").args(["-TERM", &pid]).status()?.success());
         }
         for node in 0..2 {
             let status = cluster.node_mut(node).wait_for_exit(HEAL_MAX)?;
-            ensure!(status.success(), "node {node} ended with {status}");
+            ensure!(status.success(), "node {node} exited with {status}");
         }
         wait_until_writable(cluster, 2)?;
         cluster.restart(0)?;
@@ -116,7 +116,7 @@ fn dead_new_nodes_block_nothing() {
     check(single_replica_options(1), |cluster| {
         cluster.cli(&["rebalance", "pause"])?;
         let new_nodes = [cluster.join()?, cluster.join()?];
-        cluster.wait("both to be members", READY_MAX, |cluster| {
+        cluster.wait("both nodes to be members", READY_MAX, |cluster| {
             let nodes = cluster.status(0)?.nodes;
             ensure!(nodes.len() == 3, "{nodes:?}");
             Ok(())
@@ -125,9 +125,9 @@ fn dead_new_nodes_block_nothing() {
             cluster.kill(node)?;
         }
         let died = Instant::now();
-        cluster.wait("nothing to happen", HEAL_MAX, |cluster| {
+        cluster.wait("the observation period to end", HEAL_MAX, |cluster| {
             cluster.admin(0, "POST", "/v1/admin/tokens").send()?.ensure_ok()?;
-            ensure!(died.elapsed() > OBSERVATION_PERIOD, "it is early");
+            ensure!(died.elapsed() > OBSERVATION_PERIOD, "the observation period has not ended");
             Ok(())
         })?;
         cluster.wait("all shards to be served", HEAL_MAX, |cluster| {
@@ -145,14 +145,14 @@ fn dead_new_nodes_block_nothing() {
 fn increment_all(cluster: &Cluster, node: usize, expected: u64) -> Result<()> {
     for key in 0..32 {
         let reply = cluster.call(node, "words", &format!("k{key}"), "add", b"1")?.ensure_ok()?;
-        ensure!(reply.text() == expected.to_string(), "k{key} counts {}, not {expected}", reply.text());
+        ensure!(reply.text() == expected.to_string(), "k{key} reads {}, expected {expected}", reply.text());
     }
     Ok(())
 }
 
 /// Waits until both nodes hold all shards.
 fn wait_for_two_replicas(cluster: &Cluster) -> Result<()> {
-    cluster.wait("two copies of all shards", HEAL_MAX, |cluster| {
+    cluster.wait("two replicas of every shard", HEAL_MAX, |cluster| {
         let nodes = cluster.status(0)?.nodes;
         ensure!(nodes.len() == 2 && nodes.iter().all(|node| node.shards_held == 64), "{nodes:?}");
         Ok(())
@@ -184,14 +184,14 @@ fn last_live_voter_cannot_leave() {
         let (other, id) = (1 - leader, cluster.id_of(leader)?);
         let dead = cluster.id_of(other)?;
         cluster.kill(other)?;
-        cluster.wait("the other to be silent", HEAL_MAX, |cluster| {
+        cluster.wait("the other node to be unreachable", HEAL_MAX, |cluster| {
             let nodes = cluster.status(leader)?.nodes;
             ensure!(nodes.iter().any(|node| node.id == dead && node.state == NodeState::Silent), "{nodes:?}");
             Ok(())
         })?;
         for args in [["node", "drain", &id].as_slice(), &["node", "remove", "--force", &id]] {
             match cluster.cli(args) {
-                Ok(output) => bail!("{args:?} was taken: {output}"),
+                Ok(output) => bail!("{args:?} was accepted: {output}"),
                 Err(error) => ensure!(error.to_string().contains("start"), "{error}"),
             }
         }
@@ -207,7 +207,7 @@ fn last_serving_node_cannot_be_removed() {
     check(single_replica_options(3), |cluster| {
         let ids = (0..3).map(|node| cluster.id_of(node)).collect::<Result<Vec<String>>>()?;
         cluster.kill(2)?;
-        cluster.wait("the dead one to be silent", HEAL_MAX, |cluster| {
+        cluster.wait("the dead node to be unreachable", HEAL_MAX, |cluster| {
             let nodes = cluster.status(0)?.nodes;
             ensure!(
                 nodes.iter().any(|node| node.id == ids[2] && node.state == NodeState::Silent),
@@ -217,7 +217,7 @@ fn last_serving_node_cannot_be_removed() {
         })?;
         cluster.cli(&["node", "drain", &ids[0], "--wait", "0"])?;
         match cluster.cli(&["node", "remove", "--force", &ids[1]]) {
-            Ok(output) => bail!("it was taken: {output}"),
+            Ok(output) => bail!("the command was accepted: {output}"),
             Err(error) => ensure!(error.to_string().contains("shardloom node add"), "{error}"),
         }
         wait_until_writable(cluster, 1)
@@ -267,15 +267,15 @@ fn interrupted_leader_drain_is_atomic() {
             std::thread::sleep(INTERRUPTED_AFTER * round / 4);
             drop(client);
             std::thread::sleep(HANDOVER_MAX);
-            cluster.wait("a drain, or none", HEAL_MAX, |cluster| {
+            cluster.wait("the outcome of the drain", HEAL_MAX, |cluster| {
                 let nodes = cluster.status(cluster.first_running()?)?.nodes;
                 let drains = nodes.iter().any(|node| node.id == id && node.state == NodeState::Draining);
-                ensure!(drains || cluster.leader()? == leader, "another leads, and {id} is not drained");
+                ensure!(drains || cluster.leader()? == leader, "the leader changed, and {id} is not drained");
                 Ok(())
             })?;
             // The drain may commit only now, in which case the command must be retried.
             cluster
-                .wait("the node to be taken back", HEAL_MAX, |cluster| cluster.cli(&["node", "add", &id]))?;
+                .wait("the node to be added back", HEAL_MAX, |cluster| cluster.cli(&["node", "add", &id]))?;
         }
         cluster.wait_until_served(HEAL_MAX)
     });
@@ -288,7 +288,7 @@ fn cancelled_command_never_runs_later() {
         let leader = cluster.leader()?;
         let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
         others.iter().try_for_each(|node| cluster.kill(*node))?;
-        cluster.wait("nobody to lead", HEAL_MAX, |cluster| {
+        cluster.wait("the cluster to have no leader", HEAL_MAX, |cluster| {
             let status = cluster.status(leader)?;
             ensure!(status.leader.is_none(), "{:?}", status.leader);
             Ok(())
@@ -301,7 +301,7 @@ fn cancelled_command_never_runs_later() {
         cluster.wait_until_served(HEAL_MAX)?;
         wait_until_writable(cluster, leader)?;
         let reply = cluster.admin(leader, "GET", "/v1/workloads/echo").send()?;
-        ensure!(reply.status == 200, "it was undeployed: {} {}", reply.status, reply.text());
+        ensure!(reply.status == 200, "the workload was undeployed: {} {}", reply.status, reply.text());
         Ok(())
     });
 }
@@ -324,7 +324,7 @@ fn force_removed_leader_has_successor() {
         let id = cluster.id_of(leader)?;
         cluster.cli(&["node", "remove", "--force", &id])?;
         let status = cluster.node_mut(leader).wait_for_exit(HEAL_MAX)?;
-        ensure!(status.code() == Some(1), "it ended with {status}");
+        ensure!(status.code() == Some(1), "the node exited with {status}");
         wait_until_writable(cluster, 1 - leader)
     });
 }
@@ -354,14 +354,17 @@ fn startup_flags_apply_after_election() {
         cluster
             .node_mut(2)
             .start(&["--label", "disk=nvme", "--zone", "z", "--capacity", "7"].map(str::to_owned))?;
-        cluster.wait("it to start without a leader", HEAL_MAX, |cluster| {
+        cluster.wait("the node to start without a leader", HEAL_MAX, |cluster| {
             cluster.request(2, "GET", "/healthz").send()?.ensure_ok()
         })?;
         cluster.restart(0)?;
         cluster.restart(1)?;
-        cluster.wait("the cluster to know", HEAL_MAX, |cluster| {
+        cluster.wait("the cluster to see the change", HEAL_MAX, |cluster| {
             let nodes: Vec<Value> = cluster.admin(0, "GET", "/v1/nodes").send()?.ensure_ok()?.json()?;
-            let node = nodes.into_iter().find(|node| node["id"] == id.as_str()).context("it is no member")?;
+            let node = nodes
+                .into_iter()
+                .find(|node| node["id"] == id.as_str())
+                .context("the node is not a member")?;
             let actual = (&node["labels"]["disk"], &node["zone"], &node["capacity"]);
             ensure!(actual == (&"nvme".into(), &"z".into(), &7.into()), "{node}");
             Ok(())

@@ -27,7 +27,7 @@ fn cli_json(cluster: &Cluster, args: &[&str]) -> Result<Value> {
 /// Runs a command that must fail, and returns its error message.
 fn expect_rejection(cluster: &Cluster, args: &[&str]) -> Result<String> {
     match cluster.cli(args) {
-        Ok(output) => bail!("{args:?} was taken: {output}"),
+        Ok(output) => bail!("{args:?} was accepted: {output}"),
         Err(error) => Ok(error.to_string()),
     }
 }
@@ -58,7 +58,7 @@ fn apply_plan(mut map: ShardPlacement, plan: &Value) -> Result<ShardPlacement> {
     for shard_move in plan["moves"].as_array().context("no moves")? {
         let shard = shard_move["shard"].as_u64().context("no shard")? as usize;
         let (owner, replicas) = &mut map[shard];
-        ensure!(shard_move["from"] == owner.as_str(), "{shard_move} does not move it from {owner}");
+        ensure!(shard_move["from"] == owner.as_str(), "{shard_move} does not move the shard from {owner}");
         *owner = shard_move["to"].as_str().context("no owner")?.to_owned();
         let loses = names(&shard_move["loses"]);
         replicas.retain(|node| !loses.contains(node));
@@ -84,7 +84,7 @@ fn moves_and_bytes_match_plan() {
         let new_id = cluster.id_of(new_node)?;
 
         let before = placement(&cluster.shards(0)?)?;
-        ensure!(before.iter().all(|(_, held)| !held.contains(&new_id)), "something has moved: {before:?}");
+        ensure!(before.iter().all(|(_, held)| !held.contains(&new_id)), "shards have moved: {before:?}");
         let hypothetical = cli_json(cluster, &["plan", "--with-nodes", "1"])?;
         let id = hypothetical["plan"].as_str().context("no id")?;
         let output = expect_rejection(cluster, &["rebalance", "now", "--plan", id])?;
@@ -99,7 +99,7 @@ fn moves_and_bytes_match_plan() {
         );
         // A node owns no shards while it compiles the deployed workloads. Until then, a plan gives it only
         // replicas.
-        let plan = cluster.wait("a plan that lets the newcomer own shards", MOVED_MAX, |cluster| {
+        let plan = cluster.wait("a plan that gives shards to the new node", MOVED_MAX, |cluster| {
             let plan = cli_json(cluster, &["plan"])?;
             let moves = plan["moves"].as_array().context("no moves")?;
             ensure!(moves.iter().any(|shard_move| shard_move["to"] == new_id.as_str()), "{plan}");
@@ -114,14 +114,14 @@ fn moves_and_bytes_match_plan() {
             .collect();
         ensure!(!gains.is_empty() && gains.iter().all(|node| *node == new_id), "{plan}");
         let copied = plan["copy_bytes"].as_f64().context("no bytes")?;
-        ensure!(copied >= (VALUES * VALUE_BYTES / 4) as f64, "{copied} bytes are to be copied");
+        ensure!(copied >= (VALUES * VALUE_BYTES / 4) as f64, "the plan copies only {copied} bytes");
 
         let initial_bytes = received_bytes(cluster, new_node)?;
         let id = plan["plan"].as_str().context("no id")?.to_owned();
         let output = cluster.cli(&["rebalance", "now", "--plan", &id])?;
         ensure!(output.contains("to see progress"), "{output}");
         let expected = apply_plan(before, &plan)?;
-        cluster.wait("what was planned", MOVED_MAX, |cluster| {
+        cluster.wait("the planned placement", MOVED_MAX, |cluster| {
             let now = placement(&cluster.shards(0)?)?;
             ensure!(now == expected, "{now:?}");
             Ok(())
@@ -131,9 +131,9 @@ fn moves_and_bytes_match_plan() {
         // On a busy machine, requests that are not answered within 200 ms are sent again.
         ensure!((0.8..2.0).contains(&(actual / copied)), "planned {copied} bytes, received {actual}");
         cluster.wait_until_settled(MOVED_MAX)?;
-        ensure!(placement(&cluster.shards(0)?)? == expected, "something else has moved");
+        ensure!(placement(&cluster.shards(0)?)? == expected, "the placement differs from the plan");
         let rest = cli_json(cluster, &["plan"])?;
-        ensure!(rest["moves"].as_array().is_some_and(Vec::is_empty), "there is more: {rest}");
+        ensure!(rest["moves"].as_array().is_some_and(Vec::is_empty), "moves remain: {rest}");
 
         let output = expect_rejection(cluster, &["rebalance", "now", "--plan", &id])?;
         ensure!(output.contains("has changed since plan") && output.contains("shardloom plan"), "{output}");
@@ -154,18 +154,18 @@ fn failover_and_drain_work_while_paused() {
         };
         let victim = (cluster.leader()? + 1) % 4;
         let id = cluster.id_of(victim)?;
-        ensure!(owns(cluster, &id)? > 0, "it owns nothing to begin with");
+        ensure!(owns(cluster, &id)? > 0, "the node owns no shards at the start");
         cluster.kill(victim)?;
-        cluster.wait("others to own its shards", MOVED_MAX, |cluster| {
-            ensure!(owns(cluster, &id)? == 0, "it still owns some");
+        cluster.wait("other nodes to take over the shards", MOVED_MAX, |cluster| {
+            ensure!(owns(cluster, &id)? == 0, "the node still owns shards");
             Ok(())
         })?;
         cluster.restart(victim)?;
         cluster.wait_for_members(4, MOVED_MAX)?;
         cluster.wait_until_settled(MOVED_MAX)?;
-        ensure!(owns(cluster, &id)? == 0, "it got shards although levelling is paused");
+        ensure!(owns(cluster, &id)? == 0, "the node got shards although rebalancing is paused");
         // A restarted node counts as compiling for a few seconds, and plans give it no shards.
-        cluster.wait("a plan that levels", MOVED_MAX, |cluster| {
+        cluster.wait("a rebalancing plan", MOVED_MAX, |cluster| {
             let plan = cli_json(cluster, &["plan"])?;
             let why = &plan["moves"][0]["reason"];
             ensure!(why == "levels-owners" || why == "levels-replicas", "{plan}");
@@ -175,12 +175,15 @@ fn failover_and_drain_work_while_paused() {
         let drained = cluster.id_of((victim + 1) % 4)?;
         cluster.cli(&["node", "drain", &drained, "--wait", "120"])?;
         let held = cluster.shards(cluster.first_running()?)?;
-        ensure!(held.iter().all(|shard| !shard.replicas.contains(&drained)), "it holds some: {held:?}");
+        ensure!(
+            held.iter().all(|shard| !shard.replicas.contains(&drained)),
+            "the drained node still holds replicas: {held:?}"
+        );
 
         cluster.cli(&["rebalance", "resume"])?;
-        cluster.wait("the one that came back to own its share", MOVED_MAX, |cluster| {
+        cluster.wait("the re-added node to own its share", MOVED_MAX, |cluster| {
             let owned = owns(cluster, &id)?;
-            ensure!(owned >= SHARDS as usize / 3 - 1, "it owns {owned}");
+            ensure!(owned >= SHARDS as usize / 3 - 1, "the node owns {owned} shards");
             Ok(())
         })
     });

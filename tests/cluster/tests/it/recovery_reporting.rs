@@ -28,27 +28,30 @@ fn reports_stalled_replica_and_failovers() {
         cluster.deploy("counter", "counter", &[])?;
         let lost = cluster.id_of(2)?;
         let owned = cluster.shards(0)?.iter().filter(|shard| shard.owner.as_ref() == Some(&lost)).count();
-        ensure!(owned > 0, "it owns nothing");
+        ensure!(owned > 0, "the new node owns no shards");
         let (taken_over, served_by_others) = (
             "shardloom_moves_total{outcome=\"done\",reason=\"node-lost\"}",
             "shardloom_handover_seconds_count",
         );
-        ensure!(sum_metric(cluster, "shardloom_shards_unowned")? == 0.0, "all are served");
+        ensure!(
+            sum_metric(cluster, "shardloom_shards_unowned")? == 0.0,
+            "some shards are unowned at the start"
+        );
         cluster.kill(2)?;
         let before = sum_metric(cluster, served_by_others)?;
         cluster.wait_until_served(READY_MAX)?;
-        cluster.wait("its shards to be counted", READY_MAX, |cluster| {
+        cluster.wait("the node's shards to be counted", READY_MAX, |cluster| {
             let moved = sum_metric(cluster, taken_over)?;
             ensure!(moved >= owned as f64, "{moved} of {owned} were taken over");
-            ensure!(sum_metric(cluster, served_by_others)? > before, "no hand-over is timed");
-            ensure!(sum_metric(cluster, "shardloom_shards_unowned")? == 0.0, "some are unowned");
+            ensure!(sum_metric(cluster, served_by_others)? > before, "no handover duration was recorded");
+            ensure!(sum_metric(cluster, "shardloom_shards_unowned")? == 0.0, "some shards are unowned");
             Ok(())
         })?;
         for key in 0..64 {
             cluster.call(0, "counter", &key.to_string(), "add", b"1")?.ensure_ok()?;
         }
         let is_stall_warning = |text: &String| text.contains(&lost) && text.contains("is stalled on");
-        let warning = cluster.wait("the alarm", WARNING_MAX, |cluster| {
+        let warning = cluster.wait("the warning", WARNING_MAX, |cluster| {
             let warnings = cluster.status(1)?.warnings;
             let warning = warnings.iter().find(|text| is_stall_warning(text)).cloned();
             warning.ok_or_else(|| anyhow::anyhow!("{warnings:?}"))
@@ -56,9 +59,12 @@ fn reports_stalled_replica_and_failovers() {
         ensure!(warning.contains("restart it") && warning.contains("10m (replica_grace)"), "{warning}");
         let status: Value = serde_json::from_str(&cluster.cli(&["status", "--json"])?)?;
         ensure!(status["last_election_seconds_ago"].is_u64(), "{status:#}");
-        ensure!(cluster.cli(&["status"])?.contains("(last election "), "it is not shown");
+        ensure!(
+            cluster.cli(&["status"])?.contains("(last election "),
+            "the status does not show the last election"
+        );
         cluster.restart(2)?;
-        cluster.wait("the end of the alarm", WARNING_MAX, |cluster| {
+        cluster.wait("the warning to clear", WARNING_MAX, |cluster| {
             let warnings = cluster.status(1)?.warnings;
             ensure!(!warnings.iter().any(is_stall_warning), "{warnings:?}");
             Ok(())

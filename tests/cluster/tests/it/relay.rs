@@ -34,7 +34,7 @@ fn calls_relay_around_partition() {
         ensure!(keys.len() > 1, "the owner has {keys:?}");
 
         cluster.network().as_namespaces()?.cut(&Cut::between(ingress, owner))?;
-        cluster.wait("a call to get through", WAIT_MAX, |_| add(keys[0]))?;
+        cluster.wait("a call to succeed", WAIT_MAX, |_| add(keys[0]))?;
         for key in &keys[1..] {
             let reply = add(*key)?;
             ensure!(reply.text() == "2" && reply.header("shardloom-node") == owner_id, "{reply:?}");

@@ -23,7 +23,7 @@ fn victims(cluster: &Cluster) -> Result<[usize; 2]> {
     let leader = cluster.leader()?;
     let mut others = (0..5).filter(|node| *node != leader);
     let two = [others.next(), others.next()];
-    Ok([two[0].context("all nodes lead")?, two[1].context("all nodes lead")?])
+    Ok([two[0].context("no follower")?, two[1].context("no follower")?])
 }
 
 /// Returns two nodes other than the leader that hold all replicas of some shard.
@@ -37,9 +37,9 @@ fn holders(cluster: &Cluster) -> Result<[usize; 2]> {
 }
 
 fn call_counter(cluster: &Cluster, node: usize, method: &str, key: usize) -> Result<(u32, String)> {
-    cluster.wait("an answer", HEAL_MAX, |cluster| {
+    cluster.wait("a reply", HEAL_MAX, |cluster| {
         let reply = cluster.call(node, "counter", &format!("k{key}"), method, b"1")?.ensure_ok()?;
-        Ok((reply.owner_stamp().context("no stamp")?.shard, reply.text()))
+        Ok((reply.owner_stamp().context("no owner stamp")?.shard, reply.text()))
     })
 }
 
@@ -62,7 +62,7 @@ fn shard_numbers(rows: &Value) -> BTreeSet<u64> {
 fn wait_for_damage(cluster: &Cluster, expected: &BTreeSet<u64>) -> Result<Value> {
     cluster.wait("the damage to be listed", HEAL_MAX, |cluster| {
         let rows: Value = serde_json::from_str(&cluster.cli(&["repair", "shards", "--json"])?)?;
-        ensure!(shard_numbers(&rows) == *expected, "{rows}, and {expected:?} were expected");
+        ensure!(shard_numbers(&rows) == *expected, "got {rows}, expected {expected:?}");
         Ok(rows)
     })
 }
@@ -70,7 +70,7 @@ fn wait_for_damage(cluster: &Cluster, expected: &BTreeSet<u64>) -> Result<Value>
 fn expect_rejection(cluster: &Cluster, args: &[&str], why: &str) -> Result<()> {
     let output = cluster.cli_output(args)?;
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(!output.status.success() && text.contains(why), "{args:?} was not refused with {why:?}: {text}");
+    ensure!(!output.status.success() && text.contains(why), "{args:?} was not rejected with {why:?}: {text}");
     Ok(())
 }
 
@@ -98,11 +98,13 @@ fn shard_recovers_from_last_replica() {
             .all(|row| row["survivors"].as_array().is_some_and(|left| left.len() == 1));
         ensure!(one_each, "{rows}");
         let advice = cluster.cli(&["repair", "shards"])?;
-        let down = advice.find("Start them first").context("nothing is said of nodes that are down")?;
+        let down =
+            advice.find("Start them first").context("the advice does not mention nodes that are down")?;
         ensure!(advice.find("--accept-data-loss").is_some_and(|loss| down < loss), "{advice}");
         ensure!(ids.iter().all(|id| advice.contains(id.as_str())), "{ids:?}: {advice}");
         expect_rejection(cluster, &["repair", "shards", "--accept-data-loss"], "no shards selected")?;
-        let healthy = (0..24).find(|shard| !expected.contains(shard)).context("all are damaged")?.to_string();
+        let healthy =
+            (0..24).find(|shard| !expected.contains(shard)).context("all shards are damaged")?.to_string();
         let args = ["repair", "shards", "--shard", &healthy, "--accept-data-loss"];
         expect_rejection(cluster, &args, "will recover automatically")?;
         wait_for_damage(cluster, &expected)?;
@@ -127,7 +129,7 @@ fn shard_recovers_from_last_replica() {
             ensure!(total == "2", "k{key} on shard {shard} has {total}");
         }
         let short = under_replicated(cluster, &ids[1..], 2)?;
-        ensure!(short.is_empty(), "{short:?} rest on too few disks still");
+        ensure!(short.is_empty(), "{short:?} still have too few replicas");
         Ok(())
     });
 }
@@ -192,7 +194,7 @@ fn raft_group_recovers_from_lost_majority() {
         log_end(first, &["--accept-data-loss"])?;
 
         cluster.restart(first)?;
-        cluster.wait("the node to run", HEAL_MAX, |cluster| {
+        cluster.wait("the node to be running", HEAL_MAX, |cluster| {
             cluster.request(first, "GET", "/healthz").send()?.ensure_ok()
         })?;
         let running = cluster.cli_output(&[
@@ -202,13 +204,13 @@ fn raft_group_recovers_from_lost_majority() {
             &cluster.node(first).data_directory().display().to_string(),
             "--accept-data-loss",
         ])?;
-        ensure!(!running.status.success(), "a node whose process runs was repaired");
+        ensure!(!running.status.success(), "a running node was repaired");
         cluster.restart(second)?;
         cluster.wait_for_members(2, HEAL_MAX)?;
         wait_for_damage(cluster, &(0..16).collect())?;
         cluster.cli(&["repair", "shards", "--unavailable", "--accept-data-loss"])?;
         cluster.wait_until_served(HEAL_MAX)?;
-        ensure!(cluster.status(first)?.epoch > epoch, "the epochs went back");
+        ensure!(cluster.status(first)?.epoch > epoch, "the epoch did not increase");
         for key in 0..KEYS {
             let (shard, total) = call_counter(cluster, key % 2, "add", key)?;
             ensure!(total == "2", "k{key} on shard {shard} has {total}");

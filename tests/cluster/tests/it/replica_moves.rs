@@ -64,7 +64,7 @@ fn replica_count_changes_without_losing_calls() {
         under_load(cluster, "resized", &[0, 1, 2, 3, 4], |cluster| {
             for replicas in [5, 1, 3] {
                 cluster.cli(&["settings", "set", &format!("replicas={replicas}"), "moves_in_flight=4"])?;
-                wait_for_replicas(cluster, "another number of replicas", |shard| {
+                wait_for_replicas(cluster, "the new replica count", |shard| {
                     shard.replicas.len() == replicas
                 })?;
             }
@@ -72,9 +72,9 @@ fn replica_count_changes_without_losing_calls() {
         })?;
         ensure!(settings(cluster)?["moves_in_flight"] == "4");
         let rejected = cluster.cli(&["settings", "set", "replicas=4", "move_rate=fast"]);
-        let rejected = rejected.err().context("a setting that is none was taken")?.to_string();
+        let rejected = rejected.err().context("an unknown setting was accepted")?.to_string();
         ensure!(rejected.contains("32MiB/s"), "{rejected}");
-        ensure!(settings(cluster)?["replicas"] == "3", "half of it was taken");
+        ensure!(settings(cluster)?["replicas"] == "3", "the rejected change was partly applied");
         Ok(())
     });
 }
@@ -129,7 +129,7 @@ fn lost_node_is_replaced_then_rejoins() {
         cluster.cli(&["settings", "set", "replica_grace=3s"])?;
         let lost = cluster.id_of(3)?;
         let holds = |shard: &Shard| shard.replicas.contains(&lost);
-        ensure!(cluster.shards(0)?.iter().any(holds), "it holds nothing that could be lost");
+        ensure!(cluster.shards(0)?.iter().any(holds), "the node holds no replicas");
         under_load(cluster, "replaced", &[0, 1, 2], |cluster| {
             cluster.kill(3)?;
             wait_for_replicas(cluster, "three replicas on three nodes", |shard| {
@@ -137,8 +137,8 @@ fn lost_node_is_replaced_then_rejoins() {
             })?;
             cluster.restart(3)?;
             cluster.wait_for_members(4, REJOIN_MAX)?;
-            cluster.wait("shards on the node that is back", MOVE_MAX, |cluster| {
-                ensure!(cluster.shards(0)?.iter().any(holds), "none so far");
+            cluster.wait("replicas on the restarted node", MOVE_MAX, |cluster| {
+                ensure!(cluster.shards(0)?.iter().any(holds), "the node holds no replicas yet");
                 Ok(())
             })?;
             cluster.wait_until_settled(MOVE_MAX)
@@ -164,23 +164,23 @@ fn fill(cluster: &Cluster, through: usize, round: usize) -> Result<u32> {
         let reply = cluster.call(through, "kv", &large_key(key), "put", &value(key, round))?.ensure_ok()?;
         shard = reply.owner_stamp().map(|stamp| stamp.shard);
     }
-    shard.context("no reply says which shard")
+    shard.context("no reply has an owner stamp")
 }
 
 fn verify(cluster: &Cluster, through: usize, round: usize) -> Result<()> {
     for key in 0..LARGE_VALUES {
         let reply = cluster.call(through, "kv", &large_key(key), "get", b"")?.ensure_ok()?;
-        ensure!(reply.body == value(key, round), "key {key} has another value");
+        ensure!(reply.body == value(key, round), "key {key} has the wrong value");
     }
     Ok(())
 }
 
 /// Waits until the shard's move has sent some but less than half of its state, and returns the move.
 fn wait_for_partial_move(cluster: &Cluster, through: usize, shard: u32) -> Result<Value> {
-    cluster.wait("a move midway", MOVE_MAX, |cluster| {
+    cluster.wait("a move to be partly done", MOVE_MAX, |cluster| {
         let moves: Value = cluster.admin(through, "GET", "/v1/moves").send()?.ensure_ok()?.json()?;
         let list = moves["list"].as_array().context("no list")?;
-        let entry = list.iter().find(|entry| entry["shard"] == shard).context("it does not move")?;
+        let entry = list.iter().find(|entry| entry["shard"] == shard).context("the shard is not moving")?;
         let bytes = |field: &str| entry[field].as_u64().unwrap_or_default();
         let (sent, total) = (bytes("sent_bytes"), bytes("whole_bytes"));
         ensure!(sent > 0 && sent < total / 2, "{sent} of {total} bytes");
@@ -190,7 +190,7 @@ fn wait_for_partial_move(cluster: &Cluster, through: usize, shard: u32) -> Resul
 
 /// Waits until the shard's move is aborted because its target is unreachable.
 fn wait_for_aborted_move(cluster: &Cluster, through: usize, shard: u32) -> Result<()> {
-    cluster.wait("the end of a move to a dead node", MOVE_MAX, |cluster| {
+    cluster.wait("the move to the dead node to end", MOVE_MAX, |cluster| {
         let moves: Value = cluster.admin(through, "GET", "/v1/moves").send()?.ensure_ok()?.json()?;
         let list = moves["list"].as_array().context("no list")?;
         ensure!(list.iter().all(|entry| entry["shard"] != shard), "{moves}");
@@ -216,7 +216,7 @@ fn large_move_survives_either_side_crashing() {
             .iter()
             .copied()
             .find(|index| cluster.id_of(*index).is_ok_and(|id| !holders.contains(&id)));
-        let (target, source) = (target.context("every node holds it")?, cluster.index_of(&owner)?);
+        let (target, source) = (target.context("every node holds the shard")?, cluster.index_of(&owner)?);
         let safe: Vec<usize> = through.iter().copied().filter(|index| *index != target).collect();
         under_load(cluster, "moved", &safe, |cluster| {
             cluster.cli(&["node", "drain", &owner, "--wait", "0"])?;
@@ -234,7 +234,7 @@ fn large_move_survives_either_side_crashing() {
             cluster.restart(source)?;
             cluster.wait_for_members(3, REJOIN_MAX)?;
             cluster.cli(&["settings", "set", "move_rate=64MiB/s"])?;
-            wait_for_replicas(cluster, "nothing left on the drained node", |shard| {
+            wait_for_replicas(cluster, "the drained node to hold no replicas", |shard| {
                 shard.replicas.len() == 3 && !shard.replicas.contains(&owner)
             })
         })?;
@@ -246,7 +246,7 @@ fn large_move_survives_either_side_crashing() {
             let done = format!("shardloom_moves_total{{outcome=\"done\",reason=\"{reason}\"}} ");
             metrics.lines().find_map(|line| line.strip_prefix(&done))
         });
-        ensure!(counts.iter().flatten().any(|count| *count != "0"), "no move is counted: {metrics}");
+        ensure!(counts.iter().flatten().any(|count| *count != "0"), "no move was counted: {metrics}");
         verify(cluster, target, 1)?;
         fill(cluster, target, 2)?;
         verify(cluster, safe[0], 2)

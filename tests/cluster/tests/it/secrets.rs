@@ -34,7 +34,7 @@ fn check_no_plaintext(directory: &Path) -> Result<()> {
         }
         let bytes = fs::read(&path)?;
         let is_here = bytes.windows(VALUE.len()).any(|window| window == VALUE.as_bytes());
-        ensure!(!is_here, "{} has the secret in clear", path.display());
+        ensure!(!is_here, "{} contains the secret in plaintext", path.display());
     }
     Ok(())
 }
@@ -52,7 +52,7 @@ fn secret_is_encrypted_and_readable_everywhere() {
         ensure!(listed.contains("password") && !listed.contains(VALUE), "{listed}");
         let backup = cluster.directory().join("backup");
         cluster.cli(&["backup", &backup.display().to_string()])?;
-        ensure!(!cluster.logs().contains(VALUE), "a log has the secret");
+        ensure!(!cluster.logs().contains(VALUE), "a log contains the secret");
 
         // Stop the nodes, so that the databases are closed during the search.
         for index in 0..3 {

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use shardloom_harness::clients::join_client;
 use shardloom_harness::cluster::{Cluster, DEPLOY_MAX, check};
 use shardloom_harness::{ClusterOptions, artefacts};
 
@@ -32,12 +33,12 @@ fn round(cluster: &Cluster, name: &str, plain: &Value, placed: &Value, delay: Du
             cluster.call(1, name, key, "add", b"5")
         });
         let status = deploy(cluster, 0, name, placed)?;
-        Ok::<_, anyhow::Error>((status, call.join().map_err(|_| anyhow!("the client panicked"))??))
+        Ok::<_, anyhow::Error>((status, join_client(call)??))
     })?;
     written.ensure_ok()?;
     for node in 0..cluster.size() {
         let sum = cluster.call(node, name, key, "get", b"")?.ensure_ok()?.text();
-        ensure!(sum == "5", "{name}, {delay:?} later, deploy {status}: node {node} says {sum}");
+        ensure!(sum == "5", "{name}, {delay:?} later, deploy {status}: node {node} returned {sum}");
     }
     Ok(status)
 }
@@ -57,7 +58,7 @@ fn first_write_survives_shard_function_change() {
         // Measure how long such a deploy takes on this machine.
         ensure!(deploy(cluster, 0, "measured", &plain)? == 200, "no deploy");
         let started = Instant::now();
-        ensure!(deploy(cluster, 0, "measured", &placed)? == 200, "no deploy with a shard function");
+        ensure!(deploy(cluster, 0, "measured", &placed)? == 200, "the deploy with a shard function failed");
         let deploy_time = started.elapsed();
         let mut statuses: BTreeMap<u16, u32> = BTreeMap::new();
         for number in 0..rounds {

@@ -17,7 +17,7 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 
 fn next_message(socket: &mut Socket) -> Result<String> {
     until("a message", WAIT_MAX, || {
-        socket.read().map_err(|error| FatalError(error.to_string()))?.context("none has come")
+        socket.read().map_err(|error| FatalError(error.to_string()))?.context("no message has arrived")
     })
 }
 
@@ -50,11 +50,11 @@ fn socket_survives_failover_and_closes_once() {
 
         cluster.kill(2)?;
         let left = next_message(&mut survivor)?;
-        ensure!(left == second, "{left} has left, and not {second}");
+        ensure!(left == second, "{left} left, expected {second}");
         cluster.restart(2)?;
         cluster.wait_for_members(3, WAIT_MAX)?;
         survivor.close()?;
-        cluster.wait("each end to be told once", WAIT_MAX, |cluster| {
+        cluster.wait("each disconnect to be reported once", WAIT_MAX, |cluster| {
             let notes = cluster.call(1, WORKLOAD, &room, "notes", b"")?.ensure_ok()?.text();
             ensure!(
                 notes == format!("joined {first}\njoined {second}\nleft {second}\nleft {first}\n"),

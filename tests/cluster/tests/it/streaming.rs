@@ -41,10 +41,11 @@ fn curl(cluster: &Cluster, via: usize, path: &str, args: &[&str]) -> Result<Curl
         "-o",
     ]);
     curl.arg(&out).args(args).arg(cluster.url(via, path));
-    let output = curl.output().context("curl")?;
+    let output = curl.output().context("cannot start `curl`")?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     ensure!(output.status.success(), "{curl:?}: {printed} {}", String::from_utf8_lossy(&output.stderr));
-    let (status, redirects) = printed.split_once(' ').context("curl says what it has done")?;
+    let (status, redirects) =
+        printed.split_once(' ').context("curl did not print the status and the redirect count")?;
     let body = if out.exists() { fs::read(&out)? } else { Vec::new() };
     Ok(CurlResponse { status: status.parse()?, redirects: redirects.parse()?, body })
 }
@@ -76,7 +77,7 @@ fn large_bodies_stream_through_any_node() {
                 response.status,
                 response.body.len()
             );
-            ensure!(response.redirects == 0, "nodes pass the bodies on themselves");
+            ensure!(response.redirects == 0, "the node redirected instead of forwarding the body");
             let response = curl(cluster, via, "/w/server/echo", &upload)?;
             ensure!(
                 response.status == 200 && response.body == bytes,
@@ -89,7 +90,7 @@ fn large_bodies_stream_through_any_node() {
             let response = curl(cluster, via, &format!("/w/files/bytes?{LARGE_BYTES}"), &[])?;
             ensure!((response.status, response.body.len()) == (200, LARGE_BYTES), "{}", response.body.len());
             let response = curl(cluster, via, "/w/whole/echo", &upload)?;
-            ensure!(response.status == 413, "it is held whole, and too large: {}", response.status);
+            ensure!(response.status == 413, "an oversized buffered body got status {}", response.status);
         }
         let listed = cluster.cli(&["workloads"])?;
         ensure!(listed.contains("header:x-key, stream"), "{listed}");

@@ -14,12 +14,15 @@ fn deploy(cluster: &Cluster, guest: &str, name: &str) -> Result<()> {
 }
 
 /// Checks that the component gives the expected response through every node.
-fn check_response(cluster: &Cluster, path: &str, body: &str, expected: (u16, &str)) -> Result<()> {
+fn check_response(cluster: &Cluster, path: &str, body: &str, status: u16, text: &str) -> Result<()> {
     for ingress in 0..cluster.size() {
         let method = if body.is_empty() { "GET" } else { "POST" };
         let reply = cluster.request(ingress, method, path).body(body).send()?;
-        ensure!((reply.status, reply.text().as_str()) == expected, "{path} by node {ingress}: {reply:?}");
-        ensure!(reply.owner_stamp().is_some(), "{path}: no word of who answered: {reply:?}");
+        ensure!(
+            (reply.status, reply.text().as_str()) == (status, text),
+            "{path} through node {ingress}: {reply:?}"
+        );
+        ensure!(reply.owner_stamp().is_some(), "{path}: the reply has no owner stamp: {reply:?}");
     }
     Ok(())
 }
@@ -28,9 +31,9 @@ fn check_response(cluster: &Cluster, path: &str, body: &str, expected: (u16, &st
 fn wstd_server_runs_unchanged() {
     check(ClusterOptions::new(3), |cluster| {
         deploy(cluster, "foreign-wstd", "server")?;
-        check_response(cluster, "/w/server/", "", (200, "Hello, wasi:http/proxy world!\n"))?;
-        check_response(cluster, "/w/server/echo", "there and back", (200, "there and back"))?;
-        check_response(cluster, "/w/server/no/such/path", "", (404, ""))?;
+        check_response(cluster, "/w/server/", "", 200, "Hello, wasi:http/proxy world!\n")?;
+        check_response(cluster, "/w/server/echo", "there and back", 200, "there and back")?;
+        check_response(cluster, "/w/server/no/such/path", "", 404, "")?;
         for ingress in 0..cluster.size() {
             // After sending the head, the component sleeps and then writes the body.
             let reply = cluster.request(ingress, "GET", "/w/server/wait-body").send()?.ensure_ok()?;
@@ -40,7 +43,7 @@ fn wstd_server_runs_unchanged() {
             ensure!(reply.text().lines().count() == 5, "{}", reply.text());
 
             let request = cluster.request(ingress, "GET", "/w/server/echo-headers").header("x-sent", "1");
-            ensure!(request.send()?.header("x-sent") == "1", "the header did not come back");
+            ensure!(request.send()?.header("x-sent") == "1", "the header was not echoed");
             let request = cluster.request(ingress, "GET", "/w/server/response-status");
             let reply = request.header("x-response-status", "418").send()?;
             ensure!(reply.status == 418, "{reply:?}");
@@ -57,8 +60,8 @@ fn wasi_binding_examples_run_unchanged() {
         for (guest, name) in [("foreign-wasip2", "old"), ("foreign-wasip3", "new")] {
             deploy(cluster, guest, name)?;
             for path in ["", "a", "b/c?d"] {
-                check_response(cluster, &format!("/w/{name}/{path}"), "", (200, HELLO))?;
-                check_response(cluster, &format!("/w/{name}/{path}"), "unread", (200, HELLO))?;
+                check_response(cluster, &format!("/w/{name}/{path}"), "", 200, HELLO)?;
+                check_response(cluster, &format!("/w/{name}/{path}"), "unread", 200, HELLO)?;
             }
         }
         Ok(())

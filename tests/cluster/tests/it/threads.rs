@@ -12,9 +12,9 @@ const CLIENTS: usize = 48;
 
 fn wait_until_in_use(cluster: &Cluster, threads: u64) -> Result<()> {
     (0..cluster.size()).try_for_each(|node| {
-        cluster.wait("the threads that calls need", READY_MAX, |cluster| {
+        cluster.wait("the expected number of threads in use", READY_MAX, |cluster| {
             let in_use: u64 = cluster.metric(node, "shardloom_call_threads_in_use")?;
-            ensure!(in_use == threads, "node {node} uses {in_use}, not {threads}");
+            ensure!(in_use == threads, "node {node} uses {in_use} threads, expected {threads}");
             Ok(())
         })
     })
@@ -27,7 +27,7 @@ fn load_moves_calls_to_pool() {
         cluster.deploy("counter", "counter", &[])?;
         for name in ["first", "second"] {
             wait_until_in_use(cluster, 1)?;
-            let nodes = (0..cluster.size()).map(|index| cluster.url(index, "")).collect();
+            let nodes = cluster.urls();
             let load = CounterLoad::new("counter", nodes, CLIENTS, name);
             let ((), report) = load.run_during(|| {
                 wait_until_in_use(cluster, POOL_THREADS)?;

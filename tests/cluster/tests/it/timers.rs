@@ -68,7 +68,7 @@ fn timers_fire_once_despite_crashes() {
             }
             cluster.wait_until_served(WAIT_MAX)?;
             wait_for_runs(cluster, chains, total_runs)?;
-            ensure!(cluster.cli(&["timers", "w"])?.trim() == "no timers", "some are left");
+            ensure!(cluster.cli(&["timers", "w"])?.trim() == "no timers", "timers remain");
             for number in 0..chains {
                 let count = call(cluster, &key(number), "get", "")?;
                 ensure!(
@@ -99,10 +99,10 @@ fn restored_timers_stay_paused_until_resumed() {
             let status = other.cli_output(&["status"])?;
             let status = String::from_utf8_lossy(&status.stdout).into_owned();
             ensure!(status.contains("shardloom resume w"), "{status}");
-            ensure!(call(other, "a", "get", "")? == "0", "it has fired");
+            ensure!(call(other, "a", "get", "")? == "0", "the timer has already fired");
             ensure!(other.cli(&["resume", "--all"])?.contains("for 1 workload(s)"));
             other.wait("the timer to fire", WAIT_MAX, |other| {
-                ensure!(call(other, "a", "get", "")? == "1", "it has not");
+                ensure!(call(other, "a", "get", "")? == "1", "the timer has not fired");
                 Ok(())
             })
         });

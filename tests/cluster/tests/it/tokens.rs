@@ -16,7 +16,7 @@ fn creates_admin_token_offline() {
         cluster.terminate(0)?;
         let secret = cluster.cli(&create)?.trim().to_owned();
         cluster.restart(0)?;
-        cluster.wait("the token to be made", READY_MAX, |cluster| {
+        cluster.wait("the token to be created", READY_MAX, |cluster| {
             let tokens =
                 cluster.request(0, "GET", "/v1/admin/access").token(&secret).send()?.ensure_ok()?.text();
             ensure!(tokens.contains("rescue"), "{tokens}");
@@ -36,8 +36,8 @@ fn bootstrap_login_ignores_advertised_address() {
     let options = ClusterOptions::new(1).map(|options| ClusterOptions { bootstrap_flags: named, ..options });
     check(options, |cluster| {
         let data = cluster.data_directories().remove(0);
-        let home = data.parent().context("no directory of its own")?.join("config");
-        cluster.wait("the login to be kept", READY_MAX, |cluster| {
+        let home = data.parent().context("the data directory has no parent")?.join("config");
+        cluster.wait("the login to be saved", READY_MAX, |cluster| {
             let mut list = cluster.cli_command(&["token", "list"])?;
             let listed = list.env("XDG_CONFIG_HOME", &home).env_remove("SHARDLOOM_ADMIN_TOKEN").output()?;
             let stderr = String::from_utf8_lossy(&listed.stderr).into_owned();

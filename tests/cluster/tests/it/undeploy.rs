@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use shardloom_harness::clients::join_client;
 use shardloom_harness::cluster::{Cluster, DEPLOY_MAX, check};
 use shardloom_harness::http::call_path;
 use shardloom_harness::sums::{KEYS, SumLoad};
@@ -41,7 +42,7 @@ fn calls_count_once_across_redeploys() {
         let rounds = rounds()?;
         let sums = SumLoad {
             workload: "scripted".into(),
-            urls: (0..cluster.size()).map(|node| cluster.url(node, "")).collect(),
+            urls: cluster.urls(),
             clients: CLIENTS,
             pause: Duration::ZERO,
             disconnect_every: 0,
@@ -54,7 +55,7 @@ fn calls_count_once_across_redeploys() {
                 let before = all()?;
                 until("calls to be answered", WAIT_MAX, || {
                     let now = all()?;
-                    ensure!(now >= before + CALLS_BETWEEN, "{} are", now - before);
+                    ensure!(now >= before + CALLS_BETWEEN, "only {} calls have completed", now - before);
                     Ok(())
                 })?;
                 cluster.admin(node, "DELETE", "/v1/workloads/scripted").send()?.ensure_ok()?;
@@ -83,7 +84,7 @@ fn key_per_shard(cluster: &Cluster) -> Result<Vec<String>> {
         }
         let key = format!("k{number}");
         let reply = cluster.call(0, "scripted", &key, "", b"get nothing")?.ensure_ok()?;
-        keys.entry(reply.owner_stamp().context("no stamp")?.shard).or_insert(key);
+        keys.entry(reply.owner_stamp().context("no owner stamp")?.shard).or_insert(key);
     }
     Ok(keys.into_values().collect())
 }
@@ -122,14 +123,14 @@ fn call_outliving_deletion_is_rolled_back() {
             };
             let calls: Vec<_> =
                 keys[..2].iter().map(|key| scope.spawn(move || request(key).send())).collect();
-            cluster.wait("the slow calls to be under way", WAIT_MAX, |cluster| {
+            cluster.wait("the slow calls to be in flight", WAIT_MAX, |cluster| {
                 let found: u64 = cluster.metric(0, "shardloom_calls_in_flight")?;
-                ensure!(found == 2, "{found} calls are under way");
+                ensure!(found == 2, "{found} calls are in flight");
                 Ok(())
             })?;
             cluster.cli(&["undeploy", "scripted", "--delete-state"])?;
             cluster.deploy("scripted", "scripted", &limit)?;
-            calls.into_iter().map(|call| call.join().map_err(|_| anyhow!("a client panicked"))?).collect()
+            calls.into_iter().map(|call| join_client(call)?).collect()
         });
         let replies: Result<Vec<shardloom_harness::Reply>> = replies;
         for reply in replies? {
@@ -147,7 +148,7 @@ fn call_outliving_deletion_is_rolled_back() {
 
 /// Waits for format level 3, from which the control log can record state deletions.
 fn wait_for_deletion_support(cluster: &Cluster) -> Result<()> {
-    cluster.wait("formats of level 3", WAIT_MAX, |cluster| {
+    cluster.wait("format level 3", WAIT_MAX, |cluster| {
         for node in 0..cluster.size() {
             let status: Value = cluster.admin(node, "GET", "/v1/status").send()?.ensure_ok()?.json()?;
             ensure!(status["formats"]["level"].as_u64() >= Some(3), "{}", status["formats"]);
@@ -166,7 +167,7 @@ fn interrupted_deletion_leaves_no_visible_rows() {
             script(cluster, 0, key, &many_rows(900))?;
         }
         let mut undeploy = cluster.cli_command(&["undeploy", "scripted", "--delete-state"])?.spawn()?;
-        cluster.wait("the workload to be gone", WAIT_MAX, |cluster| {
+        cluster.wait("the workload to be removed", WAIT_MAX, |cluster| {
             let workloads: Vec<Value> =
                 cluster.admin(2, "GET", "/v1/workloads").send()?.ensure_ok()?.json()?;
             ensure!(workloads.is_empty(), "{workloads:?}");
@@ -203,7 +204,7 @@ fn unfinished_deletion_reports_unknown() {
         ensure!(reply.status == 200 || reply.json::<Value>()?["executed"] == "unknown", "{}", reply.text());
         ensure!(
             cluster.admin(leader, "GET", "/v1/workloads/counter").send()?.status == 404,
-            "it is deployed"
+            "the workload is still deployed"
         );
         Ok(())
     });

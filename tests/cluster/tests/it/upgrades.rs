@@ -5,11 +5,11 @@ mod older_formats;
 mod steady_load;
 
 use std::fs;
-use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
+use shardloom_harness::clients::run_clients;
 use shardloom_harness::cluster::{Cluster, EXIT_MAX, check};
 use shardloom_harness::durable_calls::DurableCallLoad;
 use shardloom_harness::{ClusterOptions, artefacts};
@@ -68,17 +68,20 @@ fn wait_for_blockers(cluster: &Cluster, node: usize, others: &[usize]) -> Result
     names.sort();
     let message = |name: &String| format!("node {name} supports formats up to level {OLDER} (0.1.0)");
     let expected: Vec<String> = names.iter().map(message).collect();
-    cluster.wait("who is waited for", WAIT_MAX, |cluster| {
+    cluster.wait("the nodes that block the upgrade to be listed", WAIT_MAX, |cluster| {
         let formats = formats(cluster, node)?;
         ensure!(formats["level"] == OLDER && formats["readable"] == NEWEST, "{formats}");
-        ensure!(formats["waits_for"] == serde_json::to_value(&expected)?, "{formats}, not {expected:?}");
+        ensure!(
+            formats["waits_for"] == serde_json::to_value(&expected)?,
+            "got {formats}, expected {expected:?}"
+        );
         Ok(())
     })
 }
 
 /// Waits until all nodes report `level`, which is the highest that they read.
 fn wait_for_level(cluster: &Cluster, level: u64) -> Result<()> {
-    cluster.wait("the newest formats", WAIT_MAX, |cluster| {
+    cluster.wait("the newest format level", WAIT_MAX, |cluster| {
         for node in 0..cluster.size() {
             let formats = formats(cluster, node)?;
             ensure!(formats["level"] == level && formats["waits_for"] == json!([]), "{formats}");
@@ -109,7 +112,7 @@ fn make_leader(cluster: &Cluster, node: usize) -> Result<()> {
         }
         cluster.cli(&["step-down"])?;
         let leader = cluster.leader()?;
-        ensure!(leader == node, "node {leader} leads");
+        ensure!(leader == node, "node {leader} is the leader");
         Ok(())
     })
 }
@@ -118,8 +121,8 @@ fn make_leader(cluster: &Cluster, node: usize) -> Result<()> {
 fn expect_too_old(cluster: &mut Cluster, node: usize, code: i32, message: &str) -> Result<()> {
     let status = cluster.node_mut(node).wait_for_exit(EXIT_MAX)?;
     let log = cluster.node(node).log_tail();
-    ensure!(status.code() == Some(code), "it ended with {status}\n{log}");
-    ensure!(log.contains(message), "it does not say {message:?}\n{log}");
+    ensure!(status.code() == Some(code), "the node exited with {status}\n{log}");
+    ensure!(log.contains(message), "the log does not contain {message:?}\n{log}");
     Ok(())
 }
 
@@ -147,7 +150,7 @@ fn rolling_upgrade_fails_no_call() {
                     deploy(cluster, &format!("{node}-{leader}"))?;
                     progress.wait_for_calls(CALLS_BETWEEN)?;
                 }
-                ensure!(formats(cluster, node)?["level"] == OLDER, "the level has risen too early");
+                ensure!(formats(cluster, node)?["level"] == OLDER, "the format level was raised too early");
             }
             wait_for_newest_level(cluster)?;
             deploy(cluster, "last")?;
@@ -156,7 +159,7 @@ fn rolling_upgrade_fails_no_call() {
         println!("{report:?}");
         let table = cluster.cli(&["nodes"])?;
         ensure!(table.matches(&format!("0.1.0/{NEWEST}")).count() == 3, "{table}");
-        ensure!(!table.contains("shardloom.formats"), "a label that nobody has given\n{table}");
+        ensure!(!table.contains("shardloom.formats"), "an internal label is shown\n{table}");
         let status = cluster.cli(&["status"])?;
         ensure!(status.contains(&format!("formats    level {NEWEST}\n")), "{status}");
         let events = cluster.cli(&["events", "--since", "0"])?;
@@ -244,7 +247,7 @@ fn mixed_builds_deliver_exactly_once() {
             wait_for_newest_level(cluster)
         })?;
         println!("{stats:?}");
-        ensure!(stats.payments > 0, "nothing was paid");
+        ensure!(stats.payments > 0, "no payment was made");
         Ok(())
     });
 }
@@ -260,7 +263,7 @@ fn down_node_blocks_upgrade_until_removed() {
         let down = cluster.id_of(2)?;
         cluster.terminate(2)?;
         let unreachable = format!("node {down} is unreachable");
-        cluster.wait("the node that is down", WAIT_MAX, |cluster| {
+        cluster.wait("the stopped node to be reported", WAIT_MAX, |cluster| {
             let formats = formats(cluster, 0)?;
             ensure!(formats["level"] == OLDER && formats["waits_for"] == json!([unreachable]), "{formats}");
             Ok(())
@@ -268,7 +271,7 @@ fn down_node_blocks_upgrade_until_removed() {
         let status = cluster.cli(&["status"])?;
         ensure!(status.contains(&format!("level {NEWEST} requires all nodes: {unreachable}")), "{status}");
         cluster.cli(&["node", "remove", &down, "--force"])?;
-        cluster.wait("the newest formats", WAIT_MAX, |cluster| {
+        cluster.wait("the newest format level", WAIT_MAX, |cluster| {
             let formats = formats(cluster, 0)?;
             ensure!(formats["level"] == NEWEST, "{formats}");
             Ok(())
@@ -282,7 +285,7 @@ fn builds_read_each_others_snapshots() {
         wait_for_level(cluster, OLDER)?;
         deploy(cluster, "one")?;
         write_entries(cluster, 0)?;
-        let [newer, older, other] = nodes_by_id(cluster)?[..] else { bail!("not three nodes") };
+        let [newer, older, other] = nodes_by_id(cluster)?[..] else { bail!("expected three nodes") };
         let ((), report) = under_load(&urls(cluster), |progress| {
             progress.wait_for_calls(CALLS_BETWEEN)?;
             cluster.terminate(newer)?;
@@ -318,15 +321,12 @@ fn wipe(cluster: &mut Cluster, node: usize) -> Result<()> {
 
 /// Writes enough to the control log that every node takes a snapshot and truncates its log.
 fn write_entries(cluster: &Cluster, node: usize) -> Result<()> {
-    thread::scope(|scope| {
-        let write = |writer: usize| {
-            for round in 0..SNAPSHOT_ENTRIES / WRITERS {
-                let value = json!({ "cool_down": format!("{}s", 60 + (writer + round) % 2) });
-                cluster.admin(node, "PUT", "/v1/admin/settings").json(&value).send()?.ensure_ok()?;
-            }
-            Ok::<(), anyhow::Error>(())
-        };
-        let writers: Vec<_> = (0..WRITERS).map(|writer| scope.spawn(move || write(writer))).collect();
-        writers.into_iter().try_for_each(|writer| writer.join().map_err(|_| anyhow!("a writer panicked"))?)
-    })
+    run_clients(0..WRITERS, |writer| {
+        for round in 0..SNAPSHOT_ENTRIES / WRITERS {
+            let value = json!({ "cool_down": format!("{}s", 60 + (writer + round) % 2) });
+            cluster.admin(node, "PUT", "/v1/admin/settings").json(&value).send()?.ensure_ok()?;
+        }
+        Ok(())
+    })?;
+    Ok(())
 }

@@ -36,7 +36,7 @@ fn row(details: &Value, version: u64) -> Result<&Value> {
 
 fn canary_shards(details: &Value) -> Result<BTreeSet<u64>> {
     let shards = details["canary"]["shards"].as_array().with_context(|| format!("no canary: {details}"))?;
-    shards.iter().map(|shard| shard.as_u64().context("no number")).collect()
+    shards.iter().map(|shard| shard.as_u64().context("the shard is not a number")).collect()
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn version_changes_fail_no_call() {
                 ensure!(row["calls"].as_u64() > Some(0) && row["p99_ms"].as_f64() > Some(0.0), "{row}");
             }
             let refused = cluster.cli_output(&["promote", "nothing"])?;
-            ensure!(!refused.status.success(), "there is nothing to promote");
+            ensure!(!refused.status.success(), "promote succeeded without a canary");
             let promoted = run_timed(cluster, &["promote", "w"])?;
             progress.wait_for_calls(CALLS_BETWEEN)?;
             let rollback = run_timed(cluster, &["rollback", "w"])?;
@@ -105,7 +105,7 @@ fn bad_canary_fails_only_its_shards() {
             ensure!(canary["error_rate"] == 1.0 && canary["errors"].as_u64() >= Some(20), "{canary}");
             let ended = run_timed(cluster, &["rollback", "w"])?;
             progress.wait_for_calls(CALLS_BETWEEN)?;
-            ensure!(workload_details(cluster)?["canary"].is_null(), "the canary has not ended");
+            ensure!(workload_details(cluster)?["canary"].is_null(), "the canary is still running");
             Ok((bad, ended, canary_shards(&both)?))
         })?;
         let (bad, ended, shards) = steps;
@@ -120,7 +120,7 @@ fn bad_canary_fails_only_its_shards() {
                 );
                 ensure!(
                     sample.answered > bad.started && sample.sent < ended.finished,
-                    "after its end: {sample:?}"
+                    "a call failed outside the canary period: {sample:?}"
                 );
             }
         }

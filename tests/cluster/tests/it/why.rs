@@ -78,7 +78,7 @@ fn reports_join_drain_shutdown_and_failure() {
         let change = wait_for_reason(cluster, shard, "silent", &dead)?;
         ensure!(change["from"] == dead.as_str() && change["to"] != dead.as_str(), "{change:#}");
         // The queried node may learn of liveness changes slightly later.
-        cluster.wait("the dead node not to count as live", VISIBLE_MAX, |cluster| {
+        cluster.wait("the dead node to no longer be live", VISIBLE_MAX, |cluster| {
             let report = why(cluster, shard)?;
             let live = report["live_nodes"].as_array().context("no nodes")?;
             ensure!(live.len() == 3 && !live.contains(&Value::from(dead.as_str())), "{report:#}");
@@ -98,9 +98,9 @@ fn suggests_fix_for_unserved_shard() {
             let index = cluster.index_of(id)?;
             cluster.kill(index)?;
         }
-        cluster.wait("what to do", VISIBLE_MAX, |cluster| {
+        cluster.wait("advice for the unavailable shard", VISIBLE_MAX, |cluster| {
             let report = why(cluster, 0)?;
-            let advice = report["not_served"].as_str().context("it is served")?;
+            let advice = report["not_served"].as_str().context("the shard is served")?;
             ensure!(report["state"] != "served", "{report:#}");
             ensure!(advice.contains("1 of its 3 replicas are reachable"), "{advice}");
             ensure!(ids.iter().all(|id| advice.contains(id)), "{advice}");
@@ -108,15 +108,15 @@ fn suggests_fix_for_unserved_shard() {
             Ok(())
         })?;
         let index = (0..cluster.size()).find(|index| !cluster.running().any(|node| node.index == *index));
-        cluster.restart(index.context("all run")?)?;
-        cluster.wait("it to be served again", READY_MAX, |cluster| {
+        cluster.restart(index.context("all nodes are running")?)?;
+        cluster.wait("the shard to be served again", READY_MAX, |cluster| {
             let report = why(cluster, 0)?;
             ensure!(report["state"] == "served" && report["not_served"].is_null(), "{report:#}");
             Ok(())
         })?;
         ensure!(
             cluster.cli_output(&["why", "4000000"]).is_ok_and(|output| !output.status.success()),
-            "no such shard"
+            "an unknown shard was accepted"
         );
         Ok(())
     });

@@ -4,10 +4,10 @@
 //! due time reveals the owner's clock when the call ran. All nodes share the clock of this machine.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::evidence::{Evidence, ProbeWrite, WriteOutcome};
 use crate::cluster::{Cluster, READY_MAX};
@@ -52,7 +52,7 @@ impl ProbeClient {
     pub(super) fn new(cluster: &Cluster, key_prefix: &str) -> Result<Self> {
         Ok(Self {
             http: HttpClient::new(),
-            nodes: (0..cluster.size()).map(|node| cluster.url(node, "")).collect(),
+            nodes: cluster.urls(),
             key_prefix: key_prefix.to_owned(),
             origin: Instant::now(),
             origin_unix: SystemTime::now().duration_since(UNIX_EPOCH)?,
@@ -70,22 +70,22 @@ impl ProbeClient {
     }
 
     pub(super) fn evidence(&self) -> MutexGuard<'_, Evidence> {
-        self.evidence.lock().unwrap_or_else(PoisonError::into_inner)
+        self.evidence.lock()
     }
 
     /// Finds an unused key for start times whose shard belongs to the node with the id `owner`.
     pub(super) fn start_key(&self, via: usize, owner: &str) -> Option<String> {
-        self.find_key(via, owner, (STARTS, "get"))
+        self.find_key(via, owner, STARTS, "get")
     }
 
     /// Finds an unused register whose shard belongs to the node with the id `owner`.
     pub(super) fn register_key(&self, via: usize, owner: &str) -> Option<String> {
-        self.find_key(via, owner, (REGISTERS, "delete"))
+        self.find_key(via, owner, REGISTERS, "delete")
     }
 
-    fn find_key(&self, via: usize, owner: &str, target: (&str, &str)) -> Option<String> {
+    fn find_key(&self, via: usize, owner: &str, workload: &str, method: &str) -> Option<String> {
         (0..KEY_TRIES_MAX).map(|_| format!("{}-{}", self.key_prefix, self.unique())).find(|key| {
-            let (end, _) = self.send(via, target, key, b"", LONG_TIMEOUT);
+            let (end, _) = self.send(via, workload, method, key, b"", LONG_TIMEOUT);
             matches!(end, AttemptOutcome::Answered(reply) if reply.header("shardloom-node") == owner)
         })
     }
@@ -93,7 +93,8 @@ impl ProbeClient {
     fn send(
         &self,
         via: usize,
-        (workload, method): (&str, &str),
+        workload: &str,
+        method: &str,
         key: &str,
         body: &[u8],
         timeout: Duration,
@@ -114,7 +115,7 @@ impl ProbeClient {
         let id = self.unique();
         let body = format!("{id} +{TIMER_DELAY_MS} get");
         let sent = self.now();
-        let (_, outcome) = self.send(via, (STARTS, "set"), key, body.as_bytes(), timeout);
+        let (_, outcome) = self.send(via, STARTS, "set", key, body.as_bytes(), timeout);
         let write = ProbeWrite { id, stores_start: true, sent, timeout, ended: self.now(), outcome };
         self.evidence().writes.push(write);
     }
@@ -122,7 +123,7 @@ impl ProbeClient {
     /// Records the start times that are stored under `key`.
     pub(super) fn read_starts(&self, via: usize, key: &str) -> Result<()> {
         let reply: Reply = until("the stored start times", READY_MAX, || {
-            match self.send(via, (STARTS, "timers"), key, b"", LONG_TIMEOUT).0 {
+            match self.send(via, STARTS, "timers", key, b"", LONG_TIMEOUT).0 {
                 AttemptOutcome::Answered(reply) => reply.ensure_ok(),
                 AttemptOutcome::NotExecuted(error) | AttemptOutcome::Unknown(error) => bail!(error),
             }
@@ -148,7 +149,7 @@ impl ProbeClient {
     ) -> Result<Option<RegisterAnswer>> {
         let (method, body) = Register::request(&call);
         let sent = self.now();
-        let (end, outcome) = self.send(via, (REGISTERS, method), key, &body, timeout);
+        let (end, outcome) = self.send(via, REGISTERS, method, key, &body, timeout);
         let ended = self.now();
         if let RegisterCall::Put(id) | RegisterCall::Cas(_, id) = call {
             self.evidence().writes.push(ProbeWrite {

@@ -82,7 +82,8 @@ fn find_order<M: Model>(mut search: Search<'_, M>) -> Result<(), LinearizeError>
     let mut steps = vec![SearchFrame { state, next: search.candidates().into_iter(), operation: None }];
     while search.count < search.completed.len() {
         let Some(step) = steps.last_mut() else {
-            return Err(LinearizeError::Impossible(search.explain(&deepest)));
+            let (count, state, first) = &deepest;
+            return Err(LinearizeError::Impossible(search.explain(*count, state, *first)));
         };
         let Some(chosen) = step.next.next() else {
             let operation = step.operation;
@@ -218,12 +219,12 @@ impl<'a, M: Model> Search<'a, M> {
         (self.first, beyond[..end].into(), self.pending_applied.as_slice().into(), state.clone())
     }
 
-    fn explain(&self, (count, state, first): &(usize, M::State, usize)) -> String {
+    fn explain(&self, count: usize, state: &M::State, first: usize) -> String {
         let total = self.completed.len();
         let state = format_truncated(state);
         let mut message =
             format!("no order explains more than {count} of {total} answers; at {state} it ends, near:");
-        let from = self.completed.get(*first).map_or(0, |(op, ..)| op.invoked);
+        let from = self.completed.get(first).map_or(0, |(op, ..)| op.invoked);
         let near = self
             .completed
             .iter()

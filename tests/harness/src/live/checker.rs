@@ -30,21 +30,24 @@ pub(super) fn check_all_left(notes: &[String]) -> Result<()> {
     for note in notes {
         match note.split_once(' ') {
             Some(("joined", name)) => {
-                ensure!(joined.insert(name) && open.insert(name), "{name} has joined twice")
+                ensure!(joined.insert(name) && open.insert(name), "{name} joined twice")
             }
             Some(("left", name)) if joined.contains(name) => {
-                ensure!(open.remove(name), "{name} has left twice")
+                ensure!(open.remove(name), "{name} left twice")
             }
-            _ => bail!("{note}, but has not joined before"),
+            _ => bail!("{note} without a prior join"),
         }
     }
-    ensure!(open.is_empty(), "the ends of {open:?} are not told");
+    ensure!(open.is_empty(), "the disconnects of {open:?} were not reported");
     Ok(())
 }
 
 /// Checks that subscribers at these cursors have the newest event.
 pub(super) fn check_caught_up(cursors: &[u64], count: u64) -> Result<()> {
-    ensure!(cursors.iter().all(|cursor| *cursor >= count), "the followers are at {cursors:?}, of {count}");
+    ensure!(
+        cursors.iter().all(|cursor| *cursor >= count),
+        "the subscribers are at {cursors:?}, expected {count}"
+    );
     Ok(())
 }
 
@@ -70,17 +73,17 @@ fn check_order(observed: &[(Duration, Observation)], notes: &[String]) -> Result
 impl ClientView {
     fn observe(&mut self, observed: &Observation, notes: &[String]) -> Result<()> {
         match (observed, self.count) {
-            (Observation::Unexpected(text), _) => bail!("no room says {text:?}"),
+            (Observation::Unexpected(text), _) => bail!("unexpected message {text:?}"),
             (Observation::State(count), known) => {
                 ensure!(Some(*count) >= known, "the state {count} is older than {known:?}");
                 self.may_skip_notes = true;
             }
-            (_, None) => bail!("no state has come first"),
+            (_, None) => bail!("an event arrived before the first state"),
             (Observation::Added(count, _), Some(known)) => {
                 ensure!(*count == known + 1, "{count} follows {known}")
             }
             (Observation::QueryResult(count), Some(known)) => {
-                ensure!(*count >= known, "a question sees {count} after {known}")
+                ensure!(*count >= known, "a query returned {count} after {known}")
             }
             (Observation::Presence(note), _) => {
                 let line = notes.iter().position(|line| line == note);
@@ -88,7 +91,7 @@ impl ClientView {
                 let next = self.note.map_or(0, |last| last + 1);
                 ensure!(
                     line == next || line > next && self.may_skip_notes,
-                    "note {line} comes for note {next}"
+                    "got note {line}, expected note {next}"
                 );
                 (self.note, self.may_skip_notes) = (Some(line), false);
             }
@@ -114,12 +117,12 @@ fn counts(history: &RoomHistory) -> Result<BTreeMap<&str, u64>> {
     let (mut counts, mut bodies) = (BTreeMap::new(), BTreeMap::new());
     for (count, body) in replies.chain(events) {
         let outcome =
-            outcomes.get(body).with_context(|| format!("nobody has sent {body}, the event {count}"))?;
-        ensure!(*outcome != RoomWriteOutcome::Failed, "{body} has failed, and is the event {count}");
+            outcomes.get(body).with_context(|| format!("no client sent {body}, which is event {count}"))?;
+        ensure!(*outcome != RoomWriteOutcome::Failed, "{body} failed, but is event {count}");
         let other = *bodies.entry(count).or_insert(body);
-        ensure!(other == body, "the count {count} is that of {other} and of {body}");
+        ensure!(other == body, "both {other} and {body} have the count {count}");
         let other = *counts.entry(body).or_insert(count);
-        ensure!(other == count, "{body} counts twice, as {other} and as {count}");
+        ensure!(other == count, "{body} was counted twice, as {other} and as {count}");
     }
     Ok(counts)
 }
@@ -131,10 +134,10 @@ fn check_final_state(history: &RoomHistory, counts: &BTreeMap<&str, u64>) -> Res
             other => other.cursor(),
         });
     let (highest, last) = (seen.chain(counts.values().copied()).max().unwrap_or_default(), history.count);
-    ensure!(highest <= last, "{highest} was told, and the last count is {last}");
+    ensure!(highest <= last, "{highest} was observed, but the final count is {last}");
     let possible =
         history.all_writes().filter(|write| write.outcome != RoomWriteOutcome::Failed).count() as u64;
-    ensure!(last <= possible, "the last count is {last}, by {possible} writes at most");
+    ensure!(last <= possible, "the final count is {last}, but at most {possible} writes can have run");
     Ok(())
 }
 
@@ -145,10 +148,10 @@ fn check_message_order(
 ) -> Result<()> {
     let known = session.messages.iter().filter_map(|write| Some((*counts.get(&*write.body)?, &write.body)));
     for pair in known.collect::<Vec<_>>().windows(2) {
-        ensure!(pair[0].0 < pair[1].0, "messages have overtaken each other: {pair:?}");
+        ensure!(pair[0].0 < pair[1].0, "messages were reordered: {pair:?}");
     }
     if let Some(name) = &session.name {
-        ensure!(notes.contains(&format!("joined {name}")), "{name} has joined, and the notes lack it");
+        ensure!(notes.contains(&format!("joined {name}")), "{name} joined, but is not in the notes");
     }
     Ok(())
 }
@@ -215,11 +218,11 @@ mod tests {
         assert_violation(&with_subscribers(&["state 0, added 2 b"]), "2 follows 0");
         assert_violation(&with_subscribers(&["state 0, added 1 a, added 1 a"]), "1 follows 1");
         assert_violation(&with_subscribers(&["state 2, added 2 b"]), "2 follows 2");
-        assert_violation(&with_subscribers(&["added 1 a"]), "no state has come first");
-        assert_violation(&with_subscribers(&["state 0, joined s, left t"]), "note 2 comes for note 1");
+        assert_violation(&with_subscribers(&["added 1 a"]), "before the first state");
+        assert_violation(&with_subscribers(&["state 0, joined s, left t"]), "got note 2, expected note 1");
         assert_violation(
             &with_subscribers(&["state 0, joined s, state 0, joined s"]),
-            "note 0 comes for note 1",
+            "got note 0, expected note 1",
         );
     }
 
@@ -233,50 +236,47 @@ mod tests {
     #[test]
     fn detects_stale_state_or_query() {
         assert_violation(&with_subscribers(&["state 0, added 1 a, state 0"]), "the state 0 is older");
-        assert_violation(&with_subscribers(&["state 0, added 1 a, answer 0"]), "a question sees 0 after 1");
+        assert_violation(&with_subscribers(&["state 0, added 1 a, answer 0"]), "a query returned 0 after 1");
     }
 
     #[test]
     fn detects_uncommitted_event() {
-        assert_violation(&with_subscribers(&["state 1, added 2 f"]), "f has failed");
-        assert_violation(&with_subscribers(&["state 1, added 2 x"]), "nobody has sent x");
+        assert_violation(&with_subscribers(&["state 1, added 2 f"]), "f failed");
+        assert_violation(&with_subscribers(&["state 1, added 2 x"]), "no client sent x");
         assert_violation(&with_subscribers(&["state 0, joined u"]), "joined u is not in the notes");
-        assert_violation(&with_subscribers(&["state 0, added one"]), "no room says");
+        assert_violation(&with_subscribers(&["state 0, added one"]), "unexpected message");
     }
 
     #[test]
     fn detects_count_with_two_bodies() {
-        assert_violation(&with_subscribers(&["state 0, added 1 b"]), "that of a and of b");
-        assert_violation(
-            &with_subscribers(&["state 1, added 2 b", "state 1, added 2 m"]),
-            "that of b and of m",
-        );
+        assert_violation(&with_subscribers(&["state 0, added 1 b"]), "both a and b");
+        assert_violation(&with_subscribers(&["state 1, added 2 b", "state 1, added 2 m"]), "both b and m");
     }
 
     #[test]
     fn detects_inconsistent_final_state() {
         for events in ["state 4, added 5 n", "state 5", "state 0, answer 5"] {
-            assert_violation(&with_subscribers(&[events]), "5 was told");
+            assert_violation(&with_subscribers(&[events]), "5 was observed");
         }
-        assert_violation(&RoomHistory { count: 0, ..room() }, "1 was told");
-        assert_violation(&RoomHistory { count: 5, ..room() }, "by 4 writes at most");
+        assert_violation(&RoomHistory { count: 0, ..room() }, "1 was observed");
+        assert_violation(&RoomHistory { count: 5, ..room() }, "at most 4 writes");
     }
 
     #[test]
     fn detects_duplicate_or_reordered_message() {
-        assert_violation(&with_subscribers(&["state 2, added 3 m, added 4 m"]), "m counts twice");
-        assert_violation(&with_subscribers(&["state 2, added 3 n, added 4 m"]), "overtaken");
+        assert_violation(&with_subscribers(&["state 2, added 3 m, added 4 m"]), "m was counted twice");
+        assert_violation(&with_subscribers(&["state 2, added 3 n, added 4 m"]), "reordered");
     }
 
     #[test]
     fn detects_unbalanced_join_and_leave() {
         let noted =
             |notes: &str| RoomHistory { notes: notes.split(", ").map(str::to_owned).collect(), ..room() };
-        assert_violation(&noted("joined s"), "are not told");
-        assert_violation(&noted("joined s, left s, left s"), "s has left twice");
-        assert_violation(&noted("left s, joined s"), "has not joined before");
-        assert_violation(&noted("joined s, joined s, left s"), "s has joined twice");
-        assert_violation(&noted("joined t, left t"), "the notes lack it");
+        assert_violation(&noted("joined s"), "were not reported");
+        assert_violation(&noted("joined s, left s, left s"), "s left twice");
+        assert_violation(&noted("left s, joined s"), "without a prior join");
+        assert_violation(&noted("joined s, joined s, left s"), "s joined twice");
+        assert_violation(&noted("joined t, left t"), "joined, but is not in the notes");
     }
 
     #[test]

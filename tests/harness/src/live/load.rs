@@ -3,14 +3,15 @@
 use std::net::SocketAddr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::{self, ScopedJoinHandle};
+use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::clients::{ConnectionPattern, RoomClient, query};
 use super::history::RoomHistory;
 use super::{LiveStats, WORKLOAD, checker};
+use crate::clients::join_client;
 use crate::cluster::{Cluster, READY_MAX};
 use crate::random::Random;
 use crate::until;
@@ -92,15 +93,15 @@ impl LiveLoad {
         let (stop_subscribers, cursors) = (AtomicBool::new(false), SUBSCRIBERS.map(|_| AtomicU64::new(0)));
         let (mut history, mut settled) = (RoomHistory::default(), Ok(()));
         thread::scope(|scope| {
-            let writer = scope.spawn(|| self.client(room, ("call", 0), &stop.writing).write());
+            let writer = scope.spawn(|| self.client(room, "call", 0, &stop.writing).write());
             let mut subscribers = Vec::new();
             for (number, (pattern, cursor)) in SUBSCRIBERS.into_iter().zip(&cursors).enumerate() {
-                let client = self.client(room, ("follower", number), &stop_subscribers);
+                let client = self.client(room, "follower", number, &stop_subscribers);
                 subscribers.push(scope.spawn(move || client.subscribe(pattern, cursor)));
             }
             let mut socket_clients = Vec::new();
             for (number, pattern) in SOCKET_CLIENTS.into_iter().enumerate() {
-                let client = self.client(room, ("talker", number), &stop.writing);
+                let client = self.client(room, "talker", number, &stop.writing);
                 socket_clients.push(scope.spawn(move || client.run_sockets(pattern)));
             }
             let (writes, sessions) =
@@ -115,8 +116,8 @@ impl LiveLoad {
             history.subscribers = subscribers.into_iter().map(join_client).collect::<Result<_>>()?;
             anyhow::Ok(())
         })?;
-        ensure!(!stop.is_aborted.load(Ordering::SeqCst), "the load was given up");
-        (history.count, history.notes) = until("the last state", READY_MAX, || self.state(room))?;
+        ensure!(!stop.is_aborted.load(Ordering::SeqCst), "the load was aborted");
+        (history.count, history.notes) = until("the final state", READY_MAX, || self.state(room))?;
         // Check the history first, because an inconsistency is more informative than a timeout.
         checker::verify(&history)?;
         settled?;
@@ -125,12 +126,16 @@ impl LiveLoad {
 
     /// Waits until every closed socket has been reported and every subscriber has the newest event.
     fn settle(&self, room: usize, cursors: &[AtomicU64]) -> Result<()> {
-        until("each end to be told, and each follower to have the newest event", DELIVERY_MAX, || {
-            let (count, notes) = self.state(room)?;
-            checker::check_all_left(&notes)?;
-            let cursors: Vec<u64> = cursors.iter().map(|cursor| cursor.load(Ordering::Relaxed)).collect();
-            checker::check_caught_up(&cursors, count)
-        })
+        until(
+            "every disconnect to be reported, and every subscriber to have the newest event",
+            DELIVERY_MAX,
+            || {
+                let (count, notes) = self.state(room)?;
+                checker::check_all_left(&notes)?;
+                let cursors: Vec<u64> = cursors.iter().map(|cursor| cursor.load(Ordering::Relaxed)).collect();
+                checker::check_caught_up(&cursors, count)
+            },
+        )
     }
 
     fn state(&self, room: usize) -> Result<(u64, Vec<String>)> {
@@ -138,12 +143,7 @@ impl LiveLoad {
         Ok((run_query("get")?.parse()?, run_query("notes")?.lines().map(str::to_owned).collect()))
     }
 
-    fn client<'a>(
-        &'a self,
-        room: usize,
-        (role, number): (&str, usize),
-        done: &'a AtomicBool,
-    ) -> RoomClient<'a> {
+    fn client<'a>(&'a self, room: usize, role: &str, number: usize, done: &'a AtomicBool) -> RoomClient<'a> {
         let stream =
             FIRST_STREAM + (room * 256 + usize::from(role.as_bytes()[0])) * SUBSCRIBERS.len() + number;
         RoomClient {
@@ -161,15 +161,11 @@ impl LiveLoad {
 /// Finds a key that starts with `name` and is owned by `node`.
 pub fn find_room(cluster: &Cluster, node: usize, name: &str) -> Result<String> {
     let (id, mut number) = (cluster.id_of(node)?, 0);
-    until("a room of a node", READY_MAX, || {
+    until("a room owned by the node", READY_MAX, || {
         number += 1;
         let key = format!("{name}-{node}-{number}");
         let reply = cluster.call(node, WORKLOAD, &key, "get", b"")?.ensure_ok()?;
-        ensure!(reply.header("shardloom-node") == id, "{key} is not at node {node}");
+        ensure!(reply.header("shardloom-node") == id, "{key} is not on node {node}");
         Ok(key)
     })
-}
-
-fn join_client<T>(client: ScopedJoinHandle<'_, T>) -> Result<T> {
-    client.join().map_err(|_| anyhow!("a client panicked"))
 }

@@ -58,7 +58,7 @@ impl LiveStats {
             stats.sockets += 1;
             stats.broken += u64::from(session.is_broken);
         }
-        ensure!(stats.events > 0 && stats.sockets > 0, "the load did too little: {stats}");
+        ensure!(stats.events > 0 && stats.sockets > 0, "too little activity: {stats}");
         Ok(stats)
     }
 

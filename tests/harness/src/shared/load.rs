@@ -10,11 +10,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::attempt::{Attempt, AttemptOutcome};
 use super::record::SharedReport;
 use super::subject::ModelledGuest;
+use crate::clients::run_clients_during;
 use crate::cluster::Cluster;
 use crate::history::{AppendList, Counter, History, Operation, Register};
 use crate::history::{append_list, counter, register};
@@ -72,33 +73,21 @@ impl SharedLoad {
         ensure!((1..=CLIENTS_MAX).contains(&self.clients), "there must be 1 to {CLIENTS_MAX} clients");
         let shared =
             LoadState { load: self, origin: Instant::now(), values: AtomicU64::new(0), lists: lists() };
-        let done = AtomicBool::new(false);
-        thread::scope(|scope| {
-            let clients: Vec<_> = (0..self.clients)
-                .map(|number| {
-                    let (done, shared) = (&done, &shared);
-                    scope.spawn(move || {
-                        let mut client = SharedClient::new(shared, number);
-                        while !done.load(Ordering::Relaxed) {
-                            client.step();
-                        }
-                        client.record
-                    })
-                })
-                .collect();
-            let result = action();
-            done.store(true, Ordering::Relaxed);
-            let mut record = SharedReport::default();
-            for client in clients {
-                record.merge(client.join().map_err(|_| anyhow!("a client panicked"))?);
+        let run_client = |number, done: &AtomicBool| {
+            let mut client = SharedClient::new(&shared, number);
+            while !done.load(Ordering::Relaxed) {
+                client.step();
             }
-            let result = result?;
-            let mut last = SharedClient::new(&shared, self.clients);
-            last.must_answer = true;
-            last.read_all(&record)?;
-            record.merge(last.record);
-            Ok((result, record))
-        })
+            Ok(client.record)
+        };
+        let (result, records) = run_clients_during(0..self.clients, run_client, action)?;
+        let mut record = SharedReport::default();
+        records.into_iter().for_each(|client_record| record.merge(client_record));
+        let mut last = SharedClient::new(&shared, self.clients);
+        last.must_answer = true;
+        last.read_all(&record)?;
+        record.merge(last.record);
+        Ok((result, record))
     }
 }
 

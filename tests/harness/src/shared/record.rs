@@ -77,7 +77,7 @@ impl SharedReport {
     pub fn verify_safety(&self) -> Result<()> {
         self.verify_linearizable()?;
         let wrong = self.violations.len();
-        ensure!(wrong == 0, "{wrong} answers that cannot be, the first: {}", self.violations[0]);
+        ensure!(wrong == 0, "{wrong} impossible replies, the first: {}", self.violations[0]);
         self.epochs.verify()
     }
 

@@ -89,5 +89,5 @@ impl ModelledGuest for Counter {
 }
 
 fn parse_number(text: &str) -> Result<u64> {
-    text.parse().with_context(|| format!("{text:?} is no number"))
+    text.parse().with_context(|| format!("{text:?} is not a number"))
 }

@@ -1,5 +1,6 @@
 //! The checks of the delay fault. Each test changes one detail of a valid run.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use shardloom_harness::delay::{
@@ -19,18 +20,25 @@ fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
-fn write(id: u64, (sent, ended): (u64, u64), timeout: u64, outcome: WriteOutcome) -> ProbeWrite {
-    ProbeWrite { id, stores_start: true, sent: ms(sent), timeout: ms(timeout), ended: ms(ended), outcome }
+fn write(id: u64, interval: Range<u64>, timeout: u64, outcome: WriteOutcome) -> ProbeWrite {
+    ProbeWrite {
+        id,
+        stores_start: true,
+        sent: ms(interval.start),
+        timeout: ms(timeout),
+        ended: ms(interval.end),
+        outcome,
+    }
 }
 
 fn valid_run() -> Evidence {
     Evidence {
         writes: vec![
-            write(ACKNOWLEDGED, (2_000, 2_010), 400, WriteOutcome::Acknowledged),
-            write(DELAYED, (3_100, 3_500), 400, WriteOutcome::Unknown),
-            write(REJECTED, (3_600, 4_000), 400, WriteOutcome::Rejected),
-            write(COMMITTED_LATE, (7_000, 7_400), 400, WriteOutcome::Unknown),
-            write(REROUTED, (3_000, 4_500), 15_000, WriteOutcome::Acknowledged),
+            write(ACKNOWLEDGED, 2_000..2_010, 400, WriteOutcome::Acknowledged),
+            write(DELAYED, 3_100..3_500, 400, WriteOutcome::Unknown),
+            write(REJECTED, 3_600..4_000, 400, WriteOutcome::Rejected),
+            write(COMMITTED_LATE, 7_000..7_400, 400, WriteOutcome::Unknown),
+            write(REROUTED, 3_000..4_500, 15_000, WriteOutcome::Acknowledged),
         ],
         starts: [(ACKNOWLEDGED, ms(2_005)), (COMMITTED_LATE, ms(7_005)), (REROUTED, ms(4_490))].into(),
         holds: vec![PacketHold { from: ms(3_000), until: ms(6_000), packets: 20 }],
@@ -107,10 +115,10 @@ fn read_of_rolled_back_value_fails() {
     assert_fails("took effect despite", |run| {
         run.writes.push(ProbeWrite {
             stores_start: false,
-            ..write(7, (3_000, 4_500), 15_000, WriteOutcome::Rejected)
+            ..write(7, 3_000..4_500, 15_000, WriteOutcome::Rejected)
         });
-        run.registers.record("seat", op(0, (0, 10), RegisterCall::Cas(None, 7), RegisterAnswer::Conflict));
-        run.registers.record("seat", op(0, (20, 30), RegisterCall::Get, RegisterAnswer::Value(Some(7))));
+        run.registers.record("seat", op(0, 0..10, RegisterCall::Cas(None, 7), RegisterAnswer::Conflict));
+        run.registers.record("seat", op(0, 20..30, RegisterCall::Get, RegisterAnswer::Value(Some(7))));
     });
 }
 
@@ -118,10 +126,10 @@ fn read_of_rolled_back_value_fails() {
 fn late_register_write_fails() {
     assert_fails("not linearizable", |run| {
         run.writes
-            .push(ProbeWrite { stores_start: false, ..write(7, (3_000, 3_400), 400, WriteOutcome::Unknown) });
-        run.registers.record("seat", unknown(0, (0, 10), RegisterCall::Put(7)));
-        run.registers.record("seat", op(1, (20, 30), RegisterCall::Delete, RegisterAnswer::Done));
-        run.registers.record("seat", op(1, (40, 50), RegisterCall::Get, RegisterAnswer::Value(Some(7))));
+            .push(ProbeWrite { stores_start: false, ..write(7, 3_000..3_400, 400, WriteOutcome::Unknown) });
+        run.registers.record("seat", unknown(0, 0..10, RegisterCall::Put(7)));
+        run.registers.record("seat", op(1, 20..30, RegisterCall::Delete, RegisterAnswer::Done));
+        run.registers.record("seat", op(1, 40..50, RegisterCall::Get, RegisterAnswer::Value(Some(7))));
     });
 }
 

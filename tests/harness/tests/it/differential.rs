@@ -15,8 +15,12 @@ fn brute_force<M: Model>(state: &M::State, remaining: &[Operation<M>]) -> bool {
     if remaining.iter().all(|op| op.end.is_none()) {
         return true;
     }
-    let horizon =
-        remaining.iter().filter_map(|op| op.end.as_ref()).map(|(at, _)| *at).min().expect("one has an end");
+    let horizon = remaining
+        .iter()
+        .filter_map(|op| op.end.as_ref())
+        .map(|(at, _)| *at)
+        .min()
+        .expect("an operation has an answer");
     (0..remaining.len()).filter(|at| remaining[*at].invoked <= horizon).any(|at| {
         let (after, expected) = M::apply(state, &remaining[at].call);
         let fits = remaining[at].end.as_ref().is_none_or(|(_, answer)| *answer == expected);
@@ -50,7 +54,7 @@ fn assert_searches_agree<M: Model>(mut draw: impl FnMut(&mut Random) -> (M::Call
     }
     assert!(
         valid > SEEDS / 50 && invalid > SEEDS / 50,
-        "{valid} right, {invalid} wrong: one of them is not tried"
+        "{valid} valid and {invalid} invalid histories: one kind is barely tested"
     );
 }
 

@@ -1,16 +1,21 @@
 //! Builds histories, either explicitly or from random calls to a correct object.
 
+use std::ops::Range;
+
+use shardloom_harness::history::append_list::ListCall;
+use shardloom_harness::history::counter::CounterCall;
+use shardloom_harness::history::register::RegisterCall;
 use shardloom_harness::history::{Model, Operation};
 use shardloom_harness::random::Random;
 
 /// Returns an answered operation over the given time interval.
 pub(crate) fn op<M: Model>(
     client: usize,
-    (from, to): (u64, u64),
+    interval: Range<u64>,
     call: M::Call,
     answer: M::Answer,
 ) -> Operation<M> {
-    Operation { client, invoked: from, call, end: Some((to, answer)), cutoff: None }
+    Operation { client, invoked: interval.start, call, end: Some((interval.end, answer)), cutoff: None }
 }
 
 /// Returns an operation without an answer.
@@ -19,8 +24,8 @@ pub(crate) fn pending<M: Model>(client: usize, from: u64, call: M::Call) -> Oper
 }
 
 /// Returns an operation that a node answered with `executed: unknown`.
-pub(crate) fn unknown<M: Model>(client: usize, (from, to): (u64, u64), call: M::Call) -> Operation<M> {
-    Operation { cutoff: Some(to), ..pending(client, from, call) }
+pub(crate) fn unknown<M: Model>(client: usize, interval: Range<u64>, call: M::Call) -> Operation<M> {
+    Operation { cutoff: Some(interval.end), ..pending(client, interval.start, call) }
 }
 
 /// An operation in flight. It has an answer once it has taken effect.
@@ -34,7 +39,9 @@ struct InFlightOperation<M: Model> {
 /// its answer. `lost` percent of the operations get no answer, and half of those have no effect.
 pub(crate) fn history<M: Model>(
     seed: u64,
-    (clients, count, lost): (usize, usize, usize),
+    clients: usize,
+    count: usize,
+    lost: usize,
     mut draw: impl FnMut(&mut Random, &M::State) -> M::Call,
 ) -> Vec<Operation<M>> {
     let mut random = Random::new(seed, 0);
@@ -72,11 +79,7 @@ pub(crate) fn history<M: Model>(
 }
 
 /// Returns a random register call. Half of the compare-and-set calls expect the current value.
-pub(crate) fn register_call(
-    random: &mut Random,
-    state: &Option<u64>,
-) -> shardloom_harness::history::register::RegisterCall {
-    use shardloom_harness::history::register::RegisterCall;
+pub(crate) fn register_call(random: &mut Random, state: &Option<u64>) -> RegisterCall {
     let value = random.next_u64();
     match random.below(10) {
         0..5 => RegisterCall::Get,
@@ -88,16 +91,11 @@ pub(crate) fn register_call(
 }
 
 /// Returns a random list call.
-pub(crate) fn list_call(
-    random: &mut Random,
-    _: &Vec<u64>,
-) -> shardloom_harness::history::append_list::ListCall {
-    use shardloom_harness::history::append_list::ListCall;
+pub(crate) fn list_call(random: &mut Random, _: &Vec<u64>) -> ListCall {
     if random.percent(50) { ListCall::Get } else { ListCall::Append(random.next_u64()) }
 }
 
 /// Returns a random counter call.
-pub(crate) fn counter_call(random: &mut Random, _: &u64) -> shardloom_harness::history::counter::CounterCall {
-    use shardloom_harness::history::counter::CounterCall;
+pub(crate) fn counter_call(random: &mut Random, _: &u64) -> CounterCall {
     if random.percent(50) { CounterCall::Get } else { CounterCall::Add(1 + random.below(1000) as u64) }
 }

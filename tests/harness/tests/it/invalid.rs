@@ -23,8 +23,8 @@ fn assert_not_linearizable<M: Model>(operations: &[Operation<M>]) {
 fn detects_lost_write() {
     use register::{RegisterAnswer, RegisterCall};
     assert_not_linearizable::<Register>(&[
-        op(1, (0, 10), RegisterCall::Put(1), RegisterAnswer::Done),
-        op(2, (20, 30), RegisterCall::Get, RegisterAnswer::Value(None)),
+        op(1, 0..10, RegisterCall::Put(1), RegisterAnswer::Done),
+        op(2, 20..30, RegisterCall::Get, RegisterAnswer::Value(None)),
     ]);
 }
 
@@ -32,9 +32,9 @@ fn detects_lost_write() {
 fn detects_stale_read() {
     use register::{RegisterAnswer, RegisterCall};
     assert_not_linearizable::<Register>(&[
-        op(1, (0, 10), RegisterCall::Put(1), RegisterAnswer::Done),
-        op(1, (20, 30), RegisterCall::Put(2), RegisterAnswer::Done),
-        op(2, (40, 50), RegisterCall::Get, RegisterAnswer::Value(Some(1))),
+        op(1, 0..10, RegisterCall::Put(1), RegisterAnswer::Done),
+        op(1, 20..30, RegisterCall::Put(2), RegisterAnswer::Done),
+        op(2, 40..50, RegisterCall::Get, RegisterAnswer::Value(Some(1))),
     ]);
 }
 
@@ -42,9 +42,9 @@ fn detects_stale_read() {
 fn detects_write_that_disappears() {
     use register::{RegisterAnswer, RegisterCall};
     assert_not_linearizable::<Register>(&[
-        op(1, (0, 100), RegisterCall::Put(1), RegisterAnswer::Done),
-        op(2, (10, 20), RegisterCall::Get, RegisterAnswer::Value(Some(1))),
-        op(3, (30, 40), RegisterCall::Get, RegisterAnswer::Value(None)),
+        op(1, 0..100, RegisterCall::Put(1), RegisterAnswer::Done),
+        op(2, 10..20, RegisterCall::Get, RegisterAnswer::Value(Some(1))),
+        op(3, 30..40, RegisterCall::Get, RegisterAnswer::Value(None)),
     ]);
 }
 
@@ -52,8 +52,8 @@ fn detects_write_that_disappears() {
 fn detects_unwritten_value() {
     use register::{RegisterAnswer, RegisterCall};
     assert_not_linearizable::<Register>(&[
-        op(1, (0, 10), RegisterCall::Put(1), RegisterAnswer::Done),
-        op(2, (0, 30), RegisterCall::Get, RegisterAnswer::Value(Some(9))),
+        op(1, 0..10, RegisterCall::Put(1), RegisterAnswer::Done),
+        op(2, 0..30, RegisterCall::Get, RegisterAnswer::Value(Some(9))),
     ]);
 }
 
@@ -61,8 +61,8 @@ fn detects_unwritten_value() {
 fn detects_two_successful_swaps() {
     use register::{RegisterAnswer, RegisterCall};
     assert_not_linearizable::<Register>(&[
-        op(1, (0, 10), RegisterCall::Cas(None, 1), RegisterAnswer::Done),
-        op(2, (0, 10), RegisterCall::Cas(None, 2), RegisterAnswer::Done),
+        op(1, 0..10, RegisterCall::Cas(None, 1), RegisterAnswer::Done),
+        op(2, 0..10, RegisterCall::Cas(None, 2), RegisterAnswer::Done),
     ]);
 }
 
@@ -70,7 +70,7 @@ fn detects_two_successful_swaps() {
 fn detects_read_before_pending_write() {
     use register::{RegisterAnswer, RegisterCall};
     assert_not_linearizable::<Register>(&[
-        op(1, (0, 10), RegisterCall::Get, RegisterAnswer::Value(Some(1))),
+        op(1, 0..10, RegisterCall::Get, RegisterAnswer::Value(Some(1))),
         pending(2, 20, RegisterCall::Put(1)),
     ]);
 }
@@ -80,9 +80,9 @@ fn detects_pending_write_applied_twice() {
     use register::{RegisterAnswer, RegisterCall};
     assert_not_linearizable::<Register>(&[
         pending(1, 0, RegisterCall::Put(1)),
-        op(2, (10, 20), RegisterCall::Get, RegisterAnswer::Value(Some(1))),
-        op(2, (30, 40), RegisterCall::Put(2), RegisterAnswer::Done),
-        op(2, (50, 60), RegisterCall::Get, RegisterAnswer::Value(Some(1))),
+        op(2, 10..20, RegisterCall::Get, RegisterAnswer::Value(Some(1))),
+        op(2, 30..40, RegisterCall::Put(2), RegisterAnswer::Done),
+        op(2, 50..60, RegisterCall::Get, RegisterAnswer::Value(Some(1))),
     ]);
 }
 
@@ -91,9 +91,9 @@ fn detects_corrupted_list() {
     use append_list::{ListAnswer, ListCall};
     let after = |lines: Vec<u64>| {
         [
-            op(1, (0, 10), ListCall::Append(1), ListAnswer::Length(1)),
-            op(1, (20, 30), ListCall::Append(2), ListAnswer::Length(2)),
-            op(2, (40, 50), ListCall::Get, ListAnswer::Lines(lines)),
+            op(1, 0..10, ListCall::Append(1), ListAnswer::Length(1)),
+            op(1, 20..30, ListCall::Append(2), ListAnswer::Length(2)),
+            op(2, 40..50, ListCall::Get, ListAnswer::Lines(lines)),
         ]
     };
     assert_eq!(linearize::<AppendList>(&after(vec![1, 2])), Ok(()));
@@ -106,8 +106,8 @@ fn detects_corrupted_list() {
 fn detects_two_appends_at_one_index() {
     use append_list::{ListAnswer, ListCall};
     assert_not_linearizable::<AppendList>(&[
-        op(1, (0, 10), ListCall::Append(1), ListAnswer::Length(1)),
-        op(2, (0, 10), ListCall::Append(2), ListAnswer::Length(1)),
+        op(1, 0..10, ListCall::Append(1), ListAnswer::Length(1)),
+        op(2, 0..10, ListCall::Append(2), ListAnswer::Length(1)),
     ]);
 }
 
@@ -116,15 +116,15 @@ fn detects_wrong_counter_total() {
     use counter::{CounterCall, Total};
     for total in [0, 7, 13, 20] {
         assert_not_linearizable::<Counter>(&[
-            op(1, (0, 10), CounterCall::Add(3), Total(3)),
-            op(2, (20, 30), CounterCall::Add(7), Total(10)),
-            op(3, (40, 50), CounterCall::Get, Total(total)),
+            op(1, 0..10, CounterCall::Add(3), Total(3)),
+            op(2, 20..30, CounterCall::Add(7), Total(10)),
+            op(3, 40..50, CounterCall::Get, Total(total)),
         ]);
     }
     assert_not_linearizable::<Counter>(&[
-        op(1, (0, 100), CounterCall::Add(3), Total(3)),
-        op(2, (10, 20), CounterCall::Get, Total(3)),
-        op(2, (30, 40), CounterCall::Get, Total(0)),
+        op(1, 0..100, CounterCall::Add(3), Total(3)),
+        op(2, 10..20, CounterCall::Get, Total(3)),
+        op(2, 30..40, CounterCall::Get, Total(0)),
     ]);
 }
 
@@ -151,10 +151,16 @@ fn assert_detects_stale_read<M: Model>(
     let is_read = |operation: &&mut Operation<M>| {
         operation.end.as_ref().is_some_and(|(_, answer)| reads(&operation.call, answer))
     };
-    let (_, old) =
-        operations.iter_mut().find(is_read).and_then(|operation| operation.end.clone()).expect("a read");
-    let (_, answer) =
-        operations.iter_mut().rfind(is_read).and_then(|operation| operation.end.as_mut()).expect("a read");
+    let (_, old) = operations
+        .iter_mut()
+        .find(is_read)
+        .and_then(|operation| operation.end.clone())
+        .expect("the history has a read");
+    let (_, answer) = operations
+        .iter_mut()
+        .rfind(is_read)
+        .and_then(|operation| operation.end.as_mut())
+        .expect("the history has a read");
     if *answer != old {
         *answer = old;
         assert_not_linearizable(&operations);
@@ -164,9 +170,9 @@ fn assert_detects_stale_read<M: Model>(
 #[test]
 fn detects_phantom_write_in_random_histories() {
     for seed in 0..SEEDS {
-        let list = history::<AppendList>(seed, (8, 150, 0), list_call);
+        let list = history::<AppendList>(seed, 8, 150, 0, list_call);
         assert_detects_removed_write(seed, list, |call| *call != append_list::ListCall::Get);
-        let counter = history::<Counter>(seed, (8, 150, 0), counter_call);
+        let counter = history::<Counter>(seed, 8, 150, 0, counter_call);
         assert_detects_removed_write(seed, counter, |call| *call != counter::CounterCall::Get);
     }
 }
@@ -178,11 +184,11 @@ fn detects_random_stale_reads() {
         let reads = |_: &register::RegisterCall, answer: &register::RegisterAnswer| {
             matches!(answer, register::RegisterAnswer::Value(Some(_)))
         };
-        assert_detects_stale_read(history::<Register>(seed, (8, 150, 0), register_call), reads);
-        assert_detects_stale_read(history::<AppendList>(seed, (8, 150, 2), list_call), |call, _| {
+        assert_detects_stale_read(history::<Register>(seed, 8, 150, 0, register_call), reads);
+        assert_detects_stale_read(history::<AppendList>(seed, 8, 150, 2, list_call), |call, _| {
             *call == append_list::ListCall::Get
         });
-        assert_detects_stale_read(history::<Counter>(seed, (8, 150, 0), counter_call), |call, _| {
+        assert_detects_stale_read(history::<Counter>(seed, 8, 150, 0, counter_call), |call, _| {
             *call == counter::CounterCall::Get
         });
     }

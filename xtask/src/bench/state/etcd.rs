@@ -17,8 +17,8 @@ use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-use super::closed_loop::{BenchClient, BenchSystem};
 use super::server::{ServerProcess, free_address, is_installed, wait_for};
+use super::system::{BenchClient, BenchSystem};
 use super::usage::ResourceUsage;
 use super::{KEYS, Op, VALUE_BYTES};
 
@@ -102,7 +102,9 @@ impl Etcd {
         }
         clients.iter().try_for_each(|address| wait_for(*address))?;
         let etcd = Etcd { direct, clients, servers, _directory: directory };
-        until("etcd to take a write", READY_MAX, || EtcdClient::open(etcd.clients[0], Op::Put, 0)?.call(0))?;
+        until("etcd to accept a write", READY_MAX, || {
+            EtcdClient::open(etcd.clients[0], Op::Put, 0)?.call(0)
+        })?;
         Ok(Some(etcd))
     }
 }
@@ -141,7 +143,7 @@ impl Etcd {
                 return Ok(*address);
             }
         }
-        bail!("no member of etcd leads")
+        bail!("etcd has no leader")
     }
 }
 
@@ -197,13 +199,13 @@ impl EtcdClient {
                 response = exchange(requests, &uri, message) => response,
                 ended = connection => {
                     ended?;
-                    bail!("the connection ended")
+                    bail!("the connection was closed")
                 }
             }
         };
         let response = runtime.block_on(async { timeout(REPLY_TIMEOUT, exchange).await })??;
         // An error response has only trailers.
-        ensure!(response.len() > FRAME_HEAD_BYTES, "etcd refused");
+        ensure!(response.len() > FRAME_HEAD_BYTES, "etcd rejected the request");
         Ok(response)
     }
 }
@@ -239,6 +241,6 @@ async fn exchange(requests: &mut SendRequest<Bytes>, uri: &str, message: Bytes) 
 
 fn framed(message: &impl Message) -> Bytes {
     let body = message.encode_to_vec();
-    let length = u32::try_from(body.len()).expect("a message of the benchmark is small");
+    let length = u32::try_from(body.len()).expect("benchmark messages are small");
     [&[0][..], &length.to_be_bytes(), &body].concat().into()
 }

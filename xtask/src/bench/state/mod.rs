@@ -5,13 +5,13 @@
 //! write is durable before it is acknowledged. The systems alternate for each case, so background noise
 //! affects them equally.
 
-mod closed_loop;
 mod etcd;
 mod nats;
 mod redis;
 mod restate;
 pub(super) mod server;
 mod shardloom;
+mod system;
 mod usage;
 
 use std::collections::BTreeMap;
@@ -21,9 +21,10 @@ use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::{Value, json};
 
-use self::closed_loop::{BenchSystem, Latencies};
+use self::system::BenchSystem;
 use self::usage::ResourceUsage;
-use super::samples::Samples;
+use super::closed_loop;
+use super::samples::Rounds;
 
 const VALUE_BYTES: usize = 128;
 /// The number of keys per client.
@@ -86,12 +87,18 @@ impl Op {
 /// The results of one system in one case, over all rounds.
 #[derive(Default)]
 struct SystemStats {
-    rates: Vec<f64>,
-    latencies: Samples,
+    rounds: Rounds,
     usage: Vec<ResourceUsage>,
 }
 
-type SystemResults = BTreeMap<(Op, usize, &'static str), SystemStats>;
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct StateCase {
+    op: Op,
+    clients: usize,
+    system: &'static str,
+}
+
+type SystemResults = BTreeMap<StateCase, SystemStats>;
 
 impl StateBench {
     pub(crate) fn run(self) -> Result<()> {
@@ -113,21 +120,21 @@ impl StateBench {
                     for system in systems.iter().filter(|system| system.supports(*op)) {
                         let key = || format!("{} {} by {clients} clients", system.name(), op.name());
                         let (latencies, usage) = self.measure(&**system, *op, *clients).with_context(key)?;
-                        let case = cases.entry((*op, *clients, system.name())).or_default();
-                        case.rates.push(latencies.len() as f64 / self.seconds as f64);
-                        latencies.into_iter().for_each(|latency| case.latencies.add(latency));
-                        case.usage.push(usage);
+                        let case = StateCase { op: *op, clients: *clients, system: system.name() };
+                        let stats = cases.entry(case).or_default();
+                        stats.rounds.add(latencies, self.seconds);
+                        stats.usage.push(usage);
                     }
                 }
             }
             eprintln!("round {round} of {} done", self.rounds);
         }
         if self.json {
-            let values: Vec<Value> = cases.iter().map(|(key, case)| case.to_json(key)).collect();
+            let values: Vec<Value> = cases.iter().map(|(case, stats)| stats.to_json(case)).collect();
             println!("{}", serde_json::to_string_pretty(&values)?);
         } else {
-            for (key, case) in &cases {
-                println!("{}", case.format_line(key, &cases));
+            for (case, stats) in &cases {
+                println!("{}", stats.format_line(case, &cases));
             }
         }
         Ok(())
@@ -138,13 +145,19 @@ impl StateBench {
         system: &dyn BenchSystem,
         op: Op,
         clients: usize,
-    ) -> Result<(Latencies, ResourceUsage)> {
+    ) -> Result<(Vec<Duration>, ResourceUsage)> {
         let seconds = Duration::from_secs(self.seconds);
         let mut before = ResourceUsage::default();
-        let latencies = closed_loop::run(system, op, clients, seconds, || {
-            before = system.usage()?;
-            Ok(())
-        })?;
+        let clients = (0..clients).map(|number| system.client(op, number)).collect::<Result<Vec<_>>>()?;
+        let latencies = closed_loop::run(
+            clients,
+            |client, sequence| client.call(sequence),
+            seconds,
+            || {
+                before = system.usage()?;
+                Ok(())
+            },
+        )?;
         let calls = latencies.len() as f64;
         // Usage is read after the clients stop. The work that they did after the measured period is
         // negligible.
@@ -153,36 +166,28 @@ impl StateBench {
 }
 
 impl SystemStats {
-    /// Returns the median calls per second over all rounds.
-    fn rate(&self) -> f64 {
-        let mut rates = self.rates.clone();
-        rates.sort_by(f64::total_cmp);
-        rates.get(rates.len() / 2).copied().unwrap_or_default()
-    }
-
-    fn format_line(
-        &self,
-        (op, clients, system): &(Op, usize, &'static str),
-        cases: &SystemResults,
-    ) -> String {
-        let ms = |share| self.latencies.quantile(share).as_secs_f64() * 1000.0;
-        let base = cases.get(&(*op, *clients, shardloom::NAME)).map_or(f64::NAN, SystemStats::rate);
+    fn format_line(&self, case: &StateCase, cases: &SystemResults) -> String {
+        let StateCase { op, clients, system } = case;
+        let base = cases
+            .get(&StateCase { system: shardloom::NAME, ..*case })
+            .map_or(f64::NAN, |stats| stats.rounds.rate());
         format!(
             "{:<14} {clients:>4} clients  {system:<9} {:>8.0} /s  ({:>5.2} times as many by {})   p50 {:>7.2} ms   p99 {:>7.2} ms   {}",
             op.name(),
-            self.rate(),
-            base / self.rate(),
+            self.rounds.rate(),
+            base / self.rounds.rate(),
             shardloom::NAME,
-            ms(0.5),
-            ms(0.99),
+            self.rounds.latencies.quantile_ms(0.5),
+            self.rounds.latencies.quantile_ms(0.99),
             ResourceUsage::median(&self.usage),
         )
     }
 
-    fn to_json(&self, (op, clients, system): &(Op, usize, &'static str)) -> Value {
-        json!({ "op": op.name(), "clients": clients, "system": system, "per_second": self.rate(), "rounds": self.rates,
-                "p50_us": self.latencies.quantile(0.5).as_micros() as u64,
-                "p99_us": self.latencies.quantile(0.99).as_micros() as u64,
+    fn to_json(&self, case: &StateCase) -> Value {
+        let StateCase { op, clients, system } = case;
+        json!({ "op": op.name(), "clients": clients, "system": system, "per_second": self.rounds.rate(), "rounds": self.rounds.rates,
+                "p50_us": self.rounds.latencies.quantile_us(0.5),
+                "p99_us": self.rounds.latencies.quantile_us(0.99),
                 "spent_per_call": ResourceUsage::median(&self.usage).to_json() })
     }
 }

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use shardloom_harness::until;
 use tempfile::TempDir;
 
-use super::closed_loop::{BenchClient, BenchSystem};
 use super::server::{ServerProcess, free_address, is_installed, wait_for};
+use super::system::{BenchClient, BenchSystem};
 use super::usage::ResourceUsage;
 use super::{KEYS, Op, VALUE_BYTES};
 
@@ -63,7 +63,7 @@ impl Nats {
         for (name, counts) in [(VALUES, false), (COUNTERS, true)] {
             let stream = json!({ "name": name, "subjects": [format!("{name}.>")], "num_replicas": 3,
                                  "storage": "file", "max_msgs_per_subject": 1, "allow_msg_counter": counts });
-            until("NATS to keep a stream", READY_MAX, || {
+            until("NATS to create a stream", READY_MAX, || {
                 let mut connection = NatsConnection::open(nats.clients[0])?;
                 let create =
                     connection.request(&format!("$JS.API.STREAM.CREATE.{name}"), &stream.to_string());
@@ -150,7 +150,7 @@ impl NatsConnection {
             match words.first().copied() {
                 Some("PING") => self.stream.get_mut().write_all(b"PONG\r\n")?,
                 Some("MSG") => {
-                    let bytes: usize = words.last().context("a message has a length")?.parse()?;
+                    let bytes: usize = words.last().context("the message has no length")?.parse()?;
                     let mut body = vec![0; bytes + 2];
                     self.stream.read_exact(&mut body)?;
                     let reply: Value = serde_json::from_slice(&body)?;
@@ -158,7 +158,7 @@ impl NatsConnection {
                     return Ok(reply);
                 }
                 Some("INFO" | "PONG") => {}
-                _ => bail!("the server said {line:?}"),
+                _ => bail!("unexpected line from the server: {line:?}"),
             }
         }
     }

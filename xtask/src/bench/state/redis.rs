@@ -14,8 +14,8 @@ use anyhow::{Context, Result, bail, ensure};
 use shardloom_harness::until;
 use tempfile::TempDir;
 
-use super::closed_loop::{BenchClient, BenchSystem};
 use super::server::{ServerProcess, free_address, is_installed, wait_for};
+use super::system::{BenchClient, BenchSystem};
 use super::usage::ResourceUsage;
 use super::{KEYS, Op, VALUE_BYTES};
 
@@ -55,7 +55,7 @@ impl Redis {
         let redis = Redis { primary, servers, _directory: directory };
         let mut connection = RedisConnection::open(primary)?;
         connection.command(&["FUNCTION", "LOAD", LIBRARY])?;
-        until("two replicas in step", REPLICAS_MAX, || {
+        until("two replicas in sync", REPLICAS_MAX, || {
             connection.command(&["SET", "probe", "1"])?;
             let acks = connection.command(&["WAIT", "2", "100"])?;
             ensure!(acks == b"2", "{} replicas", String::from_utf8_lossy(&acks));
@@ -122,7 +122,7 @@ impl BenchClient for RedisClient {
         let reply = self.connection.exchange(&self.requests[sequence % self.requests.len()])?;
         if self.waits {
             let acks = self.connection.read_reply()?;
-            ensure!(acks != b"0", "no replica has it");
+            ensure!(acks != b"0", "no replica acknowledged the write");
         } else {
             ensure!(reply.len() == VALUE_BYTES, "a value of {} bytes", reply.len());
         }
@@ -158,7 +158,7 @@ impl RedisConnection {
         match text.split_first() {
             Some((b'+' | b':', rest)) => Ok(rest.to_vec()),
             Some((b'$', rest)) => {
-                let bytes: usize = std::str::from_utf8(rest)?.parse().context("there is no such value")?;
+                let bytes: usize = std::str::from_utf8(rest)?.parse().context("the value does not exist")?;
                 let mut value = vec![0; bytes + 2];
                 self.0.read_exact(&mut value)?;
                 value.truncate(bytes);

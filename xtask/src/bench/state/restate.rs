@@ -13,9 +13,9 @@ use serde_json::json;
 use shardloom_harness::until;
 use tempfile::TempDir;
 
-use super::closed_loop::{BenchClient, BenchSystem};
 use super::server::{ServerProcess, free_address, is_installed, wait_for};
 use super::shardloom::PinnedClient;
+use super::system::{BenchClient, BenchSystem};
 use super::usage::ResourceUsage;
 use super::{KEYS, Op, VALUE_BYTES};
 use crate::bench::connection::Connection;
@@ -73,7 +73,7 @@ impl Restate {
 
         // A repeated registration returns 200 instead of 201.
         let deployment = post("/deployments", &json!({ "uri": format!("http://{service}") }).to_string());
-        until("Restate to know the object", READY_MAX, || {
+        until("Restate to register the object", READY_MAX, || {
             Connection::open(nodes[0].admin)?.exchange(&deployment)
         })?;
         until("Restate to run calls", READY_MAX, || {

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::call_path;
 
-use super::closed_loop::{BenchClient, BenchSystem};
+use super::system::{BenchClient, BenchSystem};
 use super::usage::ResourceUsage;
 use super::{KEYS, Op, VALUE_BYTES};
 use crate::bench::connection::Connection;
@@ -87,7 +87,8 @@ impl BenchSystem for Shardloom {
         let mut client = DirectClient { connections: BTreeMap::new(), calls: Vec::new() };
         for request in requests {
             connection.exchange(&request)?;
-            let owner: SocketAddr = connection.header(OWNER).context("a reply names no owner")?.parse()?;
+            let owner: SocketAddr =
+                connection.header(OWNER).context("the reply does not name an owner")?.parse()?;
             client.connect(owner)?;
             client.calls.push((owner, request));
         }
@@ -136,7 +137,7 @@ impl BenchClient for DirectClient {
         let (owner, request) = &mut self.calls[sequence % KEYS];
         let connection = self.connections.get_mut(owner).context("no connection to an owner")?;
         connection.exchange(request)?;
-        let reported = connection.header(OWNER).context("a reply names no owner")?.parse()?;
+        let reported = connection.header(OWNER).context("the reply does not name an owner")?.parse()?;
         if reported == *owner {
             return Ok(());
         }

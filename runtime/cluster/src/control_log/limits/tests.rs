@@ -80,7 +80,7 @@ impl TestOp {
                 }))
             }
             TestOp::EndRestore => {
-                let restore = state.level_4.restores.under_way.as_ref().map_or(0, |restore| restore.number);
+                let restore = state.restores.under_way.as_ref().map_or(0, |restore| restore.number);
                 ControlCommand::Restore(Box::new(RestoreChange::End { restore }))
             }
             TestOp::Promote => change(VersionChange::Promote),

@@ -1,14 +1,14 @@
 //! Failpoints that prolong transient states, for tests of the server on a real cluster.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::timing::Time;
 
 use super::ServingTable;
 
-/// The events that a test withholds from the server. Inactive outside tests.
+/// The events that a test withholds from the server.
 #[derive(Debug, Default)]
 pub(super) struct ServingFailpoints {
     changes: AtomicBool,
@@ -23,7 +23,7 @@ impl ServingFailpoints {
 
     /// Applies a new lease, unless leases are withheld.
     pub(super) fn update_lease(&self, until: Time, apply: impl FnOnce(Time)) {
-        match &mut *self.lease.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *self.lease.lock() {
             Some(withheld) => *withheld = until,
             None => apply(until),
         }
@@ -41,7 +41,7 @@ impl ServingTable {
     /// For tests: makes the lease appear expired on this node while the leader keeps renewing it, or restores
     /// it.
     pub fn withhold_lease(&self, withheld: bool) {
-        let mut saved = self.failpoints.lease.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut saved = self.failpoints.lease.lock();
         let until = saved.take().unwrap_or_else(|| self.lease_until());
         *saved = withheld.then_some(until);
         // Time 0 would mean that the node has never had a lease.

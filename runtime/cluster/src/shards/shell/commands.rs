@@ -13,6 +13,9 @@ use crate::ClusterError;
 use crate::shards::log_entries::LoggedEntry;
 use crate::shards::state::SnapshotRequest;
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_cluster::shards::shell::obey";
+
 /// The size of the entries in one message, which the receiver writes at once. The first entry may exceed it.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// The approximate overhead of an entry in a message and in the receiver's log.
@@ -100,7 +103,7 @@ impl Shell {
             Ok(body) => {
                 self.parts.outbox.post(to, class, body);
             }
-            Err(error) => tracing::error!(%error, "cannot encode protocol message"),
+            Err(error) => tracing::error!(target: LOG_TARGET, %error, "cannot encode protocol message"),
         }
     }
 

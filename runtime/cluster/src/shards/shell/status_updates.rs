@@ -11,6 +11,9 @@ use shardloom_transport::TrafficClass;
 use super::Shell;
 use crate::leadership::inputs::{LeaderUpdate, MovesSummary};
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom_cluster::shards::shell::news";
+
 impl Shell {
     /// Broadcasts a status update if this node is the leader and an update is due.
     pub(super) fn publish_status(&mut self, now: Time) {
@@ -24,8 +27,11 @@ impl Shell {
                 full.push(node);
             }
         }
-        let moves = || MovesSummary::new(leader.moves(now));
-        if let Some(update) = self.parts.driver.poll_update((unreachable, full), moves, now) {
+        let moves = || {
+            let (in_flight, waiting, ended) = leader.moves(now);
+            MovesSummary::new(in_flight, waiting, ended)
+        };
+        if let Some(update) = self.parts.driver.poll_update(unreachable, full, moves, now) {
             self.broadcast_update(update);
         }
         if let Some((term, counters)) = self.parts.leader.move_counters()
@@ -59,9 +65,11 @@ impl Shell {
         }
         match stall {
             Some(cause) => {
-                tracing::warn!(%cause, "node is stalled and has stopped renewing its lease; check its disk")
+                tracing::warn!(target: LOG_TARGET, %cause, "node is stalled and has stopped renewing its lease; check its disk")
             }
-            None => tracing::info!("node is no longer stalled and has resumed renewing its lease"),
+            None => {
+                tracing::info!(target: LOG_TARGET, "node is no longer stalled and has resumed renewing its lease")
+            }
         }
     }
 

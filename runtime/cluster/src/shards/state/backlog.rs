@@ -4,9 +4,9 @@
 //! flusher cannot take yet do not count either, so that one shard cannot block the others indefinitely.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// How long a node counts as backlogged after a write had to wait. Also limits the rate of log warnings.
@@ -59,7 +59,7 @@ impl WriterQueue {
     }
 
     pub(super) fn stats(&self, bytes: u64) -> BacklogStats {
-        let warned = *self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        let warned = *self.warned.lock();
         BacklogStats {
             bytes,
             delayed: self.delayed.load(Ordering::Relaxed),
@@ -70,7 +70,7 @@ impl WriterQueue {
     }
 
     fn warn(&self) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned = self.warned.lock();
         if warned.is_none_or(|at| at.elapsed() >= WARNING_PERIOD) {
             *warned = Some(Instant::now());
             tracing::warn!("writes arrive faster than the database stores them: throttling writers");

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::requests::{RequestHistory, RequestId};
 use shardloom_store::db::RecoveryOptions;
@@ -112,7 +112,7 @@ impl StateDb {
     }
 
     fn catalog(&self) -> MutexGuard<'_, Catalog> {
-        self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
+        self.catalog.lock()
     }
 
     /// Completes when a read has detected damage. The node must then exit.
@@ -284,7 +284,8 @@ impl StateDb {
     pub(crate) fn page(
         &self,
         copy: StateCopy,
-        (start, end): (&Bytes, &Bytes),
+        start: &Bytes,
+        end: &Bytes,
         rows: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         let found = self.check_damage(self.table.scan(&copy.state(start)..&copy.state(end), rows))?;

@@ -234,7 +234,7 @@ pub(super) fn flush_round(
     let started = Instant::now();
     let mut flushed = Vec::with_capacity(round.len());
     for (shard, upto) in round {
-        flushed.extend(flush_shard(db, log, unflushed, (*shard, *upto))?);
+        flushed.extend(flush_shard(db, log, unflushed, *shard, *upto)?);
     }
     let checkpoints = db.checkpoint()?;
     tracing::debug!(shards = flushed.len(), millis = started.elapsed().as_millis() as u64, "state flushed");
@@ -247,7 +247,8 @@ pub(super) fn flush_shard(
     db: &StateDb,
     log: &ShardLogReader,
     unflushed: &Unflushed,
-    (shard, upto): (ShardId, Position),
+    shard: ShardId,
+    upto: Position,
 ) -> Result<Option<FlushResult>, StateError> {
     let mut stored = RetainedTail::default();
     loop {

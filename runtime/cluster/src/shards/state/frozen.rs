@@ -38,7 +38,8 @@ struct FrozenInner {
 impl FrozenState {
     pub(super) fn new(
         tail: Tail,
-        (db, copy): (Arc<StateDb>, StateCopy),
+        db: Arc<StateDb>,
+        copy: StateCopy,
         overlay: BTreeMap<Bytes, Option<Bytes>>,
         hold: FlushHold,
     ) -> FrozenState {
@@ -71,13 +72,14 @@ impl FrozenState {
 impl FrozenInner {
     fn read(&self, start: Bytes, limit: ScanLimit) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         merge(
-            (start, Bytes::from_static(AFTER_ALL)),
+            start,
+            Bytes::from_static(AFTER_ALL),
             limit,
             |start, end, rows| {
                 let range = self.overlay.range(start.clone()..end.clone()).take(rows);
                 Ok(range.map(|(key, value)| (key.clone(), value.clone())).collect())
             },
-            |start, end, rows| self.db.page(self.copy, (start, end), rows),
+            |start, end, rows| self.db.page(self.copy, start, end, rows),
         )
     }
 }

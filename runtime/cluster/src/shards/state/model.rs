@@ -110,7 +110,7 @@ impl TestDisk {
         let upto = Position(self.last.0.saturating_sub(behind));
         let log = ShardLogReader::new(self.wal.clone());
         let unflushed = Unflushed::default();
-        let purgeable = flush_shard(&self.db, &log, &unflushed, (SHARD, upto)).unwrap().unwrap().purgeable;
+        let purgeable = flush_shard(&self.db, &log, &unflushed, SHARD, upto).unwrap().unwrap().purgeable;
         let (_, checkpoints) = flush_round(&self.db, &log, &unflushed, &[]).unwrap();
         let value = Bytes::copy_from_slice(&checkpoints.to_le_bytes());
         let count = Record::Set { slot: slots::STATE_CHECKPOINTS, value };
@@ -379,7 +379,7 @@ fn flush_skips_reset_shard() {
         disk.wal.submit(vec![Record::Drop { log: LogId::shard(SHARD) }]).await.unwrap();
     });
     let log = ShardLogReader::new(disk.wal.clone());
-    assert_eq!(flush_shard(&disk.db, &log, &unflushed, (SHARD, disk.last)).unwrap(), None);
+    assert_eq!(flush_shard(&disk.db, &log, &unflushed, SHARD, disk.last).unwrap(), None);
 }
 
 #[test]
@@ -397,7 +397,7 @@ fn late_flush_spares_replacement_state() {
     let batch = model.write(0, &[(2, Some(2))], true, disk.last.next());
     runtime.block_on(disk.write(&batch));
     let log = ShardLogReader::new(disk.wal.clone());
-    let flushed = flush_shard(&disk.db, &log, &Unflushed::default(), (SHARD, disk.last)).unwrap().unwrap();
+    let flushed = flush_shard(&disk.db, &log, &Unflushed::default(), SHARD, disk.last).unwrap().unwrap();
     // Before the round ends, this replica is dropped, rebuilt from the snapshot, and starts serving.
     let snapshot = disk.db.allocate_copy(SHARD);
     disk.db.write_snapshot_rows(snapshot, rows).unwrap();

@@ -20,7 +20,8 @@ type DbRows = Vec<(Bytes, Bytes)>;
 /// Merges the pages of two readers. `above` is read first, so that a row that is flushed during the scan is
 /// seen at least once.
 pub(crate) fn merge<E>(
-    (mut start, end): (Bytes, Bytes),
+    mut start: Bytes,
+    end: Bytes,
     limit: ScanLimit,
     mut above: impl FnMut(&Bytes, &Bytes, usize) -> Result<OverlayRows, E>,
     mut below: impl FnMut(&Bytes, &Bytes, usize) -> Result<DbRows, E>,
@@ -108,7 +109,7 @@ mod tests {
             let number = |key: &Bytes| u16::from_be_bytes([key[0], key[1]]) + u16::from(key.len() > 2);
             let limit = ScanLimit { rows, bytes: usize::MAX };
             let found = merge::<()>(
-                (key(start), key(end)),
+                key(start), key(end),
                 limit,
                 |start, end, rows| {
                     let range = number(start)..number(end).max(number(start));
@@ -131,7 +132,7 @@ mod tests {
         let scan = |bytes| {
             let limit = ScanLimit { rows: 9, bytes };
             let below = |_: &Bytes, _: &Bytes, _| Ok(rows.clone());
-            merge::<()>((key(0), key(9)), limit, |_, _, _| Ok(Vec::new()), below).unwrap().len()
+            merge::<()>(key(0), key(9), limit, |_, _, _| Ok(Vec::new()), below).unwrap().len()
         };
         assert_eq!(scan(0), 1);
         assert_eq!(scan(7), 1);

@@ -5,17 +5,19 @@
 //! not leave the node until [`ServedState::committed`] has reached it (rule 25). When the node stops serving
 //! the shard, the overlay is dropped and reads fail.
 
+#[cfg(feature = "failpoints")]
 mod failpoints;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_protocol::batch::{BatchError, LoggedBatch, WORKLOAD_BYTES_MAX, WriteBatch};
 use shardloom_sharding::ids::{Position, Tail};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::requests::RequestStatus;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 
 use super::db::StateDb;
 use super::error::{BatchWriteError, StateError};
@@ -58,7 +60,8 @@ struct ServedInner {
     last: Position,
     served: bool,
     /// A failpoint that the next write waits for.
-    delay: Option<oneshot::Receiver<()>>,
+    #[cfg(feature = "failpoints")]
+    delay: Option<tokio::sync::oneshot::Receiver<()>>,
 }
 
 impl ServedInner {
@@ -83,12 +86,18 @@ impl ServedState {
         // When serving starts, the whole log is on a write quorum, because committing the assignment depends
         // on the barrier.
         let (sender, committed) = watch::channel(last);
-        let inner = Mutex::new(ServedInner { overlay, last, served: true, delay: None });
+        let inner = Mutex::new(ServedInner {
+            overlay,
+            last,
+            served: true,
+            #[cfg(feature = "failpoints")]
+            delay: None,
+        });
         (ServedState { at, copy, db, unflushed, submit, log, committed, inner }, sender)
     }
 
     fn inner(&self) -> MutexGuard<'_, ServedInner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     fn served_inner(&self) -> Result<MutexGuard<'_, ServedInner>, StateError> {
@@ -124,11 +133,13 @@ impl ServedState {
         // Every key has the same workload prefix, which does not count towards the guest's byte limit.
         let limit =
             ScanLimit { bytes: limit.bytes.saturating_add(name_bytes.saturating_mul(limit.rows)), ..limit };
+        let (start, end) = key_range(workload, start, end);
         let rows = merge(
-            key_range(workload, start, end),
+            start,
+            end,
             limit,
             |start, end, rows| Ok(self.served_inner()?.overlay.page(start, end, rows)),
-            |start, end, rows| self.db.page(self.copy, (start, end), rows),
+            |start, end, rows| self.db.page(self.copy, start, end, rows),
         )?;
         Ok(rows.into_iter().map(|(key, value)| (key.slice(name_bytes..), value)).collect())
     }
@@ -230,10 +241,8 @@ impl ServedState {
         if !self.db.space().is_full() && !self.unflushed.admit(self.at.shard, bytes).await {
             return Err(BatchWriteError::Backlog);
         }
-        let delay = self.inner().delay.take();
-        if let Some(delay) = delay {
-            let _ = delay.await;
-        }
+        #[cfg(feature = "failpoints")]
+        self.wait_if_delayed().await;
         let permit = self.submit.reserve().await.map_err(|_| BatchWriteError::NotServed)?;
         loop {
             let seen = self.last();
@@ -355,7 +364,7 @@ impl ServedState {
         let tail = Tail { stamp: self.at.epoch, position: inner.last };
         let rows = inner.overlay.rows();
         drop(inner);
-        Ok(FrozenState::new(tail, (self.db.clone(), self.copy), rows, hold))
+        Ok(FrozenState::new(tail, self.db.clone(), self.copy, rows, hold))
     }
 
     /// Drops the overlay's writes up to `upto`, which `copy` in the database now contains.

@@ -1,8 +1,9 @@
 //! The states of all shards that this node currently serves.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_sharding::ids::{Epoch, Position, ShardId};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use tokio::sync::watch;
@@ -21,11 +22,13 @@ struct ServedEntry {
     /// The last position that the log has confirmed, of those that the state assigned.
     sequenced: Position,
     /// The commit position, while a test withholds it from waiters.
+    #[cfg(feature = "failpoints")]
     withheld: Option<Position>,
 }
 
 impl ServedEntry {
     fn commit(&mut self, position: Position) {
+        #[cfg(feature = "failpoints")]
         if let Some(withheld) = &mut self.withheld {
             *withheld = position.max(*withheld);
             return;
@@ -58,7 +61,7 @@ impl ServedStates {
     }
 
     fn rows(&self) -> MutexGuard<'_, BTreeMap<ShardId, ServedEntry>> {
-        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rows.lock()
     }
 
     /// Returns the state of a shard, if this node serves it in exactly this epoch.
@@ -79,7 +82,13 @@ impl ServedStates {
 
     pub(crate) fn start(&self, state: ServedState, committed: watch::Sender<Position>) {
         let (shard, sequenced) = (state.at().shard, state.last());
-        let row = ServedEntry { state: Arc::new(state), committed, sequenced, withheld: None };
+        let row = ServedEntry {
+            state: Arc::new(state),
+            committed,
+            sequenced,
+            #[cfg(feature = "failpoints")]
+            withheld: None,
+        };
         if let Some(old) = self.rows().insert(shard, row) {
             old.state.stop();
         }
@@ -114,6 +123,7 @@ impl ServedStates {
 
     /// For tests: withholds a shard's commits from waiters, as if its replicas were slow, or releases all of
     /// them. The effect ends with the epoch.
+    #[cfg(feature = "failpoints")]
     pub fn withhold_commits(&self, shard: ShardId, withheld: bool) {
         if let Some(row) = self.rows().get_mut(&shard) {
             let upto = row.withheld.take().unwrap_or_default();

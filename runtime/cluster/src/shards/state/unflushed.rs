@@ -1,9 +1,10 @@
 //! Tracks the writes of each shard that are not yet in the database, and the shards whose flush is on hold.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_sharding::ids::{Position, ShardId};
 use tokio::sync::{Notify, watch};
 
@@ -81,7 +82,7 @@ impl Unflushed {
     }
 
     fn inner(&self) -> MutexGuard<'_, UnflushedInner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Counts a write to an owned shard, once the backlog is below its limit. Returns false if it stays above

@@ -24,7 +24,7 @@ impl OperationLog {
     fn new(level: FormatLevel) -> OperationLog {
         let mut log =
             OperationLog { state: ControlState::bootstrap(1, BootstrapConfig::example()), index: 1 };
-        log.state.later.level = level;
+        log.state.level = level;
         log.apply(log.deploy()).unwrap();
         log
     }
@@ -46,7 +46,7 @@ impl OperationLog {
     /// Returns the parts of the state that a lock on `shop` protects.
     fn protected(&self) -> (Option<u64>, u64, bool) {
         let activation = self.state.workloads.get(NAME).map(|workload| workload.activation);
-        (activation, self.state.level_3.erasures.last(NAME), self.state.level_6.paused.contains(NAME))
+        (activation, self.state.erasures.last(NAME), self.state.paused.contains(NAME))
     }
 
     /// Returns the entries that could come next, each with the id of the operation or restore that it is a
@@ -125,9 +125,9 @@ fn explore(before: &OperationLog, first_index: u64, depth: usize) -> usize {
         let (backups, locking): (Vec<_>, Vec<_>) =
             operations.running().partition(|running| running.kind.is_backup());
         assert!(locking.len() <= 1, "two locks: {context}");
-        let restoring = after.state.level_4.restores.under_way.as_ref().map(|restore| restore.number);
+        let restoring = after.state.restores.under_way.as_ref().map(|restore| restore.number);
         assert_eq!(locking.first().and_then(|operation| operation.restore()), restoring, "{context}");
-        let replaced = after.state.level_3.erasures.last(NAME);
+        let replaced = after.state.erasures.last(NAME);
         assert!(
             backups.iter().all(|backup| backup.id > replaced && restoring.is_none()),
             "a backup: {context}"
@@ -149,7 +149,7 @@ fn explore(before: &OperationLog, first_index: u64, depth: usize) -> usize {
 
 #[test]
 fn invariants_hold_on_all_short_sequences() {
-    let log = OperationLog::new(OPERATIONS_SINCE);
+    let log = OperationLog::new(features::OPERATIONS);
     assert!(explore(&log, log.index + 1, 5) > 5_000);
 }
 
@@ -162,7 +162,7 @@ fn outdated_client_starts_nothing() {
             AdminStep::DeleteState { since, deletion: deletion.clone() }.into()
         }];
     for entry in entries {
-        let mut log = OperationLog::new(OPERATIONS_SINCE);
+        let mut log = OperationLog::new(features::OPERATIONS);
         let since = log.index;
         log.apply(log.deploy()).unwrap();
         let outdated = OperationError::Outdated { subject: NAME.into() };
@@ -173,7 +173,7 @@ fn outdated_client_starts_nothing() {
 
 #[test]
 fn deletion_predating_restore_end_is_rejected() {
-    let mut log = OperationLog::new(OPERATIONS_SINCE);
+    let mut log = OperationLog::new(features::OPERATIONS);
     log.apply(ControlCommand::RemoveWorkload(RemoveWorkload { name: NAME.into() })).unwrap();
     log.apply(restore(partial())).unwrap();
     let since = log.index;
@@ -184,7 +184,7 @@ fn deletion_predating_restore_end_is_rejected() {
 
 #[test]
 fn conversion_keeps_host_and_versions() {
-    let mut log = OperationLog::new(OPERATIONS_SINCE);
+    let mut log = OperationLog::new(features::OPERATIONS);
     let with_host = |name: &str, replaces| {
         let mut spec = WorkloadSpec::new(BACKUP);
         spec.hosts = ["shop.example".parse().unwrap()].into();
@@ -206,7 +206,7 @@ fn level_raise_adopts_running_restore() {
     let id = log.index;
     assert_eq!(*log.state.admin_operations, AdminOperations::default());
     let proven = log.state.members.keys().copied().collect();
-    log.apply(ControlCommand::RaiseLevel(RaiseLevel { level: OPERATIONS_SINCE, proven })).unwrap();
+    log.apply(ControlCommand::RaiseLevel(RaiseLevel { level: features::OPERATIONS, proven })).unwrap();
     assert!(log.state.admin_operations.check_unlocked(NAME).is_err());
     log.apply(restore(RestoreChange::End { restore: id })).unwrap();
     assert_eq!(log.state.admin_operations.end_reason(id), Some(EndReason::Completed));
@@ -214,7 +214,7 @@ fn level_raise_adopts_running_restore() {
 
 #[test]
 fn interrupted_backups_do_not_accumulate() {
-    let mut log = OperationLog::new(OPERATIONS_SINCE);
+    let mut log = OperationLog::new(features::OPERATIONS);
     let first = log.index + 1;
     for token in 0..=BACKUPS_MAX as u64 {
         log.apply(ControlCommand::RetainForBackup(retain(token))).unwrap();
@@ -226,7 +226,7 @@ fn interrupted_backups_do_not_accumulate() {
 
 #[test]
 fn aborted_backup_cannot_be_renewed() {
-    let mut log = OperationLog::new(OPERATIONS_SINCE);
+    let mut log = OperationLog::new(features::OPERATIONS);
     log.apply(ControlCommand::RetainForBackup(retain(9))).unwrap();
     log.apply(AdminStep::Abort { operation: log.index }.into()).unwrap();
     assert!(log.apply(ControlCommand::RetainForBackup(retain(9))).is_err());
@@ -237,7 +237,7 @@ fn aborted_backup_cannot_be_renewed() {
 fn superseded_backup_releases_messages() {
     let deletion = ControlCommand::DeleteState(DeleteState { name: NAME.into() });
     for command in [deletion, restore(partial())] {
-        let mut log = OperationLog::new(OPERATIONS_SINCE);
+        let mut log = OperationLog::new(features::OPERATIONS);
         let invocation = Invocation { directory: Some("backup".into()), ..Invocation::default() };
         let first = FirstStep::Backup(retain(9));
         log.apply(AdminStep::Begin { since: log.index, invocation, first }.into()).unwrap();

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_objects::timer_scheduler::WorkloadShard;
 use shardloom_sharding::ids::ShardId;
 
@@ -17,7 +17,7 @@ pub struct LocationSet {
 
 impl LocationSet {
     fn set(&self) -> MutexGuard<'_, BTreeMap<WorkloadShard, u64>> {
-        self.set.lock().unwrap_or_else(PoisonError::into_inner)
+        self.set.lock()
     }
 
     pub fn insert(&self, location: WorkloadShard) {
@@ -42,7 +42,7 @@ impl LocationSet {
                         set.remove(&location);
                     }
                 }
-                Some(found) => *sums.entry(location.workload.to_string()).or_default() += found as u64,
+                Some(rows) => *sums.entry(location.workload.to_string()).or_default() += rows as u64,
                 None => {}
             }
         }
@@ -57,18 +57,18 @@ mod tests {
     #[test]
     fn location_is_dropped_only_when_empty() {
         let locations = LocationSet::default();
-        let found = || locations.count(|_| Some(2)).get("w").copied();
+        let total = || locations.count(|_| Some(2)).get("w").copied();
         locations.insert(WorkloadShard { shard: ShardId(1), workload: "w".into() });
         locations.count(|_| {
-            assert_eq!(found(), Some(2), "for another who asks at the same time");
+            assert_eq!(total(), Some(2), "a concurrent count still sees the location");
             None
         });
         locations.count(|location| {
             locations.insert(location.clone());
             Some(0)
         });
-        assert_eq!(found(), Some(2));
+        assert_eq!(total(), Some(2));
         locations.count(|_| Some(0));
-        assert_eq!(found(), None);
+        assert_eq!(total(), None);
     }
 }

@@ -8,3 +8,34 @@ pub mod location_set;
 pub mod subscriptions;
 pub mod timer_queue;
 pub mod undelivered;
+
+use std::sync::Arc;
+
+use self::subscriptions::Subscriptions;
+use self::timer_queue::TimerQueue;
+use self::undelivered::DeliveryQueue;
+use super::other_objects::QueryQueue;
+
+/// The queues that shard tasks fill and background tasks drain. Clones share the queues.
+#[derive(Clone)]
+pub struct FollowUp {
+    /// The due timers of this node's shards.
+    pub timer_queue: Arc<TimerQueue>,
+    /// The messages that this node's shards have yet to deliver.
+    pub deliveries: Arc<DeliveryQueue>,
+    /// The subscriptions to this node's objects.
+    pub subscriptions: Arc<Subscriptions>,
+    /// The queries that guests make to other objects.
+    pub queries: Arc<QueryQueue>,
+}
+
+impl FollowUp {
+    pub fn new(busy_objects_max: usize) -> FollowUp {
+        FollowUp {
+            timer_queue: Arc::new(TimerQueue::new(busy_objects_max)),
+            deliveries: Arc::default(),
+            subscriptions: Arc::default(),
+            queries: Arc::default(),
+        }
+    }
+}

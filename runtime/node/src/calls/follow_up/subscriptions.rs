@@ -5,9 +5,10 @@
 //! seconds.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_protocol::live::{FeedNotification, ObjectName};
 use shardloom_sharding::ids::{Epoch, NodeId, Position, ShardId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -59,7 +60,7 @@ impl Default for Subscriptions {
 
 impl Subscriptions {
     fn lock_nodes(&self) -> MutexGuard<'_, HashMap<ObjectName, BTreeMap<NodeId, Instant>>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.nodes.lock()
     }
 
     /// Creates or renews a node's subscription to an object.

@@ -1,7 +1,8 @@
 //! This node's timer scheduler ([`TimerScheduler`]), shared between calls and the task that fires timers.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_objects::timer_scheduler::{TimerScheduler, WorkloadShard};
 use shardloom_objects::timers::{DEAD_LETTER, DUE, parse_due_row};
 use shardloom_protocol::batch::Change;
@@ -30,7 +31,7 @@ impl TimerQueue {
 
     /// Locks the scheduler. Calls that set timers block while the guard is held.
     pub fn scheduler(&self) -> MutexGuard<'_, TimerScheduler> {
-        self.scheduler.lock().unwrap_or_else(PoisonError::into_inner)
+        self.scheduler.lock()
     }
 
     /// Updates the schedule from changes that a call has logged.

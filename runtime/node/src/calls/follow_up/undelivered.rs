@@ -1,9 +1,9 @@
 //! This node's message [`DeliveryScheduler`], shared between calls and the delivery task.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
-use shardloom_control::FormatLevel;
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_objects::channels::DeliveryScheduler;
 use shardloom_objects::key_layout::OUTBOX;
 use shardloom_objects::messages::{Channel, DEAD_LETTER};
@@ -15,8 +15,6 @@ use tokio::sync::Notify;
 
 use super::location_set::LocationSet;
 
-/// The format level that introduced messages.
-pub const MESSAGES_SINCE: FormatLevel = FormatLevel(7);
 /// The maximum number of channels with a delivery in flight: enough to hide commit latency, but few compared
 /// with the node's calls.
 const CHANNELS_MAX: usize = 256;
@@ -46,7 +44,7 @@ impl Default for DeliveryQueue {
 impl DeliveryQueue {
     /// Locks the channels. Calls that send messages block while the guard is held.
     pub fn channels(&self) -> MutexGuard<'_, DeliveryScheduler> {
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
+        self.channels.lock()
     }
 
     /// Returns the channels' monotonic time, in milliseconds.

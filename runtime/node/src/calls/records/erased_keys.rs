@@ -1,8 +1,8 @@
 //! The objects erased on this node that other nodes have not been notified of yet.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_protocol::live::ObjectName;
 
 /// The queue grows only while a member is unreachable. Beyond this length, the oldest entries are dropped.
@@ -54,7 +54,7 @@ impl ErasedKeys {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

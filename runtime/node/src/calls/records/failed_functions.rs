@@ -4,9 +4,9 @@
 //! does not survive a restart.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::FunctionAlarm;
 use tokio::time::Instant;
@@ -36,7 +36,7 @@ impl FailedFunctions {
     /// Records that the shard function failed for a call.
     pub fn record(&self, workload: &Workload, key: &str, reason: &str) {
         let function = workload.spec.shard_function;
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let calls = all
             .get(&workload.name)
             .filter(|failure| failure.function == function && failure.at.elapsed() < ALARM_TTL)
@@ -61,7 +61,7 @@ impl FailedFunctions {
 
     /// Returns alarms for recent failures of functions that are still deployed, and drops the other entries.
     pub fn alarms(&self, view: &View) -> Vec<FunctionAlarm> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|workload, failure| {
             let deployed = view.workloads.get(workload).map(|workload| workload.spec.shard_function);
             failure.at.elapsed() < ALARM_TTL && deployed == Some(failure.function)

@@ -1,16 +1,16 @@
 //! Records failed calls, messages and timers. Each failure is counted and written to its workload's log.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_api::location::CallCause;
 use shardloom_api::logs::{Failure, LogLine};
 use shardloom_protocol::call::{Executed, GuestRequest};
 use shardloom_sharding::ids::ShardId;
 
-use crate::calls::call_kind::CallKind;
-use crate::calls::route_state::RouteState;
+use crate::calls::request::{CallKind, CallRequest};
 use crate::guests::log_lines::GuestLog;
 use crate::problem::{Code, Problem};
 use crate::telemetry::metrics::Metrics;
@@ -119,7 +119,13 @@ impl FailureLog {
 
     /// Records a client call that failed because of the cluster. Failures of the component are recorded by
     /// the shard's owner.
-    pub fn record_cluster_failure(&self, routing: &RouteState, problem: &Problem) {
+    pub fn record_cluster_failure(
+        &self,
+        workload: &str,
+        shard: ShardId,
+        call: &CallRequest,
+        problem: &Problem,
+    ) {
         let is_cluster_fault = match problem.code {
             Code::DeadlineExceeded => problem.executed == Executed::No,
             Code::NoLeader
@@ -132,11 +138,11 @@ impl FailureLog {
             | Code::ShardFunctionFailed => true,
             _ => false,
         };
-        if is_cluster_fault && matches!(routing.call.kind, CallKind::Call | CallKind::Send) {
+        if is_cluster_fault && matches!(call.kind, CallKind::Call | CallKind::Send) {
             self.record(&FailureReport {
-                workload: routing.call.workload.clone(),
-                shard: routing.shard.map_or(ShardId(0), |(_, shard)| shard),
-                failure: request_failure(&routing.call.request, problem.code.name()),
+                workload: workload.to_owned(),
+                shard,
+                failure: request_failure(&call.request, problem.code.name()),
                 reason: problem.detail.clone(),
                 diagnostics: String::new(),
                 is_referenced: false,
@@ -151,13 +157,13 @@ impl FailureLog {
 
     /// Drops the state of workloads that are no longer deployed.
     pub fn retain(&self, is_deployed: impl Fn(&str) -> bool) {
-        self.rates.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_deployed(name));
+        self.rates.lock().retain(|name, _| is_deployed(name));
     }
 
     /// Applies the rate limit. Returns the number of lines dropped before this one, or `None` if this line is
     /// dropped too.
     fn admit(&self, workload: &str, at_ms: u64) -> Option<u64> {
-        let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rates = self.rates.lock();
         let rate = rates.entry(workload.to_owned()).or_default();
         if std::mem::replace(&mut rate.second, at_ms / 1_000) != rate.second {
             rate.lines = 0;

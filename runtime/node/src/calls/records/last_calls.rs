@@ -3,8 +3,8 @@
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{Hash, Hasher};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use shardloom_api::location::{CallCause, LastCall};
 
 /// The number of calls to retain, in about 10 MB. That covers seconds on a busy node and days on a quiet one.
@@ -59,17 +59,12 @@ struct CallRing {
 
 impl LastCalls {
     /// Records a finished call.
-    pub fn add(
-        &self,
-        info: &CallInfo,
-        (outcome, version): (&'static str, u64),
-        (at_unix_ms, took_us): (u64, u64),
-    ) {
+    pub fn add(&self, info: &CallInfo, outcome: &'static str, version: u64, at_unix_ms: u64, took_us: u64) {
         let CallInfo { object, cause, method } = info;
         let method = method.clone();
         let entry =
             CallEntry { object: Some(*object), at_unix_ms, cause: *cause, method, outcome, took_us, version };
-        let mut ring = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ring = self.0.lock();
         if ring.calls.len() == CALLS_MAX {
             ring.calls.pop_front();
             ring.evicted += 1;
@@ -79,7 +74,7 @@ impl LastCalls {
 
     /// Drops the calls that a key has had so far.
     pub fn forget(&self, workload: &str, key: &str) {
-        let mut ring = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ring = self.0.lock();
         let CallRing { calls, evicted, erased } = &mut *ring;
         erased.insert(object_hash(workload, key), *evicted + calls.len() as u64);
         if erased.len() < ERASED_MAX {
@@ -96,7 +91,7 @@ impl LastCalls {
     /// Returns the calls of one key, newest first.
     pub fn for_key(&self, workload: &str, key: &str) -> Vec<LastCall> {
         let object = object_hash(workload, key);
-        let ring = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.0.lock();
         let hidden = ring.erased.get(&object).map_or(0, |first| first.saturating_sub(ring.evicted)) as usize;
         let calls =
             ring.calls.iter().enumerate().skip(hidden).rev().filter(|(_, call)| call.object == Some(object));
@@ -124,7 +119,7 @@ mod tests {
     use super::*;
 
     fn add(calls: &LastCalls, key: &str, method: &str) {
-        calls.add(&CallInfo::new("w", key, CallCause::Client, method), ("ok", 3), (1_000, 2_500));
+        calls.add(&CallInfo::new("w", key, CallCause::Client, method), "ok", 3, 1_000, 2_500);
     }
 
     #[test]
@@ -160,9 +155,6 @@ mod tests {
         }
         let recent = calls.for_key("w", "a");
         assert_eq!((recent.len(), recent[0].number), (RESULTS_MAX, CALLS_MAX as u64 + 4));
-        assert_eq!(
-            (calls.0.lock().unwrap().calls.len(), recent[0].method.len()),
-            (CALLS_MAX, METHOD_BYTES_MAX)
-        );
+        assert_eq!((calls.0.lock().calls.len(), recent[0].method.len()), (CALLS_MAX, METHOD_BYTES_MAX));
     }
 }

@@ -2,9 +2,9 @@
 //! weighted moving average.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use shardloom_protocol::peer::ShardLoad;
 use shardloom_sharding::ids::ShardId;
 
@@ -72,7 +72,7 @@ pub struct LoadRates {
 impl LoadRates {
     /// Samples every shard's counter, `elapsed` after the previous sample.
     pub fn sample<'a>(&self, counters: impl Iterator<Item = &'a LoadCounter>, elapsed: Duration) {
-        let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rates = self.rates.lock();
         for (index, counter) in counters.enumerate() {
             if index == rates.len() {
                 rates.push(SmoothedLoad::default());
@@ -85,7 +85,7 @@ impl LoadRates {
 
     /// Returns a shard's load as of the last sample.
     pub fn load(&self, shard: ShardId, counter: &LoadCounter, state_bytes: u64) -> ShardLoad {
-        let rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
+        let rates = self.rates.lock();
         let rate = rates.get(shard.index()).copied().unwrap_or_default();
         ShardLoad {
             shard,

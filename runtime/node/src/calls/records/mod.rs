@@ -24,8 +24,8 @@ use self::erased_keys::ErasedKeys;
 use self::failures::{FailureLog, FailureReport};
 use self::last_calls::{CallInfo, LastCalls};
 use self::traffic::{INTERVAL_S, Traffic};
-use super::call_kind::CallKind;
 use super::outcome::{CallOutcome, STATUS_4XX, failure_code};
+use super::request::CallKind;
 use crate::problem::Code;
 use crate::telemetry::latencies::bucket_of;
 use crate::telemetry::traces::{TraceContext, Traces};
@@ -85,9 +85,10 @@ pub struct CallRecorder {
 #[derive(Debug)]
 struct TracePhases {
     context: TraceContext,
-    queue: (Instant, Instant),
-    guest: Option<Instant>,
-    log: Instant,
+    queued_at: Instant,
+    started_at: Instant,
+    guest_finished_at: Option<Instant>,
+    logged_at: Instant,
 }
 
 impl CallRecorder {
@@ -98,19 +99,25 @@ impl CallRecorder {
         kind: &CallKind,
     ) -> CallRecorder {
         let method = match kind {
-            CallKind::Timer(turn) if !is_internal(&turn.name) => &turn.name,
+            CallKind::Timer(command) if !is_internal(&command.name) => &command.name,
             _ => &request.method,
         };
         let info = kind.cause().map(|cause| CallInfo::new(&workload.name, &request.key, cause, method));
-        let traced = records.traces.context_from_headers(&request.headers).map(|context| {
+        let trace = records.traces.context_from_headers(&request.headers).map(|context| {
             let now = Instant::now();
-            Box::new(TracePhases { context, queue: (now, now), guest: None, log: now })
+            Box::new(TracePhases {
+                context,
+                queued_at: now,
+                started_at: now,
+                guest_finished_at: None,
+                logged_at: now,
+            })
         });
         CallRecorder {
             records: Arc::clone(records),
             workload: Arc::clone(workload),
             info,
-            trace: traced,
+            trace,
             erased: None,
         }
     }
@@ -123,22 +130,31 @@ impl CallRecorder {
 
     /// Records when the call was queued and started, when its guest finished (if it ran), and when its writes
     /// were logged.
-    pub fn record_phases(&mut self, queue: (Instant, Instant), (guest, log): (Option<Instant>, Instant)) {
+    pub fn record_phases(
+        &mut self,
+        queued_at: Instant,
+        started_at: Instant,
+        guest_finished_at: Option<Instant>,
+        logged_at: Instant,
+    ) {
         if let Some(phases) = &mut self.trace {
-            (phases.queue, phases.guest, phases.log) = (queue, guest, log);
+            phases.queued_at = queued_at;
+            phases.started_at = started_at;
+            phases.guest_finished_at = guest_finished_at;
+            phases.logged_at = logged_at;
         }
     }
 
     /// Records the call's outcome, if it is final.
     pub fn record_outcome(&self, outcome: &CallOutcome, failed: Option<&FailureReport>, took: Duration) {
-        if let Some(TracePhases { context, queue, guest, log }) = self.trace.as_deref() {
+        if let Some(phases) = self.trace.as_deref() {
             let record_span =
-                |name, from, to| self.records.traces.record_span(context, name, (from, to), Vec::new());
-            let ran = guest.unwrap_or(queue.1);
-            record_span("queue", queue.0, queue.1);
-            record_span("guest", queue.1, ran);
-            record_span("log", ran, *log);
-            record_span("quorum", *log, Instant::now());
+                |name, times| self.records.traces.record_span(&phases.context, name, times, Vec::new());
+            let guest_finished_at = phases.guest_finished_at.unwrap_or(phases.started_at);
+            record_span("queue", phases.queued_at..phases.started_at);
+            record_span("guest", phases.started_at..guest_finished_at);
+            record_span("log", guest_finished_at..phases.logged_at);
+            record_span("quorum", phases.logged_at..Instant::now());
         }
         failed.inspect(|failed| self.records.failures.record(failed));
         if let Some(key) = &self.erased {
@@ -147,7 +163,7 @@ impl CallRecorder {
         let outcome =
             failed.map(|failed| intern_outcome(&failed.failure.outcome)).or_else(|| outcome_name(outcome));
         let (Some(info), Some(outcome)) = (&self.info, outcome) else { return };
-        self.records.last.add(info, (outcome, self.workload.version), (now_unix_ms(), micros(took)));
+        self.records.last.add(info, outcome, self.workload.version, now_unix_ms(), micros(took));
     }
 
     /// Adds the call to the traffic statistics.

@@ -1,7 +1,8 @@
 //! Call statistics of this node's shards for the last few minutes, in fixed intervals.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::telemetry::latencies::upper_bound;
 
@@ -66,7 +67,7 @@ impl Traffic {
 
     /// Returns all intervals before `interval`, oldest first and without gaps.
     pub fn before(&self, interval: u64) -> Vec<TrafficInterval> {
-        let retained = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let retained = self.0.lock();
         let first = interval.saturating_sub(INTERVALS_MAX as u64 - 1);
         let find = |number| retained.iter().find(|interval| interval.number == number).cloned();
         (first..interval)
@@ -75,7 +76,7 @@ impl Traffic {
     }
 
     fn with_interval(&self, number: u64, count: impl FnOnce(&mut TrafficInterval)) {
-        let mut retained = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut retained = self.0.lock();
         // If the wall clock is set back, calls are added to the last interval.
         if retained.back().is_none_or(|last| last.number < number) {
             retained.push_back(TrafficInterval { number, ..TrafficInterval::default() });
@@ -116,7 +117,7 @@ mod tests {
         for number in 0..1_000 {
             traffic.record_rejection(number);
         }
-        assert_eq!(traffic.0.lock().unwrap().len(), INTERVALS_MAX);
+        assert_eq!(traffic.0.lock().len(), INTERVALS_MAX);
         assert!(traffic.before(1_000).iter().all(|interval| interval.rejected == 1));
     }
 }

@@ -2,10 +2,11 @@
 //! that versions that run side by side are compared over the same period.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use shardloom_protocol::call::{Executed, GuestFailure, GuestReply, ReplySource};
 use shardloom_protocol::peer::VersionCount;
 use shardloom_protocol::trailers;
@@ -51,10 +52,10 @@ pub struct CallTracker {
 impl VersionCounts {
     /// Returns the counters for this version of the workload.
     pub fn for_version(&self, workload: &Workload) -> Arc<VersionCounters> {
-        let mut by_name = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_name = self.0.lock();
         let versions = by_name.entry(workload.name.clone()).or_default();
-        if let Some(found) = versions.iter().find(|counts| counts.is_for(workload)) {
-            return Arc::clone(found);
+        if let Some(counts) = versions.iter().find(|counts| counts.is_for(workload)) {
+            return Arc::clone(counts);
         }
         let counts = Arc::new(VersionCounters::new(workload));
         // A call from an outdated activation gets counters that are not stored.
@@ -67,13 +68,13 @@ impl VersionCounts {
 
     /// Returns the workload's counts since its newest activation that has had calls on this node.
     pub fn read(&self, name: &str) -> Vec<VersionCount> {
-        let by_name = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let by_name = self.0.lock();
         by_name.get(name).into_iter().flatten().map(|counts| counts.read()).collect()
     }
 
     /// Drops the counters of workloads that are no longer deployed.
     pub fn retain_deployed(&self, view: &View) {
-        let mut by_name = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_name = self.0.lock();
         by_name.retain(|name, _| view.workloads.contains_key(name));
     }
 }

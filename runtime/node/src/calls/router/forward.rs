@@ -1,12 +1,14 @@
 //! Forwards a call to its shard's owner.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use opentelemetry::KeyValue;
+use parking_lot::Mutex;
 use shardloom_cluster::clock;
-use shardloom_control::FormatLevel;
+use shardloom_control::{FormatLevel, features};
 use shardloom_protocol::call::{Call, CallReply, Executed, GuestRequest};
 use shardloom_protocol::peer::PeerReply;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
@@ -15,13 +17,13 @@ use shardloom_transport::{PeerOptions, TrafficClass};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::dispatch::deadline_exceeded;
-use super::peer_clocks::{LIMITS_SINCE, UPDATE_AGE};
+use super::peer_clocks::UPDATE_AGE;
 use super::relays::{PeerPath, Relays};
-use crate::calls::attempt::Attempt;
-use crate::calls::call_kind::CallKind;
+use super::streams::forward_stream;
+use super::{CallRouter, RouteState, RouteStep, ShardOwner, deadline_exceeded};
 use crate::calls::outcome::{CallLocation, CallResponse, to_wire};
-use crate::calls::route_state::{CallRequest, RouteState, RouteStep, ShardOwner};
+use crate::calls::request::Attempt;
+use crate::calls::request::{CallKind, CallRequest};
 use crate::cluster::ClusterClient;
 use crate::cluster::peers::PeerRequestError;
 use crate::problem::{Code, Problem};
@@ -32,8 +34,6 @@ const SMALL_BODY_BYTES_MAX: usize = 64 << 10;
 /// The largest reply that may share a stream with small calls. A call whose reply may be larger uses its own
 /// stream.
 const SMALL_REPLY_BYTES_MAX: u64 = 8 << 20;
-/// The format level from which all nodes use the bulk class for calls whose replies may be large.
-const LARGE_REPLIES_SINCE: FormatLevel = FormatLevel(9);
 /// The maximum number of concurrent large calls forwarded to one node. It is three quarters of a peer's limit
 /// for the bulk class, which leaves capacity for deploys and shard moves.
 const LARGE_IN_FLIGHT_MAX: usize = 48;
@@ -45,12 +45,48 @@ const REPLY_OVERHEAD_BYTES: usize = 64;
 /// committed.
 const FORMER_OWNER_GRACE: Duration = Duration::from_millis(100);
 
+impl CallRouter {
+    /// Makes one attempt to run the call on `owner`.
+    pub(super) async fn forward(
+        &self,
+        owner: ShardOwner,
+        format_level: FormatLevel,
+        workload: &Arc<Workload>,
+        routing: &mut RouteState,
+    ) -> RouteStep {
+        let large = replies_are_large(workload, owner.shard, format_level);
+        let _permit = self.bulk_limiter.acquire(owner.node, &routing.call, large).await;
+        let (trace, started_at) =
+            (self.records.traces.context_from_headers(&routing.call.request.headers), Instant::now());
+        let Some(forward) =
+            ForwardAttempt::prepare(&self.cluster, &self.relays, owner, format_level, routing).await
+        else {
+            return RouteStep::RetryLater;
+        };
+        self.metrics.calls_forwarded.inc();
+        let step = match routing.call.bodies.clone() {
+            Some(bodies) => {
+                Box::pin(forward_stream(&forward, workload, routing, &bodies, &self.stream_tasks)).await
+            }
+            None => forward.send(workload, routing).await,
+        };
+        if let Some(trace) = trace {
+            let ShardOwner { shard, node, epoch } = owner;
+            let attributes = format!("shard {shard}, node {node}, epoch {epoch}");
+            let attributes = vec![KeyValue::new("shardloom.owner", attributes)];
+            let times = started_at.into_std()..Instant::now().into_std();
+            self.records.traces.record_span(&trace, "forward", times, attributes);
+        }
+        step
+    }
+}
+
 /// One attempt to forward a call.
 pub(super) struct ForwardAttempt<'a> {
     pub(super) cluster: &'a Arc<ClusterClient>,
-    detours: &'a Relays,
+    relays: &'a Relays,
     pub(super) owner: ShardOwner,
-    pub(super) formats: FormatLevel,
+    pub(super) format_level: FormatLevel,
     path: PeerPath,
     limit: Option<StartLimit>,
     /// Whether the reply's clock reading is worth storing.
@@ -59,36 +95,29 @@ pub(super) struct ForwardAttempt<'a> {
 
 impl<'a> ForwardAttempt<'a> {
     /// Converts the deadline to the owner's clock. Returns `None` if that clock cannot be read now.
-    pub(super) async fn prepare(
+    async fn prepare(
         cluster: &'a Arc<ClusterClient>,
         relays: &'a Relays,
         owner: ShardOwner,
-        formats: FormatLevel,
+        format_level: FormatLevel,
         routing: &RouteState,
     ) -> Option<ForwardAttempt<'a>> {
         // In this order, a delay between the two clocks makes the deadline earlier.
         let now = clock::now();
         let time_left = routing.call.deadline.saturating_duration_since(Instant::now());
         // A streamed body cannot be resent, so its limit must not be based on an earlier process's clock.
-        let read_in = if routing.call.bodies.is_some() { owner.epoch } else { Epoch(0) };
-        let (path, known) = {
+        let min_epoch = if routing.call.bodies.is_some() { owner.epoch } else { Epoch(0) };
+        let (path, cached_clock) = {
             let peers = relays.peers();
-            (peers.path(owner.node), peers.clocks.usable(owner.node, read_in, time_left))
+            (peers.path(owner.node), peers.clocks.usable(owner.node, min_epoch, time_left))
         };
-        let forward = ForwardAttempt {
-            cluster,
-            detours: relays,
-            owner,
-            formats,
-            path,
-            limit: None,
-            wants_reading: false,
-        };
-        if formats < LIMITS_SINCE || time_left.is_zero() {
+        let forward =
+            ForwardAttempt { cluster, relays, owner, format_level, path, limit: None, wants_reading: false };
+        if format_level < features::LIMITS || time_left.is_zero() {
             return Some(forward);
         }
-        let owner_clock = match known {
-            Some(known) => known,
+        let owner_clock = match cached_clock {
+            Some(cached_clock) => cached_clock,
             None => Box::pin(forward.read_clock(routing.call.deadline)).await?,
         };
         let limit = Some(routing.attempts.limit(&owner_clock, owner.epoch, now + time_left));
@@ -97,17 +126,13 @@ impl<'a> ForwardAttempt<'a> {
 
     async fn read_clock(&self, deadline: Instant) -> Option<PeerClock> {
         tokio::select! {
-            read = self.detours.read_clock(self.cluster, self.owner.node, self.owner.epoch, deadline) => read,
+            read = self.relays.read_clock(self.cluster, self.owner.node, self.owner.epoch, deadline) => read,
             () = owner_changed(self.cluster, self.owner) => None,
         }
     }
 
     /// Sends the call and waits for the reply: until the deadline, or until the owner has lost the shard.
-    pub(super) async fn send(
-        &self,
-        workload: &Arc<Workload>,
-        routing: &mut RouteState,
-    ) -> RouteStep<Result<CallResponse, Problem>> {
+    async fn send(&self, workload: &Arc<Workload>, routing: &mut RouteState) -> RouteStep {
         let bytes = match self.encode(workload, routing) {
             Ok(bytes) => bytes,
             Err(problem) => return RouteStep::Done(Err(problem)),
@@ -117,12 +142,12 @@ impl<'a> ForwardAttempt<'a> {
             CallKind::Replace(_) => TrafficClass::Bulk,
             _ => traffic_class(
                 &routing.call.request,
-                replies_are_large(workload, self.owner.shard, self.formats),
+                replies_are_large(workload, self.owner.shard, self.format_level),
             ),
         };
         let (deadline, retry_copy) =
             (routing.call.deadline, routing.call.kind.is_internal_query().then(|| bytes.clone()));
-        let send = |class, bytes| self.detours.send(self.cluster, self.path, class, bytes, deadline);
+        let send = |class, bytes| self.relays.send(self.cluster, self.path, class, bytes, deadline);
         let sent = async {
             match (send(class, bytes).await, retry_copy) {
                 // The calls that fill the normal class may be waiting for this query (rule 39). They never
@@ -151,12 +176,12 @@ impl<'a> ForwardAttempt<'a> {
             activation: workload.activation,
             shard: self.owner.shard,
             epoch: self.owner.epoch,
-            hops: routing.travel.hops + 1,
+            hops: routing.hop_state.hops + 1,
             time_left_ms: u32::try_from(time_left.as_millis()).unwrap_or(u32::MAX).max(1),
             request: Arc::clone(&routing.call.request),
             limit: self.limit,
         };
-        routing.call.kind.to_peer_request(call, &routing.call.identity, self.formats).encode().map_err(
+        routing.call.kind.to_peer_request(call, &routing.call.identity, self.format_level).encode().map_err(
             |error| {
                 Problem::new(Code::Internal, format!("cannot forward the call: {error}"))
                     .executed(Executed::No)
@@ -169,7 +194,7 @@ impl<'a> ForwardAttempt<'a> {
         &self,
         reply: Result<Bytes, PeerRequestError>,
         routing: &mut RouteState,
-    ) -> RouteStep<Result<CallResponse, Problem>> {
+    ) -> RouteStep {
         let owner = self.owner;
         let bytes = match reply {
             Ok(bytes) => bytes,
@@ -189,7 +214,7 @@ impl<'a> ForwardAttempt<'a> {
         if let Some(reading) = reading {
             routing.attempts.replied(owner.node);
             if self.wants_reading || matches!(reply, CallReply::Stale { .. }) {
-                self.detours.peers().clocks.update(owner.node, owner.epoch, reading, clock::now());
+                self.relays.peers().clocks.update(owner.node, owner.epoch, reading, clock::now());
             }
         }
         match reply {
@@ -204,13 +229,13 @@ impl<'a> ForwardAttempt<'a> {
             CallReply::Moved { epoch } if epoch > owner.epoch => {
                 // The call was routed by an outdated epoch, which counts as a hop. The next attempt waits
                 // until this node knows the newer epoch.
-                routing.travel.hops += 1;
-                routing.travel.epoch = routing.travel.epoch.max(epoch);
+                routing.hop_state.hops += 1;
+                routing.hop_state.epoch = routing.hop_state.epoch.max(epoch);
                 RouteStep::Retry
             }
             CallReply::Moved { .. } => RouteStep::RetryLater,
             CallReply::Stale { epoch } => {
-                routing.reported = Some(ShardOwner { epoch, ..owner });
+                routing.reported_owner = Some(ShardOwner { epoch, ..owner });
                 RouteStep::RetryLater
             }
             CallReply::InDoubt { .. } => {
@@ -228,11 +253,7 @@ impl<'a> ForwardAttempt<'a> {
         }
     }
 
-    fn handle_no_reply(
-        &self,
-        routing: &mut RouteState,
-        detail: &str,
-    ) -> RouteStep<Result<CallResponse, Problem>> {
+    fn handle_no_reply(&self, routing: &mut RouteState, detail: &str) -> RouteStep {
         let ShardOwner { shard, node, epoch } = self.owner;
         if Instant::now() >= routing.call.deadline {
             return RouteStep::Done(Err(deadline_exceeded(Executed::Unknown).with_epoch(epoch)));
@@ -257,18 +278,18 @@ fn traffic_class(request: &GuestRequest, replies_are_large: bool) -> TrafficClas
 
 /// Returns whether the version that runs on `shard` may return replies that are too large for the normal
 /// class.
-pub fn replies_are_large(workload: &Arc<Workload>, shard: ShardId, formats: FormatLevel) -> bool {
+pub(super) fn replies_are_large(workload: &Arc<Workload>, shard: ShardId, format_level: FormatLevel) -> bool {
     let reply_bytes = workload.on_shard(shard).spec.limits.reply_bytes.unwrap_or_default();
-    formats >= LARGE_REPLIES_SINCE && reply_bytes > SMALL_REPLY_BYTES_MAX
+    format_level >= features::LARGE_REPLIES && reply_bytes > SMALL_REPLY_BYTES_MAX
 }
 
 /// Limits concurrent forwarded calls with large bodies, per destination node.
 #[derive(Debug, Default)]
-pub struct BulkCallLimiter(Mutex<HashMap<NodeId, Arc<Semaphore>>>);
+pub(super) struct BulkCallLimiter(Mutex<HashMap<NodeId, Arc<Semaphore>>>);
 
 impl BulkCallLimiter {
     /// Waits for a permit. Returns `None` for a small call, or if the deadline passes first.
-    pub async fn acquire(
+    async fn acquire(
         &self,
         to: NodeId,
         call: &CallRequest,
@@ -281,7 +302,7 @@ impl BulkCallLimiter {
     }
 
     fn semaphore(&self, to: NodeId) -> Arc<Semaphore> {
-        let mut semaphores = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut semaphores = self.0.lock();
         // An unused semaphore is referenced only by this map.
         semaphores.retain(|_, semaphore| Arc::strong_count(semaphore) > 1);
         Arc::clone(semaphores.entry(to).or_insert_with(|| Arc::new(Semaphore::new(LARGE_IN_FLIGHT_MAX))))
@@ -290,7 +311,11 @@ impl BulkCallLimiter {
 
 /// Replaces a reply that is too large to send to the peer with an error. Otherwise the peer would see no
 /// reply and retry.
-pub fn limit_reply_size(reply: CallReply, request: &GuestRequest, replies_are_large: bool) -> CallReply {
+pub(super) fn limit_reply_size(
+    reply: CallReply,
+    request: &GuestRequest,
+    replies_are_large: bool,
+) -> CallReply {
     let CallReply::Ran { epoch, answer: Ok(guest_reply), .. } = &reply else { return reply };
     let headers =
         guest_reply.headers.iter().map(|(name, value)| name.len() + value.len() + HEADER_OVERHEAD_BYTES);
@@ -309,7 +334,7 @@ pub fn limit_reply_size(reply: CallReply, request: &GuestRequest, replies_are_la
 }
 
 /// Returns once another node owns the shard in a newer epoch, and the grace period has passed.
-pub(crate) async fn owner_changed(cluster: &Arc<ClusterClient>, owner: ShardOwner) {
+pub(super) async fn owner_changed(cluster: &Arc<ClusterClient>, owner: ShardOwner) {
     let mut changed = cluster.changed();
     loop {
         let view = cluster.view();

@@ -3,20 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use shardloom_control::features;
 use shardloom_protocol::call::{Call, CallReply};
 use shardloom_sharding::route::HopState;
 use tokio::time::Instant;
 
-use super::dispatch::dispatch;
-use super::find_workload::lookup_workload;
 use super::forward::{limit_reply_size, replies_are_large};
-use super::{CATCH_UP_MAX, CallRouter, RouteAction};
-use crate::access::{Identity, OWNER_AUTH_SINCE};
-use crate::calls::attempt::Attempt;
-use crate::calls::call_kind::CallKind;
+use super::{CATCH_UP_TIMEOUT, CallRouter, RouteAction, RouteStep, dispatch};
+use crate::access::Identity;
+use crate::calls::lookup::lookup_workload;
 use crate::calls::outcome::to_wire;
-use crate::calls::route_state::{CallRequest, RouteStep};
-use crate::calls::streamed_bodies::StreamedBodies;
+use crate::calls::request::Attempt;
+use crate::calls::request::{CallKind, CallRequest, StreamedBodies};
 use crate::problem::{Code, Problem};
 use crate::view::View;
 
@@ -27,27 +25,28 @@ impl CallRouter {
     pub async fn handle_forwarded(
         &self,
         call: Call,
-        (kind, identity): (CallKind, Identity),
+        kind: CallKind,
+        identity: Identity,
         bodies: Option<Arc<StreamedBodies>>,
     ) -> CallReply {
         // The sender takes any reply as proof that earlier attempts cannot start.
         self.start_guard.fence(&call);
         // The calls that fill the node may be waiting for a handler's query (rule 39).
-        let in_flight_permit =
+        let in_flight =
             (!kind.is_internal_query()).then(|| self.in_flight.enter(call.request.body.len() as u64));
-        let in_flight_permit = match in_flight_permit.transpose() {
-            Ok(in_flight_permit) => in_flight_permit.map(Arc::new),
+        let in_flight = match in_flight.transpose() {
+            Ok(in_flight) => in_flight.map(Arc::new),
             Err(problem) => return to_wire(Err(problem)),
         };
         let deadline = Instant::now() + Duration::from_millis(call.time_left_ms.into());
         let view = self.catch_up(&call, deadline).await;
         let moved = CallReply::Moved { epoch: view.map.epoch(call.shard) };
-        if matches!(identity, Identity::PreAuthorized(_)) && view.format_level >= OWNER_AUTH_SINCE {
+        if matches!(identity, Identity::PreAuthorized(_)) && view.format_level >= features::OWNER_AUTH {
             // At this format level the owner must authorize clients itself. The sender has not seen the new
             // level yet, and will resend the call.
             return moved;
         }
-        let travel = HopState { epoch: call.epoch, hops: call.hops };
+        let hop_state = HopState { epoch: call.epoch, hops: call.hops };
         let workload = match lookup_workload(&view, &call.workload) {
             Ok(workload) if call.shard.0 < view.shard_count() => workload,
             Ok(_) => return to_wire(Err(Problem::new(Code::BadRequest, "there is no such shard"))),
@@ -79,25 +78,17 @@ impl CallRouter {
                 Err(problem) => return to_wire(Err(problem)),
             }
         }
-        let RouteAction::Dispatch(permit) = self.next_action(&view, call.shard, travel) else { return moved };
+        let RouteAction::Dispatch(permit) = self.next_action(&view, call.shard, hop_state) else {
+            return moved;
+        };
         if call.limit.is_some_and(|limit| !self.start_guard.allows(call.id, &limit, permit.epoch())) {
             return CallReply::Stale { epoch: permit.epoch() };
         }
         // If the sender used another version, it may have sent the call in the normal class.
         let large = workload.activation == call.activation
             && replies_are_large(&workload, call.shard, view.format_level);
-        let Call { id, workload: name, request, limit, .. } = call;
-        let call_request = CallRequest {
-            id,
-            workload: name,
-            key_from: None,
-            request,
-            kind,
-            identity,
-            bodies,
-            in_flight: in_flight_permit,
-            deadline,
-        };
+        let Call { id, request, limit, .. } = call;
+        let call_request = CallRequest { id, request, kind, identity, bodies, in_flight, deadline };
         let attempt = match limit {
             // A retry would have fenced it, so the call is new even if the shard has forgotten ids this old.
             Some(limit) if limit.retries == 0 => Attempt::First,
@@ -115,15 +106,15 @@ impl CallRouter {
 
     /// Waits until this node knows the epoch and the activation that the sender used.
     async fn catch_up(&self, call: &Call, deadline: Instant) -> Arc<View> {
-        let knows = |view: &View| {
+        let is_caught_up = |view: &View| {
             call.shard.0 >= view.shard_count()
                 || view.map.epoch(call.shard) >= call.epoch
                     && view
                         .workloads
                         .get(&call.workload)
-                        .is_some_and(|found| found.activation >= call.activation)
+                        .is_some_and(|workload| workload.activation >= call.activation)
         };
-        let until = deadline.min(Instant::now() + CATCH_UP_MAX);
-        self.cluster.view_when(knows, until).await
+        let until = deadline.min(Instant::now() + CATCH_UP_TIMEOUT);
+        self.cluster.view_when(is_caught_up, until).await
     }
 }

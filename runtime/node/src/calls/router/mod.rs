@@ -3,70 +3,61 @@
 //!
 //! | the shard is | the call is handled by |
 //! |---|---|
-//! | served here | [`mod@dispatch`] |
-//! | served elsewhere | [`mod@forward`] and `from_peer`, through [`relays`] if the owner is unreachable |
-//! | not served | [`wait`] |
+//! | served here | `dispatch` in this file, which queues it on a shard task |
+//! | served elsewhere | `forward` and `from_peer`, through [`relays`] if the owner is unreachable |
+//! | not served | `wait` |
 //!
-//! A call with streamed bodies is sent by [`stream_out`] and received by [`stream_in`]. In a cluster of older
-//! builds, its caller gets a [`redirect`] instead.
+//! [`streams`] forwards calls with streamed bodies. `peer_clocks` converts deadlines to the owner's clock.
 
-mod clock_polling;
-pub mod dispatch;
-pub mod find_workload;
-pub mod forward;
+mod forward;
 mod from_peer;
-pub mod peer_clocks;
-pub mod redirect;
+mod peer_clocks;
 pub mod relays;
-pub(crate) mod stream_chunks;
-pub mod stream_in;
-pub mod stream_out;
-pub mod wait;
+pub mod streams;
+mod wait;
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use opentelemetry::KeyValue;
+use shardloom_cluster::clock;
 use shardloom_cluster::shards::serving::CallPermit;
-use shardloom_control::FormatLevel;
+use shardloom_control::{FormatLevel, features};
 use shardloom_protocol::call::Executed;
+use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::peer::ShardLoad;
 use shardloom_protocol::workload::StateScope;
-use shardloom_sharding::ids::ShardId;
+use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_sharding::protocol::rules::AllRules;
+use shardloom_sharding::requests::attempts::{Attempts, StartLimit};
 use shardloom_sharding::route::{HopState, Route, RouteRejection, route};
-use tokio::time::Instant;
+use shardloom_sharding::tasks::TaskName;
+use shardloom_threads::stages;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::task::TaskTracker;
 
-use self::dispatch::dispatch;
-use self::find_workload::lookup_workload;
-use self::forward::{BulkCallLimiter, ForwardAttempt, replies_are_large};
-use self::redirect::{consumed_body_error, redirect_to_owner};
+use self::forward::BulkCallLimiter;
 use self::relays::Relays;
-use self::stream_out::{STREAM_FORWARDING_SINCE, forward_stream};
-use self::wait::{RECHECK_INTERVAL, REJECTED_RETRY_DELAY, ShardWaiters, rejection_problem};
-use super::attempt::Attempt;
-use super::call_kind::CallKind;
-use super::follow_up::subscriptions::Subscriptions;
-use super::follow_up::timer_queue::TimerQueue;
-use super::follow_up::undelivered::DeliveryQueue;
+use self::streams::redirect_to_owner;
+use self::wait::{RECHECK_INTERVAL, REJECTED_RETRY_DELAY, rejection_problem};
+use super::cancel_handle::CancelHandle;
+use super::follow_up::FollowUp;
 use super::in_flight::InFlightLimiter;
-use super::key_to_shard::{ShardLookupError, shard_of};
+use super::lookup::{ShardLookupError, lookup_workload, shard_of};
 use super::object_key;
-use super::other_objects::QueryQueue;
-use super::outcome::CallResponse;
+use super::outcome::{CallLocation, CallOutcome, CallResponse};
 use super::records::CallRecords;
 use super::records::failed_functions::FailedFunctions;
 use super::records::failures::FailureLog;
 use super::records::version_counts::VersionCounts;
-use super::request_ids::{OpenRequest, RequestIds};
-use super::route_state::{CallRequest, RouteState, RouteStep, ShardOwner};
-use super::slots::ShardSlots;
+use super::request::Attempt;
+use super::request::{CallKind, CallRequest, OpenRequest, RequestIds};
+use super::slots::{QueueFull, ShardSlots};
 use super::start_guard::StartGuard;
 use super::state_handles::StateHandle;
 use super::task::instances::InstancePool;
-use super::task::{TaskContext, state_deleted_problem};
+use super::task::{QueuedCall, TaskContext, state_deleted_problem};
 use crate::admission::KeyLimiter;
 use crate::cluster::ClusterClient;
 use crate::cluster::time::ClusterTime;
@@ -78,45 +69,97 @@ use crate::view::{View, Workload};
 
 /// How long an owner waits to learn of a newer epoch or activation that the sender already knows. A longer
 /// delay indicates a fault, and the sender can route the call again.
-const CATCH_UP_MAX: Duration = Duration::from_millis(500);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A queued call is cancelled this long before its deadline, so that the forwarding node learns in time that
+/// it did not run.
+const CANCEL_MARGIN: Duration = Duration::from_millis(100);
 
 /// Routes each call to its shard's owner and returns the result.
 pub struct CallRouter {
-    /// Call counts for keys that have limits.
-    pub limiter: Arc<KeyLimiter>,
     cluster: Arc<ClusterClient>,
     guests: Arc<GuestRuntime>,
     metrics: Arc<Metrics>,
-    waiting: ShardWaiters,
-    /// Shard functions that have failed here.
-    pub failed_functions: FailedFunctions,
-    pub version_counts: Arc<VersionCounts>,
-    pub records: Arc<CallRecords>,
-    /// The calls in flight on this node, including those from peers.
-    pub in_flight: Arc<InFlightLimiter>,
-    /// The due timers of this node's shards.
-    pub timer_queue: Arc<TimerQueue>,
+    limits: Limits,
     /// The clock for timers.
     pub time: Arc<ClusterTime>,
-    pub deliveries: Arc<DeliveryQueue>,
-    pub queries: Arc<QueryQueue>,
-    /// The subscriptions to this node's objects.
-    pub subscriptions: Arc<Subscriptions>,
-    /// Tracks the owners that must be reached through another node.
-    pub relays: Relays,
+    pub follow_up: FollowUp,
+
+    // Admission.
+    ids: Arc<RequestIds>,
+    /// The calls in flight on this node, including those from peers.
+    pub in_flight: Arc<InFlightLimiter>,
+    /// Call counts for keys that have limits.
+    pub limiter: Arc<KeyLimiter>,
     /// Decides whether attempts that peers have forwarded may still start.
     pub start_guard: Arc<StartGuard>,
+
+    // Local shards.
     /// Created on the first call, when the cluster's shard count is known.
     slots: OnceLock<ShardSlots>,
     tasks: TaskTracker,
-    /// The tasks that forward streamed bodies to other nodes and back.
-    stream_tasks: TaskTracker,
-    tasks_max: usize,
-    queue_max: usize,
-    busy_objects_max: usize,
-    ids: Arc<RequestIds>,
+
+    // Forwarding.
+    /// Tracks the owners that must be reached through another node.
+    pub relays: Relays,
     /// Limits concurrent forwarded calls with large bodies.
     bulk_limiter: BulkCallLimiter,
+    /// The tasks that forward streamed bodies to other nodes and back.
+    stream_tasks: TaskTracker,
+
+    // Statistics.
+    pub records: Arc<CallRecords>,
+    pub version_counts: Arc<VersionCounts>,
+    /// Shard functions that have failed here.
+    pub failed_functions: FailedFunctions,
+}
+
+/// The router's state for one call while it looks for the shard's owner.
+#[derive(Debug)]
+struct RouteState {
+    call: CallRequest,
+    /// The key's shard once it is known, with the workload activation that it was computed for.
+    shard: Option<(u64, ShardId)>,
+    /// The workload's activation when the call was received.
+    activation: Option<u64>,
+    /// The hop count and the newest epoch seen so far.
+    hop_state: HopState,
+    /// Wakes a waiting call. It exists from the first wait on, so that no change between deciding and waiting
+    /// is missed.
+    changed: Option<watch::Receiver<u64>>,
+    /// Whether the call has had to wait, for the metrics.
+    has_waited: bool,
+    /// Whether an earlier attempt may have been executed.
+    attempt: Attempt,
+    /// The attempts that may have run, or may still start.
+    attempts: Attempts,
+    /// The owner as it reported itself. Its epoch may be newer than this node's view.
+    reported_owner: Option<ShardOwner>,
+    /// Keeps open the ID that replaced the call's original one.
+    renewed_id: Option<OpenRequest>,
+}
+
+/// The destination of a call.
+#[derive(Debug, Clone, Copy)]
+struct ShardOwner {
+    shard: ShardId,
+    node: NodeId,
+    /// The epoch in which the node owns the shard.
+    epoch: Epoch,
+}
+
+/// The result of one routing attempt.
+#[derive(Debug)]
+pub enum RouteStep {
+    /// The call has its result.
+    Done(Result<CallResponse, Problem>),
+    /// The call did not run. Route it again.
+    Retry,
+    /// The call did not run, and would not run now. Route it again after a change or a short delay.
+    RetryLater,
+    /// The call may have run on an owner that lost the shard or is unreachable. The shard's log has the
+    /// outcome under the request ID (rule 26). Route it again as for [`RouteStep::RetryLater`].
+    RetryInDoubt,
 }
 
 /// The next action for a call: a [`Route`] that includes the permit to dispatch.
@@ -135,8 +178,6 @@ impl CallRouter {
         limits: &Limits,
         tasks: TaskTracker,
     ) -> CallRouter {
-        let count = |limit: u64| usize::try_from(limit).unwrap_or(usize::MAX);
-        let per_shard_max = u32::try_from(limits.shard_queue_calls_max).unwrap_or(u32::MAX);
         CallRouter {
             in_flight: InFlightLimiter::new(
                 limits.calls_in_flight_max,
@@ -151,17 +192,11 @@ impl CallRouter {
             ))),
             relays: Relays::default(),
             start_guard: Arc::default(),
-            timer_queue: Arc::new(TimerQueue::new(count(limits.busy_objects_max))),
             time: Arc::default(),
-            deliveries: Arc::default(),
-            queries: Arc::default(),
-            subscriptions: Arc::default(),
+            follow_up: FollowUp::new(to_usize(limits.busy_objects_max)),
             limiter: Arc::default(),
-            waiting: ShardWaiters::new(Arc::clone(&metrics), per_shard_max),
             slots: OnceLock::new(),
-            tasks_max: count(limits.instances_max),
-            queue_max: count(limits.shard_queue_calls_max),
-            busy_objects_max: count(limits.busy_objects_max),
+            limits: limits.clone(),
             cluster,
             guests,
             metrics,
@@ -184,11 +219,16 @@ impl CallRouter {
         self.begin().id()
     }
 
-    /// Executes a call that a client sent to this node. The guest's own failures are returned as responses,
-    /// not as errors.
-    pub async fn call(&self, call: CallRequest) -> Result<CallResponse, Problem> {
+    /// Executes a call to `workload` on its shard's owner. `key_from` is the part of the HTTP request that
+    /// the key came from, if any. The guest's own failures are returned as responses, not as errors.
+    pub async fn call(
+        &self,
+        workload: &str,
+        key_from: Option<&KeyFrom>,
+        call: CallRequest,
+    ) -> Result<CallResponse, Problem> {
         let mut routing = RouteState::new(call);
-        let result = self.route_until_done(&mut routing).await;
+        let result = self.route_until_done(workload, key_from, &mut routing).await;
         if let (Some((_, shard)), Attempt::Repeated) = (routing.shard, routing.attempt) {
             // The client must not get an answer while a delayed attempt could still start (rule 44).
             let may_answer = |view: &View| routing.attempts.may_answer(AllRules, view.map.epoch(shard));
@@ -206,24 +246,31 @@ impl CallRouter {
             (result, _) => result,
         };
         // Callers can send arbitrary names, and only deployed workloads have logs.
-        let is_deployed = || self.cluster.view().workloads.contains_key(&routing.call.workload);
+        let is_deployed = || self.cluster.view().workloads.contains_key(workload);
         if let Some(problem) = result.as_ref().err().filter(|_| is_deployed()) {
-            self.records.failures.record_cluster_failure(&routing, problem);
+            let shard = routing.shard.map_or(ShardId(0), |(_, shard)| shard);
+            self.records.failures.record_cluster_failure(workload, shard, &routing.call, problem);
         }
         result
     }
 
-    async fn route_until_done(&self, routing: &mut RouteState) -> Result<CallResponse, Problem> {
+    async fn route_until_done(
+        &self,
+        name: &str,
+        key_from: Option<&KeyFrom>,
+        routing: &mut RouteState,
+    ) -> Result<CallResponse, Problem> {
         loop {
-            if let Some(problem) = consumed_body_error(routing) {
+            if let Some(problem) = routing.consumed_body_error() {
                 return Err(problem);
             }
-            let view = self.view_for_workload(&routing.call.workload).await;
-            let workload = lookup_workload(&view, &routing.call.workload)?;
+            let view = self.view_for_workload(name).await;
+            let workload = lookup_workload(&view, name)?;
             if routing.is_deleted(&view, &workload) {
                 return Err(state_deleted_problem(&workload.name));
             }
-            if routing.key_source_changed(&workload) {
+            let current_key_from = workload.spec.http.as_ref().map(|http| &http.key_from);
+            if key_from.zip(current_key_from).is_some_and(|(used, current)| used.part() != current.part()) {
                 let message = "changed its --key-from while this request was in flight: retry the request";
                 return Err(Problem::new(Code::Resharding, format!("{} {message}", workload.name)));
             }
@@ -232,18 +279,18 @@ impl CallRouter {
                 object_key::check(&routing.call.request.key)?;
             }
             let shard = self.cached_shard(&view, &workload, routing).await?;
-            let step = match self.next_action(&view, shard, routing.travel) {
+            let step = match self.next_action(&view, shard, routing.hop_state) {
                 RouteAction::Dispatch(permit) => {
                     let slots = self.slots(&view);
                     dispatch(slots, shard, permit, &workload, &routing.call, routing.attempt, None).await
                 }
                 RouteAction::Forward(owner)
-                    if routing.call.bodies.is_some() && view.format_level < STREAM_FORWARDING_SINCE =>
+                    if routing.call.bodies.is_some() && view.format_level < features::STREAM_FORWARDING =>
                 {
                     RouteStep::Done(redirect_to_owner(&view, owner, &workload, &routing.call))
                 }
                 RouteAction::Forward(owner) => {
-                    self.forward(routing.latest(owner), view.format_level, &workload, routing).await
+                    self.forward(routing.latest_owner(owner), view.format_level, &workload, routing).await
                 }
                 RouteAction::Wait => {
                     self.wait(&view, shard, routing, RECHECK_INTERVAL).await?;
@@ -269,80 +316,30 @@ impl CallRouter {
         }
     }
 
-    async fn forward(
-        &self,
-        owner: ShardOwner,
-        formats: FormatLevel,
-        workload: &Arc<Workload>,
-        routing: &mut RouteState,
-    ) -> RouteStep<Result<CallResponse, Problem>> {
-        let large = replies_are_large(workload, owner.shard, formats);
-        let _permit = self.bulk_limiter.acquire(owner.node, &routing.call, large).await;
-        let (traced, started_at) =
-            (self.records.traces.context_from_headers(&routing.call.request.headers), Instant::now());
-        let Some(forward) =
-            ForwardAttempt::prepare(&self.cluster, &self.relays, owner, formats, routing).await
-        else {
-            return RouteStep::RetryLater;
-        };
-        self.metrics.calls_forwarded.inc();
-        let step = match routing.call.bodies.clone() {
-            Some(exchange) => {
-                Box::pin(forward_stream(&forward, workload, routing, &exchange, &self.stream_tasks)).await
-            }
-            None => forward.send(workload, routing).await,
-        };
-        if let Some(traced) = traced {
-            let ShardOwner { shard, node, epoch } = owner;
-            let attributes = format!("shard {shard}, node {node}, epoch {epoch}");
-            let attributes = vec![KeyValue::new("shardloom.owner", attributes)];
-            let span_times = (started_at.into_std(), Instant::now().into_std());
-            self.records.traces.record_span(&traced, "forward", span_times, attributes);
-        }
-        step
-    }
-
     /// Returns the format level that all nodes support.
     pub fn formats(&self) -> FormatLevel {
         self.cluster.view().format_level
     }
 
     /// Runs a call that this node originated, if it serves the shard.
-    pub async fn run_local(
-        &self,
-        shard: ShardId,
-        workload: &Arc<Workload>,
-        call: &CallRequest,
-    ) -> RouteStep<Result<CallResponse, Problem>> {
+    pub async fn run_local(&self, shard: ShardId, workload: &Arc<Workload>, call: &CallRequest) -> RouteStep {
         let view = self.cluster.view();
         let Ok(permit) = self.cluster.enter(shard) else { return RouteStep::RetryLater };
         dispatch(self.slots(&view), shard, permit, workload, call, Attempt::First, None).await
     }
 
-    fn next_action(&self, view: &View, shard: ShardId, travel: HopState) -> RouteAction {
+    fn next_action(&self, view: &View, shard: ShardId, hop_state: HopState) -> RouteAction {
         // Requesting a permit is the only way to know whether the shard is served here right now.
         let permit = match view.map.owner(shard) {
             Some(owner) if owner == view.this_node => self.cluster.enter(shard).ok(),
             _ => None,
         };
-        match route(&view.shard(shard, permit.as_ref().map(CallPermit::epoch)), travel) {
+        match route(&view.shard(shard, permit.as_ref().map(CallPermit::epoch)), hop_state) {
             Route::Dispatch { .. } => permit.map_or(RouteAction::Wait, RouteAction::Dispatch),
             Route::Forward { node, epoch } => RouteAction::Forward(ShardOwner { shard, node, epoch }),
             Route::Wait => RouteAction::Wait,
             Route::Reject(rejection) => RouteAction::Reject(rejection),
         }
-    }
-
-    async fn wait(
-        &self,
-        view: &View,
-        shard: ShardId,
-        routing: &mut RouteState,
-        pause_max: Duration,
-    ) -> Result<(), Problem> {
-        let slot =
-            self.slots(view).slot(shard).ok_or_else(|| Problem::new(Code::Internal, "no such shard"))?;
-        self.waiting.wait(&self.cluster, slot, shard, routing, pause_max).await
     }
 
     /// Returns the shard of the call's key. It is computed once per activation, because the shard function
@@ -419,7 +416,7 @@ impl CallRouter {
         if is_ready(&view) {
             return view;
         }
-        self.cluster.view_when(is_ready, Instant::now() + CATCH_UP_MAX).await
+        self.cluster.view_when(is_ready, Instant::now() + CATCH_UP_TIMEOUT).await
     }
 
     fn slots(&self, view: &View) -> &ShardSlots {
@@ -435,23 +432,22 @@ impl CallRouter {
                 streams: TaskTracker::new(),
                 commit_latency: Arc::default(),
                 start_guard: Arc::clone(&self.start_guard),
-                instances: InstancePool::new(self.busy_objects_max),
+                instances: InstancePool::new(to_usize(self.limits.busy_objects_max)),
                 object_locks: Default::default(),
-                queries: Arc::clone(&self.queries),
-                subscriptions: Arc::clone(&self.subscriptions),
-                timer_queue: Arc::clone(&self.timer_queue),
                 time: Arc::clone(&self.time),
-                deliveries: Arc::clone(&self.deliveries),
+                follow_up: self.follow_up.clone(),
                 limiter: Arc::clone(&self.limiter),
             };
-            ShardSlots::new(Arc::new(context), self.tasks_max, self.queue_max, self.tasks.clone())
+            let tasks_max = to_usize(self.limits.instances_max);
+            let queue_max = to_usize(self.limits.shard_queue_calls_max);
+            ShardSlots::new(Arc::new(context), tasks_max, queue_max, self.tasks.clone())
         })
     }
 
     /// Returns the handle to a workload's state on a shard, if this node serves the shard.
     pub fn state_handle(&self, shard: ShardId, workload: &str) -> Option<Arc<StateHandle>> {
         let (view, epoch) = (self.cluster.view(), self.cluster.serving_epoch(shard)?);
-        self.slots(&view).state_handle((shard, epoch), workload, &view)
+        self.slots(&view).state_handle(shard, epoch, workload, &view)
     }
 
     /// Returns the loads of the shards that this node owns.
@@ -464,4 +460,172 @@ impl CallRouter {
     pub fn started_slots(&self) -> Option<&ShardSlots> {
         self.slots.get()
     }
+}
+
+impl RouteState {
+    fn new(call: CallRequest) -> RouteState {
+        RouteState {
+            call,
+            shard: None,
+            activation: None,
+            hop_state: HopState { epoch: Epoch(0), hops: 0 },
+            changed: None,
+            has_waited: false,
+            attempt: Attempt::First,
+            attempts: Attempts::default(),
+            reported_owner: None,
+            renewed_id: None,
+        }
+    }
+
+    /// Returns the error for a call whose bodies were consumed before its response started. This node cannot
+    /// retry such a call.
+    fn consumed_body_error(&self) -> Option<Problem> {
+        self.call.bodies.as_ref().filter(|bodies| bodies.is_taken())?;
+        Some(match self.attempt {
+            Attempt::First => {
+                let message = "the shard moved before the response started, and the call was rolled back: retry \
+                    the request";
+                Problem::new(Code::Resharding, message).executed(Executed::RolledBack)
+            }
+            Attempt::Repeated => {
+                let message = "the shard moved just before the response started: the call's writes may have been committed";
+                Problem::new(Code::OwnerLost, message)
+            }
+        })
+    }
+
+    /// Returns whether the workload's state was deleted after the call was received.
+    fn is_deleted(&mut self, view: &View, workload: &Workload) -> bool {
+        let first_activation = *self.activation.get_or_insert(workload.activation);
+        view.erasures.last(&workload.name) > first_activation
+    }
+
+    /// Assigns a new ID to a call that has certainly not run. A shard cannot tell whether an old ID was
+    /// executed if very many calls came after it.
+    fn renew_id(&mut self, ids: &Arc<RequestIds>) {
+        if self.attempt == Attempt::First {
+            self.call.id = self.renewed_id.insert(ids.begin()).id();
+        }
+    }
+
+    /// Returns `owner` with the epoch that it has reported, if that is newer.
+    fn latest_owner(&self, owner: ShardOwner) -> ShardOwner {
+        let is_newer = |reported: &ShardOwner| {
+            (reported.shard, reported.node) == (owner.shard, owner.node) && reported.epoch > owner.epoch
+        };
+        self.reported_owner.filter(is_newer).unwrap_or(owner)
+    }
+}
+
+/// Queues the call and waits for its outcome, at most until the call's deadline.
+///
+/// # Cancel safety
+/// If the future is dropped, a call that has started runs to completion, and a queued call never starts.
+async fn dispatch(
+    slots: &ShardSlots,
+    shard: ShardId,
+    permit: CallPermit,
+    workload: &Arc<Workload>,
+    call: &CallRequest,
+    attempt: Attempt,
+    limit: Option<StartLimit>,
+) -> RouteStep {
+    let (node, epoch) = (slots.node(), permit.epoch());
+    // From here on, every setting comes from the version that runs on this shard.
+    let workload = &workload.on_shard(shard);
+    if Instant::now() >= call.deadline {
+        return RouteStep::Done(Err(deadline_exceeded(Executed::No).with_epoch(epoch)));
+    }
+    let now = Instant::now();
+    let mut start_deadline = call.deadline - CANCEL_MARGIN.min((call.deadline - now) / 10);
+    if let Some(limit) = limit {
+        start_deadline = start_deadline.min(now + limit.deadline.time.since(clock::now()));
+    }
+    let (reply, mut outcome) = oneshot::channel();
+    let cancel_handle = Arc::new(CancelHandle::new(call.clone()));
+    let (query_guard, name) = match workload.spec.state_scope {
+        _ if call.kind.is_enqueue() => (None, TaskName::arrivals(&workload.name)),
+        _ if is_query(workload, call) => {
+            let (query_guard, name) = slots.object_locks().register_query(workload, shard, &call.request.key);
+            (Some(query_guard), name)
+        }
+        StateScope::Object => (None, TaskName::object(&workload.name, &call.request.key)),
+        StateScope::Shard => (None, TaskName::workload(&workload.name)),
+    };
+    let queued = QueuedCall {
+        permit,
+        id: call.id,
+        is_enqueue: call.kind.is_enqueue(),
+        query: query_guard,
+        request: OnceLock::new(),
+        attempt,
+        workload: Arc::clone(workload),
+        deadline: call.deadline.into_std(),
+        limit,
+        cancel_handle: Arc::clone(&cancel_handle),
+        reply,
+        queued_at: std::time::Instant::now(),
+        guest_finished_at: OnceLock::new(),
+    };
+    let _cancel_guard = CancelOnDrop(&cancel_handle);
+    if slots.submit(shard, &name, queued) == Err(QueueFull) {
+        let full = format!("shard {shard}: call queue is full (`limits.shard_queue_calls_max`)");
+        return RouteStep::Done(Err(Problem::new(Code::Overloaded, full).with_epoch(epoch)));
+    }
+    let result = match timeout_at(start_deadline, &mut outcome).await {
+        Err(_) if cancel_handle.cancel() => {
+            return RouteStep::Done(Err(deadline_exceeded(Executed::No).with_epoch(epoch)));
+        }
+        Err(_) => timeout_at(call.deadline, outcome).await,
+        result => result,
+    };
+    stages::yield_if_busy().await;
+    match result {
+        Ok(Ok(CallOutcome::Ran { epoch, version, given, answer })) => RouteStep::Done(Ok(CallResponse {
+            location: CallLocation { node, shard, epoch, version, given },
+            result: answer,
+        })),
+        Ok(Ok(CallOutcome::NotRun)) => RouteStep::RetryLater,
+        Ok(Ok(CallOutcome::Lost)) => RouteStep::RetryInDoubt,
+        Ok(Ok(CallOutcome::Failed(problem))) => RouteStep::Done(Err(problem)),
+        // The task exited without replying, so the process is shutting down.
+        Ok(Err(_)) if cancel_handle.cancel() => RouteStep::RetryLater,
+        Ok(Err(_)) => {
+            RouteStep::Done(Err(Problem::new(Code::OwnerLost, "the node is shutting down").with_epoch(epoch)))
+        }
+        Err(_) => RouteStep::Done(Err(deadline_exceeded(Executed::Unknown).with_epoch(epoch))),
+    }
+}
+
+/// Returns whether a call is read-only, either as a query or because its deploy declares the method
+/// read-only.
+fn is_query(workload: &Workload, call: &CallRequest) -> bool {
+    match call.kind {
+        CallKind::Query(_) => true,
+        CallKind::Call => workload.is_read_only(&call.request.method),
+        _ => false,
+    }
+}
+
+/// Cancels a queued call when its caller stops waiting, so that it does not delay the calls behind it.
+struct CancelOnDrop<'a>(&'a CancelHandle<CallRequest>);
+
+impl Drop for CancelOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.cancel();
+    }
+}
+
+/// Returns the error for a call whose deadline has passed.
+fn deadline_exceeded(executed: Executed) -> Problem {
+    let detail = match executed {
+        Executed::No => "the deadline passed before the call started",
+        Executed::RolledBack | Executed::Unknown => "the deadline passed while the call was in flight",
+    };
+    Problem::new(Code::DeadlineExceeded, detail).executed(executed)
+}
+
+fn to_usize(limit: u64) -> usize {
+    usize::try_from(limit).unwrap_or(usize::MAX)
 }

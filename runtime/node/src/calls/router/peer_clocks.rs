@@ -6,25 +6,37 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::join_all;
 use shardloom_cluster::clock;
-use shardloom_control::FormatLevel;
+use shardloom_control::features;
+use shardloom_protocol::peer::{PeerRequest, rpc};
 use shardloom_sharding::ids::{Epoch, NodeId};
 use shardloom_sharding::protocol::timing::{Time, subtract_drift_margin};
 use shardloom_sharding::requests::attempts::{ClockReading, PeerClock};
+use shardloom_transport::TrafficClass;
+use tokio::time::{Instant, sleep, timeout};
 
-/// The format level from which forwarded calls carry a start limit.
-pub const LIMITS_SINCE: FormatLevel = FormatLevel(10);
+use super::relays::Relays;
+use crate::cluster::ClusterClient;
+use crate::cluster::peers::decode_reply;
+
 /// The age at which a reply's reading is stored. Storing every one would cost each call a lock.
 pub(super) const UPDATE_AGE: Duration = Duration::from_millis(100);
 /// A call requests a new reading if the drift allowance of the old one exceeds this fraction of its time.
 const DRIFT_SHARE_DIVISOR: u32 = 4;
+/// The age at which an idle peer is polled. The allowance for clock drift is 100 ms by then.
+const POLL_AGE: Duration = Duration::from_secs(5);
+/// The timeout of a poll, and the longest interval between two checks for old readings.
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The shortest interval between two checks: the view may change many times per second.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// The latest readings, by peer.
 #[derive(Debug, Default)]
-pub(super) struct PeerClocks(BTreeMap<NodeId, Entry>);
+pub(super) struct PeerClocks(BTreeMap<NodeId, ClockEntry>);
 
 #[derive(Debug)]
-struct Entry {
+struct ClockEntry {
     clock: PeerClock,
     /// A reading was requested after this epoch began, so it is from the process that serves that epoch.
     epoch: Epoch,
@@ -55,9 +67,60 @@ impl PeerClocks {
         reading: ClockReading,
         now: Time,
     ) -> PeerClock {
-        let entry = self.0.entry(node).or_insert(Entry { clock: PeerClock::new(reading, now), epoch });
+        let entry = self.0.entry(node).or_insert(ClockEntry { clock: PeerClock::new(reading, now), epoch });
         entry.clock.update(reading, now);
         entry.epoch = entry.epoch.max(epoch);
         entry.clock
+    }
+}
+
+impl Relays {
+    /// Requests a reading from the owner of `epoch`, through a relay if necessary.
+    pub(super) async fn read_clock(
+        &self,
+        cluster: &ClusterClient,
+        node: NodeId,
+        epoch: Epoch,
+        deadline: Instant,
+    ) -> Option<PeerClock> {
+        let request = PeerRequest::Clock.encode().ok()?;
+        let reply = self.request(cluster, node, TrafficClass::Control, request, deadline).await.ok()?;
+        self.store_reply(node, epoch, &reply)
+    }
+
+    fn store_reply(&self, node: NodeId, epoch: Epoch, reply: &[u8]) -> Option<PeerClock> {
+        let reading = decode_reply::<rpc::Clock>(reply).ok()?;
+        Some(self.peers().clocks.update(node, epoch, reading, clock::now()))
+    }
+
+    /// Keeps a recent reading of every live member. Never returns.
+    pub async fn poll_clocks(&self, cluster: &ClusterClient) {
+        let Ok(request) = PeerRequest::Clock.encode() else { return };
+        let mut changed = cluster.changed();
+        loop {
+            changed.mark_unchanged();
+            join_all(self.due_for_poll(cluster).into_iter().map(async |node| {
+                let deadline = Instant::now() + POLL_TIMEOUT;
+                if let Ok(reply) =
+                    cluster.request(node, TrafficClass::Control, request.clone(), deadline).await
+                {
+                    self.store_reply(node, Epoch(0), &reply);
+                }
+            }))
+            .await;
+            sleep(POLL_INTERVAL_MIN).await;
+            let _ = timeout(POLL_TIMEOUT, changed.changed()).await;
+        }
+    }
+
+    fn due_for_poll(&self, cluster: &ClusterClient) -> Vec<NodeId> {
+        let (view, now) = (cluster.view(), clock::now());
+        if view.format_level < features::LIMITS {
+            return Vec::new();
+        }
+        let clocks = &mut self.peers().clocks;
+        clocks.retain(|node| view.members.contains_key(node));
+        let is_due = |node: &NodeId| clocks.get(*node).is_none_or(|clock| clock.age(now) >= POLL_AGE);
+        view.live_nodes().filter(|node| *node != view.this_node).filter(is_due).collect()
     }
 }

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use shardloom_control::FormatLevel;
+use parking_lot::{Mutex, MutexGuard};
+use shardloom_control::features;
 use shardloom_protocol::call::CallReply;
 use shardloom_protocol::peer::{PeerReply, PeerRequest, RelayRequest};
 use shardloom_sharding::ids::{Epoch, NodeId};
@@ -21,8 +21,6 @@ use super::peer_clocks::PeerClocks;
 use crate::cluster::ClusterClient;
 use crate::cluster::peers::PeerRequestError;
 
-/// The format level from which nodes relay calls for each other.
-const RELAYS_SINCE: FormatLevel = FormatLevel(9);
 /// The interval and the timeout for probing an unreachable node.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -58,7 +56,7 @@ impl PeerTable {
 
 impl Relays {
     pub(super) fn peers(&self) -> MutexGuard<'_, PeerTable> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.peers.lock()
     }
 
     /// Sends a call to its owner, through a relay if the last direct request failed. Fails like
@@ -66,7 +64,8 @@ impl Relays {
     pub async fn request(
         &self,
         cluster: &ClusterClient,
-        (to, class): (NodeId, TrafficClass),
+        to: NodeId,
+        class: TrafficClass,
         request: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, PeerRequestError> {
@@ -107,7 +106,7 @@ impl Relays {
         let unreachable = &self.peers().unreachable;
         let view = cluster.view();
         // Without a lease this node is the one that is cut off.
-        if view.format_level < RELAYS_SINCE || !view.lease_live || !view.is_live(to) {
+        if view.format_level < features::RELAYS || !view.lease_live || !view.is_live(to) {
             return None;
         }
         let others = view.live_nodes().filter(|node| *node != view.this_node && !unreachable.contains(node));

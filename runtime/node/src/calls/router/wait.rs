@@ -1,7 +1,6 @@
 //! Waits for a shard to be served, up to each call's deadline. The number of waiting calls per shard is
 //! limited.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -11,18 +10,17 @@ use shardloom_sharding::route::RouteRejection;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use crate::calls::route_state::{RouteState, WaitStatus};
+use super::{CallRouter, RouteState};
 use crate::calls::slots::ShardSlot;
-use crate::cluster::ClusterClient;
 use crate::problem::{Code, Problem};
 use crate::telemetry::metrics::Metrics;
 use crate::view::View;
 
 /// The retry delay after another node rejected a call. Changes on that node are not reported to this one.
-pub const REJECTED_RETRY_DELAY: Duration = Duration::from_millis(25);
+pub(super) const REJECTED_RETRY_DELAY: Duration = Duration::from_millis(25);
 /// The interval at which a waiting call checks its shard even if no change was reported. It is long because
 /// many calls may be waiting.
-pub const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Counts one call as waiting for a shard, until drop.
 #[derive(Debug)]
@@ -53,46 +51,37 @@ impl Drop for WaitPermit<'_> {
     }
 }
 
-/// Parks calls whose shard is not being served.
-#[derive(Debug)]
-pub struct ShardWaiters {
-    metrics: Arc<Metrics>,
-    per_shard_max: u32,
-}
-
-impl ShardWaiters {
-    pub fn new(metrics: Arc<Metrics>, per_shard_max: u32) -> ShardWaiters {
-        ShardWaiters { metrics, per_shard_max }
-    }
-
+impl CallRouter {
     /// Waits for a cluster change, for at most `pause_max`. A call's first wait only subscribes and returns
     /// immediately, because its routing decision may already be outdated.
     ///
     /// Fails with `overloaded` if too many calls are waiting. At the deadline, fails with the reason that the
     /// shard is not served.
-    pub async fn wait(
+    pub(super) async fn wait(
         &self,
-        cluster: &ClusterClient,
-        slot: &ShardSlot,
+        view: &View,
         shard: ShardId,
         routing: &mut RouteState,
         pause_max: Duration,
     ) -> Result<(), Problem> {
+        let slot =
+            self.slots(view).slot(shard).ok_or_else(|| Problem::new(Code::Internal, "no such shard"))?;
         let Some(changed) = routing.changed.as_mut() else {
-            let mut changed = cluster.changed();
+            let mut changed = self.cluster.changed();
             changed.mark_unchanged();
             routing.changed = Some(changed);
             return Ok(());
         };
-        if routing.waited == WaitStatus::NotWaited {
-            routing.waited = WaitStatus::Waited;
+        if !routing.has_waited {
+            routing.has_waited = true;
             self.metrics.calls_waited.inc();
         }
-        let _permit = WaitPermit::acquire(slot, &self.metrics, self.per_shard_max)?;
+        let waiting_max = u32::try_from(self.limits.shard_queue_calls_max).unwrap_or(u32::MAX);
+        let _permit = WaitPermit::acquire(slot, &self.metrics, waiting_max)?;
         let until = routing.call.deadline.min(Instant::now() + pause_max);
         pause(changed, until).await;
         if Instant::now() >= routing.call.deadline {
-            Err(unavailable_problem(&cluster.view(), shard))
+            Err(unavailable_problem(&self.cluster.view(), shard))
         } else {
             Ok(())
         }
@@ -114,7 +103,7 @@ fn unavailable_problem(view: &View, shard: ShardId) -> Problem {
 }
 
 /// Converts a rejection from the pure routing core to an error for the caller.
-pub fn rejection_problem(rejection: RouteRejection, shard: ShardId) -> Problem {
+pub(super) fn rejection_problem(rejection: RouteRejection, shard: ShardId) -> Problem {
     let code = match rejection {
         RouteRejection::NoLeader => Code::NoLeader,
         RouteRejection::Resharding => Code::Resharding,

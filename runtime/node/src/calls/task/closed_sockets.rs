@@ -3,22 +3,17 @@
 use shardloom_objects::{feed, sockets};
 use shardloom_protocol::live::{ClosedSockets, FeedEntry};
 
-use super::changes::{CallChanges, SharedChange};
-use super::large_values::write;
-use super::timer::empty_reply;
-use super::{CallCompletion, QueuedCall, ShardTask, StateHandle};
-use crate::access::AuthorizedRun;
+use super::call::AuthorizedCall;
+use super::reply::CallCompletion;
+use super::reply::empty_reply;
+use super::write::{CallChanges, SharedChange};
 
-impl ShardTask {
+impl AuthorizedCall<'_> {
     /// Deletes the rows of closed sockets, and enqueues a message for each (rule 43).
-    pub(super) async fn handle_closed_sockets(
-        &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
-        ends: &ClosedSockets,
-    ) -> CallCompletion {
-        let (key, now) = (call.key(), self.context.time.now().unwrap_or(0));
+    pub(super) async fn handle_closed_sockets(&self, closed: &ClosedSockets) -> CallCompletion {
+        let (key, now) = (self.key(), self.now_or_zero());
         let shared: SharedChange<'_> = Box::new(move |view, shared| {
-            Ok(match ends {
+            Ok(match closed {
                 ClosedSockets::Noticed(socket) => {
                     shared.track_change(view, sockets::notify_closed(view, key, &[*socket], now)?)?
                 }
@@ -31,7 +26,7 @@ impl ShardTask {
             })
         });
         let mut changes = CallChanges { shared: Some(shared), is_stored: true, ..CallChanges::default() };
-        if let ClosedSockets::Found(found) = ends
+        if let ClosedSockets::Found(found) = closed
             && !found.is_empty()
         {
             // A node that did not reply may still have these sockets open.
@@ -39,9 +34,8 @@ impl ShardTask {
                 .writes
                 .push(feed::stage_entries(&found.iter().copied().map(FeedEntry::Closed).collect::<Vec<_>>()));
         }
-        let at = (call.permit.epoch(), workload.version);
-        let written = write(&self.context, call, handle, changes, (at.1, &empty_reply())).await;
-        let written = self.check_not_deleted(call, written);
-        self.complete(workload, written, Ok(Ok(empty_reply())), at, handle.state.last())
+        let written = self.write(changes, &empty_reply()).await;
+        let written = self.check_not_deleted(written);
+        self.complete(written, Ok(Ok(empty_reply())))
     }
 }

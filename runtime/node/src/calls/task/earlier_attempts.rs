@@ -17,8 +17,10 @@ use crate::problem::{Code, Problem};
 pub fn find_outcome(
     state: &ShardState,
     request: u128,
-    (view, idempotent): (&dyn StateView, Option<&IdempotentCall>),
-    (epoch, version): (Epoch, u64),
+    view: &dyn StateView,
+    idempotent: Option<&IdempotentCall>,
+    epoch: Epoch,
+    version: u64,
 ) -> Result<Option<(CallOutcome, Position)>, StateError> {
     let ran =
         |version, given, reply: GuestReply| CallOutcome::Ran { epoch, version, given, answer: Ok(reply) };

@@ -3,91 +3,68 @@
 use shardloom_host::Write;
 use shardloom_objects::erasure::{self, Erasure};
 use shardloom_objects::replies;
+use shardloom_protocol::call::GuestReply;
 use shardloom_protocol::live::ObjectName;
 
-use super::changes::CallChanges;
-use super::large_values::{wait_for_commit, write};
-use super::timer::empty_reply;
-use super::{
-    CallCompletion, GuestReply, LogEffect, QueuedCall, ShardTask, StateHandle, TaskContext, read_failure,
-};
-use crate::access::AuthorizedRun;
+use super::call::{AuthorizedCall, CallContext};
+use super::reply::CallCompletion;
+use super::reply::empty_reply;
+use super::write::CallChanges;
 use crate::cluster::state::ShardWriteError;
 
-impl ShardTask {
+impl AuthorizedCall<'_> {
     /// Erases an object at an operator's request. The reply says whether the object had any data.
-    pub(super) async fn erase(
-        &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
-        key: &str,
-    ) -> CallCompletion {
-        if let Some(rejection) = self.reject_shard_scope(call, workload, handle) {
+    pub(super) async fn erase(&self) -> CallCompletion {
+        let key = self.key();
+        if let Some(rejection) = self.reject_shard_scope() {
             return rejection;
         }
-        let reply = match erasure::has_data(&*handle.view, key) {
+        let reply = match erasure::has_data(&*self.handle.view, key) {
             Ok(has_data) => GuestReply { body: has_data.to_string().into(), ..empty_reply() },
-            Err(error) => {
-                return CallCompletion {
-                    outcome: read_failure(error, call),
-                    wrote: LogEffect::Unchanged,
-                    upto: handle.state.last(),
-                };
-            }
+            Err(error) => return self.read_failure(error),
         };
         let changes = CallChanges { writes: vec![erasure::request_write(key)], ..CallChanges::default() };
-        let written = write(&self.context, call, handle, changes, (workload.version, &reply)).await;
-        let written = self.check_not_deleted(call, written);
-        self.complete(
-            workload,
-            written,
-            Ok(Ok(reply)),
-            (call.permit.epoch(), workload.version),
-            handle.state.last(),
-        )
+        let written = self.write(changes, &reply).await;
+        let written = self.check_not_deleted(written);
+        self.complete(written, Ok(Ok(reply)))
     }
 }
 
 /// Completes an erasure in the call that marked the object, so that its rows are gone when the caller gets
 /// the reply. Returns whether it completed an erasure.
-pub(super) async fn try_finish(
-    context: &TaskContext,
-    (call, handle): (&QueuedCall, &StateHandle),
-    key: &str,
-) -> bool {
+pub(super) async fn try_finish(cx: &CallContext<'_>) -> bool {
     // The erasure is already decided. If this fails, a timer or the next call deletes the remaining rows.
-    finish(context, (call, handle), key).await.unwrap_or_else(|error| {
-        tracing::debug!(shard = %handle.shard, %error, "failed to delete an erased object's rows");
+    finish(cx).await.unwrap_or_else(|error| {
+        tracing::debug!(shard = %cx.handle.shard, %error, "failed to delete an erased object's rows");
         false
     })
 }
 
 /// Runs the remaining steps of an object's erasure, if the object is marked. Returns whether it was marked.
-pub(super) async fn finish(
-    context: &TaskContext,
-    (call, handle): (&QueuedCall, &StateHandle),
-    key: &str,
-) -> Result<bool, ShardWriteError> {
+pub(super) async fn finish(cx: &CallContext<'_>) -> Result<bool, ShardWriteError> {
+    let key = cx.key();
     let mut erasure = Erasure::new(key);
-    if !erasure.is_in_progress(&*handle.view)? {
+    if !erasure.is_in_progress(&*cx.handle.view)? {
         return Ok(false);
     }
-    context.records.forget(&call.workload.name, key);
-    context.records.erased.push(ObjectName { workload: call.workload.name.clone(), key: key.to_owned() });
-    while erasure.is_in_progress(&*handle.view)? {
+    cx.services.records.forget(&cx.call.workload.name, key);
+    cx.services
+        .records
+        .erased
+        .push(ObjectName { workload: cx.call.workload.name.clone(), key: key.to_owned() });
+    while erasure.is_in_progress(&*cx.handle.view)? {
         // Wait for the commit, so that other calls on the shard queue behind at most one step.
-        wait_for_commit(call, handle, handle.state.last()).await?;
-        let mut shared = handle.lock_shared_rows().await;
-        let Some(step) = erasure.step(&*handle.view, context.time.now().unwrap_or(0))? else { break };
-        let growth = handle.view.unmetered_growth(&reply_writes(&step.writes))?;
+        cx.wait_for_commit(cx.handle.state.last()).await?;
+        let mut shared = cx.handle.lock_shared_rows().await;
+        let Some(step) = erasure.step(&*cx.handle.view, cx.now_or_zero())? else { break };
+        let growth = cx.handle.view.unmetered_growth(&reply_writes(&step.writes))?;
         let changes = CallChanges {
-            writes: shared.track_change(&*handle.view, step)?,
+            writes: shared.track_change(&*cx.handle.view, step)?,
             is_auxiliary: true,
             ..CallChanges::default()
         };
-        write(context, call, handle, changes, (0, &empty_reply()))
-            .await
-            .inspect_err(|_| shared.invalidate_counts())?;
-        handle.view.add_unmetered(growth);
+        cx.write(changes, &empty_reply()).await.inspect_err(|_| shared.invalidate_counts())?;
+        cx.handle.view.add_unmetered(growth);
     }
     Ok(true)
 }

@@ -6,10 +6,12 @@ use shardloom_host::{CallError, ErrorTail, Reply};
 use shardloom_protocol::call::{GuestFailure, GuestReply};
 use shardloom_sharding::timers::{RunOutcome, TRIES_MAX};
 
+use super::ShardTask;
 use super::warm_instance::GuestResult;
-use super::{CallInput, CallKind, CallOutcome, ShardTask, outcome};
+use crate::calls::outcome::{self, CallOutcome};
 use crate::calls::records::failures::{FailureReport, new_id, request_failure, truncate_text};
 use crate::calls::records::version_counts::{HTTP_ERRORS_FROM, is_version_error};
+use crate::calls::request::{CallKind, CallRequest};
 use crate::guests::log_lines::filter_backtrace;
 use crate::problem::Code;
 use crate::view::Workload;
@@ -64,7 +66,8 @@ impl ShardTask {
         &mut self,
         stored: StoredCall<'_>,
         run: RunOutcome,
-        (outcome, reason): (&str, &str),
+        outcome: &str,
+        reason: &str,
     ) -> String {
         let StoredCall { cause, method, attempt } = stored;
         let failure = Failure {
@@ -87,7 +90,8 @@ impl ShardTask {
     /// Returns the failure report for a finished call, or `None` if it succeeded.
     pub(super) fn take_failure_report(
         &mut self,
-        (workload, input): (&Workload, &CallInput),
+        workload: &Workload,
+        input: &CallRequest,
         outcome: &CallOutcome,
         is_late: bool,
     ) -> Option<Box<FailureReport>> {
@@ -97,7 +101,7 @@ impl ShardTask {
         if !is_error && !is_late && context.as_ref().is_none_or(|context| context.failed_attempt.is_none()) {
             return None;
         }
-        let FailureContext { id, diagnostics: evidence, failed_attempt } = *context.unwrap_or_default();
+        let FailureContext { id, diagnostics, failed_attempt } = *context.unwrap_or_default();
         let (failure, reason) = failed_attempt.unwrap_or_else(|| {
             let (name, reason) = match outcome {
                 CallOutcome::Ran { answer, .. } if is_error => describe_failure(answer),
@@ -113,14 +117,7 @@ impl ShardTask {
         let failure =
             Failure { id, version: Some(workload.version), key: Some(input.request.key.clone()), ..failure };
         let (workload, shard) = (workload.name.clone(), self.shard);
-        Some(Box::new(FailureReport {
-            workload,
-            shard,
-            failure,
-            reason,
-            diagnostics: evidence,
-            is_referenced,
-        }))
+        Some(Box::new(FailureReport { workload, shard, failure, reason, diagnostics, is_referenced }))
     }
 }
 

@@ -3,11 +3,13 @@
 //! shards.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use shardloom_sharding::ids::{Epoch, Position, ShardId};
+use parking_lot::{Mutex, MutexGuard};
+use shardloom_sharding::ids::Position;
 use shardloom_sharding::instances::{InstanceMemory, Reusability};
+use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -36,7 +38,7 @@ struct WorkloadPool<I> {
 #[derive(Debug)]
 struct IdleInstance<I> {
     instance: I,
-    edition: WorkloadRevision,
+    revision: WorkloadRevision,
     observed: ObservedState,
     since: Instant,
 }
@@ -44,7 +46,7 @@ struct IdleInstance<I> {
 /// The shard state that an instance may have cached in its memory.
 #[derive(Clone, Debug)]
 pub struct ObservedState {
-    pub at: (ShardId, Epoch),
+    pub at: ShardEpoch,
     /// The newest write that the instance could have seen.
     pub upto: Position,
     /// The shard's commit position.
@@ -52,7 +54,7 @@ pub struct ObservedState {
 }
 
 impl ObservedState {
-    fn fits(&self, at: (ShardId, Epoch)) -> Reusability {
+    fn fits(&self, at: ShardEpoch) -> Reusability {
         // Check this before the position, so that a commit between the two reads is not missed.
         let is_over = self.committed.has_changed().is_err();
         let is_committed = *self.committed.borrow() >= self.upto;
@@ -67,7 +69,7 @@ impl<I> InstancePool<I> {
     }
 
     fn workloads(&self) -> MutexGuard<'_, HashMap<String, WorkloadPool<I>>> {
-        self.workloads.lock().unwrap_or_else(PoisonError::into_inner)
+        self.workloads.lock()
     }
 
     /// Waits for a permit to run another object of the workload. Waiters are served in FIFO order.
@@ -103,15 +105,15 @@ impl<I> InstancePool<I> {
         permits.acquire_owned().await.ok()
     }
 
-    /// Takes an idle instance of this edition that may run on the given shard.
-    pub fn take(&self, workload: &str, edition: WorkloadRevision, at: (ShardId, Epoch)) -> Option<I> {
+    /// Takes an idle instance of this revision that may run on the given shard.
+    pub fn take(&self, workload: &str, revision: WorkloadRevision, at: ShardEpoch) -> Option<I> {
         let mut dropped = Vec::new();
         let mut workloads = self.workloads();
         let idle = &mut workloads.get_mut(workload)?.idle;
         let mut found = None;
         for index in (0..idle.len()).rev() {
             match idle[index].observed.fits(at) {
-                Reusability::Yes if idle[index].edition == edition => {
+                Reusability::Yes if idle[index].revision == revision => {
                     found = idle.remove(index);
                     break;
                 }
@@ -126,8 +128,8 @@ impl<I> InstancePool<I> {
     }
 
     /// Returns an instance to the pool.
-    pub fn put(&self, workload: &str, edition: WorkloadRevision, instance: I, observed: ObservedState) {
-        let idle = IdleInstance { instance, edition, observed, since: Instant::now() };
+    pub fn put(&self, workload: &str, revision: WorkloadRevision, instance: I, observed: ObservedState) {
+        let idle = IdleInstance { instance, revision, observed, since: Instant::now() };
         if let Some(pool) = self.workloads().get_mut(workload) {
             pool.idle.push_back(idle);
         }
@@ -168,19 +170,21 @@ impl<I> InstancePool<I> {
 mod tests {
     use futures::FutureExt;
 
+    use shardloom_sharding::ids::{Epoch, ShardId};
+
     use super::*;
 
-    const HERE: (ShardId, Epoch) = (ShardId(1), Epoch(5));
-    const NEXT_EPOCH: (ShardId, Epoch) = (ShardId(1), Epoch(6));
-    const ELSEWHERE: (ShardId, Epoch) = (ShardId(2), Epoch(5));
+    const HERE: ShardEpoch = ShardEpoch { shard: ShardId(1), epoch: Epoch(5) };
+    const NEXT_EPOCH: ShardEpoch = ShardEpoch { shard: ShardId(1), epoch: Epoch(6) };
+    const ELSEWHERE: ShardEpoch = ShardEpoch { shard: ShardId(2), epoch: Epoch(5) };
 
-    fn edition(version: u64) -> WorkloadRevision {
+    fn revision(version: u64) -> WorkloadRevision {
         WorkloadRevision { version, deployed: 0, secrets: 0 }
     }
 
     fn put(instances: &InstancePool<char>, instance: char, upto: u64, log: &watch::Sender<Position>) {
         let observed = ObservedState { at: HERE, upto: Position(upto), committed: log.subscribe() };
-        instances.put("w", edition(1), instance, observed);
+        instances.put("w", revision(1), instance, observed);
     }
 
     #[tokio::test]
@@ -188,23 +192,23 @@ mod tests {
         let (instances, log) = (InstancePool::new(2), watch::Sender::new(Position(6)));
         drop(instances.acquire("w").await);
         put(&instances, 'a', 7, &log);
-        assert_eq!(instances.take("w", edition(1), ELSEWHERE), None);
-        assert_eq!(instances.take("w", edition(1), NEXT_EPOCH), None);
-        assert_eq!(instances.take("w", edition(1), HERE), Some('a'), "replies here wait for the same");
+        assert_eq!(instances.take("w", revision(1), ELSEWHERE), None);
+        assert_eq!(instances.take("w", revision(1), NEXT_EPOCH), None);
+        assert_eq!(instances.take("w", revision(1), HERE), Some('a'), "replies here wait for the same");
         put(&instances, 'a', 7, &log);
         log.send_replace(Position(7));
-        assert_eq!(instances.take("w", edition(2), ELSEWHERE), None, "it is of another version");
-        assert_eq!(instances.take("w", edition(1), ELSEWHERE), Some('a'));
+        assert_eq!(instances.take("w", revision(2), ELSEWHERE), None, "it is of another version");
+        assert_eq!(instances.take("w", revision(1), ELSEWHERE), Some('a'));
         put(&instances, 'a', 7, &log);
         put(&instances, 'b', 8, &log);
         drop(log);
         assert_eq!(
-            instances.take("w", edition(1), NEXT_EPOCH),
+            instances.take("w", revision(1), NEXT_EPOCH),
             Some('a'),
             "what it has seen was committed before"
         );
         assert_eq!(
-            (instances.take("w", edition(1), NEXT_EPOCH), instances.idle_count()),
+            (instances.take("w", revision(1), NEXT_EPOCH), instances.idle_count()),
             (None, 0),
             "what b has seen never was"
         );
@@ -231,7 +235,7 @@ mod tests {
             put(&instances, instance, 0, &log);
         }
         assert_eq!((instances.prune(|_| true), instances.evict(3)), (0, 1));
-        assert_eq!(instances.take("w", edition(1), HERE), Some('c'));
+        assert_eq!(instances.take("w", revision(1), HERE), Some('c'));
         assert_eq!((instances.prune(|_| false), instances.idle_count()), (1, 0));
         assert!(instances.acquire("w").now_or_never().is_none(), "its call is under way");
         drop(permit);

@@ -8,21 +8,23 @@ use shardloom_api::location::CallCause;
 use shardloom_host::{Request, StateError, StateView, Write};
 use shardloom_objects::inbox::{self, IncomingMessage};
 use shardloom_objects::messages::{DEAD_LETTER, InboxMessage, PENDING, row};
+use shardloom_objects::object::scope_writes;
 use shardloom_objects::replies::IdempotentCall;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
 use shardloom_protocol::messages::{Delivery, MessageCommand};
 use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::RunOutcome;
 
-use super::changes::{CallChanges, SharedChange};
+use super::call::AuthorizedCall;
 use super::failure_report::StoredCall;
-use super::large_values::write;
-use super::timer::{StoredCallResult, empty_reply, stored_request};
-use super::{
-    CallCompletion, LogEffect, QueuedCall, ShardTask, StateHandle, TaskContext, outcome, scope_writes,
-};
+use super::gate::LogEffect;
+use super::reply::CallCompletion;
+use super::reply::empty_reply;
+use super::timer::{StoredCallResult, stored_request};
+use super::write::{CallChanges, SharedChange};
+use super::{ShardTask, TaskContext};
 use crate::access::{self, AccessError, AuthorizedRun, Identity, Trigger};
-use crate::calls::key_to_shard::shard_of;
+use crate::calls::lookup::shard_of;
 use crate::calls::shared_rows::WAITING_MAX;
 use crate::cluster::state::ShardWriteError;
 use crate::guests;
@@ -33,36 +35,31 @@ use crate::view::Workload;
 type NewMessagesFn<'a> =
     Box<dyn FnOnce(&dyn StateView) -> Result<(Vec<IncomingMessage>, Option<Write>), StateError> + Send + 'a>;
 
-impl ShardTask {
+impl AuthorizedCall<'_> {
     /// Stores the messages that another shard delivers, skipping duplicates (rule 35).
-    pub(super) async fn deliver(
-        &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
-        delivery: &Delivery,
-    ) -> CallCompletion {
-        if delivery.to_shard != self.shard || !all_keys_match_shard(&self.context, workload, delivery).await {
+    pub(super) async fn deliver(&self, delivery: &Delivery) -> CallCompletion {
+        if delivery.to_shard != self.handle.shard
+            || !all_keys_match_shard(self.services, self.workload, delivery).await
+        {
             let message = "these messages now belong to another shard";
-            let problem = Problem::new(Code::Resharding, message).with_epoch(call.permit.epoch());
-            let outcome = outcome::CallOutcome::Failed(problem);
-            return CallCompletion { outcome, wrote: LogEffect::Unchanged, upto: handle.state.last() };
+            return self.fail(Problem::new(Code::Resharding, message));
         }
-        let cluster = self.context.cluster.view();
+        let (cluster, workload) = (self.services.cluster.view(), self.workload);
         let new = move |view: &dyn StateView| {
             inbox::accept_delivery(AllRules, view, delivery, |sent| {
-                !cluster.is_deleted_since((&delivery.from, &workload.name), delivery.origin, sent.known)
+                !cluster.is_deleted_since(&delivery.from, &workload.name, delivery.origin, sent.known)
             })
         };
-        self.enqueue((call, workload, handle), None, Box::new(new), empty_reply()).await
+        self.enqueue(None, Box::new(new), empty_reply()).await
     }
 
     /// Stores a client's call as a message. The reply contains the message's ticket.
     pub(super) async fn send(
-        &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
+        &self,
         request: &GuestRequest,
         idempotent: Option<IdempotentCall>,
     ) -> CallCompletion {
-        let ticket = derive_ticket(call.id);
+        let ticket = derive_ticket(self.call.id);
         let arrived = InboxMessage {
             from: None,
             method: request.method.clone(),
@@ -74,25 +71,23 @@ impl ShardTask {
         let key = request.key.clone();
         let new = move |_: &dyn StateView| Ok((vec![(key, arrived)], None));
         let reply = GuestReply { body: format!("{ticket:016x}").into(), ..empty_reply() };
-        self.enqueue((call, workload, handle), idempotent, Box::new(new), reply).await
+        self.enqueue(idempotent, Box::new(new), reply).await
     }
 
     async fn enqueue(
-        &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
+        &self,
         idempotent: Option<IdempotentCall>,
         new: NewMessagesFn<'_>,
         reply: GuestReply,
     ) -> CallCompletion {
-        let at = (call.permit.epoch(), workload.version);
-        let Some(now) = self.context.time.now() else {
-            let words =
+        let Some(now) = self.services.time.now() else {
+            let reason =
                 "cluster time is unknown until a majority of voters report their clocks: retry shortly";
-            let written = Err(ShardWriteError::Busy(words.into()));
-            return self.complete(workload, written, Ok(Ok(reply)), at, handle.state.last());
+            let written = Err(ShardWriteError::Busy(reason.into()));
+            return self.complete(written, Ok(Ok(reply)));
         };
-        handle.recount_if_near_quota(workload).await;
-        let state_bytes_max = guests::limits(&workload.spec.limits).state_bytes;
+        self.handle.recount_if_near_quota(self.workload).await;
+        let state_bytes_max = guests::limits(&self.workload.spec.limits).state_bytes;
         let changes = CallChanges {
             idempotent,
             shared: Some(Box::new(move |view, shared| {
@@ -105,9 +100,9 @@ impl ShardTask {
                     )));
                 }
                 if !arriving.is_empty() && view.bytes() + bytes as u64 > state_bytes_max {
-                    let words =
+                    let reason =
                         "the workload has reached its state limit on the shard: raise its state_bytes";
-                    return Err(ShardWriteError::Busy(words.into()));
+                    return Err(ShardWriteError::Busy(reason.into()));
                 }
                 let mut writes = shared.track_change(view, inbox::enqueue(view, arriving, now)?)?;
                 writes.extend(mark);
@@ -115,46 +110,69 @@ impl ShardTask {
             })),
             ..CallChanges::default()
         };
-        let written = write(&self.context, call, handle, changes, (at.1, &reply)).await;
-        let written = self.check_not_deleted(call, written);
-        let upto = inbox::confirmation_gate(AllRules, handle.state.last());
-        self.complete_without_guest(workload, written, reply, at, upto)
+        let written = self.write(changes, &reply).await;
+        let written = self.check_not_deleted(written);
+        let completion = self.complete_without_guest(written, reply);
+        CallCompletion { upto: inbox::confirmation_gate(AllRules, completion.upto), ..completion }
     }
 
+    /// Retries or deletes a message.
+    pub(super) async fn change_message(&self, command: MessageCommand) -> CallCompletion {
+        let (key, number) = (self.key(), command.number);
+        let is_missing = |kind| self.handle.view.get(&row(kind, key, number)) == Ok(None);
+        if is_missing(DEAD_LETTER) && is_missing(PENDING) {
+            let message = format!("there is no message {number} for {key:?}");
+            return self.fail(Problem::new(Code::NotFound, message));
+        }
+        let now = self.now_or_zero();
+        let shared: SharedChange<'_> = Box::new(move |view, shared| {
+            Ok(shared.track_change(view, inbox::apply_manual_action(view, key, command, now)?)?)
+        });
+        let changes = CallChanges { shared: Some(shared), ..CallChanges::default() };
+        let written = self.write(changes, &empty_reply()).await;
+        let written = self.check_not_deleted(written);
+        self.complete(written, Ok(Ok(empty_reply())))
+    }
+}
+
+impl ShardTask {
     /// Runs the oldest queued message of a key in the guest, and records the result in the same batch.
     pub(super) async fn run_next_message(
         &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
-        (key, attempt, now): (&str, u32, u64),
+        cx: &AuthorizedCall<'_>,
+        attempt: u32,
+        now: u64,
         view: Arc<dyn StateView>,
     ) -> CallCompletion {
-        let at = (call.permit.epoch(), workload.version);
-        let (number, message) = match inbox::next(AllRules, &*handle.view, key) {
+        let (workload, key) = (cx.workload, cx.key());
+        let (number, message) = match inbox::next(AllRules, &*cx.handle.view, key) {
             Ok(Some(oldest)) => oldest,
             Ok(None) | Err(_) => {
                 let shared: SharedChange<'_> = Box::new(move |view, shared| {
                     Ok(shared.track_change(view, inbox::skip_unreadable(view, key, now)?)?)
                 });
                 let changes = CallChanges { shared: Some(shared), ..CallChanges::default() };
-                let written = write(&self.context, call, handle, changes, (at.1, &empty_reply())).await;
-                return self.complete(workload, written, Ok(Ok(empty_reply())), at, handle.state.last());
+                let written = cx.write(changes, &empty_reply()).await;
+                return cx.complete(written, Ok(Ok(empty_reply())));
             }
         };
         let request = message_request(workload, key, &message);
-        let StoredCallResult { warm, answer, writes } = match self.authorize_message(workload, &message) {
-            Ok(()) => self.run_stored((call, workload, handle), request, view).await,
+        let StoredCallResult { warm, answer, writes } = match self.authorize_message(&cx.run, &message) {
+            Ok(()) => self.run_stored(cx, request, view).await,
             Err(denied) => StoredCallResult { warm: None, answer: Err(denied.into()), writes: Vec::new() },
         };
         let stored = StoredCall { cause: CallCause::Message, method: &message.method, attempt };
-        let Some((run, reason)) = self.classify_attempt((workload, stored), &answer, warm.as_ref()) else {
-            return self.complete(workload, Ok(LogEffect::Unchanged), answer, at, handle.state.last());
+        let Some((run, reason)) = self.classify_attempt(workload, stored, &answer, warm.as_ref()) else {
+            return cx.complete(Ok(LogEffect::Unchanged), answer);
         };
         let mut is_reusable = run == RunOutcome::Done || writes.is_empty();
-        let (message_ref, now) = ((key, number, &message), self.context.time.now().unwrap_or(now));
+        let (queued, now) = (&message, self.context.time.now().unwrap_or(now));
         let changes_for = |run, reason| {
             let shared: SharedChange<'_> = Box::new(move |view, shared| {
-                Ok(shared
-                    .track_change(view, inbox::record_attempt(view, message_ref, (run, reason), now)?)?)
+                Ok(shared.track_change(
+                    view,
+                    inbox::record_attempt(view, key, number, queued, run, reason, now)?,
+                )?)
             });
             CallChanges { shared: Some(shared), is_stored: true, ..CallChanges::default() }
         };
@@ -167,23 +185,23 @@ impl ShardTask {
             changes.writes.extend(scope_writes(workload.spec.state_scope, key, writes));
             changes.idempotent = message.ticket.map(|ticket| IdempotentCall::for_message(key, ticket));
         }
-        let mut written = write(&self.context, call, handle, changes, (at.1, &reply)).await;
-        if let Err(ShardWriteError::TooLarge(words) | ShardWriteError::NoReceiver(words)) = &written {
+        let mut written = cx.write(changes, &reply).await;
+        if let Err(ShardWriteError::TooLarge(reason) | ShardWriteError::NoReceiver(reason)) = &written {
             // The writes or messages cannot be stored, which counts as a failed attempt.
             let reason =
-                self.record_failed_attempt(stored, RunOutcome::Failed, (Code::GuestLimit.name(), words));
+                self.record_failed_attempt(stored, RunOutcome::Failed, Code::GuestLimit.name(), reason);
             let changes = changes_for(RunOutcome::Failed, Some(reason));
-            written = write(&self.context, call, handle, changes, (at.1, &empty_reply())).await;
+            written = cx.write(changes, &empty_reply()).await;
             is_reusable = false;
         }
         if let Some(warm) = warm {
             self.retain_instance(workload, warm, is_reusable && written.is_ok());
         }
-        let written = self.check_not_deleted(call, written);
+        let written = cx.check_not_deleted(written);
         // Report success even if the guest rejected the message, because other messages may be queued behind
         // it.
         let answer = answer.map(|_| Ok(empty_reply()));
-        self.complete(workload, written, answer, at, handle.state.last())
+        cx.complete(written, answer)
     }
 
     /// Checks that the running version accepts this message from its sender.
@@ -195,32 +213,6 @@ impl ShardTask {
             access::RunRequest::new(Arc::clone(workload.version()), Trigger::ClientMessage, &message.method);
         let view = self.context.cluster.view();
         access::check_access(&Identity::Node(self.context.node), run, &view.access).map(drop)
-    }
-
-    /// Retries or deletes a message.
-    pub(super) async fn change_message(
-        &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
-        key: &str,
-        turn: MessageCommand,
-    ) -> CallCompletion {
-        let at = (call.permit.epoch(), workload.version);
-        let number = turn.number;
-        let is_missing = |kind| handle.view.get(&row(kind, key, number)) == Ok(None);
-        if is_missing(DEAD_LETTER) && is_missing(PENDING) {
-            let message = format!("there is no message {number} for {key:?}");
-            let problem = Problem::new(Code::NotFound, message).with_epoch(at.0);
-            let outcome = outcome::CallOutcome::Failed(problem);
-            return CallCompletion { outcome, wrote: LogEffect::Unchanged, upto: handle.state.last() };
-        }
-        let now = self.context.time.now().unwrap_or(0);
-        let shared: SharedChange<'_> = Box::new(move |view, shared| {
-            Ok(shared.track_change(view, inbox::apply_manual_action(view, key, turn, now)?)?)
-        });
-        let changes = CallChanges { shared: Some(shared), ..CallChanges::default() };
-        let written = write(&self.context, call, handle, changes, (at.1, &empty_reply())).await;
-        let written = self.check_not_deleted(call, written);
-        self.complete(workload, written, Ok(Ok(empty_reply())), at, handle.state.last())
     }
 }
 
@@ -244,7 +236,7 @@ fn derive_ticket(request: u128) -> u64 {
 
 /// Builds the guest's request for a message.
 fn message_request(workload: &Workload, key: &str, message: &InboxMessage) -> Request {
-    let mut request = stored_request(workload, key, (&message.method, &message.body), message.sender());
+    let mut request = stored_request(workload, key, &message.method, &message.body, message.sender());
     request.headers.extend(message.headers.iter().cloned());
     request
 }

@@ -1,99 +1,109 @@
 //! A shard task runs the calls of one workload on one shard, one at a time. In shard scope it keeps a warm
 //! instance. In object scope each object has its own task, which borrows an instance for each call.
 //!
-//! | step | modules |
+//! A write passes through [`call`], [`execute`], [`warm_instance`], [`write`](mod@write) and [`reply`], and then
+//! waits at the [`gate`].
+//!
+//! | topic | modules |
 //! |---|---|
-//! | execute by [kind](super::call_kind) | `client_call`, `streamed`, `query`, `timer`, `messages` |
+//! | other kinds of calls with a guest | `streamed`, `query`, `timer`, `messages` |
 //! | calls without a guest | `row_edits`, `erasure`, `expiry`; `closed_sockets` enqueues messages |
-//! | deduplicate | [`earlier_attempts`] |
-//! | run the guest | `warm_instance` or pooled [`instances`]; `caller_headers`, `request_gate` |
-//! | write | `changes`, `large_values`, `message_targets`, then `submit`, under the [`query_lock`] |
-//! | reply | `reply`, `failure_report`, then the [`gate`], which feeds [`commit_latency`] |
+//! | deduplication | [`earlier_attempts`] |
+//! | instances | the pool of [`instances`]; `request_gate` holds back outgoing requests |
+//! | writes | `large_values`, and the [`query_lock`] |
+//! | statistics | `failure_report`, [`commit_latency`] |
 
-pub(crate) mod caller_headers;
-mod changes;
-mod client_call;
+mod call;
 mod closed_sockets;
 pub mod commit_latency;
-mod context;
 pub mod earlier_attempts;
 mod erasure;
+pub(crate) mod execute;
 mod expiry;
 mod failure_report;
 pub mod gate;
 pub mod instances;
 mod large_values;
-mod message_targets;
 mod messages;
 mod query;
 pub mod query_lock;
-mod queued_call;
 mod reply;
 mod request_gate;
 mod row_edits;
 mod streamed;
-mod submit;
 mod timer;
 mod warm_instance;
+mod write;
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use shardloom_cluster::shards::state::PriorOutcome;
-use shardloom_host::StateError;
-use shardloom_objects::object::scope_writes;
-use shardloom_objects::replies::IdempotentCall;
-use shardloom_protocol::call::{Executed, GuestReply};
+use shardloom_control::features;
 use shardloom_protocol::workload::StateScope;
-use shardloom_sharding::ids::{Position, ShardId};
+use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_threads::stages;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio_util::task::TaskTracker;
 
-use self::caller_headers::with_caller_headers;
-use self::changes::CallChanges;
-pub use self::context::TaskContext;
-use self::expiry::expire_for_call;
+use self::call::CallContext;
+pub use self::call::QueuedCall;
+use self::commit_latency::CommitLatency;
 use self::failure_report::FailureContext;
 use self::gate::{GatedReply, LogEffect, OutputGate};
-use self::instances::ObservedState;
-use self::large_values::{remove_chunks, write};
-pub use self::queued_call::QueuedCall;
+use self::instances::InstancePool;
+use self::query_lock::ObjectLocks;
+use self::reply::CallCompletion;
+pub use self::reply::state_deleted_problem;
 pub use self::timer::http_target;
-use self::warm_instance::to_host_request;
 pub use self::warm_instance::{QUERY_TIMEOUT, WarmInstance, call_duration_max};
-use super::attempt::Attempt;
-use super::call_kind::CallKind;
-use super::cancel_handle::CallInput;
-use super::outcome::{self, CallOutcome};
-use super::records::CallRecorder;
+use super::follow_up::FollowUp;
+use super::outcome::CallOutcome;
 use super::records::loads::LoadCounter;
-use super::records::version_counts::{CallTracker, VersionCounters};
+use super::records::version_counts::{CallTracker, VersionCounters, VersionCounts};
+use super::records::{CallRecorder, CallRecords};
+use super::request::{Attempt, CallRequest};
+use super::start_guard::StartGuard;
 use super::state_handles::{StateHandle, StateHandles};
-use crate::access::{OWNER_AUTH_SINCE, RunRequest, check_access};
-use crate::admission::check_rate_limits;
+use crate::admission::KeyLimiter;
+use crate::cluster::ClusterClient;
 use crate::cluster::state::ShardState;
-use crate::cluster::time::TIMERS_SINCE;
+use crate::cluster::time::ClusterTime;
+use crate::guests::GuestRuntime;
 use crate::problem::{Code, Problem};
+use crate::telemetry::metrics::Metrics;
 use crate::view::{View, Workload};
 
 /// The longest that a call waits for this node to learn the cluster time. Unresponsive members must not
 /// prevent it from serving calls.
 const TIME_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The result of a call before it passes the output gate.
-struct CallCompletion {
-    outcome: CallOutcome,
-    wrote: LogEffect,
-    /// The log position that must be committed before the outcome is released.
-    upto: Position,
-}
-
-impl CallCompletion {
-    /// Creates the completion of a call that wrote nothing.
-    fn without_writes(outcome: CallOutcome, upto: Position) -> CallCompletion {
-        CallCompletion { outcome, wrote: LogEffect::Unchanged, upto }
-    }
+/// The services and state shared by all shard tasks of a node.
+pub struct TaskContext {
+    pub cluster: Arc<ClusterClient>,
+    /// This node's ID, as reported to guests.
+    pub node: NodeId,
+    /// The number of shards, as reported to guests.
+    pub shard_count: u32,
+    pub guests: Arc<GuestRuntime>,
+    pub metrics: Arc<Metrics>,
+    pub version_counts: Arc<VersionCounts>,
+    pub records: Arc<CallRecords>,
+    /// The tasks of guests that are streaming a response. Each stops when its caller disconnects.
+    pub streams: TaskTracker,
+    pub commit_latency: Arc<CommitLatency>,
+    /// Decides whether a forwarded attempt may still start.
+    pub start_guard: Arc<StartGuard>,
+    /// The pool of instances for object-scope calls.
+    pub instances: InstancePool<WarmInstance>,
+    /// The locks that order each object's queries and writes.
+    pub object_locks: ObjectLocks,
+    pub follow_up: FollowUp,
+    /// The clock for timers.
+    pub time: Arc<ClusterTime>,
+    /// Call counts for keys that have limits.
+    pub limiter: Arc<KeyLimiter>,
 }
 
 /// A callback that receives the number of calls that a task has finished.
@@ -123,7 +133,8 @@ impl ShardTask {
     pub fn new(
         context: Arc<TaskContext>,
         shard: ShardId,
-        (load, states): (Arc<LoadCounter>, Arc<StateHandles>),
+        load: Arc<LoadCounter>,
+        states: Arc<StateHandles>,
         on_finished: FinishedCallback,
     ) -> ShardTask {
         let gate = OutputGate::new(Arc::clone(&context.commit_latency));
@@ -145,6 +156,8 @@ impl ShardTask {
 
     /// Runs calls until the queue is closed and every result has been released.
     pub async fn run(mut self, mut queue: mpsc::Receiver<QueuedCall>) {
+        // Calls borrow this reference, so that none has to touch the shared reference count.
+        let services = Arc::clone(&self.context);
         let mut open = true;
         while open || !self.gate.is_empty() {
             let finished = tokio::select! {
@@ -155,7 +168,7 @@ impl ShardTask {
                         }
                         // Boxed, because most tasks are idle, and recently freed memory is still in the CPU
                         // cache.
-                        Box::pin(self.process(call)).await
+                        Box::pin(self.process(&services, call)).await
                     }
                     None => {
                         open = false;
@@ -169,7 +182,7 @@ impl ShardTask {
     }
 
     /// Runs one call, and returns the number of calls that finished in the meantime.
-    async fn process(&mut self, call: QueuedCall) -> usize {
+    async fn process(&mut self, services: &TaskContext, call: QueuedCall) -> usize {
         let (busy_permit, mut finished) = self.acquire_busy_permit(&call).await;
         self.load.record_dequeue();
         self.context.metrics.queue_depth.dec();
@@ -177,7 +190,7 @@ impl ShardTask {
             finished += self.wait_until_ready(&call).await;
         }
         if let Some(input) = call.cancel_handle.start() {
-            finished += self.run_call(call, &input).await;
+            finished += self.run_call(services, call, &input).await;
         } else {
             finished += 1;
         }
@@ -215,7 +228,7 @@ impl ShardTask {
                 // The call itself reports any error when it loads the component.
                 drop(guests.handler(&component).await);
             }
-            if view.format_level >= TIMERS_SINCE && time.now().is_none() {
+            if view.format_level >= features::TIMERS && time.now().is_none() {
                 // This happens only in the first milliseconds after startup. Guests need the time to set
                 // timers.
                 let _ = tokio::time::timeout(TIME_WAIT_MAX, time.wait_until_known()).await;
@@ -225,7 +238,7 @@ impl ShardTask {
     }
 
     /// Runs a call that can no longer be cancelled, and returns the number of calls that finished.
-    async fn run_call(&mut self, call: QueuedCall, input: &CallInput) -> usize {
+    async fn run_call(&mut self, services: &TaskContext, call: QueuedCall, input: &CallRequest) -> usize {
         let _ = call.request.set(Arc::clone(&input.request));
         let is_served = call.permit.may_reply();
         // Take the view after checking the lease, because an older view may have outdated permissions.
@@ -262,12 +275,12 @@ impl ShardTask {
         }
         let recorder = CallRecorder::new(&self.context.records, &workload, &input.request, &input.kind);
         let mut tracker = self.track_call(&workload, recorder);
+        let cx = CallContext { services, call: &call, input, workload: &workload, handle: &handle };
         let mut gate = std::mem::take(&mut self.gate);
         let (CallCompletion { outcome, wrote, upto }, mut released) =
-            gate.release_while(pin!(self.execute(&call, input, &workload, (&view, &handle)))).await;
+            gate.release_while(pin!(self.execute(&cx, &view))).await;
         if matches!(wrote, LogEffect::Appended) && !call.is_enqueue && handle.may_have_erasures() {
-            let mut steps =
-                Box::pin(erasure::try_finish(&self.context, (&call, &handle), &input.request.key));
+            let mut steps = Box::pin(erasure::try_finish(&cx));
             let (is_erased, finished) = gate.release_while(steps.as_mut()).await;
             released += finished;
             if is_erased {
@@ -282,10 +295,12 @@ impl ShardTask {
             self.return_instance(&workload, &handle, upto);
         }
         let since = Instant::now();
-        tracker.failure = self.take_failure_report((&workload, input), &outcome, since >= call.deadline);
+        tracker.failure = self.take_failure_report(&workload, input, &outcome, since >= call.deadline);
         tracker.recorder.record_phases(
-            (call.queued_at, tracker.started_at),
-            (call.guest_finished_at.get().copied(), since),
+            call.queued_at,
+            tracker.started_at,
+            call.guest_finished_at.get().copied(),
+            since,
         );
         let gated =
             GatedReply { permit: call.permit, outcome, reply: call.reply, wrote, upto, tracker, since };
@@ -345,7 +360,7 @@ impl ShardTask {
         if let Some(handle) = self.handle.as_ref().filter(|handle| handle.is_current(epoch, name, view)) {
             return Ok((Arc::clone(handle), 0));
         }
-        let handle = self.states.open(&self.context.cluster, (self.shard, epoch), name, view);
+        let handle = self.states.open(&self.context.cluster, self.shard, epoch, name, view);
         let handle = handle.filter(|handle| handle.epoch == epoch).ok_or(CallOutcome::NotRun)?;
         // Replies that await their commit in this epoch use the same log, even if the state was deleted.
         let is_new = self.handle.as_ref().is_none_or(|before| before.epoch != epoch);
@@ -353,161 +368,4 @@ impl ShardTask {
         self.handle = Some(Arc::clone(&handle));
         Ok((handle, lost))
     }
-
-    /// Executes one call against the open state. `cluster_view` is the view from when the call started.
-    async fn execute(
-        &mut self,
-        call: &QueuedCall,
-        input: &CallInput,
-        workload: &Arc<Workload>,
-        (cluster_view, handle): (&View, &StateHandle),
-    ) -> CallCompletion {
-        let nothing = CallCompletion::without_writes;
-        let state = &*handle.state;
-        let run =
-            RunRequest::new(Arc::clone(workload), input.kind.trigger(&input.request), input.request.target());
-        let authorized = check_access(&input.identity, run, &cluster_view.access);
-        let request = match &authorized {
-            Ok(authorized) => with_caller_headers(&input.request, authorized, &cluster_view.access),
-            Err(_) => Arc::clone(&input.request),
-        };
-        // If authorization failed, the request still names the caller that another node assumed, who may have
-        // stored replies here.
-        let idempotent = IdempotentCall::from_request(&request, cluster_view.format_level.0)
-            .filter(|_| authorized.is_ok() && call.query.is_none());
-        let idempotent = match input.kind {
-            CallKind::Send => idempotent.map(IdempotentCall::deferred),
-            _ => idempotent,
-        };
-        if call.attempt == Attempt::Repeated {
-            let at = (call.permit.epoch(), workload.version);
-            match earlier_attempts::find_outcome(state, call.id, (&*handle.view, idempotent.as_ref()), at) {
-                Ok(None) => {}
-                Ok(Some((outcome, upto))) => {
-                    return CallCompletion { outcome, wrote: LogEffect::Appended, upto };
-                }
-                // The shard's next owner can determine the outcome.
-                Err(_) => return nothing(CallOutcome::NotRun, Position(0)),
-            }
-        }
-        if is_deleted(call, cluster_view) {
-            return nothing(
-                CallOutcome::Failed(state_deleted_problem(&workload.name).with_epoch(call.permit.epoch())),
-                state.last(),
-            );
-        }
-        if let Some(idempotency) = &idempotent {
-            // An earlier owner may have left the reply of an erased object.
-            if !call.is_enqueue && handle.may_have_erasures() {
-                Box::pin(erasure::try_finish(&self.context, (call, handle), &input.request.key)).await;
-            }
-            match idempotency.look_up(&*handle.view).map(|known| outcome::replay(known, call.permit.epoch()))
-            {
-                Ok(None) => {}
-                // The call that stored the reply may not have committed yet.
-                Ok(Some(outcome)) => return nothing(outcome, state.last()),
-                Err(error) => return nothing(read_failure(error, call), state.last()),
-            }
-        }
-        // An attempt that was already executed got its reply above, even if its caller has since lost access.
-        let authorized = match authorized {
-            Ok(authorized) => authorized,
-            Err(denied) => {
-                let problem = Problem::from(denied).with_epoch(call.permit.epoch());
-                return nothing(CallOutcome::Failed(problem), Position(0));
-            }
-        };
-        if input.kind.is_rate_limited()
-            && cluster_view.format_level >= OWNER_AUTH_SINCE
-            && let Err(problem) = check_rate_limits(&self.context.limiter, &authorized, &request.key)
-        {
-            return nothing(CallOutcome::Failed(problem.with_epoch(call.permit.epoch())), Position(0));
-        }
-        // Rare paths are boxed to keep the future of every call small.
-        if let Some(query_guard) = &call.query {
-            return Box::pin(self.run_query(
-                (call, &authorized, handle),
-                (input, &request),
-                &query_guard.object,
-            ))
-            .await;
-        }
-        if let Ok(parts) = handle.take_orphaned_chunks()
-            && !parts.is_empty()
-        {
-            Box::pin(remove_chunks(&self.context, call, handle, &parts)).await;
-        }
-        let (mut gone_until, mut _running) = (None, None);
-        if !call.is_enqueue && handle.may_need_cleanup().unwrap_or(true) {
-            let cleared = async {
-                erasure::finish(&self.context, (call, handle), &input.request.key).await?;
-                expire_for_call(&self.context, (call, workload, handle), input).await
-            };
-            match Box::pin(cleared).await {
-                Ok((until, running)) => (gone_until, _running) = (until, Some(running)),
-                Err(error) => {
-                    let at = (call.permit.epoch(), workload.version);
-                    return self.complete(
-                        workload,
-                        Err(error),
-                        Ok(Ok(timer::empty_reply())),
-                        at,
-                        state.last(),
-                    );
-                }
-            }
-        }
-        let view = handle.view_for_key(workload.spec.state_scope, &input.request.key, gone_until);
-        // Keep the guest's quota reservation until its writes are logged.
-        let _reserved = Arc::clone(&view);
-        match &input.kind {
-            CallKind::Call | CallKind::Socket(_) | CallKind::Query(_) => {}
-            CallKind::SocketsClosed(ends) => {
-                return Box::pin(self.handle_closed_sockets((call, &authorized, handle), ends)).await;
-            }
-            CallKind::EditRows(changes) => {
-                return Box::pin(self.edit_rows((call, &authorized, handle), &input.request.key, changes))
-                    .await;
-            }
-            CallKind::Replace(rows) => {
-                return Box::pin(self.replace((call, &authorized, handle), &input.request.key, rows)).await;
-            }
-            CallKind::Erase => {
-                return Box::pin(self.erase((call, &authorized, handle), &input.request.key)).await;
-            }
-            CallKind::Timer(turn) => {
-                let call_context = (call, &authorized, &*input.request.key);
-                return Box::pin(self.handle_timer(call_context, turn, (handle, view))).await;
-            }
-            CallKind::Message(turn) => {
-                let call_context = (call, &authorized, handle);
-                return Box::pin(self.change_message(call_context, &input.request.key, **turn)).await;
-            }
-            CallKind::Deliver(delivery) => {
-                return Box::pin(self.deliver((call, &authorized, handle), delivery)).await;
-            }
-            CallKind::Send => {
-                return Box::pin(self.send((call, &authorized, handle), &request, idempotent)).await;
-            }
-        }
-        self.run_guest((call, &authorized, handle), (input, &request), view, idempotent).await
-    }
-}
-
-/// Returns whether the workload's state was deleted after the call was received.
-fn is_deleted(call: &QueuedCall, view: &View) -> bool {
-    view.erasures.last(&call.workload.name) > call.workload.activation
-}
-
-/// Returns the error for a call whose workload and state are gone, even if the name was deployed again.
-pub fn state_deleted_problem(name: &str) -> Problem {
-    let detail =
-        format!("the state of {name} was deleted, restored or converted while the call was in flight");
-    Problem::new(Code::UnknownWorkload, detail)
-}
-
-/// Returns the outcome for a call whose state could not be read.
-fn read_failure(error: StateError, call: &QueuedCall) -> CallOutcome {
-    let problem = Problem::new(Code::Internal, error.to_string()).executed(Executed::No);
-    CallOutcome::Failed(problem.with_epoch(call.permit.epoch()))
 }

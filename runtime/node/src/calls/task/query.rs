@@ -13,20 +13,24 @@ use shardloom_objects::queries::{QUERY_REPLY_BYTES_MAX, reply_gate, sender};
 use shardloom_objects::timers::with_index;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
 use shardloom_protocol::live::{CURSOR_HEADER, EventId, FEED_HEADER, ObjectName, QuerySource};
+use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{NodeId, Position};
 use shardloom_sharding::protocol::rules::AllRules;
 
-use super::changes::event_nonce;
+use super::ShardTask;
+use super::call::AuthorizedCall;
 use super::expiry::expire_for_query;
+use super::gate::LogEffect;
 use super::query_lock::ObjectLock;
-use super::submit::{WriteOrder, submit};
+use super::reply::CallCompletion;
+use super::reply::empty_reply;
 use super::timer::FROM_HEADER;
 use super::warm_instance::{GuestRun, to_host_request};
-use super::{
-    CallCompletion, CallInput, CallKind, CallOutcome, LogEffect, QueuedCall, ShardTask, StateHandle,
-    StateScope,
-};
-use crate::access::AuthorizedRun;
+use super::write::WriteOrder;
+use super::write::event_nonce;
+use crate::calls::outcome::CallOutcome;
+use crate::calls::request::{CallKind, CallRequest};
+use crate::calls::state_handles::StateHandle;
 use crate::cluster::state::{ShardWriteError, to_changes};
 use crate::view::Workload;
 
@@ -42,97 +46,88 @@ impl ShardTask {
     /// Runs a query in the guest.
     pub(super) async fn run_query(
         &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
-        (input, request): (&CallInput, &GuestRequest),
+        cx: &AuthorizedCall<'_>,
+        request: &GuestRequest,
         object: &ObjectLock,
     ) -> CallCompletion {
-        let at = (call.permit.epoch(), workload.version);
+        let (workload, input) = (cx.workload, cx.input);
         let query = match &input.kind {
             CallKind::Query(query) => query,
             _ => &QuerySource::Client,
         };
-        let failed = |task: &Self, error| {
-            task.complete(workload, Err(error), Ok(Ok(super::timer::empty_reply())), at, handle.state.last())
-        };
-        if let Err(error) = expire_for_query(&self.context, (call, workload, handle), input, object).await {
-            return failed(self, error);
+        let failed = |error| cx.complete(Err(error), Ok(Ok(empty_reply())));
+        if let Err(error) = expire_for_query(cx, object).await {
+            return failed(error);
         }
-        let warm = match self.acquire_instance(workload, handle).await {
+        let warm = match self.acquire_instance(&cx.run, cx.handle).await {
             Ok(warm) => warm,
-            Err(problem) => {
-                return CallCompletion::without_writes(
-                    CallOutcome::Failed(problem.with_epoch(at.0)),
-                    handle.state.last(),
-                );
-            }
+            Err(problem) => return cx.fail(problem),
         };
         let _read_guard = object.read().await;
-        let view = match query_view(handle, workload.spec.state_scope, &request.key) {
+        let view = match query_view(cx.handle, workload.spec.state_scope, &request.key) {
             Ok(view) => view,
-            Err(error) => return failed(self, error.into()),
+            Err(error) => return failed(error.into()),
         };
         let mut guest_request = to_host_request(request);
         let from = sender(query);
         guest_request.purpose =
             if from.is_some() { InvocationKind::ObjectQuery } else { InvocationKind::ClientQuery };
         guest_request.headers.extend(from.map(|from| (FROM_HEADER.to_owned(), from)));
-        let ran = self.invoke((call, workload, handle), warm, guest_request, view).await;
+        let ran = self.invoke(cx, warm, guest_request, view).await;
         let Some(GuestRun { warm, mut answer, writes }) = ran else {
             return CallCompletion::without_writes(CallOutcome::NotRun, Position(0));
         };
-        let _ = call.guest_finished_at.set(std::time::Instant::now());
+        let _ = cx.call.guest_finished_at.set(std::time::Instant::now());
         let checked = match &mut answer {
             Ok(Ok(reply)) => match (check_reply(input, reply, !writes.is_empty()), query) {
                 (Ok(()), QuerySource::Follower { node, after, .. })
                     if reply.header(FEED_HEADER).is_some() =>
                 {
-                    self.assign_cursor((call, handle, object), (*node, *after), reply).await
+                    cx.assign_cursor(object, *node, *after, reply).await
                 }
                 (checked, _) => checked,
             },
             _ => Ok(()),
         };
-        let written = self.check_not_deleted(call, checked.map(|()| LogEffect::Unchanged));
+        let written = cx.check_not_deleted(checked.map(|()| LogEffect::Unchanged));
         // In shard scope the instance is not reused: it may cache rows, and would not see what calls write.
         if workload.spec.state_scope == StateScope::Object {
             self.retain_instance(workload, warm, written.is_ok() && writes.is_empty());
         }
-        self.complete(workload, written, answer, at, reply_gate(AllRules, handle.state.last()))
+        let completion = cx.complete(written, answer);
+        CallCompletion { upto: reply_gate(AllRules, completion.upto), ..completion }
     }
+}
 
+impl AuthorizedCall<'_> {
     /// Adds the subscriber's cursor to the reply. The first subscriber creates the feed.
     async fn assign_cursor(
-        &mut self,
-        (call, handle, object): (&QueuedCall, &StateHandle, &ObjectLock),
-        (node, after): (NodeId, Option<EventId>),
+        &self,
+        object: &ObjectLock,
+        node: NodeId,
+        after: Option<EventId>,
         reply: &mut GuestReply,
     ) -> Result<(), ShardWriteError> {
-        let (key, view) = (call.key(), &*handle.view);
+        let (key, view) = (self.key(), &*self.handle.view);
         let _head_guard = object.lock_feed_head().await;
         let head = match feed::head(view, key)? {
             Some(head) => head,
-            None if handle.state.bytes(&handle.namespace) > feed_quota(&call.workload) => {
+            None if self.handle.state.bytes(&self.handle.namespace) > feed_quota(&self.call.workload) => {
                 return Err(ShardWriteError::Busy(
                     "too many objects on this shard have feeds: raise the workload's state_bytes".into(),
                 ));
             }
             None => {
-                let (head, writes) =
-                    feed::create(AllRules, key, event_nonce(), self.context.time.now().unwrap_or(0))?;
-                submit(
-                    (&self.context, call, handle),
-                    to_changes(with_index(view, writes)?),
-                    None,
-                    WriteOrder::Any,
-                )
-                .await?;
+                let (head, writes) = feed::create(AllRules, key, event_nonce(), self.now_or_zero())?;
+                self.submit(to_changes(with_index(view, writes)?), None, WriteOrder::Any).await?;
                 head
             }
         };
-        self.context
+        self.services
+            .follow_up
             .subscriptions
-            .subscribe(ObjectName { workload: call.workload.name.clone(), key: key.to_owned() }, node);
-        let cursor = feed::resume_cursor(AllRules, view, (key, head), after)?;
+            .subscribe(ObjectName { workload: self.call.workload.name.clone(), key: key.to_owned() }, node);
+        let cursor = feed::resume_cursor(AllRules, view, key, head, after)?;
         reply.headers.retain(|(name, _)| !name.eq_ignore_ascii_case(CURSOR_HEADER));
         reply.headers.push((CURSOR_HEADER.to_owned(), cursor.to_string()));
         Ok(())
@@ -145,12 +140,12 @@ fn query_view(handle: &StateHandle, scope: StateScope, key: &str) -> Result<Arc<
         return Ok(Arc::new(MemoryState::default()));
     }
     let object = if scope == StateScope::Object { key } else { "" };
-    let gone = if handle.may_expire()? { ExpiryWatermark::read(&*handle.view, object)? } else { None };
-    Ok(handle.view_for_key(scope, key, gone.map(|gone| gone.until)))
+    let watermark = if handle.may_expire()? { ExpiryWatermark::read(&*handle.view, object)? } else { None };
+    Ok(handle.view_for_key(scope, key, watermark.map(|watermark| watermark.until)))
 }
 
 /// Checks that a query wrote nothing and that its reply fits the limits.
-fn check_reply(input: &CallInput, reply: &GuestReply, has_written: bool) -> Result<(), ShardWriteError> {
+fn check_reply(input: &CallRequest, reply: &GuestReply, has_written: bool) -> Result<(), ShardWriteError> {
     let (method, bytes) = (&input.request.method, reply.body.len());
     let message = match &input.kind {
         CallKind::Call if has_written => read_only_message(method),

@@ -6,8 +6,9 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::tasks::TaskName;
@@ -89,7 +90,7 @@ impl ObjectLocks {
             StateScope::Object => key.to_owned(),
             StateScope::Shard => shard.to_string(),
         };
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.locks.lock();
         // Drop unused entries before the map grows.
         if locks.len() == locks.capacity() {
             locks.retain(|_, object| object.strong_count() > 0);

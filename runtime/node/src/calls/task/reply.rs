@@ -2,30 +2,45 @@
 
 use std::time::Duration;
 
-use shardloom_protocol::call::{Executed, GuestFailure, GuestReply, ReplySource};
-use shardloom_sharding::ids::{Epoch, Position};
+use bytes::Bytes;
+use shardloom_host::StateError;
+use shardloom_protocol::call::{Executed, GuestReply, ReplySource};
+use shardloom_sharding::ids::Position;
 
-use super::{
-    CallCompletion, CallOutcome, LogEffect, QueuedCall, ShardTask, is_deleted, state_deleted_problem,
-};
+use super::call::CallContext;
+use super::gate::LogEffect;
+use super::warm_instance::GuestResult;
+use crate::calls::outcome::CallOutcome;
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
-use crate::view::Workload;
 
 /// How long after the owner's disk fills up calls wait for the shard to move, if another node has space.
 const FULL_MOVE_WAIT: Duration = Duration::from_secs(5);
 
-impl ShardTask {
-    /// Builds the completion of a call that has run.
+/// The result of a call before it passes the output gate.
+pub(super) struct CallCompletion {
+    pub(super) outcome: CallOutcome,
+    pub(super) wrote: LogEffect,
+    /// The log position that must be committed before the outcome is released.
+    pub(super) upto: Position,
+}
+
+impl CallCompletion {
+    /// Creates the completion of a call that wrote nothing.
+    pub(super) fn without_writes(outcome: CallOutcome, upto: Position) -> CallCompletion {
+        CallCompletion { outcome, wrote: LogEffect::Unchanged, upto }
+    }
+}
+
+impl CallContext<'_> {
+    /// Completes a call that has run. Its outcome waits for everything that the shard has logged so far.
     pub(super) fn complete(
         &self,
-        workload: &Workload,
         written: Result<LogEffect, ShardWriteError>,
-        answer: Result<Result<GuestReply, GuestFailure>, Problem>,
-        (epoch, version): (Epoch, u64),
-        upto: Position,
+        answer: GuestResult,
     ) -> CallCompletion {
-        let nothing = |outcome, upto| CallCompletion { outcome, wrote: LogEffect::Unchanged, upto };
+        let (workload, epoch, upto) = (self.workload, self.epoch(), self.handle.state.last());
+        let (version, nothing) = (workload.version, CallCompletion::without_writes);
         match (written, answer) {
             (Ok(wrote), Ok(answer)) => CallCompletion {
                 outcome: CallOutcome::Ran { epoch, version, given: ReplySource::Now, answer },
@@ -62,40 +77,63 @@ impl ShardTask {
         }
     }
 
-    /// Builds the completion of a write that ran no guest. If the write is too large, the request is at
-    /// fault.
+    /// Completes a write that ran no guest. If the write is too large, the request is at fault.
     pub(super) fn complete_without_guest(
         &self,
-        workload: &Workload,
         written: Result<LogEffect, ShardWriteError>,
         reply: GuestReply,
-        at: (Epoch, u64),
-        upto: Position,
     ) -> CallCompletion {
-        let Err(ShardWriteError::TooLarge(reason)) = written else {
-            return self.complete(workload, written, Ok(Ok(reply)), at, upto);
-        };
-        let problem = Problem::new(Code::BodyTooLarge, format!("the request cannot be stored: {reason}"));
-        CallCompletion {
-            outcome: CallOutcome::Failed(problem.with_epoch(at.0)),
-            wrote: LogEffect::Unchanged,
-            upto,
+        match written {
+            Err(ShardWriteError::TooLarge(reason)) => {
+                self.fail(Problem::new(Code::BodyTooLarge, format!("the request cannot be stored: {reason}")))
+            }
+            written => self.complete(written, Ok(Ok(reply))),
         }
+    }
+
+    /// Fails a call that wrote nothing. The failure may depend on the state, so it waits for the commit.
+    pub(super) fn fail(&self, problem: Problem) -> CallCompletion {
+        CallCompletion { upto: self.handle.state.last(), ..self.reject(problem) }
+    }
+
+    /// Fails a call for a reason that does not depend on the state, without waiting for the commit.
+    pub(super) fn reject(&self, problem: Problem) -> CallCompletion {
+        CallCompletion::without_writes(CallOutcome::Failed(problem.with_epoch(self.epoch())), Position(0))
+    }
+
+    /// Fails a call whose state could not be read.
+    pub(super) fn read_failure(&self, error: StateError) -> CallCompletion {
+        self.fail(Problem::new(Code::Internal, error.to_string()).executed(Executed::No))
     }
 
     /// Returns whether the shard is about to move to a node with free space. A late reply is better than a
     /// rejection.
     fn is_moving(&self, full_for: Duration) -> bool {
-        full_for < FULL_MOVE_WAIT && self.context.cluster.view().has_space_elsewhere()
+        full_for < FULL_MOVE_WAIT && self.services.cluster.view().has_space_elsewhere()
     }
 
     /// Returns `written`, or an error if the workload's state was deleted after the call was received. The
     /// guest may then have read partial state, and its writes are unreachable.
     pub(super) fn check_not_deleted(
         &self,
-        call: &QueuedCall,
         written: Result<LogEffect, ShardWriteError>,
     ) -> Result<LogEffect, ShardWriteError> {
-        if is_deleted(call, &self.context.cluster.view()) { Err(ShardWriteError::Deleted) } else { written }
+        if self.call.is_deleted(&self.services.cluster.view()) {
+            Err(ShardWriteError::Deleted)
+        } else {
+            written
+        }
     }
+}
+
+/// Returns the error for a call whose workload and state are gone, even if the name was deployed again.
+pub fn state_deleted_problem(name: &str) -> Problem {
+    let detail =
+        format!("the state of {name} was deleted, restored or converted while the call was in flight");
+    Problem::new(Code::UnknownWorkload, detail)
+}
+
+/// Returns the reply for a call that ran no guest.
+pub(super) fn empty_reply() -> GuestReply {
+    GuestReply { status: 200, headers: Vec::new(), body: Bytes::new() }
 }

@@ -3,10 +3,11 @@
 //! A request cannot be undone, so it waits until the writes that its call can read are committed. The guest
 //! itself does not wait: calls that send nothing still run ahead of the quorum.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_host::{OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse, OutgoingTimeouts};
 use shardloom_sharding::ids::Position;
 use tokio::sync::watch;
@@ -30,7 +31,7 @@ impl RequestGate {
     }
 
     fn barrier(&self) -> MutexGuard<'_, Option<Barrier>> {
-        self.barrier.lock().unwrap_or_else(PoisonError::into_inner)
+        self.barrier.lock()
     }
 
     /// Makes later requests wait until `committed` reaches `position`. They fail if the epoch ends first.

@@ -6,107 +6,82 @@ use bytes::Bytes;
 use shardloom_host::{StateView, Write};
 use shardloom_objects::extract::{is_shared, replace_shared, replace_state};
 use shardloom_objects::feed;
+use shardloom_objects::object::scope_writes;
+use shardloom_protocol::call::GuestReply;
 use shardloom_protocol::objects::RowChanges;
+use shardloom_protocol::workload::StateScope;
 
-use super::changes::{CallChanges, SharedChange};
+use super::call::AuthorizedCall;
 use super::erasure::reply_writes;
-use super::large_values::write;
-use super::timer::empty_reply;
-use super::{
-    CallCompletion, CallOutcome, GuestReply, LogEffect, QueuedCall, ShardTask, StateHandle, StateScope,
-    scope_writes,
-};
-use crate::access::AuthorizedRun;
+use super::gate::LogEffect;
+use super::reply::CallCompletion;
+use super::reply::empty_reply;
+use super::write::{CallChanges, SharedChange};
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 
-impl ShardTask {
+impl AuthorizedCall<'_> {
     /// Edits an object's rows. The edit is queued and logged like a call, but runs no guest.
-    pub(super) async fn edit_rows(
-        &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
-        key: &str,
-        changes: &RowChanges,
-    ) -> CallCompletion {
-        let writes = scope_writes(StateScope::Object, key, to_writes(changes));
-        let is_noop = |write: &&Write| write.value.is_none() && handle.view.get(&write.key) == Ok(None);
+    pub(super) async fn edit_rows(&self, changes: &RowChanges) -> CallCompletion {
+        let writes = scope_writes(StateScope::Object, self.key(), to_writes(changes));
+        let is_noop = |write: &&Write| write.value.is_none() && self.handle.view.get(&write.key) == Ok(None);
         let count = writes.len() - writes.iter().filter(is_noop).count();
-        self.write_edit((call, workload, handle), Ok(writes), None, count).await
+        self.write_edit(Ok(writes), None, count).await
     }
 
     /// Replaces an object's state with the rows of an [extract](shardloom_objects::extract), in one batch.
-    pub(super) async fn replace(
-        &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
-        key: &str,
-        rows: &RowChanges,
-    ) -> CallCompletion {
+    pub(super) async fn replace(&self, rows: &RowChanges) -> CallCompletion {
+        let key = self.key();
         let too_many = "the object has too many rows to replace at once: restore its workload into another \
             cluster, and copy the object from there";
         let (shared, own): (Vec<Write>, Vec<Write>) =
             to_writes(rows).into_iter().partition(|row| is_shared(&row.key));
         let shared: BTreeMap<Bytes, Bytes> =
             shared.into_iter().filter_map(|row| Some((row.key, row.value?))).collect();
-        let writes = replace_state(&*handle.view, key, own).map_err(ShardWriteError::from);
+        let writes = replace_state(&*self.handle.view, key, own).map_err(ShardWriteError::from);
         let writes =
             writes.and_then(|writes| writes.ok_or_else(|| ShardWriteError::TooLarge(too_many.into())));
-        let (now, mut growth) = (self.context.time.now().unwrap_or(0), 0);
+        let (now, mut growth) = (self.now_or_zero(), 0);
         let change: SharedChange<'_> = Box::new(|view, counts| {
             let changed = replace_shared(view, key, &shared, now)?;
             let changed = changed.ok_or_else(|| ShardWriteError::TooLarge(too_many.into()))?;
-            growth = handle.view.unmetered_growth(&reply_writes(&changed.writes))?;
+            growth = self.handle.view.unmetered_growth(&reply_writes(&changed.writes))?;
             Ok(counts.track_change(view, changed)?)
         });
         let change = Some(change).filter(|_| !shared.is_empty());
-        let completion = self.write_edit((call, workload, handle), writes, change, rows.len()).await;
+        let completion = self.write_edit(writes, change, rows.len()).await;
         if matches!(completion.wrote, LogEffect::Appended) {
-            handle.view.add_unmetered(growth);
+            self.handle.view.add_unmetered(growth);
         }
         completion
     }
 
     async fn write_edit(
-        &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
+        &self,
         writes: Result<Vec<Write>, ShardWriteError>,
         shared: Option<SharedChange<'_>>,
         count: usize,
     ) -> CallCompletion {
-        if let Some(rejection) = self.reject_shard_scope(call, workload, handle) {
+        if let Some(rejection) = self.reject_shard_scope() {
             return rejection;
         }
-        let at = (call.permit.epoch(), workload.version);
         let reply = GuestReply { body: count.to_string().into(), ..empty_reply() };
         let written = match writes {
             Ok(mut writes) => {
                 writes.push(feed::staged_removal());
-                write(
-                    &self.context,
-                    call,
-                    handle,
-                    CallChanges { writes, shared, ..CallChanges::default() },
-                    (at.1, &reply),
-                )
-                .await
+                self.write(CallChanges { writes, shared, ..CallChanges::default() }, &reply).await
             }
             Err(error) => Err(error),
         };
-        let written = self.check_not_deleted(call, written);
-        self.complete_without_guest(workload, written, reply, at, handle.state.last())
+        let written = self.check_not_deleted(written);
+        self.complete_without_guest(written, reply)
     }
 
     /// Returns a rejection if the workload uses shard scope, and so has no objects.
-    pub(super) fn reject_shard_scope(
-        &self,
-        call: &QueuedCall,
-        workload: &AuthorizedRun,
-        handle: &StateHandle,
-    ) -> Option<CallCompletion> {
-        (workload.spec.state_scope == StateScope::Shard).then(|| {
-            let message = format!("{} uses shard scope, so it has no objects", workload.name);
-            let outcome =
-                CallOutcome::Failed(Problem::new(Code::Refused, message).with_epoch(call.permit.epoch()));
-            CallCompletion { outcome, wrote: LogEffect::Unchanged, upto: handle.state.last() }
+    pub(super) fn reject_shard_scope(&self) -> Option<CallCompletion> {
+        (self.workload.spec.state_scope == StateScope::Shard).then(|| {
+            let message = format!("{} uses shard scope, so it has no objects", self.workload.name);
+            self.fail(Problem::new(Code::Refused, message))
         })
     }
 }

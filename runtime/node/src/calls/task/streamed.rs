@@ -11,15 +11,17 @@ use shardloom_protocol::call::GuestRequest;
 use shardloom_threads::run_on_call_threads;
 use tokio::sync::oneshot;
 
+use super::ShardTask;
+use super::call::AuthorizedCall;
 use super::failure_report::format_diagnostics;
-use super::{
-    CallChanges, CallCompletion, LogEffect, QueuedCall, ShardTask, StateHandle, VersionCounters,
-    WarmInstance, call_duration_max, outcome, to_host_request, write,
-};
-use crate::access::AuthorizedRun;
+use super::gate::LogEffect;
+use super::reply::CallCompletion;
+use super::warm_instance::{WarmInstance, call_duration_max, to_host_request};
+use super::write::CallChanges;
+use crate::calls::outcome;
 use crate::calls::records::CallRecords;
 use crate::calls::records::failures::{FailureReport, request_failure};
-use crate::calls::records::version_counts::HTTP_ERRORS_FROM;
+use crate::calls::records::version_counts::{HTTP_ERRORS_FROM, VersionCounters};
 use crate::problem::Code;
 
 /// A guest that is streaming its bodies.
@@ -35,16 +37,17 @@ impl ShardTask {
     /// Runs a call until it returns the response head. The guest stops when its caller disconnects.
     pub(super) async fn stream(
         &mut self,
-        (call, request, workload): (&QueuedCall, &GuestRequest, &AuthorizedRun),
+        cx: &AuthorizedCall<'_>,
+        request: &GuestRequest,
         warm: WarmInstance,
         streams: BodyStreams,
-        (handle, view): (&StateHandle, Arc<dyn StateView>),
+        view: Arc<dyn StateView>,
     ) -> CallCompletion {
-        let (epoch, version) = (warm.epoch, warm.edition.version);
+        let workload = cx.workload;
         let started = Instant::now();
-        let until = call.deadline.min(started + call_duration_max(workload));
+        let until = cx.call.deadline.min(started + call_duration_max(workload));
         let last_output = warm.instance.error_tail();
-        warm.gate_requests(handle);
+        warm.gate_requests(cx.handle);
         let guest = StreamingGuest {
             warm,
             records: Arc::clone(&self.context.records),
@@ -52,7 +55,7 @@ impl ShardTask {
                 workload: workload.name.clone(),
                 shard: self.shard,
                 failure: Failure {
-                    version: Some(version),
+                    version: Some(workload.version),
                     ..request_failure(request, Code::NoResponse.name())
                 },
                 reason: String::new(),
@@ -79,12 +82,12 @@ impl ShardTask {
             Ok(Ok(head)) if !writes.is_empty() && !request.is_preflight() => {
                 let writes = scope_writes(workload.spec.state_scope, &request.key, writes);
                 let changes = CallChanges { writes, ..CallChanges::default() };
-                write(&self.context, call, handle, changes, (version, head)).await
+                cx.write(changes, head).await
             }
             _ => Ok(LogEffect::Unchanged),
         };
-        let written = self.check_not_deleted(call, written);
-        self.complete(workload, written, answer, (epoch, version), handle.state.last())
+        let written = cx.check_not_deleted(written);
+        cx.complete(written, answer)
     }
 }
 

@@ -3,27 +3,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use shardloom_api::location::CallCause;
 use shardloom_host::{HttpTarget, InvocationKind, Request, StateView, Write};
 use shardloom_objects::expiry_index::reschedule_sweep;
 use shardloom_objects::feed::{self, SubscriberPresence};
+use shardloom_objects::object::scope_writes;
 use shardloom_objects::timers::{ERASING, EXPIRING, FEED_CLEANUP, MESSAGES, Timer, TimerName};
-use shardloom_protocol::call::{GuestFailure, GuestReply, ReplySource};
+use shardloom_protocol::call::GuestFailure;
 use shardloom_protocol::live::ObjectName;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
 use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::{RunOutcome, order_writes};
 
-use super::changes::CallChanges;
+use super::ShardTask;
+use super::call::{AuthorizedCall, CallContext};
 use super::failure_report::{StoredCall, describe_failure};
-use super::large_values::write;
+use super::gate::LogEffect;
+use super::reply::{CallCompletion, empty_reply};
 use super::warm_instance::{GuestResult, GuestRun, WarmInstance};
-use super::{
-    CallCompletion, LogEffect, QueuedCall, ShardTask, StateHandle, TaskContext, outcome, read_failure,
-    scope_writes,
-};
-use crate::access::AuthorizedRun;
+use super::write::CallChanges;
+use crate::calls::outcome::CallOutcome;
 use crate::calls::records::version_counts::HTTP_ERRORS_FROM;
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
@@ -40,104 +39,70 @@ impl ShardTask {
     /// Applies an action to a timer of the call's key.
     pub(super) async fn handle_timer(
         &mut self,
-        (call, workload, key): (&QueuedCall, &AuthorizedRun, &str),
-        turn: &TimerCommand,
-        (handle, view): (&StateHandle, Arc<dyn StateView>),
+        cx: &AuthorizedCall<'_>,
+        command: &TimerCommand,
+        view: Arc<dyn StateView>,
     ) -> CallCompletion {
-        let (at, upto) = ((call.permit.epoch(), workload.version), handle.state.last());
-        let answered = |answer| outcome::CallOutcome::Ran {
-            epoch: at.0,
-            version: at.1,
-            given: ReplySource::Now,
-            answer,
-        };
-        let nothing =
-            |answer| CallCompletion { outcome: answered(answer), wrote: LogEffect::Unchanged, upto };
-        if turn.act == TimerAction::Fire && self.context.cluster.view().paused.contains(&workload.name) {
-            return CallCompletion {
-                outcome: outcome::CallOutcome::NotRun,
-                wrote: LogEffect::Unchanged,
-                upto,
-            };
+        let key = cx.key();
+        let unchanged = |answer| cx.complete(Ok(LogEffect::Unchanged), Ok(answer));
+        if command.act == TimerAction::Fire && self.context.cluster.view().paused.contains(&cx.workload.name)
+        {
+            return CallCompletion::without_writes(CallOutcome::NotRun, cx.handle.state.last());
         }
-        let name = TimerName { key, name: &turn.name };
-        let timer = match name.read(&*handle.view) {
-            Ok(timer) => timer.filter(|timer| match turn.act {
+        let name = TimerName { key, name: &command.name };
+        let timer = match name.read(&*cx.handle.view) {
+            Ok(timer) => timer.filter(|timer| match command.act {
                 TimerAction::RunGivenUp => timer.schedule.given_up > 0,
                 TimerAction::DropSetAside => timer.schedule.due.is_none(),
                 TimerAction::Fire | TimerAction::RunNow | TimerAction::Drop => true,
             }),
-            Err(error) => {
-                return CallCompletion {
-                    outcome: read_failure(error, call),
-                    wrote: LogEffect::Unchanged,
-                    upto,
-                };
-            }
+            Err(error) => return cx.read_failure(error),
         };
         // The timer no longer exists, so the scheduler or the operator is too late.
         let Some(timer) = timer else {
-            if turn.name == ERASING {
+            if command.name == ERASING {
                 // Erasure steps run before every call, including this one.
-                return nothing(Ok(empty_reply()));
+                return unchanged(Ok(empty_reply()));
             }
-            return nothing(Err(GuestFailure::NotFound(format!("{key:?} has no timer {:?}", turn.name))));
+            return unchanged(Err(GuestFailure::NotFound(format!(
+                "{key:?} has no timer {:?}",
+                command.name
+            ))));
         };
-        let next = match (turn.act, self.context.time.now()) {
+        let next = match (command.act, self.context.time.now()) {
             (TimerAction::Drop | TimerAction::DropSetAside, _) => None,
             (_, None) => {
                 let message =
                     "cluster time is unknown until a majority of voters report their clocks: retry shortly";
-                let problem = Problem::new(Code::Overloaded, message).with_epoch(at.0);
-                return CallCompletion {
-                    outcome: outcome::CallOutcome::Failed(problem),
-                    wrote: LogEffect::Unchanged,
-                    upto,
-                };
+                return cx.fail(Problem::new(Code::Overloaded, message));
             }
             (TimerAction::Fire, Some(now)) if timer.fires(AllRules, name.name, now) => {
-                let (call_context, due) = ((call, workload, handle), (name, timer, now));
-                return match name.name {
-                    MESSAGES => {
-                        self.run_next_message(call_context, (key, due.1.schedule.tries + 1, now), view).await
+                let next = match name.name {
+                    MESSAGES => return self.run_next_message(cx, timer.schedule.tries + 1, now, view).await,
+                    // A sweep step runs before every call, including this one.
+                    EXPIRING => reschedule_sweep(&*cx.handle.view, key),
+                    FEED_CLEANUP => {
+                        feed::handle_cleanup_timer(key, &timer, self.subscribers(cx.workload, key), now)
                     }
-                    EXPIRING | FEED_CLEANUP => {
-                        let alarm = match name.name {
-                            // A sweep step runs before every call, including this one.
-                            EXPIRING => reschedule_sweep(&*handle.view, key),
-                            _ => {
-                                feed::handle_cleanup_timer(key, &due.1, self.subscribers(workload, key), now)
-                            }
-                        };
-                        let writes = match alarm {
-                            Ok(alarm) => vec![alarm],
-                            Err(error) => {
-                                return CallCompletion {
-                                    outcome: read_failure(error, call),
-                                    wrote: LogEffect::Unchanged,
-                                    upto,
-                                };
-                            }
-                        };
-                        let changes = CallChanges { writes, is_stored: true, ..CallChanges::default() };
-                        let written =
-                            write(&self.context, call, handle, changes, (at.1, &empty_reply())).await;
-                        self.complete(workload, written, Ok(Ok(empty_reply())), at, handle.state.last())
-                    }
-                    _ => self.fire(call_context, due, view).await,
+                    _ => return self.fire(cx, name, timer, now, view).await,
                 };
+                let changes = match next {
+                    Ok(next) => CallChanges { writes: vec![next], is_stored: true, ..CallChanges::default() },
+                    Err(error) => return cx.read_failure(error),
+                };
+                return cx.complete(cx.write(changes, &empty_reply()).await, Ok(Ok(empty_reply())));
             }
-            (TimerAction::Fire, _) => return nothing(Ok(empty_reply())),
+            (TimerAction::Fire, _) => return unchanged(Ok(empty_reply())),
             (TimerAction::RunNow | TimerAction::RunGivenUp, Some(now)) => Some(timer.due_now(now)),
         };
-        let written = write_timer(&self.context, (call, handle), name, next.as_ref(), Vec::new()).await;
-        let written = self.check_not_deleted(call, written);
-        self.complete(workload, written, Ok(Ok(empty_reply())), at, handle.state.last())
+        let written = write_timer(cx, name, next.as_ref(), Vec::new()).await;
+        cx.complete(cx.check_not_deleted(written), Ok(Ok(empty_reply())))
     }
 
     fn subscribers(&self, workload: &Workload, key: &str) -> SubscriberPresence {
         let nodes = self
             .context
+            .follow_up
             .subscriptions
             .subscribed_nodes(&ObjectName { workload: workload.name.clone(), key: key.to_owned() });
         if nodes.is_empty() { SubscriberPresence::None } else { SubscriberPresence::Some }
@@ -146,20 +111,21 @@ impl ShardTask {
     /// Runs the timer's call in the guest, and updates the timer in the same batch.
     async fn fire(
         &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
-        (name, timer, now): (TimerName<'_>, Timer, u64),
+        cx: &AuthorizedCall<'_>,
+        name: TimerName<'_>,
+        timer: Timer,
+        now: u64,
         view: Arc<dyn StateView>,
     ) -> CallCompletion {
-        let at = (call.permit.epoch(), workload.version);
+        let workload = cx.workload;
         let late = now.saturating_sub(timer.schedule.due.unwrap_or(now));
         self.context.metrics.timers.observe(Duration::from_millis(late).as_secs_f64());
-        let request = stored_request(workload, name.key, (&timer.method, &timer.body), Some(name.sender()));
-        let StoredCallResult { warm, answer, writes } =
-            self.run_stored((call, workload, handle), request, view).await;
+        let request = stored_request(workload, name.key, &timer.method, &timer.body, Some(name.sender()));
+        let StoredCallResult { warm, answer, writes } = self.run_stored(cx, request, view).await;
         let stored =
             StoredCall { cause: CallCause::Timer, method: &timer.method, attempt: timer.schedule.tries + 1 };
-        let Some((run, reason)) = self.classify_attempt((workload, stored), &answer, warm.as_ref()) else {
-            return self.complete(workload, Ok(LogEffect::Unchanged), answer, at, handle.state.last());
+        let Some((run, reason)) = self.classify_attempt(workload, stored, &answer, warm.as_ref()) else {
+            return cx.complete(Ok(LogEffect::Unchanged), answer);
         };
         // Otherwise the guest's memory would reflect writes that were discarded.
         let mut is_reusable = run == RunOutcome::Done || writes.is_empty();
@@ -170,8 +136,7 @@ impl ShardTask {
         } else {
             Vec::new()
         };
-        let mut written =
-            write_timer(&self.context, (call, handle), name, next(run, reason).as_ref(), guest_writes).await;
+        let mut written = write_timer(cx, name, next(run, reason).as_ref(), guest_writes).await;
         if let Err(ShardWriteError::TooLarge(message) | ShardWriteError::NoReceiver(message)) = &written {
             // The writes or messages cannot be stored, which counts as a failed run.
             let failed_timer = next(
@@ -179,18 +144,18 @@ impl ShardTask {
                 Some(self.record_failed_attempt(
                     stored,
                     RunOutcome::Failed,
-                    (Code::GuestLimit.name(), message),
+                    Code::GuestLimit.name(),
+                    message,
                 )),
             );
-            written =
-                write_timer(&self.context, (call, handle), name, failed_timer.as_ref(), Vec::new()).await;
+            written = write_timer(cx, name, failed_timer.as_ref(), Vec::new()).await;
             is_reusable = false;
         }
         if let Some(warm) = warm {
             self.retain_instance(workload, warm, is_reusable && written.is_ok());
         }
-        let written = self.check_not_deleted(call, written);
-        self.complete(workload, written, answer, at, handle.state.last())
+        let written = cx.check_not_deleted(written);
+        cx.complete(written, answer)
     }
 
     /// Like [`classify_run`], but also returns the reason for a failure. While two versions are in use, a
@@ -198,7 +163,8 @@ impl ShardTask {
     /// next attempt. So does a rejection that follows a transient error of a send or a query.
     pub(super) fn classify_attempt(
         &mut self,
-        (workload, stored): (&Workload, StoredCall<'_>),
+        workload: &Workload,
+        stored: StoredCall<'_>,
         answer: &GuestResult,
         guest: Option<&WarmInstance>,
     ) -> Option<(RunOutcome, Option<String>)> {
@@ -219,19 +185,19 @@ impl ShardTask {
             Ok(answer) => describe_failure(answer),
             Err(problem) => (problem.code.name(), problem.detail.clone()),
         };
-        Some((run, Some(self.record_failed_attempt(stored, run, (outcome, &reason)))))
+        Some((run, Some(self.record_failed_attempt(stored, run, outcome, &reason))))
     }
 
     /// Runs a stored call (a message or a timer) in the guest.
     pub(super) async fn run_stored(
         &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
+        cx: &AuthorizedCall<'_>,
         request: Request,
         view: Arc<dyn StateView>,
     ) -> StoredCallResult {
-        handle.recount_if_near_quota(workload).await;
-        match self.acquire_instance(workload, handle).await {
-            Ok(warm) => match self.invoke((call, workload, handle), warm, request, view).await {
+        cx.handle.recount_if_near_quota(cx.workload).await;
+        match self.acquire_instance(&cx.run, cx.handle).await {
+            Ok(warm) => match self.invoke(cx, warm, request, view).await {
                 Some(GuestRun { warm, answer, writes }) => {
                     StoredCallResult { warm: Some(warm), answer, writes }
                 }
@@ -263,8 +229,7 @@ impl StoredCallResult {
 
 /// Writes a timer's next state (`None` deletes it) together with its call's writes.
 async fn write_timer(
-    context: &TaskContext,
-    (call, handle): (&QueuedCall, &StateHandle),
+    cx: &CallContext<'_>,
     name: TimerName<'_>,
     next: Option<&Timer>,
     writes: Vec<Write>,
@@ -272,19 +237,15 @@ async fn write_timer(
     let writes = order_writes(AllRules, name.write(next)?, writes);
     let changes = CallChanges { writes, is_stored: true, ..CallChanges::default() };
     // No caller waits for the reply.
-    write(context, call, handle, changes, (0, &empty_reply())).await
-}
-
-/// Returns the reply for a call that ran no guest.
-pub(super) fn empty_reply() -> GuestReply {
-    GuestReply { status: 200, headers: Vec::new(), body: Bytes::new() }
+    cx.write(changes, &empty_reply()).await
 }
 
 /// Builds the guest's request for a stored call. `from` identifies the caller.
 pub(super) fn stored_request(
     workload: &Workload,
     key: &str,
-    (method, body): (&str, &[u8]),
+    method: &str,
+    body: &[u8],
     from: Option<String>,
 ) -> Request {
     let is_http = workload.spec.http.is_some();

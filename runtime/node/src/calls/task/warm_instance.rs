@@ -13,11 +13,16 @@ use shardloom_protocol::call::{Executed, GuestFailure, GuestReply, GuestRequest}
 use shardloom_protocol::trailers;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, Position};
+use shardloom_sharding::protocol::messages::ShardEpoch;
 
+use super::ShardTask;
+use super::call::AuthorizedCall;
+use super::instances::ObservedState;
 use super::request_gate::RequestGate;
-use super::{ObservedState, QueuedCall, ShardTask, StateHandle, outcome};
 use crate::access::AuthorizedRun;
 use crate::calls::other_objects::GuestEgress;
+use crate::calls::outcome;
+use crate::calls::state_handles::StateHandle;
 use crate::guests;
 use crate::guests::outgoing::GrantedHosts;
 use crate::problem::{Code, Problem};
@@ -28,7 +33,7 @@ use crate::view::{Workload, WorkloadRevision};
 pub struct WarmInstance {
     pub(super) instance: HandlerInstance,
     pub(super) epoch: Epoch,
-    pub(super) edition: WorkloadRevision,
+    pub(super) revision: WorkloadRevision,
     /// Set if the workload may send HTTP requests.
     requests: Option<Arc<RequestGate>>,
     /// An instance that uses more memory than this is dropped after the call.
@@ -61,10 +66,10 @@ impl WarmInstance {
         until: Instant,
         state: Arc<dyn StateView>,
     ) -> (WarmInstance, CallOutput) {
-        let WarmInstance { instance, epoch, edition, requests, memory_bytes_max, _gauge_guard: _counted } =
+        let WarmInstance { instance, epoch, revision, requests, memory_bytes_max, _gauge_guard: _counted } =
             self;
         let (instance, end) = instance.call_owned(request, until, state).await;
-        (WarmInstance { instance, epoch, edition, requests, memory_bytes_max, _gauge_guard: _counted }, end)
+        (WarmInstance { instance, epoch, revision, requests, memory_bytes_max, _gauge_guard: _counted }, end)
     }
 
     /// Holds the next call's HTTP requests until the writes that it can read are committed.
@@ -113,15 +118,15 @@ impl ShardTask {
     /// because it could not write, and its caller is better served by the next owner.
     pub(super) async fn invoke(
         &mut self,
-        (call, workload, handle): (&QueuedCall, &AuthorizedRun, &StateHandle),
+        cx: &AuthorizedCall<'_>,
         warm: WarmInstance,
         request: Request,
         view: Arc<dyn StateView>,
     ) -> Option<GuestRun> {
-        let started = Instant::now();
+        let (workload, started) = (cx.workload, Instant::now());
         let mut until = started + call_duration_max(workload);
-        let caller_deadline = call.deadline - REPLY_MARGIN.min((call.deadline - started) / 10);
-        if call.query.is_some() && !workload.spec.read_only.contains(&request.method) {
+        let caller_deadline = cx.call.deadline - REPLY_MARGIN.min((cx.call.deadline - started) / 10);
+        if cx.call.query.is_some() && !workload.spec.read_only.contains(&request.method) {
             until = until.min(started + QUERY_TIMEOUT);
         }
         // A single-use instance can stop at the caller's deadline, so the caller learns the outcome of its
@@ -131,11 +136,11 @@ impl ShardTask {
             until = caller_deadline;
         }
         let is_http = request.http.is_some();
-        warm.gate_requests(handle);
+        warm.gate_requests(cx.handle);
         let finished = tokio::select! {
             biased;
             finished = warm.call(request, until, view) => Some(finished),
-            () = handle.epoch_ended() => None,
+            () = cx.handle.epoch_ended() => None,
         };
         self.load.record_call(started.elapsed());
         let (warm, CallOutput { result, writes }) = finished?;
@@ -162,7 +167,7 @@ impl ShardTask {
         self.warm = Some(warm).filter(|_| is_reusable && !needs_recycling);
     }
 
-    /// Takes an instance of this epoch and edition, or creates one.
+    /// Takes an instance of this epoch and revision, or creates one.
     pub(super) async fn acquire_instance(
         &mut self,
         workload: &AuthorizedRun,
@@ -175,7 +180,7 @@ impl ShardTask {
             StateScope::Shard => self.warm.take(),
             StateScope::Object => self.borrow_instance(workload, handle),
         };
-        let fits = |warm: &WarmInstance| warm.epoch == handle.epoch && warm.edition == workload.revision();
+        let fits = |warm: &WarmInstance| warm.epoch == handle.epoch && warm.revision == workload.revision();
         if let Some(warm) = cached.filter(fits) {
             return Ok(warm);
         }
@@ -195,9 +200,9 @@ impl ShardTask {
         let initial_bytes = instance.memory_bytes();
         let headroom = limits.memory_bytes.saturating_sub(initial_bytes);
         let memory_bytes_max = initial_bytes + headroom / 4 * 3;
-        let (epoch, edition, _gauge_guard) =
+        let (epoch, revision, _gauge_guard) =
             (handle.epoch, workload.revision(), InstanceGaugeGuard::new(&metrics.instances));
-        Ok(WarmInstance { instance, epoch, edition, requests, memory_bytes_max, _gauge_guard })
+        Ok(WarmInstance { instance, epoch, revision, requests, memory_bytes_max, _gauge_guard })
     }
 
     /// Returns the clock that guests read, which also determines when their timers are due.
@@ -245,9 +250,11 @@ impl ShardTask {
                 workload: Arc::from(workload.name.as_str()),
                 version: workload.version,
             },
-            config: Arc::new(
-                guests.secrets().overlay(spec.config.clone(), (&workload.name, &workload.secrets)),
-            ),
+            config: Arc::new(guests.secrets().overlay(
+                spec.config.clone(),
+                &workload.name,
+                &workload.secrets,
+            )),
             log: SharedLog::new(
                 guests.lines().sink(&workload.name, self.shard),
                 &guests::limits(&spec.limits),
@@ -262,8 +269,8 @@ impl ShardTask {
             recipients: self.recipients(workload),
             gateway: Some(Arc::new(GuestEgress {
                 cluster: Arc::clone(&context.cluster),
-                queries: Arc::clone(&context.queries),
-                subscriptions: Arc::clone(&context.subscriptions),
+                queries: Arc::clone(&context.follow_up.queries),
+                subscriptions: Arc::clone(&context.follow_up.subscriptions),
                 grants: spec.grants.to_vec(),
             })),
             spans: self.spans(),
@@ -272,7 +279,7 @@ impl ShardTask {
 
     /// Borrows a pooled instance, which may have run for other objects on any shard.
     fn borrow_instance(&self, workload: &Workload, handle: &StateHandle) -> Option<WarmInstance> {
-        let at = (self.shard, handle.epoch);
+        let at = ShardEpoch { shard: self.shard, epoch: handle.epoch };
         let mut warm = self.context.instances.take(&workload.name, workload.revision(), at)?;
         let setting = self.setting(workload, handle);
         warm.instance.reassign(setting.info, setting.log);
@@ -283,9 +290,12 @@ impl ShardTask {
     /// Returns the instance to the pool. Its last call saw the shard's log up to `upto`.
     pub(super) fn return_instance(&mut self, workload: &Workload, handle: &StateHandle, upto: Position) {
         let Some(warm) = self.warm.take() else { return };
-        let observed =
-            ObservedState { at: (self.shard, handle.epoch), upto, committed: handle.state.committed() };
-        self.context.instances.put(&workload.name, warm.edition, warm, observed);
+        let observed = ObservedState {
+            at: ShardEpoch { shard: self.shard, epoch: handle.epoch },
+            upto,
+            committed: handle.state.committed(),
+        };
+        self.context.instances.put(&workload.name, warm.revision, warm, observed);
     }
 }
 

@@ -6,14 +6,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use super::resolve;
+
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::guests::outgoing::own_addresses";
 
 /// Time for which a resolved name is cached.
 const CACHE_TTL: Duration = Duration::from_secs(30);
@@ -55,7 +59,9 @@ impl ClusterAddresses {
                 Ok(Ok(found)) => {
                     known.addresses = found.iter().map(|address| address.ip().to_canonical()).collect()
                 }
-                _ => tracing::debug!(host, "failed to resolve a node's hostname; using cached addresses"),
+                _ => {
+                    tracing::debug!(target: LOG_TARGET, host, "failed to resolve a node's hostname; using cached addresses")
+                }
             }
         }
         all.retain(|host, _| hosts.contains(host));
@@ -69,7 +75,7 @@ impl ClusterAddresses {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ResolvedHost>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

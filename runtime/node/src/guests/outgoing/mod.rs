@@ -9,8 +9,8 @@ mod cluster_addresses;
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use shardloom_host::{OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse, OutgoingTimeouts};
 use shardloom_protocol::grant::{Grant, strip_host};
 use shardloom_transport::outbound::{OutboundTlsError, TrustStore};
@@ -86,7 +87,7 @@ impl OutgoingLimiter {
     }
 
     fn quota(&self, workload: &str) -> Arc<WorkloadQuota> {
-        let mut quotas = self.quotas.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut quotas = self.quotas.lock();
         // An unused quota is only referenced by this map.
         quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
         Arc::clone(quotas.entry(workload.to_owned()).or_default())

@@ -13,7 +13,7 @@ pub fn generate_key() -> Result<SecretKey, getrandom::Error> {
 }
 
 /// Encrypts a value and binds it to this workload and name. Returns `None` on failure.
-pub fn encrypt(key: &SecretKey, (workload, name): (&str, &str), value: &str) -> Option<SealedValue> {
+pub fn encrypt(key: &SecretKey, workload: &str, name: &str, value: &str) -> Option<SealedValue> {
     let mut bytes = value.as_bytes().to_vec();
     let aead = cipher(&key.bytes)?;
     aead.seal_in_place_append_tag(only_nonce(), Aad::from(associated_data(workload, name)), &mut bytes)
@@ -22,7 +22,7 @@ pub fn encrypt(key: &SecretKey, (workload, name): (&str, &str), value: &str) -> 
 }
 
 /// Decrypts the output of [`encrypt`]. Returns `None` if the key, workload or name does not match.
-pub fn decrypt(key: &[u8; 32], (workload, name): (&str, &str), sealed: &SealedValue) -> Option<String> {
+pub fn decrypt(key: &[u8; 32], workload: &str, name: &str, sealed: &SealedValue) -> Option<String> {
     let mut bytes = sealed.bytes.clone();
     let value = cipher(key)?
         .open_in_place(only_nonce(), Aad::from(associated_data(workload, name)), &mut bytes)
@@ -51,10 +51,10 @@ mod tests {
     #[test]
     fn decrypts_only_with_matching_context() {
         let key = generate_key().unwrap();
-        let sealed = encrypt(&key, ("shop", "password"), "hunter2 hunter2").unwrap();
+        let sealed = encrypt(&key, "shop", "password", "hunter2 hunter2").unwrap();
         assert!(!sealed.bytes.windows(7).any(|window| window == b"hunter2"));
-        assert_eq!(decrypt(&key.bytes, ("shop", "password"), &sealed).as_deref(), Some("hunter2 hunter2"));
-        assert_eq!(decrypt(&key.bytes, ("other", "password"), &sealed), None);
-        assert_eq!(decrypt(&generate_key().unwrap().bytes, ("shop", "password"), &sealed), None);
+        assert_eq!(decrypt(&key.bytes, "shop", "password", &sealed).as_deref(), Some("hunter2 hunter2"));
+        assert_eq!(decrypt(&key.bytes, "other", "password", &sealed), None);
+        assert_eq!(decrypt(&generate_key().unwrap().bytes, "shop", "password", &sealed), None);
     }
 }

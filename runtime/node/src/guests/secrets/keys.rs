@@ -5,8 +5,8 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_protocol::secret_keys::SecretKey;
 
 /// Only the node's user may read the file.
@@ -89,7 +89,7 @@ impl KeyFile {
     }
 
     fn keys(&self) -> MutexGuard<'_, KeyFileState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -12,9 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shardloom_control::WorkloadSecrets;
-use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_protocol::peer::rpc;
 use shardloom_protocol::secret_keys::SecretKey;
-use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
 
@@ -23,7 +22,7 @@ use crate::cluster::ClusterClient;
 use crate::problem::{Code, Problem};
 
 /// Time allowed for a peer to store or send keys.
-const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+pub const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Decrypts secrets for guests.
 pub struct Secrets {
@@ -64,11 +63,12 @@ impl Secrets {
     pub fn overlay(
         &self,
         mut config: BTreeMap<String, String>,
-        (workload, secrets): (&str, &WorkloadSecrets),
+        workload: &str,
+        secrets: &WorkloadSecrets,
     ) -> BTreeMap<String, String> {
         for (name, secret) in &secrets.by_name {
             let key = self.keys.get(secret.sealed.key);
-            match key.and_then(|key| encryption::decrypt(&key, (workload, name), &secret.sealed)) {
+            match key.and_then(|key| encryption::decrypt(&key, workload, name, &secret.sealed)) {
                 Some(value) => drop(config.insert(name.clone(), value)),
                 None => {
                     tracing::warn!(workload, name, "cannot decrypt secret; the workload runs without it")
@@ -87,9 +87,11 @@ impl Secrets {
     pub async fn fetch(&self, mut missing: Vec<u64>) {
         let view = self.cluster.view();
         for peer in view.live_nodes().filter(|node| *node != view.this_node) {
-            let reply = request_peer(&self.cluster, peer, &PeerRequest::Keys(missing.clone())).await;
-            let Some(PeerReply::Keys(found)) = reply else { continue };
-            if let Err(reason) = self.store(found).await {
+            let (request, deadline) = (rpc::Keys(missing.clone()), Instant::now() + PEER_TIMEOUT);
+            let Ok(keys) = self.cluster.rpc(peer, TrafficClass::Control, request, deadline).await else {
+                continue;
+            };
+            if let Err(reason) = self.store(keys).await {
                 tracing::warn!(reason, "failed to store encryption keys for secrets");
             }
             missing.retain(|id| self.keys.get(*id).is_none());
@@ -105,12 +107,4 @@ impl Secrets {
         let stored = tokio::task::spawn_blocking(move || keys.add(&added)).await;
         stored.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
-}
-
-/// Sends a request to a peer. Returns `None` if the peer does not respond in time.
-pub async fn request_peer(cluster: &ClusterClient, node: NodeId, request: &PeerRequest) -> Option<PeerReply> {
-    let reply = cluster
-        .request(node, TrafficClass::Control, request.encode().ok()?, Instant::now() + PEER_TIMEOUT)
-        .await;
-    PeerReply::decode(&reply.ok()?).ok()
 }

@@ -7,7 +7,7 @@ use shardloom_api::access::{AccessSecret, AccessToken, Bounds, Holder, NewAccess
 use shardloom_api::entry_time::Since;
 use shardloom_control::access::ParseRoleError;
 use shardloom_control::operations::{CreateAccessToken, CreateLimitedToken, RevokeAccessToken};
-use shardloom_control::{ControlCommand, FormatLevel, TokenLimits, TokenRole};
+use shardloom_control::{ControlCommand, TokenLimits, TokenRole, features};
 use shardloom_protocol::digest::Digest;
 
 use crate::access::{AuthorizedAction, token_secret};
@@ -16,8 +16,6 @@ use crate::ingress::admin_request::AdminRequest;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
-/// The first format level at which all nodes enforce a token's workload restrictions and expiry.
-const TOKEN_LIMITS_SINCE: FormatLevel = FormatLevel(9);
 /// Maximum token lifetime in seconds: ten years. Anything longer is equivalent to no expiry.
 const LIFETIME_S_MAX: u64 = 10 * 365 * 86_400;
 
@@ -52,7 +50,7 @@ pub async fn create(
             let message = format!("nodes on older releases would ignore this token's limits: {message}");
             Problem::new(Code::Refused, message)
         };
-        builds::wait_for_level(&server.cluster, TOKEN_LIMITS_SINCE).await.map_err(unsupported)?;
+        builds::wait_for_level(&server.cluster, features::TOKEN_LIMITS).await.map_err(unsupported)?;
     }
     let limits = TokenLimits { workloads, ends_at_unix_ms: expiry_unix_ms(&server, expires_in_s)? };
     if !expires_within_creator(&request.by, &limits) {

@@ -11,11 +11,10 @@ use axum::response::{IntoResponse, Response};
 use futures::stream;
 use shardloom_api::backup::{BackupQuery, Kept, Retained};
 use shardloom_control::operations::{RetainForBackup, RetainMessages};
-use shardloom_control::{ControlCommand, FormatLevel};
+use shardloom_control::{ControlCommand, features};
 use shardloom_protocol::peer::ShardPart;
 use shardloom_sharding::ids::ShardId;
 
-use crate::calls::follow_up::undelivered::MESSAGES_SINCE;
 use crate::ingress::admin_request::{AdminRequest, PathParam};
 use crate::operate::backup::ShardReader;
 use crate::problem::{Code, Problem};
@@ -24,8 +23,6 @@ use crate::server::NodeServer;
 /// Time for which messages are retained for a backup unless it renews. Longer than it takes to read one
 /// shard.
 const RETENTION_MS: u64 = 15 * 60 * 1000;
-/// The first format level that distinguishes concurrent backups.
-const BACKUP_IDS_SINCE: FormatLevel = FormatLevel(9);
 
 /// `GET /v1/admin/backup/names`
 pub async fn names(server: Arc<NodeServer>, _: AdminRequest) -> Result<BTreeMap<String, Kept>, Problem> {
@@ -52,7 +49,7 @@ pub async fn retain(
 ) -> Result<Retained, Problem> {
     // Messages do not exist below that format level.
     if let Some(until) =
-        retention_deadline(&server).filter(|_| server.cluster.view().format_level >= MESSAGES_SINCE)
+        retention_deadline(&server).filter(|_| server.cluster.view().format_level >= features::MESSAGES)
     {
         let command = match backup_id(&server, &request) {
             Some(backup) => ControlCommand::RetainForBackup(RetainForBackup { backup, until: Some(until) }),
@@ -82,7 +79,7 @@ pub async fn release(
 
 /// Returns the ID of the requesting backup, if the format level supports backup IDs.
 fn backup_id(server: &NodeServer, request: &AdminRequest<BackupQuery>) -> Option<u64> {
-    request.query.backup.filter(|_| server.cluster.view().format_level >= BACKUP_IDS_SINCE)
+    request.query.backup.filter(|_| server.cluster.view().format_level >= features::BACKUP_IDS)
 }
 
 /// `GET /v1/admin/backup/shards/{shard}`. A truncated body is recognizable by its missing end marker.

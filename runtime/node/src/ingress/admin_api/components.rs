@@ -21,6 +21,9 @@ use crate::ingress::auth::Authorized;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::front::admin_api::components";
+
 /// Accepts a component if it is complete, matches the digest in the path and can run. Otherwise nothing is
 /// stored.
 pub async fn upload(
@@ -63,7 +66,7 @@ pub async fn upload(
         .map_err(|_| Problem::new(Code::BadRequest, "the component did not compile in time"))?
         .map_err(|error| admission_problem(&error, bytes_max))?;
     if !known.contains(&host::Digest(digest.0)) {
-        server.cluster.record_audit(&by, ("upload a component".into(), Some(digest)), None).await;
+        server.cluster.record_audit(&by, "upload a component".into(), Some(digest), None).await;
     }
     let (sha256, world) = (digest.to_string(), admitted.world.to_string());
     Ok((StatusCode::CREATED, Json(Uploaded { sha256, bytes: bytes.len(), world })))
@@ -129,7 +132,7 @@ fn admission_problem(error: &AdmitError, bytes_max: u64) -> Problem {
         AdmitError::Directory(source) if source.kind() == std::io::ErrorKind::StorageFull => disk_full(),
         error if error.is_retryable() => {
             let reason = with_sources(error);
-            tracing::error!(reason, "failed to process uploaded component");
+            tracing::error!(target: LOG_TARGET, reason, "failed to process uploaded component");
             Problem::new(Code::Internal, reason).executed(Executed::No)
         }
         error => Problem::new(Code::BadRequest, with_sources(error)),

@@ -24,7 +24,7 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// Idle time after which a comment is sent, so that both sides detect a dead connection.
-const HEARTBEAT: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of events read from the ring buffer at a time.
 const BATCH_SIZE: usize = 64;
 
@@ -59,7 +59,7 @@ pub async fn events(
         report_gaps: since.is_some(),
         follow,
         changed: server.cluster.changed(),
-        heartbeat: Instant::now() + HEARTBEAT,
+        heartbeat: Instant::now() + HEARTBEAT_INTERVAL,
         server,
         _permit: permit,
     };
@@ -83,7 +83,7 @@ impl ClusterEventStream {
         let closing = self.server.close_token().clone();
         loop {
             if let Some(text) = self.next_batch() {
-                self.heartbeat = Instant::now() + HEARTBEAT;
+                self.heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
                 return Some(text);
             }
             if !self.follow {
@@ -92,7 +92,7 @@ impl ClusterEventStream {
             tokio::select! {
                 changed = self.changed.changed() => changed.ok()?,
                 () = sleep_until(self.heartbeat) => {
-                    self.heartbeat = Instant::now() + HEARTBEAT;
+                    self.heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
                     return Some(":\n\n".to_owned());
                 }
                 () = closing.cancelled() => return None,

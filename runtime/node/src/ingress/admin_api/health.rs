@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use shardloom_objects::rows::RowKind;
 
 use crate::cluster::tolerance;
-use crate::ingress::auth::CATCH_UP_MAX;
+use crate::ingress::auth::CATCH_UP_TIMEOUT;
 use crate::ingress::connection::RemoteAddr;
 use crate::objects::timers::warnings::count_rows;
 use crate::operate::status::state_limit;
@@ -33,7 +33,7 @@ pub async fn readyz(State(server): State<Arc<NodeServer>>, request: Request) -> 
     let shutting_down = server.is_shutting_down();
     // During a leader change, all nodes briefly lack a lease. If they reported that, load balancers that act
     // on a single failed probe would have no backends left, so the probe waits instead.
-    let until = tokio::time::Instant::now() + if shutting_down { Duration::ZERO } else { CATCH_UP_MAX };
+    let until = tokio::time::Instant::now() + if shutting_down { Duration::ZERO } else { CATCH_UP_TIMEOUT };
     let view = server.cluster.view_when(|view| view.lease_live, until).await;
     let reason = if shutting_down {
         "the node is shutting down"
@@ -62,8 +62,12 @@ pub async fn metrics(State(server): State<Arc<NodeServer>>) -> Response {
 
 fn observe_states(server: &NodeServer) {
     let dead_letters = [
-        count_rows(server, &server.router.deliveries.dead_letters, RowKind::MessageDeadLetter as u8),
-        count_rows(server, &server.router.timer_queue.dead_letters, RowKind::TimerDeadLetter as u8),
+        count_rows(
+            server,
+            &server.router.follow_up.deliveries.dead_letters,
+            RowKind::MessageDeadLetter as u8,
+        ),
+        count_rows(server, &server.router.follow_up.timer_queue.dead_letters, RowKind::TimerDeadLetter as u8),
     ];
     let used = state_limit::local_fullest(server)
         .into_iter()

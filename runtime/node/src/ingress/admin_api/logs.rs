@@ -90,7 +90,7 @@ fn peer_streams(
         let missing =
             move |missing: String| to_json_line(&LogNews::Missing { node: node.to_string(), missing });
         let connect = async move {
-            match peers.lines((&view, node), &target).await {
+            match peers.lines(&view, node, &target).await {
                 Ok(lines) => {
                     let lines = stream::unfold(lines, async |mut lines| Some((lines.next().await?, lines)));
                     // Tell a following client that this node's stream has ended.

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use shardloom_api::access::{JoinToken, NewJoinToken};
-use shardloom_api::nodes::{Changed, NodeState, Quarantine, Removal, SteppedDown};
+use shardloom_api::nodes::{ChangedNode, NodeState, Quarantine, Removal, SteppedDown};
 use shardloom_control::operations::{self, Decide, Decision, Release, RemoveMember, SetMemberStatus};
-use shardloom_control::{ControlCommand, FormatLevel, MembershipState};
+use shardloom_control::{ControlCommand, MembershipState, features};
 use shardloom_sharding::ids::NodeId;
 
 use super::access::join_token_lifetime;
@@ -15,8 +15,8 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::{Member, View};
 
-/// The first format level at which the later of two decisions about a node wins.
-const DECISIONS_SINCE: FormatLevel = FormatLevel(8);
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::front::admin_api::nodes";
 
 /// `POST /v1/admin/tokens`
 pub async fn create_token(
@@ -32,19 +32,19 @@ pub async fn create_token(
 pub async fn step_down(server: Arc<NodeServer>, request: AdminRequest) -> Result<SteppedDown, Problem> {
     let stepped = server.cluster.step_down().await;
     let rejection = stepped.as_ref().err().map(ToString::to_string);
-    server.cluster.record_audit(&request.by, ("transfer leadership".into(), None), rejection).await;
+    server.cluster.record_audit(&request.by, "transfer leadership".into(), None, rejection).await;
     Ok(SteppedDown { leader: Some(stepped?.to_string()) })
 }
 
 /// `POST /v1/admin/nodes/{id}/add`
-pub async fn add(server: Arc<NodeServer>, request: AdminRequest) -> Result<Changed, Problem> {
+pub async fn add(server: Arc<NodeServer>, request: AdminRequest) -> Result<ChangedNode, Problem> {
     let node = parse_node_id(&request.parameter)?;
     let added = decision_command(&server, node, Decision::Stand(MembershipState::Active));
     change(&server, &request.by, node, added).await
 }
 
 /// `POST /v1/admin/nodes/{id}/drain`
-pub async fn drain(server: Arc<NodeServer>, request: AdminRequest) -> Result<Changed, Problem> {
+pub async fn drain(server: Arc<NodeServer>, request: AdminRequest) -> Result<ChangedNode, Problem> {
     let node = parse_node_id(&request.parameter)?;
     if let Some(reason) = drain_blocker(&server.cluster.view(), node) {
         return Err(reject(&server, &request.by, format!("drain node {node}"), reason).await);
@@ -59,7 +59,7 @@ pub async fn drain(server: Arc<NodeServer>, request: AdminRequest) -> Result<Cha
 }
 
 /// `POST /v1/admin/nodes/{id}/remove?force=BOOL`
-pub async fn remove(server: Arc<NodeServer>, request: AdminRequest<Removal>) -> Result<Changed, Problem> {
+pub async fn remove(server: Arc<NodeServer>, request: AdminRequest<Removal>) -> Result<ChangedNode, Problem> {
     let node = parse_node_id(&request.parameter)?;
     let Removal { force } = request.query;
     if let Some(reason) = removal_blocker(&server.cluster.view(), node) {
@@ -73,7 +73,7 @@ pub async fn remove(server: Arc<NodeServer>, request: AdminRequest<Removal>) -> 
         }
         task_server.cluster.write_everywhere(&request.by, removed).await?;
         // A node does not learn of its own removal.
-        Ok(Changed { id: node.to_string(), state: NodeState::Removed })
+        Ok(ChangedNode { id: node.to_string(), state: NodeState::Removed })
     };
     server.run_to_completion(remove).await
 }
@@ -82,7 +82,7 @@ pub async fn remove(server: Arc<NodeServer>, request: AdminRequest<Removal>) -> 
 pub async fn quarantine(
     server: Arc<NodeServer>,
     request: AdminRequest<(), Quarantine>,
-) -> Result<Changed, Problem> {
+) -> Result<ChangedNode, Problem> {
     let node = parse_node_id(&request.parameter)?;
     let reason = request.body.reason.unwrap_or_else(|| format!("requested by {}", request.by.author()));
     let quarantine = operations::Quarantine { node, reason };
@@ -90,7 +90,7 @@ pub async fn quarantine(
 }
 
 /// `POST /v1/admin/nodes/{id}/release`
-pub async fn release(server: Arc<NodeServer>, request: AdminRequest) -> Result<Changed, Problem> {
+pub async fn release(server: Arc<NodeServer>, request: AdminRequest) -> Result<ChangedNode, Problem> {
     let node = parse_node_id(&request.parameter)?;
     change(&server, &request.by, node, ControlCommand::Release(Release { node })).await
 }
@@ -100,7 +100,7 @@ pub async fn release(server: Arc<NodeServer>, request: AdminRequest) -> Result<C
 fn decision_command(server: &NodeServer, node: NodeId, decision: Decision) -> ControlCommand {
     let view = server.cluster.view();
     match decision {
-        _ if view.format_level >= DECISIONS_SINCE => {
+        _ if view.format_level >= features::DECISIONS => {
             ControlCommand::Decide(Decide { node, seen: view.applied, decision })
         }
         Decision::Stand(standing) => ControlCommand::SetStanding(SetMemberStatus { node, standing }),
@@ -169,7 +169,7 @@ async fn transfer_leadership_from(server: &NodeServer, node: NodeId) {
     if server.cluster.view().leader == Some(node)
         && let Err(error) = server.cluster.step_down().await
     {
-        tracing::info!(%node, %error, "failed to transfer leadership");
+        tracing::info!(target: LOG_TARGET, %node, %error, "failed to transfer leadership");
     }
 }
 
@@ -180,7 +180,7 @@ fn any_other_member(view: &View, node: NodeId, predicate: impl Fn(&Member) -> bo
 
 /// Rejects a request before it reaches the control log, and records the rejection in the audit log.
 async fn reject(server: &NodeServer, by: &AuthorizedAction, action: String, reason: String) -> Problem {
-    server.cluster.record_audit(by, (action, None), Some(reason.clone())).await;
+    server.cluster.record_audit(by, action, None, Some(reason.clone())).await;
     Problem::new(Code::Refused, reason)
 }
 
@@ -189,9 +189,9 @@ async fn change(
     by: &AuthorizedAction,
     node: NodeId,
     command: ControlCommand,
-) -> Result<Changed, Problem> {
+) -> Result<ChangedNode, Problem> {
     server.cluster.write_everywhere(by, command).await?;
     let view = server.cluster.view();
     let state = view.members.get(&node).map_or(NodeState::Removed, |member| member.state);
-    Ok(Changed { id: node.to_string(), state })
+    Ok(ChangedNode { id: node.to_string(), state })
 }

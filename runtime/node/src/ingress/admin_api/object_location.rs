@@ -30,7 +30,7 @@ pub async fn locate(
     let own = ObjectPlace { shard: shard.0, owner: owner.map(id), calls, not_told: None };
     let Some(owner) = owner.filter(|owner| !here && *owner != view.this_node) else { return Ok(Json(own)) };
     let request = PlaceQuery { key, here: true };
-    let response = peers.get((&view, owner), &LOCATION, (&name, &request)).await;
+    let response = peers.get(&view, owner, &LOCATION, &name, &request).await;
     Ok(Json(match response {
         Ok(ObjectPlace { calls, .. }) => ObjectPlace { calls, ..own },
         Err(reason) => ObjectPlace {

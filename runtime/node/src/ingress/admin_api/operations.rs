@@ -7,7 +7,8 @@ use shardloom_api::operations::{
     StartOperation,
 };
 use shardloom_control::TokenRole;
-use shardloom_control::admin_operations::{self as control, EndReason, OPERATIONS_SINCE, OperationKind};
+use shardloom_control::admin_operations::{self as control, EndReason, OperationKind};
+use shardloom_control::features;
 use shardloom_control::operations::{AdminStep, FirstStep, RetainForBackup, StartConversion};
 
 use super::backup::retention_deadline;
@@ -34,7 +35,7 @@ pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<Oper
         _ => AdminOperation { token: None, directory: None, options: Vec::new(), ..operation },
     };
     Ok(OperationList {
-        index: (view.format_level >= OPERATIONS_SINCE).then_some(view.applied),
+        index: (view.format_level >= features::OPERATIONS).then_some(view.applied),
         operations: view.operations.running().map(describe).chain(ended).map(redact).collect(),
     })
 }

@@ -46,19 +46,21 @@ impl PeerApiClient {
     pub fn from_parts(parts: &Parts) -> Result<PeerApiClient, Problem> {
         let authorization = parts.headers.get(header::AUTHORIZATION).cloned();
         let missing_token = || Problem::new(Code::Unauthenticated, "no token was provided");
-        let secured = parts.extensions.get::<ViaTls>().is_some();
-        Ok(PeerApiClient { authorization: authorization.ok_or_else(missing_token)?, use_tls: secured })
+        let use_tls = parts.extensions.get::<ViaTls>().is_some();
+        Ok(PeerApiClient { authorization: authorization.ok_or_else(missing_token)?, use_tls })
     }
 
     /// Calls an endpoint on `node` and parses the response. Errors are human-readable messages.
     pub async fn get<Q: Serialize, R: DeserializeOwned>(
         &self,
-        (view, node): (&View, NodeId),
+        view: &View,
+        node: NodeId,
         endpoint: &Endpoint<Q, (), R>,
-        (parameter, query): (&str, &Q),
+        parameter: &str,
+        query: &Q,
     ) -> Result<R, String> {
         let reply = async {
-            let mut response = self.send_get((view, node), &endpoint.target(parameter, query)).await?;
+            let mut response = self.send_get(view, node, &endpoint.target(parameter, query)).await?;
             let body = Limited::new(response.body, REPLY_BYTES_MAX).collect();
             let body = drive(&mut response.connection, body).await;
             let body = body.map_err(|error| error.to_string())?.to_bytes();
@@ -69,14 +71,14 @@ impl PeerApiClient {
 
     /// Requests `target` from a node and streams the response line by line. Errors are human-readable
     /// messages.
-    pub async fn lines(&self, node: (&View, NodeId), target: &str) -> Result<ResponseLines, String> {
-        let response = timeout(RESPONSE_WAIT_MAX, self.send_get(node, target)).await;
+    pub async fn lines(&self, view: &View, node: NodeId, target: &str) -> Result<ResponseLines, String> {
+        let response = timeout(RESPONSE_WAIT_MAX, self.send_get(view, node, target)).await;
         let PeerResponse { body, connection } =
             response.unwrap_or_else(|_| Err("the request timed out".into()))?;
         Ok(ResponseLines { body, connection, buffer: BytesMut::new() })
     }
 
-    async fn send_get(&self, (view, node): (&View, NodeId), target: &str) -> Result<PeerResponse, String> {
+    async fn send_get(&self, view: &View, node: NodeId, target: &str) -> Result<PeerResponse, String> {
         let address =
             view.members.get(&node).map(|member| &*member.http).ok_or("the node is not a member")?;
         if view.members.get(&view.this_node).is_some_and(|own| *own.http == *address) {
@@ -95,13 +97,13 @@ impl PeerApiClient {
             return send_request(stream, request).await;
         }
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let secured = TrustStore::system().map_err(|error| error.to_string())?.connect(host, stream).await;
+        let tls_stream = TrustStore::system().map_err(|error| error.to_string())?.connect(host, stream).await;
         let message = |error| {
             format!(
                 "the node's certificate is not trusted for {host} ({error}): connect to that node directly"
             )
         };
-        send_request(secured.map_err(message)?, request).await
+        send_request(tls_stream.map_err(message)?, request).await
     }
 }
 

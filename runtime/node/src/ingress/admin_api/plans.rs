@@ -55,7 +55,7 @@ pub async fn rebalance(
     let ordered =
         plans::execute(&server, plan.map_or(leader::RebalanceOrder::Now, leader::RebalanceOrder::Plan)).await;
     let rejection = ordered.as_ref().err().map(|problem| problem.detail.clone());
-    server.cluster.record_audit(&request.by, (action, None), rejection).await;
+    server.cluster.record_audit(&request.by, action, None, rejection).await;
     let ordered = ordered?;
     Ok(Ordered { plan: ordered.id.to_string(), moves: ordered.moves })
 }

@@ -9,9 +9,9 @@ use axum::extract::rejection::BytesRejection;
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use shardloom_api::backup::Kept;
-use shardloom_api::objects::{Mended, ObjectQuery, REPLACED_BYTES_MAX};
+use shardloom_api::objects::{ObjectQuery, REPLACED_BYTES_MAX, RowPatchResult};
 use shardloom_api::restore::{
-    Begin, Done, GivenUp, Restore, RestoreStage, Restores, Shard, Step, StepName, Which,
+    Begin, Done, GivenUp, Restore, RestoreStage, RestoredShard, Restores, Step, StepName, Which,
 };
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::{self, RestoreRows, RestoreShard, RestoreStep};
@@ -55,7 +55,7 @@ pub async fn put_workload(
     server: Arc<NodeServer>,
     request: AdminRequest<Which, Kept>,
 ) -> Result<Done, Problem> {
-    restore::record_name(&server, &request.by, request.query.restore, (request.parameter, request.body.0))
+    restore::record_name(&server, &request.by, request.query.restore, request.parameter, request.body.0)
         .await?;
     Ok(Done {})
 }
@@ -78,7 +78,7 @@ pub async fn shard(
     PathParam(shard): PathParam,
     RawQuery(step): RawQuery,
     rows: Result<Bytes, BytesRejection>,
-) -> Result<Json<Shard>, Problem> {
+) -> Result<Json<RestoredShard>, Problem> {
     let step: Step = parse_query(step.as_deref().unwrap_or_default())?;
     let rows = rows.map_err(|error| match error.status() {
         StatusCode::PAYLOAD_TOO_LARGE => {
@@ -93,11 +93,11 @@ pub async fn shard(
             RestoreStage::Begun
         }
         Step { restore: None, backup: Some(backup), step: Some(step) } => {
-            restore_single_shard(&server, &by, (shard, backup), step, rows).await?
+            restore_single_shard(&server, &by, shard, backup, step, rows).await?
         }
         _ => return Err(Problem::new(Code::BadRequest, "the `restore` query parameter is required")),
     };
-    Ok(Json(Shard { shard: shard.0, state: stage }))
+    Ok(Json(RestoredShard { shard: shard.0, state: stage }))
 }
 
 /// `PUT /v1/workloads/{name}/rows?key=KEY`
@@ -107,20 +107,21 @@ pub async fn object(
     PathParam(name): PathParam,
     RawQuery(raw_query): RawQuery,
     rows: Body,
-) -> Result<Json<Mended>, Problem> {
+) -> Result<Json<RowPatchResult>, Problem> {
     let ObjectQuery { key } = parse_query(raw_query.as_deref().unwrap_or_default())?;
     let bad =
         |error: &dyn std::fmt::Display| Problem::new(Code::BadRequest, format!("invalid rows: {error}"));
     let rows = to_bytes(rows, REPLACED_BYTES_MAX).await.map_err(|error| bad(&error))?;
     let rows = decode_rows(rows).map_err(|error| bad(&error))?;
-    Ok(Json(inspect::replace(&server, &by, (&name, &key), rows).await?))
+    Ok(Json(inspect::replace(&server, &by, &name, &key, rows).await?))
 }
 
 /// Runs one step of a single-shard restore.
 async fn restore_single_shard(
     server: &NodeServer,
     by: &AuthorizedAction,
-    (shard, backup): (ShardId, Digest),
+    shard: ShardId,
+    backup: Digest,
     step: StepName,
     rows: Bytes,
 ) -> Result<RestoreStage, Problem> {
@@ -136,7 +137,7 @@ async fn restore_single_shard(
         let rejection = restored.as_ref().err().map(|problem| problem.detail.clone());
         server
             .cluster
-            .record_audit(by, ("restore a shard from a backup".into(), Some(backup)), rejection)
+            .record_audit(by, "restore a shard from a backup".into(), Some(backup), rejection)
             .await;
     }
     restored.map(|stage| match stage {

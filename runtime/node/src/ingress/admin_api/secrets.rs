@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shardloom_api::entry_time::Since;
-use shardloom_api::secrets::{Change, Changed, Secret};
+use shardloom_api::secrets::{ChangedSecrets, Secret, SecretsChange};
 
 use crate::ingress::admin_request::AdminRequest;
 use crate::operate::secrets;
@@ -21,9 +21,13 @@ pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<Vec<
 }
 
 /// `POST /v1/workloads/{name}/secrets`
-pub async fn change(server: Arc<NodeServer>, request: AdminRequest<(), Change>) -> Result<Changed, Problem> {
-    let Change { set, remove } = request.body;
-    let changed = Changed { set: set.keys().cloned().collect(), removed: remove.iter().cloned().collect() };
+pub async fn change(
+    server: Arc<NodeServer>,
+    request: AdminRequest<(), SecretsChange>,
+) -> Result<ChangedSecrets, Problem> {
+    let SecretsChange { set, remove } = request.body;
+    let changed =
+        ChangedSecrets { set: set.keys().cloned().collect(), removed: remove.iter().cloned().collect() };
     secrets::change(&server, &request.by, &request.parameter, set, remove).await?;
     Ok(changed)
 }

@@ -22,7 +22,7 @@ pub async fn set(
     request: AdminRequest<(), BTreeMap<String, Value>>,
 ) -> Result<Vec<api::Setting>, Problem> {
     let values: Result<Vec<(Setting, u64)>, SettingError> =
-        request.body.into_iter().map(parse_setting).collect();
+        request.body.into_iter().map(|(name, value)| parse_setting(&name, value)).collect();
     let values = values.map_err(|bad| Problem::new(Code::BadRequest, bad.to_string()))?;
     if values.is_empty() {
         return Err(Problem::new(Code::BadRequest, "specify at least one setting"));
@@ -31,9 +31,9 @@ pub async fn set(
     Ok(list(&server.cluster.view().settings))
 }
 
-fn parse_setting((name, given): (String, Value)) -> Result<(Setting, u64), SettingError> {
-    let setting = Setting::from_name(&name)?;
-    let value = match given {
+fn parse_setting(name: &str, value: Value) -> Result<(Setting, u64), SettingError> {
+    let setting = Setting::from_name(name)?;
+    let value = match value {
         Value::Number(value) => setting.check(value).map(|()| value)?,
         Value::Text(text) => setting.parse(&text)?,
     };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shardloom_api::timers::{Acted, Change, ListQuery, ManyTimers, Timers, TimersChanged};
+use shardloom_api::timers::{ManyTimers, TimerAck, TimerChange, TimerListQuery, Timers, TimersChanged};
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::SetPaused;
 
@@ -12,12 +12,15 @@ use crate::problem::Problem;
 use crate::server::NodeServer;
 
 /// `GET /v1/workloads/{name}/timers`
-pub async fn list(server: Arc<NodeServer>, request: AdminRequest<ListQuery>) -> Result<Timers, Problem> {
+pub async fn list(server: Arc<NodeServer>, request: AdminRequest<TimerListQuery>) -> Result<Timers, Problem> {
     listing::list(&server, &request.parameter, request.query).await
 }
 
 /// `POST /v1/workloads/{name}/timers`
-pub async fn change(server: Arc<NodeServer>, request: AdminRequest<(), Change>) -> Result<Acted, Problem> {
+pub async fn change(
+    server: Arc<NodeServer>,
+    request: AdminRequest<(), TimerChange>,
+) -> Result<TimerAck, Problem> {
     listing::change(&server, &request.by, &request.parameter, request.body).await
 }
 
@@ -32,17 +35,17 @@ pub async fn change_many(
 }
 
 /// `POST /v1/workloads/{name}/pause`
-pub async fn pause(server: Arc<NodeServer>, request: AdminRequest) -> Result<Acted, Problem> {
+pub async fn pause(server: Arc<NodeServer>, request: AdminRequest) -> Result<TimerAck, Problem> {
     set_paused(&server, request, true).await
 }
 
 /// `POST /v1/workloads/{name}/resume`
-pub async fn resume(server: Arc<NodeServer>, request: AdminRequest) -> Result<Acted, Problem> {
+pub async fn resume(server: Arc<NodeServer>, request: AdminRequest) -> Result<TimerAck, Problem> {
     set_paused(&server, request, false).await
 }
 
-async fn set_paused(server: &NodeServer, request: AdminRequest, paused: bool) -> Result<Acted, Problem> {
+async fn set_paused(server: &NodeServer, request: AdminRequest, paused: bool) -> Result<TimerAck, Problem> {
     let command = ControlCommand::SetPaused(SetPaused { name: request.parameter, paused });
     server.cluster.write_everywhere(&request.by, command).await?;
-    Ok(Acted {})
+    Ok(TimerAck {})
 }

@@ -20,6 +20,9 @@ use crate::problem::Problem;
 use crate::server::NodeServer;
 use crate::view::View;
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::front::admin_api::traffic";
+
 /// Number of sampling intervals in a minute.
 const INTERVALS_PER_MINUTE: usize = (60 / INTERVAL_S) as usize;
 
@@ -38,14 +41,14 @@ pub async fn traffic(
     let request = (String::new(), TrafficQuery { here: true });
     let others = view.live_nodes().filter(|node| *node != view.this_node).map(|node| {
         let (peers, view, request) = (&peers, &view, &request);
-        async move { (node, peers.get((view, node), &TRAFFIC, (&request.0, &request.1)).await) }
+        async move { (node, peers.get(view, node, &TRAFFIC, &request.0, &request.1).await) }
     });
     let mut all = TrafficAggregate::new(own);
     for (node, traffic) in join_all(others).await {
         match traffic {
             Ok(traffic) => all.add(&traffic),
             Err(reason) => {
-                tracing::debug!(%node, why = reason, "failed to fetch call statistics from a peer");
+                tracing::debug!(target: LOG_TARGET, %node, why = reason, "failed to fetch call statistics from a peer");
                 all.not_counted_on.push(id(node));
             }
         }
@@ -185,7 +188,7 @@ mod tests {
         let Counted { calls, errors, p50_ms, p99_ms, .. } = moment.counted;
         assert_eq!((calls, errors, moment.refused), (100, 2, 4));
         assert_eq!((p50_ms, p99_ms), (Some(0.5), Some(0.5)));
-        assert_eq!(all.workloads[0].counted.p99_ms, Some(80.0), "its last minute has all of them");
+        assert_eq!(all.workloads[0].counted.p99_ms, Some(80.0), "the last minute includes every call");
     }
 
     #[test]

@@ -83,7 +83,7 @@ pub async fn run(
         let weighed = weigh::run(&server).await;
         let rejection = weighed.as_ref().err().map(|problem| problem.detail.clone());
         let component = effective.map(WeigherChoice::digest);
-        server.cluster.record_audit(&request.by, ("run the weigher".into(), component), rejection).await;
+        server.cluster.record_audit(&request.by, "run the weigher".into(), component, rejection).await;
         (weighed?, None)
     };
     let (component, built_in) = to_api_fields(effective);

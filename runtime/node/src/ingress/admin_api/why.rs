@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shardloom_api::entry_time::Entry;
 use shardloom_api::shards::ShardState;
-use shardloom_api::why::{self as api, Change, Proposed, Replica, ShardReason, Why};
+use shardloom_api::why::{self as api, Proposed, Replica, ShardChange, ShardReason, Why};
 use shardloom_control::{ChangeReason, EpochChange};
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::control::Assignment;
@@ -34,7 +34,7 @@ pub async fn why(server: Arc<NodeServer>, request: AdminRequest) -> Result<Why, 
     let state = shard_state(&view, &serving, shard);
     let explanation = server.cluster.explain_placement(shard);
     let replicas: Vec<NodeId> = view.map.replicas(shard).map(|replica| replica.node).collect();
-    let changed = |change: &EpochChange| Change {
+    let changed = |change: &EpochChange| ShardChange {
         entry: Entry::new(change.index, server.entry_time(change.index)),
         epoch: change.epoch.0,
         from: change.from.map(format_node_id),

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use shardloom_api::entry_time::{CountedSince, Deployed, Since};
 use shardloom_api::manifest::Manifest;
-use shardloom_api::objects::{Erase, Erased, ListQuery, Mend, Mended, Objects, Rows, RowsQuery};
+use shardloom_api::objects::{
+    Erase, Erased, ObjectListQuery, Objects, RowPatch, RowPatchResult, Rows, RowsQuery,
+};
 use shardloom_api::workloads::{
-    Canary, Deploy, RollBackQuery, State, UndeployQuery, Undeployed, Version, VersionChange, VersionState,
-    Workload, WorkloadDetails,
+    Deploy, RollBackQuery, State, UndeployQuery, Undeployed, Version, VersionChange, VersionState, Workload,
+    WorkloadCanary, WorkloadDetails,
 };
 use shardloom_control::{TokenRole, WorkloadVersion};
 use shardloom_protocol::peer::VersionCount;
@@ -46,10 +48,10 @@ pub async fn show(server: Arc<NodeServer>, request: AdminRequest) -> Result<Work
     if let (Some(summary), Some(canary)) = (&mut summary.canary, &workload.canary) {
         summary.shards = Some(canary.shards.iter().map(|shard| shard.0).collect());
     }
-    let version = |kept: &Arc<WorkloadVersion>| Version {
-        deployed: Deployed::new(kept.deployed, server.entry_time(kept.deployed)),
-        spec: redact(request.role, &kept.spec),
-        ..version_row(workload, kept, stats.counts.get(&kept.version), view.shard_count())
+    let version = |retained: &Arc<WorkloadVersion>| Version {
+        deployed: Deployed::new(retained.deployed, server.entry_time(retained.deployed)),
+        spec: redact(request.role, &retained.spec),
+        ..version_row(workload, retained, stats.counts.get(&retained.version), view.shard_count())
     };
     Ok(WorkloadDetails {
         workload: summary,
@@ -62,7 +64,7 @@ pub async fn show(server: Arc<NodeServer>, request: AdminRequest) -> Result<Work
 
 /// Builds a workload's list entry, redacted for `role`.
 fn row(server: &NodeServer, view: &View, workload: &view::Workload, role: TokenRole) -> Workload {
-    let canary = |canary: &view::Canary| Canary {
+    let canary = |canary: &view::Canary| WorkloadCanary {
         version: canary.workload.version,
         share: canary.share.to_string(),
         since: Since::new(canary.workload.since, server.entry_time(canary.workload.since)),
@@ -124,8 +126,8 @@ fn version_row(
 pub async fn deploy(server: Arc<NodeServer>, request: AdminRequest<(), Manifest>) -> Result<Deploy, Problem> {
     let (name, Manifest { spec, canary, require_labels }) = (request.parameter, request.body);
     let component = spec.component;
-    let reach = canary.map_or(Rollout::All, Rollout::Canary);
-    let deployed = deploy::deploy(&server, &request.by, &name, spec, reach, require_labels.clone()).await?;
+    let rollout = canary.map_or(Rollout::All, Rollout::Canary);
+    let deployed = deploy::deploy(&server, &request.by, &name, spec, rollout, require_labels.clone()).await?;
     Ok(Deploy {
         name,
         version: deployed.version,
@@ -148,13 +150,16 @@ pub async fn erase(server: Arc<NodeServer>, request: AdminRequest<(), Erase>) ->
 /// `GET /v1/workloads/{name}/state`. Also works for a workload that is not currently deployed.
 pub async fn state(server: Arc<NodeServer>, request: AdminRequest) -> Result<State, Problem> {
     let name = request.parameter;
-    let StateUsage { with_state: kept, bytes, unknown } =
+    let StateUsage { with_state: retained, bytes, unknown } =
         collect_usage(&server, &server.cluster.view(), &name).await;
-    Ok(State { name, bytes, shards: kept.len(), unknown_shards: unknown.len() })
+    Ok(State { name, bytes, shards: retained.len(), unknown_shards: unknown.len() })
 }
 
 /// `GET /v1/workloads/{name}/objects`
-pub async fn objects(server: Arc<NodeServer>, request: AdminRequest<ListQuery>) -> Result<Objects, Problem> {
+pub async fn objects(
+    server: Arc<NodeServer>,
+    request: AdminRequest<ObjectListQuery>,
+) -> Result<Objects, Problem> {
     inspect::list(&server, &request.parameter, request.query).await
 }
 
@@ -163,16 +168,19 @@ pub async fn rows(server: Arc<NodeServer>, request: AdminRequest<RowsQuery>) -> 
     let (name, key, is_first) = (request.parameter, request.query.key.clone(), request.query.after.is_none());
     let rows = inspect::rows(&server, &name, request.query).await?;
     let audit_message = is_first
-        .then(|| server.audited_reads.message_for(&request.by.author().to_string(), (&name, &key)))
+        .then(|| server.audited_reads.message_for(&request.by.author().to_string(), &name, &key))
         .flatten();
     if let Some(action) = audit_message {
-        server.cluster.record_audit(&request.by, (action, None), None).await;
+        server.cluster.record_audit(&request.by, action, None, None).await;
     }
     Ok(rows)
 }
 
 /// `POST /v1/workloads/{name}/rows`
-pub async fn edit_rows(server: Arc<NodeServer>, request: AdminRequest<(), Mend>) -> Result<Mended, Problem> {
+pub async fn edit_rows(
+    server: Arc<NodeServer>,
+    request: AdminRequest<(), RowPatch>,
+) -> Result<RowPatchResult, Problem> {
     inspect::edit_rows(&server, &request.by, &request.parameter, request.body).await
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use shardloom_api::calls::LOGIN_PREFIX;
+use shardloom_api::calls::RESOURCE_METADATA_PREFIX;
 
 use super::login;
 use super::web::is_preflight;
@@ -36,14 +36,14 @@ impl ErrorHeaders {
         request: &Request,
     ) -> Option<ErrorHeaders> {
         let path = request.uri().path();
-        let resource_path = path.strip_prefix(LOGIN_PREFIX).unwrap_or(path);
+        let resource_path = path.strip_prefix(RESOURCE_METADATA_PREFIX).unwrap_or(path);
         let origin = request.headers().get(header::ORIGIN).filter(|_| resource_path.starts_with(WEB_PREFIX));
         let workload = view.workloads.get(&*login::workload_from_path(resource_path)?.0);
         let login = workload
             .and_then(|workload| workload.issuer())
             .and_then(|_| login::challenge_parameter(server, view, request));
         let node_origins = server.http.get().map_or(&[][..], |http| &http.origins);
-        let workload = workload.map(|found| &**found);
+        let workload = workload.map(|workload| &**workload);
         let workload_origin = origin.and_then(|origin| match_origin(workload, &[], origin));
         let allowed_by_workload = workload_origin.is_some();
         let allow_origin = workload_origin.or_else(|| match_origin(None, node_origins, origin?));

@@ -1,6 +1,14 @@
-//! Filters the headers that pass between callers and guests.
+//! Filters the headers and trailers that pass between callers and guests.
 
+use std::convert::Infallible;
+
+use axum::body::Body;
 use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use axum::response::Response;
+use bytes::Bytes;
+use futures::stream;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use shardloom_control::AccessTokens;
 use shardloom_host::fields;
 use shardloom_protocol::call::ReplySource;
@@ -143,6 +151,24 @@ pub fn add_epoch(headers: &mut HeaderMap, epoch: Epoch) {
     headers.insert(EPOCH, HeaderValue::from(epoch.0));
 }
 
+/// Returns whether the client accepts trailers (`te: trailers`).
+pub(crate) fn accepts_trailers(headers: &HeaderMap) -> bool {
+    let lines = headers.get_all(header::TE).iter().filter_map(|line| line.to_str().ok());
+    lines.flat_map(|line| line.split(',')).any(|coding| coding.trim().eq_ignore_ascii_case("trailers"))
+}
+
+/// Sets a response's body, followed by a component's trailers. The body reports no length, because HTTP/1.1
+/// only supports trailers after a chunked body, and only those declared in the head.
+pub(crate) fn set_body_with_trailers(response: &mut Response, body: Bytes, trailers: Vec<(String, String)>) {
+    let trailers = from_guest(trailers, None);
+    let names: Vec<&str> = trailers.keys().map(|name| name.as_str()).collect();
+    if let Ok(names) = HeaderValue::try_from(names.join(", ")) {
+        response.headers_mut().insert(header::TRAILER, names);
+    }
+    let frames = [Frame::data(body), Frame::trailers(trailers)].map(Ok::<_, Infallible>);
+    *response.body_mut() = Body::new(StreamBody::new(stream::iter(frames)));
+}
+
 #[cfg(test)]
 mod tests {
     use shardloom_protocol::digest::Digest;
@@ -171,7 +197,11 @@ mod tests {
         assert_eq!(for_guest(&headers, &AccessTokens::default()), joined);
         headers.insert("x-bad", HeaderValue::from_bytes(b"\xff").unwrap());
         let forwarded_fields = for_guest(&headers, &AccessTokens::default());
-        assert_eq!(from_guest(forwarded_fields, None)["x-bad"].as_bytes(), b"\xff", "whatever it means");
+        assert_eq!(
+            from_guest(forwarded_fields, None)["x-bad"].as_bytes(),
+            b"\xff",
+            "bytes that are not UTF-8 are preserved"
+        );
     }
 
     #[test]

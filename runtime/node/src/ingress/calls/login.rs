@@ -9,7 +9,7 @@ use axum::extract::{Request, State};
 use axum::http::HeaderValue;
 use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
-use shardloom_api::calls::{LOGIN_PREFIX, Login};
+use shardloom_api::calls::{RESOURCE_METADATA_PREFIX, ResourceMetadata};
 
 use super::CALL_PREFIX;
 use super::messages::{SEND_PREFIX, SENT_PREFIX};
@@ -61,11 +61,11 @@ pub(crate) async fn login(State(server): State<Arc<NodeServer>>, request: Reques
     )
 }
 
-fn resource_metadata(server: &NodeServer, view: &View, request: &Request) -> Option<Login> {
-    let path = request.uri().path().strip_prefix(LOGIN_PREFIX)?;
+fn resource_metadata(server: &NodeServer, view: &View, request: &Request) -> Option<ResourceMetadata> {
+    let path = request.uri().path().strip_prefix(RESOURCE_METADATA_PREFIX)?;
     let issuer = view.workloads.get(&*workload_from_path(path)?.0)?.issuer()?;
     let (root, resource_path) = external_url(server, view, request, path)?;
-    Some(Login {
+    Some(ResourceMetadata {
         resource: format!("{root}{resource_path}"),
         authorization_servers: vec![issuer.to_owned()],
         bearer_methods_supported: vec!["header".to_owned()],
@@ -80,7 +80,7 @@ pub(crate) fn challenge_parameter(
     request: &Request,
 ) -> Option<HeaderValue> {
     let (root, resource_path) = external_url(server, view, request, request.uri().path())?;
-    let url = format!("{root}{LOGIN_PREFIX}{resource_path}");
+    let url = format!("{root}{RESOURCE_METADATA_PREFIX}{resource_path}");
     // The URL goes into a quoted string. Valid URLs contain neither character.
     let is_plain = !url.contains(['"', '\\']);
     HeaderValue::try_from(format!("resource_metadata=\"{url}\"")).ok().filter(|_| is_plain)

@@ -11,8 +11,9 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use shardloom_api::endpoint::encode_segment;
 use shardloom_api::messages::{
-    Acted, Change, FateQuery, ListQuery, ManyMessages, Messages, MessagesChanged, Sent,
+    FateQuery, ManyMessages, MessageAck, MessageChange, MessageListQuery, Messages, MessagesChanged, Sent,
 };
+use shardloom_control::features;
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::messages::SentStatus;
@@ -21,11 +22,10 @@ use tokio::time::Instant;
 use super::web::key;
 use super::{CallTarget, DEFAULT_TYPE, execute, headers, percent_decode, respond};
 use crate::access::{RunRequest, Trigger, check_access};
-use crate::calls::call_kind::CallKind;
-use crate::calls::follow_up::undelivered::MESSAGES_SINCE;
+use crate::calls::request::CallKind;
 use crate::cluster::builds;
 use crate::ingress::admin_request::{AdminRequest, parse_query};
-use crate::ingress::auth::{CATCH_UP_MAX, bearer};
+use crate::ingress::auth::{CATCH_UP_TIMEOUT, bearer};
 use crate::objects::messages::{listing, sent};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -38,18 +38,18 @@ pub(crate) const SENT_PREFIX: &str = "/v1/sent/";
 /// `POST /v1/send/{workload}/{key}?method=NAME`
 pub async fn send(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
     let started = Instant::now();
-    let target = match CallTarget::parse(&request, SEND_PREFIX, &server) {
+    let target = match CallTarget::parse(&request, SEND_PREFIX, &server.limits) {
         Ok(target) => CallTarget { kind: CallKind::Send, ..target },
         Err(problem) => return problem.into_response(),
     };
-    if let Err(message) = builds::wait_for_level(&server.cluster, MESSAGES_SINCE).await {
+    if let Err(message) = builds::wait_for_level(&server.cluster, features::MESSAGES).await {
         return Problem::new(Code::Refused, format!("messages are not available yet: {message}"))
             .into_response();
     }
     let (workload, key) = (target.workload.clone(), target.key.clone());
     let view = server.router.view_for_workload(&workload).await;
     let answer = async {
-        if let Some(http) = view.workloads.get(&workload).and_then(|found| found.spec.http.as_ref()) {
+        if let Some(http) = view.workloads.get(&workload).and_then(|workload| workload.spec.http.as_ref()) {
             check_key_matches(&http.key_from, &target, request.headers())?;
         }
         execute(&server, &view, target, request).await
@@ -106,7 +106,7 @@ async fn lookup_status(
     };
     let FateQuery { wait_ms } = parse_query(uri.query().unwrap_or_default())?;
     let (workload, key) = (percent_decode(workload, "the workload's name")?, percent_decode(key, "the key")?);
-    let view = server.cluster.view_when(|view| view.lease_live, Instant::now() + CATCH_UP_MAX).await;
+    let view = server.cluster.view_when(|view| view.lease_live, Instant::now() + CATCH_UP_TIMEOUT).await;
     if !view.lease_live {
         return Err(Problem::new(
             Code::NoLeader,
@@ -116,8 +116,8 @@ async fn lookup_status(
     if let Some(deployed) = view.workloads.get(&workload) {
         // Only callers that could have sent the message may read its reply.
         let version = server.router.version_for(&view, deployed, &key).await?;
-        let by = server.admission.identify(&version, bearer(request_headers)).await?;
-        check_access(&by, RunRequest::new(version, Trigger::MessageStatus, ""), &view.access)?;
+        let identity = server.admission.identify(&version, bearer(request_headers)).await?;
+        check_access(&identity, RunRequest::new(version, Trigger::MessageStatus, ""), &view.access)?;
     }
     // Its record may have expired after it was executed.
     let unknown = || {
@@ -126,7 +126,7 @@ async fn lookup_status(
     };
     let message_id = u64::from_str_radix(id, 16).map_err(|_| unknown())?;
     let until = Instant::now() + Duration::from_millis(wait_ms.min(server.timings.call_max_ms));
-    Ok(match sent::wait_for_status(server, (&workload, &key, message_id), until).await? {
+    Ok(match sent::wait_for_status(server, &workload, &key, message_id, until).await? {
         SentStatus::Waits(_) if view.paused.contains(&workload) => {
             let reason = format!("delivery is paused; run `shardloom resume {workload}` to resume it\n");
             (StatusCode::ACCEPTED, reason).into_response()
@@ -151,12 +151,18 @@ async fn lookup_status(
 }
 
 /// `GET /v1/workloads/{name}/messages`
-pub async fn list(server: Arc<NodeServer>, request: AdminRequest<ListQuery>) -> Result<Messages, Problem> {
+pub async fn list(
+    server: Arc<NodeServer>,
+    request: AdminRequest<MessageListQuery>,
+) -> Result<Messages, Problem> {
     listing::list(&server, &request.parameter, request.query).await
 }
 
 /// `POST /v1/workloads/{name}/messages`
-pub async fn change(server: Arc<NodeServer>, request: AdminRequest<(), Change>) -> Result<Acted, Problem> {
+pub async fn change(
+    server: Arc<NodeServer>,
+    request: AdminRequest<(), MessageChange>,
+) -> Result<MessageAck, Problem> {
     listing::change(&server, &request.by, &request.parameter, request.body).await
 }
 

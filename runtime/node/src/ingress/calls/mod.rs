@@ -1,10 +1,9 @@
 //! `POST /v1/call/{workload}/{key}?method=NAME`: calls a workload's handler.
 //!
 //! [`messages`] handles `/v1/send`, [`web`] handles requests to wasi:http components, and [`live`] handles
-//! queries, feeds and WebSockets. All of them forward [`headers`] and `trailers` by the same rules.
+//! queries, feeds and WebSockets. All of them forward [`headers`] and trailers by the same rules.
 //! `error_headers` and `login` cover the responses that a node sends on a workload's behalf.
 
-mod call_query;
 pub(crate) mod conformance;
 pub(crate) mod error_headers;
 pub(crate) mod grpc;
@@ -12,7 +11,6 @@ pub mod headers;
 pub mod live;
 pub(crate) mod login;
 pub mod messages;
-pub(crate) mod trailers;
 pub mod web;
 
 use std::sync::Arc;
@@ -20,11 +18,13 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use percent_encoding::percent_decode_str;
+use shardloom_api::calls::CallParams;
+use shardloom_control::features;
 use shardloom_host::fields;
 use shardloom_protocol::call::{CALLER, Executed, GuestRequest, HttpTarget, is_preflight};
 use shardloom_protocol::credentials::Credentials;
@@ -32,19 +32,18 @@ use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::trailers::{join, split};
 use tokio::time::{Instant, timeout_at};
 
-use super::auth::{CATCH_UP_MAX, bearer};
+use super::auth::{CATCH_UP_TIMEOUT, bearer};
 use super::forwarded;
-use crate::access::{Identity, OWNER_AUTH_SINCE, RunRequest, Trigger, check_access};
+use crate::access::{Identity, RunRequest, Trigger, check_access};
 use crate::admission::KeyPermit;
-use crate::calls::call_kind::CallKind;
 use crate::calls::idempotency;
 use crate::calls::in_flight::{InFlightLimiter, InFlightPermit};
+use crate::calls::lookup::not_deployed;
 use crate::calls::outcome::{CallResponse, failure_code, failure_problem};
 use crate::calls::records::current_interval;
 use crate::calls::records::version_counts::HTTP_ERRORS_FROM;
-use crate::calls::route_state::CallRequest;
-use crate::calls::router::find_workload::not_deployed;
-use crate::calls::router::stream_out::TRAILERS_SINCE;
+use crate::calls::request::{CallKind, CallRequest};
+use crate::config::limits::{Limits, Timings};
 use crate::problem::{Code, INVALID_TOKEN, Problem};
 use crate::server::NodeServer;
 use crate::telemetry::traces::CallSpan;
@@ -56,7 +55,7 @@ use crate::view::{View, Workload};
 pub const CALL_PREFIX: &str = "/v1/call/";
 
 /// Total time allowed for reading a body. Enough to upload the largest body over a mobile connection.
-const UPLOAD_MAX: Duration = Duration::from_secs(600);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The content type of a response if the guest sets none.
 pub(super) const DEFAULT_TYPE: &str = "application/octet-stream";
@@ -64,7 +63,7 @@ pub(super) const DEFAULT_TYPE: &str = "application/octet-stream";
 /// Handles a call request.
 pub async fn call(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
     let started = Instant::now();
-    let target = match CallTarget::parse(&request, CALL_PREFIX, &server) {
+    let target = match CallTarget::parse(&request, CALL_PREFIX, &server.limits) {
         Ok(target) => target,
         Err(problem) => return problem.into_response(),
     };
@@ -72,6 +71,325 @@ pub async fn call(State(server): State<Arc<NodeServer>>, request: Request) -> Re
     let view = server.router.view_for_workload(&workload).await;
     let result = execute(&server, &view, target, request).await;
     respond(&server, &workload, result, Some(DEFAULT_TYPE), started)
+}
+
+/// The destination of a call, parsed from the request line.
+#[derive(Clone)]
+pub(crate) struct CallTarget {
+    pub(super) workload: String,
+    pub(super) key: String,
+    pub(super) method: String,
+    /// The part of the request that the key came from, for wasi:http components.
+    pub(super) key_from: Option<KeyFrom>,
+    /// The request target, for wasi:http components.
+    pub(super) http: Option<HttpTarget>,
+    pub(super) kind: CallKind,
+    /// Headers that tell a wasi:http component how the request reached the node.
+    pub(super) forwarded_headers: Vec<(String, String)>,
+    /// Whether the request looks like a CORS preflight, which carries no credentials.
+    pub(super) is_preflight: bool,
+}
+
+impl CallTarget {
+    /// Returns the method name, or the path and query for a wasi:http component.
+    pub(super) fn method_or_path(&self) -> &str {
+        self.http.as_ref().map_or(&self.method, |http| &http.path_and_query)
+    }
+
+    /// Parses a path of the form `{prefix}WORKLOAD/KEY`.
+    pub(super) fn parse(request: &Request, prefix: &str, limits: &Limits) -> Result<CallTarget, Problem> {
+        let path = request.uri().path().strip_prefix(prefix).unwrap_or_default();
+        let parts = path.split_once('/').filter(|(workload, key)| !workload.is_empty() && !key.contains('/'));
+        let Some((workload, key)) = parts else {
+            return Err(Problem::new(
+                Code::UnknownRoute,
+                format!("the path must be {prefix}WORKLOAD/KEY; encode a slash in the key as %2F"),
+            ));
+        };
+        let query = parse_query(request.uri())?;
+        let key = match query.key {
+            None => percent_decode(key, "the key")?,
+            Some(from_query) if key.is_empty() => from_query,
+            Some(_) => {
+                return Err(Problem::new(
+                    Code::BadRequest,
+                    "the key is in both the path and the query string",
+                ));
+            }
+        };
+        check_key(&key, limits)?;
+        Ok(CallTarget {
+            workload: percent_decode(workload, "the workload's name")?,
+            key,
+            method: query.method,
+            key_from: None,
+            http: None,
+            kind: CallKind::Call,
+            forwarded_headers: Vec::new(),
+            is_preflight: false,
+        })
+    }
+}
+
+/// Parses the query string of a call: `method`, and `key` for clients that cannot put it in the path.
+fn parse_query(uri: &Uri) -> Result<CallParams, Problem> {
+    let mut query = CallParams::default();
+    for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
+        match pair.split_once('=') {
+            Some(("method", name)) => query.method = percent_decode(&name.replace('+', " "), "the method")?,
+            Some(("key", key)) => query.key = Some(percent_decode(&key.replace('+', " "), "the key")?),
+            _ => {
+                return Err(Problem::new(
+                    Code::BadRequest,
+                    "the query string of a call accepts only `method` and `key`",
+                ));
+            }
+        }
+    }
+    Ok(query)
+}
+
+/// Checks a key against `limits.key_bytes_max`.
+pub(super) fn check_key(key: &str, limits: &Limits) -> Result<(), Problem> {
+    let max = limits.key_bytes_max;
+    if key.len() as u64 > max {
+        let message =
+            format!("the key is {} bytes long; the limit is {max} (`limits.key_bytes_max`)", key.len());
+        return Err(Problem::new(Code::KeyTooLarge, message));
+    }
+    Ok(())
+}
+
+/// Percent-decodes part of a path or query string. Fails if the result is not UTF-8.
+pub(super) fn percent_decode(part: &str, what: &str) -> Result<String, Problem> {
+    let bytes = percent_decode_str(part).decode_utf8();
+    bytes
+        .map(String::from)
+        .map_err(|_| Problem::new(Code::BadRequest, format!("{what} is not UTF-8 after percent-decoding")))
+}
+
+/// Admits a call, reads its body and executes it. A guest's own errors are returned in `Ok`.
+pub(super) async fn execute(
+    server: &NodeServer,
+    view: &View,
+    target: CallTarget,
+    request: Request,
+) -> Result<CallResponse, Problem> {
+    let Some(workload) = view.workloads.get(&target.workload) else {
+        return Err(not_deployed(view, &target.workload));
+    };
+    match (workload.spec.http.is_some(), target.http.is_some()) {
+        // A message to a wasi:http component uses its method as the path.
+        _ if matches!(target.kind, CallKind::Send) => {}
+        (true, false) => {
+            let message = format!("{0} is an HTTP component: send requests to /w/{0}/", target.workload);
+            return Err(Problem::new(Code::BadRequest, message));
+        }
+        (false, true) => {
+            let message = format!("{0} is a shard handler: send calls to /v1/call/{0}/KEY", target.workload);
+            return Err(Problem::new(Code::BadRequest, message));
+        }
+        _ => {}
+    }
+    let version = &server.router.version_for(view, workload, &target.key).await?;
+    let call_timeout = timeout(&server.timings, version, request.headers())?;
+    let body_max = server.limits.body_bytes_max;
+    let declared_length = content_length(request.headers())?;
+    let has_body = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING]
+        .iter()
+        .any(|name| request.headers().contains_key(name));
+    if declared_length.is_some_and(|bytes| bytes > body_max) {
+        return Err(body_too_large(body_max));
+    }
+    let AdmittedCall { headers: mut guest_headers, identity, permit: _permit } =
+        admit(server, view, version, &target, request.headers()).await?;
+    let mut reservation = server.router.in_flight.enter(0)?;
+    idempotency::check(&guest_headers)?;
+    let idle_max = Duration::from_millis(server.timings.body_idle_ms);
+    let (parts, body) = request.into_parts();
+    let (body, trailers) = read_body(body, body_max, idle_max, &mut reservation).await?;
+    // Upload time depends on the caller's connection, so the call's timeout starts after the body has
+    // arrived.
+    let deadline = Instant::now() + call_timeout;
+    let CallTarget { workload, key, key_from, method, http, kind, .. } = target;
+    if http.is_some() && has_body {
+        // The body is now fully buffered, whatever its transfer encoding was.
+        guest_headers.push((header::CONTENT_LENGTH.as_str().to_owned(), body.len().to_string()));
+    }
+    if http.is_some() && matches!(kind, CallKind::Call) && view.format_level >= features::TRAILERS {
+        join(&mut guest_headers, trailers);
+    }
+    let span = server.router.records.traces.start_call(&workload, &method, &mut guest_headers);
+    let request = GuestRequest { key, method, headers: guest_headers, body, http };
+    let open_call = server.router.begin();
+    let call = CallRequest {
+        id: open_call.id(),
+        request: Arc::new(request),
+        kind,
+        identity,
+        bodies: None,
+        in_flight: Some(Arc::new(reservation)),
+        deadline,
+    };
+    let result = route_call(server, version, key_from.as_ref(), bearer(&parts.headers), call).await;
+    drop(open_call);
+    if let Some(span) = span {
+        end_span(span, &result);
+    }
+    result
+}
+
+/// An admitted call.
+pub(super) struct AdmittedCall {
+    /// The headers to pass to the guest.
+    pub(super) headers: Vec<(String, String)>,
+    pub(super) identity: Identity,
+    /// The permit that counts the call against its key's limit.
+    pub(super) permit: Option<KeyPermit>,
+}
+
+/// Admits a call, unless this node already knows that the shard's owner would reject it, or the key has too
+/// many calls. Also fails if callers cannot be authenticated at the moment.
+pub(super) async fn admit(
+    server: &NodeServer,
+    view: &View,
+    workload: &Arc<Workload>,
+    target: &CallTarget,
+    request_headers: &HeaderMap,
+) -> Result<AdmittedCall, Problem> {
+    let mut guest_headers = headers::for_guest(request_headers, &view.access);
+    // Decide by the forwarded headers, as the shard's owner does. The owner persists nothing from a
+    // preflight.
+    let (identity, trigger) = match target.is_preflight && is_preflight(&target.method, &guest_headers) {
+        true => (Identity::Client(Credentials::Nothing), Trigger::Preflight),
+        false => (server.admission.identify(workload, bearer(request_headers)).await?, Trigger::Client),
+    };
+    let mut caller = None;
+    // Without a lease, this node's tokens and workload versions may be stale.
+    if view.lease_live || view.format_level < features::OWNER_AUTH {
+        caller = check_access(
+            &identity,
+            RunRequest::new(Arc::clone(workload), trigger, target.method_or_path()),
+            &view.access,
+        )?
+        .caller();
+    }
+    let permit = server.admission.enter(&server.cluster, workload, &target.key, view.format_level).await?;
+    if workload.spec.http.is_some() {
+        guest_headers.retain(|(name, _)| !forwarded::NAMES.contains(&name.as_str()));
+        guest_headers.extend(target.forwarded_headers.iter().cloned());
+        if headers::accepts_trailers(request_headers) {
+            guest_headers.push((header::TE.as_str().to_owned(), "trailers".to_owned()));
+        }
+    }
+    guest_headers.extend(caller.map(|caller| (CALLER.to_owned(), caller)));
+    Ok(AdmittedCall { headers: guest_headers, identity, permit })
+}
+
+/// Routes a call to its shard's owner. If the owner rejects a caller that this node admitted, it is running a
+/// different version than the one this node checked. The caller is then authenticated against that version,
+/// and the call is retried once.
+pub(super) async fn route_call(
+    server: &NodeServer,
+    version: &Workload,
+    key_from: Option<&KeyFrom>,
+    bearer: Option<&[u8]>,
+    mut call: CallRequest,
+) -> Result<CallResponse, Problem> {
+    if bearer.is_none() {
+        return server.router.call(&version.name, key_from, call).await;
+    }
+    let rejection = match server.router.call(&version.name, key_from, call.clone()).await {
+        // A remote node returns only the error code.
+        Err(problem) if problem.code == Code::Unauthenticated => {
+            Problem { challenge: Some(INVALID_TOKEN.to_owned()), ..problem }
+        }
+        result => return result,
+    };
+    let until = call.deadline.min(Instant::now() + CATCH_UP_TIMEOUT);
+    let newer_version = |view: &View| {
+        view.workloads.get(&version.name).filter(|current| current.activation != version.activation).cloned()
+    };
+    let view = server.cluster.view_when(|view| newer_version(view).is_some(), until).await;
+    let Some(current) = newer_version(&view) else { return Err(rejection) };
+    let current = server.router.version_for(&view, &current, &call.request.key).await?;
+    call.identity = server.admission.identify(&current, bearer).await?;
+    server.router.call(&version.name, key_from, call).await
+}
+
+/// Returns the call's timeout. Fails if the timeout header is invalid.
+pub(super) fn timeout(
+    timings: &Timings,
+    workload: &Workload,
+    headers: &HeaderMap,
+) -> Result<Duration, Problem> {
+    let call_max = Duration::from_millis(timings.call_max_ms);
+    let Some(value) = headers.get(headers::TIMEOUT_MS) else {
+        if let Some(grpc_timeout) = grpc::timeout(headers).filter(|_| workload.spec.http.is_some()) {
+            return Ok(grpc_timeout.min(call_max));
+        }
+        let workload_timeout = workload.spec.timeout_ms.map(|ms| u64::from(ms).min(timings.call_max_ms));
+        return Ok(Duration::from_millis(workload_timeout.unwrap_or(timings.call_default_ms)));
+    };
+    let requested = value.to_str().ok().and_then(|text| text.parse::<u64>().ok()).filter(|ms| *ms > 0);
+    let requested = requested.ok_or_else(|| {
+        Problem::new(Code::BadRequest, format!("{} must be a positive integer", headers::TIMEOUT_MS))
+    })?;
+    Ok(Duration::from_millis(requested.min(timings.call_max_ms)))
+}
+
+/// Returns the declared body length, or `None` for a chunked body. Fails if `content-length` is not a number.
+pub(super) fn content_length(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
+    let Some(value) = headers.get(header::CONTENT_LENGTH) else {
+        let chunked = headers.contains_key(header::TRANSFER_ENCODING);
+        return Ok(if chunked { None } else { Some(0) });
+    };
+    let bytes = value.to_str().ok().and_then(|text| text.parse().ok());
+    bytes.map(Some).ok_or_else(|| Problem::new(Code::BadRequest, "content-length is not a number"))
+}
+
+fn body_too_large(body_max: u64) -> Problem {
+    Problem::new(Code::BodyTooLarge, format!("the body exceeds {body_max} bytes (`limits.body_bytes_max`)"))
+}
+
+/// HTTP fields in the form that guests receive.
+type Fields = Vec<(String, String)>;
+
+/// Buffers a body of up to `body_max` bytes and its trailers, growing the in-flight reservation as data
+/// arrives. Fails if the body stalls.
+async fn read_body(
+    mut body: Body,
+    body_max: u64,
+    idle_max: Duration,
+    reservation: &mut InFlightPermit,
+) -> Result<(Bytes, Fields), Problem> {
+    let mut buffer = BytesMut::new();
+    let mut trailers = Fields::new();
+    let end = Instant::now() + UPLOAD_TIMEOUT;
+    let timed_out =
+        |_| Problem::new(Code::DeadlineExceeded, "timed out reading the body").executed(Executed::No);
+    while let Some(frame) =
+        timeout_at(end.min(Instant::now() + idle_max), body.frame()).await.map_err(timed_out)?
+    {
+        let broken = |error| Problem::new(Code::BadRequest, format!("cannot read the body: {error}"));
+        let data = match frame.map_err(broken)?.into_data() {
+            Ok(data) => data,
+            Err(frame) => {
+                trailers = frame.trailers_ref().map(fields::from_http).unwrap_or_default();
+                continue;
+            }
+        };
+        if (buffer.len() + data.len()) as u64 > body_max {
+            return Err(body_too_large(body_max));
+        }
+        reservation.grow(data.len() as u64)?;
+        if buffer.is_empty() && body.is_end_stream() {
+            // Most bodies arrive in a single frame, which needs no copy.
+            return Ok((data, trailers));
+        }
+        buffer.extend_from_slice(&data);
+    }
+    Ok((buffer.freeze(), trailers))
 }
 
 /// Records a call's metrics and builds its response. `default_type` is the content type to use if the guest
@@ -148,312 +466,6 @@ fn problem_response(problem: Problem) -> Response {
     response
 }
 
-/// The destination of a call, parsed from the request line.
-#[derive(Clone)]
-pub(crate) struct CallTarget {
-    pub(super) workload: String,
-    pub(super) key: String,
-    pub(super) method: String,
-    /// The part of the request that the key came from, for wasi:http components.
-    pub(super) key_from: Option<KeyFrom>,
-    /// The request target, for wasi:http components.
-    pub(super) http: Option<HttpTarget>,
-    pub(super) kind: CallKind,
-    /// Headers that tell a wasi:http component how the request reached the node.
-    pub(super) forwarded_headers: Vec<(String, String)>,
-    /// Whether the request looks like a CORS preflight, which carries no credentials.
-    pub(super) is_preflight: bool,
-}
-
-impl CallTarget {
-    /// Returns the method name, or the path and query for a wasi:http component.
-    pub(super) fn method_or_path(&self) -> &str {
-        self.http.as_ref().map_or(&self.method, |http| &http.path_and_query)
-    }
-
-    /// Parses a path of the form `{prefix}WORKLOAD/KEY`.
-    pub(super) fn parse(request: &Request, prefix: &str, server: &NodeServer) -> Result<CallTarget, Problem> {
-        let path = request.uri().path().strip_prefix(prefix).unwrap_or_default();
-        let parts = path.split_once('/').filter(|(workload, key)| !workload.is_empty() && !key.contains('/'));
-        let Some((workload, key)) = parts else {
-            return Err(Problem::new(
-                Code::UnknownRoute,
-                format!("the path must be {prefix}WORKLOAD/KEY; encode a slash in the key as %2F"),
-            ));
-        };
-        let query = call_query::parse(request.uri())?;
-        let key = match query.key {
-            None => percent_decode(key, "the key")?,
-            Some(from_query) if key.is_empty() => from_query,
-            Some(_) => {
-                return Err(Problem::new(
-                    Code::BadRequest,
-                    "the key is in both the path and the query string",
-                ));
-            }
-        };
-        check_key(&key, server)?;
-        Ok(CallTarget {
-            workload: percent_decode(workload, "the workload's name")?,
-            key,
-            method: query.method,
-            key_from: None,
-            http: None,
-            kind: CallKind::Call,
-            forwarded_headers: Vec::new(),
-            is_preflight: false,
-        })
-    }
-}
-
-/// Checks a key against `limits.key_bytes_max`.
-pub(super) fn check_key(key: &str, server: &NodeServer) -> Result<(), Problem> {
-    let max = server.limits.key_bytes_max;
-    if key.len() as u64 > max {
-        let message =
-            format!("the key is {} bytes long; the limit is {max} (`limits.key_bytes_max`)", key.len());
-        return Err(Problem::new(Code::KeyTooLarge, message));
-    }
-    Ok(())
-}
-
-/// Percent-decodes part of a path or query string. Fails if the result is not UTF-8.
-pub(super) fn percent_decode(part: &str, what: &str) -> Result<String, Problem> {
-    let bytes = percent_decode_str(part).decode_utf8();
-    bytes
-        .map(String::from)
-        .map_err(|_| Problem::new(Code::BadRequest, format!("{what} is not UTF-8 after percent-decoding")))
-}
-
-/// Admits a call, reads its body and executes it. A guest's own errors are returned in `Ok`.
-pub(super) async fn execute(
-    server: &NodeServer,
-    view: &View,
-    target: CallTarget,
-    request: Request,
-) -> Result<CallResponse, Problem> {
-    let Some(workload) = view.workloads.get(&target.workload) else {
-        return Err(not_deployed(view, &target.workload));
-    };
-    match (workload.spec.http.is_some(), target.http.is_some()) {
-        // A message to a wasi:http component uses its method as the path.
-        _ if matches!(target.kind, CallKind::Send) => {}
-        (true, false) => {
-            let message = format!("{0} is an HTTP component: send requests to /w/{0}/", target.workload);
-            return Err(Problem::new(Code::BadRequest, message));
-        }
-        (false, true) => {
-            let message = format!("{0} is a shard handler: send calls to /v1/call/{0}/KEY", target.workload);
-            return Err(Problem::new(Code::BadRequest, message));
-        }
-        _ => {}
-    }
-    let workload = &server.router.version_for(view, workload, &target.key).await?;
-    let call_timeout = timeout(server, workload, request.headers())?;
-    let body_max = server.limits.body_bytes_max;
-    let declared_length = content_length(request.headers())?;
-    let has_body = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING]
-        .iter()
-        .any(|name| request.headers().contains_key(name));
-    if declared_length.is_some_and(|bytes| bytes > body_max) {
-        return Err(body_too_large(body_max));
-    }
-    let AdmittedCall { headers: mut forwarded_fields, by, permit: _permit } =
-        admit(server, view, workload, &target, request.headers()).await?;
-    let mut reservation = server.router.in_flight.enter(0)?;
-    idempotency::check(&forwarded_fields)?;
-    let idle_max = Duration::from_millis(server.timings.body_idle_ms);
-    let (parts, body) = request.into_parts();
-    let (body, trailers) = read_body(body, body_max, idle_max, &mut reservation).await?;
-    // Upload time depends on the caller's connection, so the call's timeout starts after the body has
-    // arrived.
-    let deadline = Instant::now() + call_timeout;
-    let (version, CallTarget { workload, key, key_from, method, http, kind, .. }) = (workload, target);
-    if http.is_some() && has_body {
-        // The body is now fully buffered, whatever its transfer encoding was.
-        forwarded_fields.push((header::CONTENT_LENGTH.as_str().to_owned(), body.len().to_string()));
-    }
-    if http.is_some() && matches!(kind, CallKind::Call) && view.format_level >= TRAILERS_SINCE {
-        join(&mut forwarded_fields, trailers);
-    }
-    let span = server.router.records.traces.start_call(&workload, &method, &mut forwarded_fields);
-    let request = GuestRequest { key, method, headers: forwarded_fields, body, http };
-    let open_call = server.router.begin();
-    let request = Arc::new(request);
-    let reservation = Some(Arc::new(reservation));
-    let call_request = CallRequest {
-        id: open_call.id(),
-        workload,
-        key_from,
-        request,
-        kind,
-        identity: by,
-        bodies: None,
-        in_flight: reservation,
-        deadline,
-    };
-    let result = dispatch(server, version, bearer(&parts.headers), call_request).await;
-    drop(open_call);
-    if let Some(span) = span {
-        end_span(span, &result);
-    }
-    result
-}
-
-/// An admitted call.
-pub(super) struct AdmittedCall {
-    /// The headers to pass to the guest.
-    pub(super) headers: Vec<(String, String)>,
-    /// The caller's identity.
-    pub(super) by: Identity,
-    /// The permit that counts the call against its key's limit.
-    pub(super) permit: Option<KeyPermit>,
-}
-
-/// Admits a call, unless this node already knows that the shard's owner would reject it, or the key has too
-/// many calls. Also fails if callers cannot be authenticated at the moment.
-pub(super) async fn admit(
-    server: &NodeServer,
-    view: &View,
-    workload: &Arc<Workload>,
-    target: &CallTarget,
-    request_headers: &HeaderMap,
-) -> Result<AdmittedCall, Problem> {
-    let mut guest_headers = headers::for_guest(request_headers, &view.access);
-    // Decide by the forwarded headers, as the shard's owner does. The owner persists nothing from a
-    // preflight.
-    let (by, way) = match target.is_preflight && is_preflight(&target.method, &guest_headers) {
-        true => (Identity::Client(Credentials::Nothing), Trigger::Preflight),
-        false => (server.admission.identify(workload, bearer(request_headers)).await?, Trigger::Client),
-    };
-    let mut caller = None;
-    // Without a lease, this node's tokens and workload versions may be stale.
-    if view.lease_live || view.format_level < OWNER_AUTH_SINCE {
-        caller = check_access(
-            &by,
-            RunRequest::new(Arc::clone(workload), way, target.method_or_path()),
-            &view.access,
-        )?
-        .caller();
-    }
-    let permit = server.admission.enter(&server.cluster, workload, &target.key, view.format_level).await?;
-    if workload.spec.http.is_some() {
-        guest_headers.retain(|(name, _)| !forwarded::NAMES.contains(&name.as_str()));
-        guest_headers.extend(target.forwarded_headers.iter().cloned());
-        if trailers::are_accepted(request_headers) {
-            guest_headers.push((header::TE.as_str().to_owned(), "trailers".to_owned()));
-        }
-    }
-    guest_headers.extend(caller.map(|caller| (CALLER.to_owned(), caller)));
-    Ok(AdmittedCall { headers: guest_headers, by, permit })
-}
-
-/// Routes a call to its shard's owner. If the owner rejects a caller that this node admitted, it is running a
-/// different version than the one this node checked. The caller is then authenticated against that version,
-/// and the call is retried once.
-pub(super) async fn dispatch(
-    server: &NodeServer,
-    version: &Workload,
-    bearer: Option<&[u8]>,
-    mut call_request: CallRequest,
-) -> Result<CallResponse, Problem> {
-    if bearer.is_none() {
-        return server.router.call(call_request).await;
-    }
-    let rejection = match server.router.call(call_request.clone()).await {
-        // A remote node returns only the error code.
-        Err(problem) if problem.code == Code::Unauthenticated => {
-            Problem { challenge: Some(INVALID_TOKEN.to_owned()), ..problem }
-        }
-        result => return result,
-    };
-    let until = call_request.deadline.min(Instant::now() + CATCH_UP_MAX);
-    let newer_version = |view: &View| {
-        view.workloads.get(&version.name).filter(|current| current.activation != version.activation).cloned()
-    };
-    let view = server.cluster.view_when(|view| newer_version(view).is_some(), until).await;
-    let Some(current) = newer_version(&view) else { return Err(rejection) };
-    let current = server.router.version_for(&view, &current, &call_request.request.key).await?;
-    call_request.identity = server.admission.identify(&current, bearer).await?;
-    server.router.call(call_request).await
-}
-
-/// Returns the call's timeout. Fails if the timeout header is invalid.
-pub(super) fn timeout(
-    server: &NodeServer,
-    workload: &Workload,
-    headers: &HeaderMap,
-) -> Result<Duration, Problem> {
-    let call_max = Duration::from_millis(server.timings.call_max_ms);
-    let Some(value) = headers.get(headers::TIMEOUT_MS) else {
-        if let Some(grpc_timeout) = grpc::timeout(headers).filter(|_| workload.spec.http.is_some()) {
-            return Ok(grpc_timeout.min(call_max));
-        }
-        let workload_timeout =
-            workload.spec.timeout_ms.map(|ms| u64::from(ms).min(server.timings.call_max_ms));
-        return Ok(Duration::from_millis(workload_timeout.unwrap_or(server.timings.call_default_ms)));
-    };
-    let requested = value.to_str().ok().and_then(|text| text.parse::<u64>().ok()).filter(|ms| *ms > 0);
-    let requested = requested.ok_or_else(|| {
-        Problem::new(Code::BadRequest, format!("{} must be a positive integer", headers::TIMEOUT_MS))
-    })?;
-    Ok(Duration::from_millis(requested.min(server.timings.call_max_ms)))
-}
-
-/// Returns the declared body length, or `None` for a chunked body. Fails if `content-length` is not a number.
-pub(super) fn content_length(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
-    let Some(value) = headers.get(header::CONTENT_LENGTH) else {
-        let chunked = headers.contains_key(header::TRANSFER_ENCODING);
-        return Ok(if chunked { None } else { Some(0) });
-    };
-    let bytes = value.to_str().ok().and_then(|text| text.parse().ok());
-    bytes.map(Some).ok_or_else(|| Problem::new(Code::BadRequest, "content-length is not a number"))
-}
-
-fn body_too_large(body_max: u64) -> Problem {
-    Problem::new(Code::BodyTooLarge, format!("the body exceeds {body_max} bytes (`limits.body_bytes_max`)"))
-}
-
-/// HTTP fields in the form that guests receive.
-type Fields = Vec<(String, String)>;
-
-/// Buffers a body of up to `body_max` bytes and its trailers, growing the in-flight reservation as data
-/// arrives. Fails if the body stalls.
-async fn read_body(
-    mut body: Body,
-    body_max: u64,
-    idle_max: Duration,
-    reservation: &mut InFlightPermit,
-) -> Result<(Bytes, Fields), Problem> {
-    let mut buffer = BytesMut::new();
-    let mut trailers = Fields::new();
-    let end = Instant::now() + UPLOAD_MAX;
-    let timed_out =
-        |_| Problem::new(Code::DeadlineExceeded, "timed out reading the body").executed(Executed::No);
-    while let Some(frame) =
-        timeout_at(end.min(Instant::now() + idle_max), body.frame()).await.map_err(timed_out)?
-    {
-        let broken = |error| Problem::new(Code::BadRequest, format!("cannot read the body: {error}"));
-        let data = match frame.map_err(broken)?.into_data() {
-            Ok(data) => data,
-            Err(frame) => {
-                trailers = frame.trailers_ref().map(fields::from_http).unwrap_or_default();
-                continue;
-            }
-        };
-        if (buffer.len() + data.len()) as u64 > body_max {
-            return Err(body_too_large(body_max));
-        }
-        reservation.grow(data.len() as u64)?;
-        if buffer.is_empty() && body.is_end_stream() {
-            // Most bodies arrive in a single frame, which needs no copy.
-            return Ok((data, trailers));
-        }
-        buffer.extend_from_slice(&data);
-    }
-    Ok((buffer.freeze(), trailers))
-}
-
 /// Converts a guest's answer to an HTTP response.
 fn guest_response(answer: CallResponse, default_type: Option<&'static str>, view: &View) -> Response {
     let location = answer.location;
@@ -466,7 +478,7 @@ fn guest_response(answer: CallResponse, default_type: Option<&'static str>, view
             *response.headers_mut() = headers::from_guest(reply.headers, default_type);
             match trailer_fields.is_empty() {
                 true => *response.body_mut() = Body::from(body),
-                false => trailers::set_body_with_trailers(&mut response, body, trailer_fields),
+                false => headers::set_body_with_trailers(&mut response, body, trailer_fields),
             }
             response
         }
@@ -474,4 +486,19 @@ fn guest_response(answer: CallResponse, default_type: Option<&'static str>, view
     };
     headers::add_location(response.headers_mut(), &location, view);
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn method_is_optional_and_percent_decoded() {
+        let parse_method = |uri: &'static str| parse_query(&Uri::from_static(uri)).map(|query| query.method);
+        assert_eq!(parse_method("/x").unwrap(), "");
+        assert_eq!(parse_method("/x?method=get%20it").unwrap(), "get it");
+        assert_eq!(parse_method("/x?method=").unwrap(), "");
+        assert_eq!(parse_method("/x?other=1").unwrap_err().code, Code::BadRequest);
+        assert_eq!(parse_method("/x?method=%ff").unwrap_err().code, Code::BadRequest);
+    }
 }

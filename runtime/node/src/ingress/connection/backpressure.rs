@@ -204,9 +204,9 @@ mod tests {
         for _ in 0..CHUNKS_MAX {
             held.push(next(&mut body).await.unwrap());
         }
-        assert!(timeout(SHORT_WAIT, body.frame()).await.is_err(), "nobody reads");
+        assert!(timeout(SHORT_WAIT, body.frame()).await.is_err(), "the client is not reading");
         let tracker = Arc::clone(&body.tracker);
-        timeout(SHORT_WAIT * 100, tracker.stalled(SHORT_WAIT)).await.expect("it stands still");
+        timeout(SHORT_WAIT * 100, tracker.stalled(SHORT_WAIT)).await.expect("the stall is detected");
         while let Some(first) = (!held.is_empty()).then(|| held.remove(0)) {
             bytes += first.len();
             drop(first);
@@ -216,6 +216,9 @@ mod tests {
         }
         assert_eq!(bytes, 20 * CHUNK_BYTES);
         assert!(body.is_end_stream());
-        assert!(timeout(SHORT_WAIT * 3, tracker.stalled(SHORT_WAIT)).await.is_err(), "it has ended");
+        assert!(
+            timeout(SHORT_WAIT * 3, tracker.stalled(SHORT_WAIT)).await.is_err(),
+            "a finished body never stalls"
+        );
     }
 }

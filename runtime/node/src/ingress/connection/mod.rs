@@ -3,14 +3,13 @@
 //!
 //! | module | handles |
 //! |---|---|
-//! | `listener`, `tls`, `descriptors` | the port, HTTPS, and the file descriptor budget |
+//! | `listener`, `tls` | the port and HTTPS |
 //! | `http_version`, `malformed` | detecting HTTP/2 or HTTP/1.1, and requests that are neither |
 //! | `idle`, `backpressure`, `unread` | idle clients, slow readers, and unread request bodies |
 //! | `pauses` | clients that disconnected while this process was paused |
 //! | `takeover` | connections that become feeds or WebSockets |
 
 pub(crate) mod backpressure;
-pub(crate) mod descriptors;
 pub(crate) mod http_version;
 pub(crate) mod idle;
 pub(crate) mod listener;
@@ -54,6 +53,9 @@ use self::unread::UnreadTracker;
 use crate::calls::in_flight::ConnectionBudget;
 use crate::server::shutdown::Shutdown;
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::front::connection";
+
 /// Time for which a connection is still read after its last response, so that a client that is still sending
 /// receives it. Closing immediately would reset the connection and discard the response.
 const LINGER_MAX: Duration = Duration::from_secs(5);
@@ -66,7 +68,7 @@ const STREAM_WINDOW_BYTES: u32 = 512 << 10;
 /// the port resets the connections in its backlog.
 const ACCEPT_QUIET_PERIOD: Duration = Duration::from_millis(10);
 /// Maximum time to keep accepting during shutdown, since some clients never pause.
-const SHUTDOWN_ACCEPT_MAX: Duration = Duration::from_secs(1);
+const SHUTDOWN_ACCEPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between idle checks during shutdown.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval at which an HTTP/2 connection is checked for active requests.
@@ -154,7 +156,7 @@ where
     let mut end = pin!(async {
         shutdown.close.cancelled().await;
         if !shutdown.has_successor {
-            sleep(SHUTDOWN_ACCEPT_MAX).await;
+            sleep(SHUTDOWN_ACCEPT_TIMEOUT).await;
         }
     });
     loop {
@@ -176,7 +178,9 @@ where
                 // The semaphore is never closed.
                 let Ok(capacity) = capacity else { break };
                 let slot = Arc::new(ConnectionSlot::new(capacity, limits.timeouts.open.clone()));
-                connections.spawn(run_on_call_threads(async move { serve_one((io, from, slot), routes, &limits, &shutdown).await }));
+                connections.spawn(run_on_call_threads(async move {
+                    serve_one(io, from, slot, routes, &limits, &shutdown).await
+                }));
             }
             // Polled last, because closing the listener would reset a connection that is waiting.
             () = quiet => break,
@@ -187,7 +191,9 @@ where
 }
 
 async fn serve_one<I>(
-    (io, from, slot): (I, SocketAddr, Arc<ConnectionSlot>),
+    io: I,
+    from: SocketAddr,
+    slot: Arc<ConnectionSlot>,
     routes: impl Routes,
     limits: &ConnectionLimits,
     shutdown: &Shutdown,
@@ -208,13 +214,13 @@ async fn serve_one<I>(
         detected = SniffedIo::sniff(io) => detected,
         () = no_request => return,
     };
-    let (requests, share) = (Arc::downgrade(&active), ConnectionBudget::new(limits.unread_bytes.into()));
+    let (requests, budget) = (Arc::downgrade(&active), ConnectionBudget::new(limits.unread_bytes.into()));
     let slots = Arc::new((Arc::clone(&slot), Arc::clone(&limits.subscriber_permits)));
     let service = service_fn(move |request: Request<Incoming>| {
         let slots = Arc::clone(&slots);
         let mut routes = routes.clone();
         let draining = draining.clone();
-        let (activity, share) = (ActivityToken::clone(&active), Arc::clone(&share));
+        let (activity, budget) = (ActivityToken::clone(&active), Arc::clone(&budget));
         let is_http1 = request.version() < Version::HTTP_2;
         async move {
             let hold = || ActivityToken::clone(&activity);
@@ -226,15 +232,15 @@ async fn serve_one<I>(
             if tls_mode == TlsMode::Tls {
                 request.extensions_mut().insert(ViaTls);
             }
-            let mut response = share.scope(routes.call(request)).await;
+            let mut response = budget.scope(routes.call(request)).await;
             // HTTP/2 signals the close for the whole connection instead.
             let mut is_last =
                 is_http1 && (unread.remains_after_drain(expects_continue).await || draining.is_cancelled());
-            if let (true, Ok(produced)) = (is_http1, &mut response)
-                && produced.extensions().get::<SubscriberResponse>().is_some()
+            if let (true, Ok(response)) = (is_http1, &mut response)
+                && response.extensions().get::<SubscriberResponse>().is_some()
             {
                 slots.0.move_to(&slots.1);
-                let takeover = produced.extensions_mut().remove::<Takeover>();
+                let takeover = response.extensions_mut().remove::<Takeover>();
                 is_last = takeover.is_none();
                 *slots.0.takeover() = takeover.unwrap_or_default();
             }
@@ -270,7 +276,7 @@ async fn serve_one<I>(
                 // Connection errors are the client's concern.
                 ended = &mut served => {
                     let Err(error) = ended else { break true };
-                    tracing::debug!(%from, ?error, "connection closed with an error");
+                    tracing::debug!(target: LOG_TARGET, %from, ?error, "connection closed with an error");
                     break error.is_parse();
                 }
                 // The connection closes after its next response or once it is idle. Its timeouts are checked
@@ -396,7 +402,7 @@ mod tests {
             response
         };
         let (from, shutdown) = (SocketAddr::from(([127, 0, 0, 1], 1)), Shutdown::default());
-        let served = Box::pin(serve_one((server, from, slot), routes, &limits, &shutdown));
+        let served = Box::pin(serve_one(server, from, slot, routes, &limits, &shutdown));
         let (response, ()) = tokio::join!(request, served);
         assert!(response.starts_with("HTTP/1.1 200") && response.ends_with(&body), "{response}");
     }

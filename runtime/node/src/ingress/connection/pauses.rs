@@ -12,11 +12,11 @@ use shardloom_sharding::protocol::timing::Time;
 use tokio::time::sleep;
 
 /// The interval between heartbeats.
-const TICK: Duration = Duration::from_millis(250);
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// The shortest gap between heartbeats that counts as a pause: the grace period of a half-closed connection.
-const PAUSE_MIN: Duration = Duration::from_secs(1).saturating_add(TICK);
+const PAUSE_DURATION_MIN: Duration = Duration::from_secs(1).saturating_add(TICK_INTERVAL);
 /// How long after a pause the node may still be reading requests that arrived during it.
-const BACKLOG_MAX: Duration = Duration::from_secs(2);
+const BACKLOG_DURATION_MAX: Duration = Duration::from_secs(2);
 
 /// A heartbeat whose gaps reveal pauses.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ impl PauseDetector {
     pub(crate) async fn run(&self) {
         loop {
             self.tick(clock::now());
-            sleep(TICK).await;
+            sleep(TICK_INTERVAL).await;
         }
     }
 
@@ -47,7 +47,7 @@ impl PauseDetector {
 
     fn tick(&self, now: Time) {
         if self.is_overdue(now) {
-            self.backlog_until.store((now + BACKLOG_MAX).0, Ordering::SeqCst);
+            self.backlog_until.store((now + BACKLOG_DURATION_MAX).0, Ordering::SeqCst);
         }
         self.last_tick.store(now.0, Ordering::SeqCst);
     }
@@ -58,7 +58,7 @@ impl PauseDetector {
     }
 
     fn is_overdue(&self, now: Time) -> bool {
-        now - Time(self.last_tick.load(Ordering::SeqCst)) > PAUSE_MIN
+        now - Time(self.last_tick.load(Ordering::SeqCst)) > PAUSE_DURATION_MIN
     }
 }
 
@@ -69,15 +69,15 @@ mod tests {
     #[test]
     fn pause_is_reported_until_backlog_is_read() {
         let detector = PauseDetector::default();
-        let mut now = Time(detector.last_tick.load(Ordering::SeqCst)) + TICK;
+        let mut now = Time(detector.last_tick.load(Ordering::SeqCst)) + TICK_INTERVAL;
         assert!(!detector.was_paused_at(now));
-        now = now + PAUSE_MIN;
+        now = now + PAUSE_DURATION_MIN;
         assert!(detector.was_paused_at(now));
-        let backlog_until = now + BACKLOG_MAX;
+        let backlog_until = now + BACKLOG_DURATION_MAX;
         while now < backlog_until {
             detector.tick(now);
             assert!(detector.was_paused_at(now));
-            now = now + TICK;
+            now = now + TICK_INTERVAL;
         }
         assert!(!detector.was_paused_at(now));
     }

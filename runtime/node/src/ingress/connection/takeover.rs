@@ -1,9 +1,10 @@
 //! Lets a response reclassify its HTTP/1.1 connection as a subscriber connection, or take it over.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -30,7 +31,7 @@ impl Takeover {
     }
 
     pub(crate) fn take(&self) -> Option<TakeoverHandler> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }
 
@@ -42,29 +43,29 @@ pub(crate) struct ConnectionSlot {
 }
 
 impl ConnectionSlot {
-    pub(crate) fn new(permit: OwnedSemaphorePermit, public_paths: Gauge) -> ConnectionSlot {
-        public_paths.inc();
-        ConnectionSlot { permit: Mutex::new((permit, Some(public_paths))), takeover: Mutex::default() }
+    pub(crate) fn new(permit: OwnedSemaphorePermit, gauge: Gauge) -> ConnectionSlot {
+        gauge.inc();
+        ConnectionSlot { permit: Mutex::new((permit, Some(gauge))), takeover: Mutex::default() }
     }
 
     /// Exchanges the regular permit for one from the subscriber pool, if one is available.
     pub(crate) fn move_to(&self, subscriber_permits: &Arc<Semaphore>) {
         let Ok(permit) = Arc::clone(subscriber_permits).try_acquire_owned() else { return };
-        let mut current = self.permit.lock().unwrap_or_else(PoisonError::into_inner);
-        if let (_, Some(public_paths)) = std::mem::replace(&mut *current, (permit, None)) {
-            public_paths.dec();
+        let mut current = self.permit.lock();
+        if let (_, Some(gauge)) = std::mem::replace(&mut *current, (permit, None)) {
+            gauge.dec();
         }
     }
 
-    pub(crate) fn takeover(&self) -> std::sync::MutexGuard<'_, Takeover> {
-        self.takeover.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn takeover(&self) -> MutexGuard<'_, Takeover> {
+        self.takeover.lock()
     }
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        if let Some(public_paths) = &self.permit.get_mut().unwrap_or_else(PoisonError::into_inner).1 {
-            public_paths.dec();
+        if let Some(gauge) = &self.permit.get_mut().1 {
+            gauge.dec();
         }
     }
 }

@@ -8,13 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::serve::Listener;
-use shardloom_transport::https::{HttpsAcceptor, HttpsError, PemFiles, TlsStream};
+use shardloom_transport::https::{HttpsAcceptor, HttpsError, PemFiles, ServerTlsStream};
 use tokio::net::TcpListener;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::listener::PlainListener;
 use crate::server::certificate_expiry::CertificateExpiry;
+
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::front::connection::tls";
 
 /// Maximum number of concurrent handshakes. Each costs a signature, and unauthenticated clients can start any
 /// number of them.
@@ -30,7 +33,7 @@ type ReloadResult = (PemFiles, Result<Option<HttpsAcceptor>, HttpsError>);
 pub(crate) struct TlsListener {
     listener: PlainListener,
     acceptor: HttpsAcceptor,
-    handshakes: JoinSet<io::Result<(TlsStream, SocketAddr)>>,
+    handshakes: JoinSet<io::Result<(ServerTlsStream, SocketAddr)>>,
     reload_timer: Interval,
     /// `None` while a reload is in progress.
     files: Option<PemFiles>,
@@ -66,7 +69,7 @@ impl TlsListener {
     /// Applies the result of a reload. Open connections keep their original certificate.
     fn apply_reload(&mut self, read: Result<ReloadResult, JoinError>) {
         let Ok((files, read)) = read else {
-            tracing::error!(
+            tracing::error!(target: LOG_TARGET,
                 "HTTPS certificate reload task failed: restart the node to load a new certificate"
             );
             return;
@@ -79,17 +82,17 @@ impl TlsListener {
             }
             Ok(None) => {}
             Err(error) => {
-                tracing::warn!(%error, "failed to reload the HTTPS certificate; keeping the previous one");
+                tracing::warn!(target: LOG_TARGET, %error, "failed to reload the HTTPS certificate; keeping the previous one");
             }
         }
     }
 }
 
 impl Listener for TlsListener {
-    type Io = TlsStream;
+    type Io = ServerTlsStream;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (TlsStream, SocketAddr) {
+    async fn accept(&mut self) -> (ServerTlsStream, SocketAddr) {
         loop {
             tokio::select! {
                 (stream, address) = self.listener.accept(),
@@ -109,8 +112,8 @@ impl Listener for TlsListener {
                 Some(read) = self.reloads.join_next(), if !self.reloads.is_empty() => self.apply_reload(read),
                 Some(done) = self.handshakes.join_next(), if !self.handshakes.is_empty() => match done {
                     Ok(Ok(accepted)) => return accepted,
-                    Ok(Err(error)) => tracing::debug!(%error, "a client did not finish its TLS handshake"),
-                    Err(error) => tracing::debug!(%error, "TLS handshake task failed"),
+                    Ok(Err(error)) => tracing::debug!(target: LOG_TARGET, %error, "a client did not finish its TLS handshake"),
+                    Err(error) => tracing::debug!(target: LOG_TARGET, %error, "TLS handshake task failed"),
                 },
             }
         }

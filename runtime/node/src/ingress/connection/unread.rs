@@ -3,13 +3,14 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::HttpBody;
 use bytes::Bytes;
 use hyper::body::{Frame, Incoming, SizeHint};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 /// Maximum size of an unread body that is drained so that the connection can stay open.
@@ -31,7 +32,7 @@ impl UnreadTracker {
     /// Drains a short remainder, and returns whether any of the body is still unread. Does not read if the
     /// client `expects_continue`, since that would prompt it to send the body.
     pub(crate) async fn remains_after_drain(&self, expects_continue: bool) -> bool {
-        let rest = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let rest = self.0.lock().take();
         let mut body = match rest {
             None => return false,
             Some(BodyRemainder::Short(body)) if !expects_continue => body,
@@ -60,7 +61,7 @@ impl Drop for WatchedBody {
         let Some(body) = self.body.take().filter(|body| !body.is_end_stream()) else { return };
         let is_short = body.size_hint().upper().is_some_and(|bytes| bytes <= DRAIN_BYTES_MAX);
         let rest = if is_short { BodyRemainder::Short(body) } else { BodyRemainder::Long };
-        *self.unread.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(rest);
+        *self.unread.0.lock() = Some(rest);
     }
 }
 

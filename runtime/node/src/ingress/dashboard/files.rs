@@ -39,11 +39,12 @@ fn serve_file(name: &str, headers: &HeaderMap) -> Response {
         return Problem::new(Code::UnknownRoute, "no such dashboard file").into_response();
     };
     let tag = file.etag();
-    let known = headers.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
-    let mut response = match known.is_some_and(|tags| tags.split(',').any(|known| known.trim() == tag)) {
-        true => StatusCode::NOT_MODIFIED.into_response(),
-        false => full_response(file),
-    };
+    let cached_tags = headers.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
+    let mut response =
+        match cached_tags.is_some_and(|tags| tags.split(',').any(|cached| cached.trim() == tag)) {
+            true => StatusCode::NOT_MODIFIED.into_response(),
+            false => full_response(file),
+        };
     for (name, value) in HEADERS {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }

@@ -15,7 +15,8 @@ use tokio::time::{Instant, sleep};
 
 use super::queries::query_object;
 use crate::objects::bytes_as_text::escape;
-use crate::objects::inspect::{self, OBJECTS_MAX};
+use crate::objects::inspect;
+use crate::objects::paging::PAGE_ROWS_MAX;
 use crate::server::NodeServer;
 
 /// Number of concurrent queries: enough to hide network latency, but few enough not to compete with calls.
@@ -28,7 +29,8 @@ const UNSERVED_RETRY_DELAY: Duration = Duration::from_millis(200);
 struct ObjectScan {
     server: Arc<NodeServer>,
     page: ObjectsRequest,
-    query: (String, Bytes),
+    method: String,
+    body: Bytes,
     queried: u64,
     unanswered: BTreeSet<ShardId>,
     is_done: bool,
@@ -41,12 +43,12 @@ pub fn lines(
     query: AskQuery,
     body: Bytes,
 ) -> impl Stream<Item = AskLine> {
-    let page = ObjectsRequest { workload, prefix: query.prefix, after: None, limit: OBJECTS_MAX };
-    let method_and_body = (query.method, body);
+    let page = ObjectsRequest { workload, prefix: query.prefix, after: None, limit: PAGE_ROWS_MAX };
     let scan = ObjectScan {
         server,
         page,
-        query: method_and_body,
+        method: query.method,
+        body,
         queried: 0,
         unanswered: BTreeSet::new(),
         is_done: false,
@@ -62,12 +64,13 @@ pub fn lines(
         }
         let keys = scan.next_page().await;
         let (server, workload) = (Arc::clone(&scan.server), scan.page.workload.clone());
-        let method_and_body = scan.query.clone();
+        let (method, body) = (scan.method.clone(), scan.body.clone());
         let answer = move |key| {
             query_line(
                 Arc::clone(&server),
                 ObjectName { workload: workload.clone(), key },
-                method_and_body.clone(),
+                method.clone(),
+                body.clone(),
             )
         };
         let answers = stream::iter(keys).map(answer).buffered(CONCURRENCY).filter_map(std::future::ready);
@@ -97,10 +100,11 @@ impl ObjectScan {
 async fn query_line(
     server: Arc<NodeServer>,
     object: ObjectName,
-    method_and_body: (String, Bytes),
+    method: String,
+    body: Bytes,
 ) -> Option<AskLine> {
     let key = object.key.clone();
-    Some(match query_object(&server, QuerySource::Admin, object, method_and_body).await {
+    Some(match query_object(&server, QuerySource::Admin, object, method, body).await {
         Ok(body) if body.is_empty() => return None,
         Ok(body) => match str::from_utf8(&body) {
             Ok(answer) => AskLine::Answer { key, answer: answer.to_owned() },

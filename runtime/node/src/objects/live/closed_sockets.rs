@@ -6,19 +6,23 @@ use std::sync::Arc;
 use futures::future::join_all;
 use shardloom_objects::sockets::{self, CLOSES_PER_BATCH_MAX};
 use shardloom_objects::timer_scheduler::WorkloadShard;
-use shardloom_protocol::live::{ClosedSockets, LiveReply, LiveRequest, ObjectName, SocketId};
+use shardloom_protocol::live::{ClosedSockets, ObjectName, SocketId};
+use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::NodeId;
 
 use super::request::request;
-use crate::calls::call_kind::CallKind;
+use crate::calls::request::CallKind;
 use crate::objects::internal_call;
 use crate::server::NodeServer;
+
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::objects::live::socket_ends";
 
 /// Notifies the owner that a socket on this node has closed. If that fails, the owner detects it by itself.
 pub async fn notify_closed(server: &NodeServer, ObjectName { workload, key }: ObjectName, socket: SocketId) {
     let kind = CallKind::SocketsClosed(Arc::new(ClosedSockets::Noticed(socket)));
-    if let Err(problem) = internal_call::run(server, (&workload, &key), kind).await {
-        tracing::debug!(%socket, problem.detail, "failed to notify the owner of a closed WebSocket");
+    if let Err(problem) = internal_call::run(server, &workload, &key, kind).await {
+        tracing::debug!(target: LOG_TARGET, %socket, problem.detail, "failed to notify the owner of a closed WebSocket");
     }
 }
 
@@ -51,10 +55,10 @@ async fn closed_on_node(server: &NodeServer, node: NodeId, sockets: Vec<SocketId
     if !view.members.contains_key(&node) {
         return sockets;
     }
-    match request(server, node, LiveRequest::Sockets(sockets.clone())).await {
-        Some(LiveReply::Sockets(closed)) => closed,
-        _ if server.cluster.view().is_live(node) => Vec::new(),
+    match request(server, node, rpc::Sockets(sockets.clone())).await {
+        Some(closed) => closed,
+        None if server.cluster.view().is_live(node) => Vec::new(),
         // The node does not respond, and the leader cannot reach it either.
-        _ => sockets,
+        None => sockets,
     }
 }

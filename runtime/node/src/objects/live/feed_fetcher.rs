@@ -7,7 +7,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use shardloom_protocol::live::{FeedSubscription, LiveReply, LiveRequest};
+use shardloom_protocol::live::FeedSubscription;
+use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
@@ -75,10 +76,7 @@ async fn fetch(server: &NodeServer, owner: Option<NodeId>, feeds: Vec<Arc<Feed>>
     let responses = match owner.filter(|_| !cursors.is_empty()) {
         Some(node) if node == view.this_node => feed_publisher::events_after(server, node, cursors).await,
         Some(node) => tokio::select! {
-            reply = request(server, node, LiveRequest::Follow(view.this_node, cursors)) => match reply {
-                Some(LiveReply::Follow(responses)) => responses,
-                _ => Vec::new(),
-            },
+            reply = request(server, node, rpc::Follow(view.this_node, cursors)) => reply.unwrap_or_default(),
             // Do not wait for a dead owner.
             _ = server.cluster.view_when(has_moved, Instant::now() + POLL_INTERVAL) => Vec::new(),
         },
@@ -122,7 +120,7 @@ pub async fn watch(server: Arc<NodeServer>) {
         let cut_off_now = last_leased.elapsed() >= CUT_OFF_AFTER;
         server.subscriptions.is_cut_off.store(cut_off_now, Ordering::Relaxed);
         if is_tick {
-            server.router.subscriptions.remove_expired();
+            server.router.follow_up.subscriptions.remove_expired();
         }
         if is_tick || cut_off_now || view.applied != before.applied || view.epoch() != before.epoch() {
             for feed in server.subscriptions.feeds() {

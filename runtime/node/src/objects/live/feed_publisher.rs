@@ -8,8 +8,9 @@ use std::time::Duration;
 use futures::stream::{FuturesUnordered, StreamExt};
 use shardloom_objects::feed;
 use shardloom_protocol::live::{
-    FeedBacklog, FeedNotification, FeedSubscription, LiveRequest, ObjectName, PublishedEntries,
+    FeedBacklog, FeedNotification, FeedSubscription, ObjectName, PublishedEntries,
 };
+use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::{Epoch, NodeId, Position, ShardId};
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::watch;
@@ -37,7 +38,7 @@ struct NotificationQueue {
 
 /// Sends notifications, preserving their order within each shard.
 pub async fn run(server: Arc<NodeServer>) {
-    let mut incoming = server.router.subscriptions.waiting.lock().await;
+    let mut incoming = server.router.follow_up.subscriptions.waiting.lock().await;
     let mut shards: BTreeMap<(ShardId, Epoch), VecDeque<PendingNotification>> = BTreeMap::new();
     let mut queues: BTreeMap<NodeId, NotificationQueue> = BTreeMap::new();
     let (mut commits, mut requests) = (FuturesUnordered::new(), FuturesUnordered::new());
@@ -93,7 +94,7 @@ fn distribute(
     queues: &mut BTreeMap<NodeId, NotificationQueue>,
 ) {
     let this_node = server.cluster.view().this_node;
-    for node in server.router.subscriptions.subscribed_nodes(&object) {
+    for node in server.router.follow_up.subscriptions.subscribed_nodes(&object) {
         if node == this_node {
             server.subscriptions.handle_notification(&object, notification.clone());
             continue;
@@ -111,7 +112,7 @@ async fn send(
     node: NodeId,
     notifications: Vec<(ObjectName, FeedNotification)>,
 ) -> NodeId {
-    request(server, node, LiveRequest::News(notifications)).await;
+    request(server, node, rpc::FeedNotifications(notifications)).await;
     node
 }
 
@@ -131,7 +132,7 @@ pub async fn events_after(
         found.push(handle.and_then(|handle| {
             // Register before reading, so that a batch logged in between reaches the node one way or the
             // other.
-            server.router.subscriptions.subscribe(object.clone(), node);
+            server.router.follow_up.subscriptions.subscribe(object.clone(), node);
             let catch_up = feed::read_backlog(AllRules, &*handle.view, &object.key, cursor).ok()?;
             if let FeedBacklog::All(calls) | FeedBacklog::Some(calls) = &catch_up {
                 bytes += calls.iter().map(PublishedEntries::bytes).sum::<usize>();

@@ -9,17 +9,17 @@ use shardloom_sharding::ids::NodeId;
 
 use super::{closed_sockets, feed_publisher};
 use crate::access::Identity;
-use crate::calls::call_kind::CallKind;
+use crate::calls::request::CallKind;
 use crate::server::NodeServer;
 
 /// Handles a request from a cluster member.
 pub async fn serve(server: &NodeServer, from: NodeId, request: LiveRequest) -> PeerReply {
-    let (call, kind, by) = match request {
+    let (call, kind, identity) = match request {
         LiveRequest::Question(ClientCall { call, shown: credentials }, query) => {
             let kind = CallKind::Query(Arc::new(query));
-            let by =
+            let identity =
                 if kind.is_internal_query() { Identity::Node(from) } else { Identity::Client(credentials) };
-            (call, kind, by)
+            (call, kind, identity)
         }
         LiveRequest::Socket(ClientCall { call, shown: credentials }, context) => {
             (call, CallKind::Socket(Arc::new(context)), Identity::Client(credentials))
@@ -42,5 +42,5 @@ pub async fn serve(server: &NodeServer, from: NodeId, request: LiveRequest) -> P
             return PeerReply::Live(LiveReply::Sockets(closed_sockets::closed_locally(server, sockets)));
         }
     };
-    PeerReply::Call(server.router.handle_forwarded(call, (kind, by), None).await)
+    PeerReply::Call(server.router.handle_forwarded(call, kind, identity, None).await)
 }

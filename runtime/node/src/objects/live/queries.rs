@@ -13,11 +13,9 @@ use shardloom_threads::run_on_call_threads;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::access::Identity;
-use crate::calls::call_kind::CallKind;
 use crate::calls::outcome::failure_problem;
 use crate::calls::records::failures::truncate_text;
-use crate::calls::route_state::CallRequest;
+use crate::calls::request::{CallKind, CallRequest};
 use crate::calls::task::{QUERY_TIMEOUT, http_target};
 use crate::cluster::builds;
 use crate::problem::{Code, Problem};
@@ -25,7 +23,7 @@ use crate::server::NodeServer;
 
 /// Executes the queries of this node's guests. Their number is limited by the number of running calls.
 pub async fn run(server: Arc<NodeServer>) {
-    let (mut waiting, mut in_flight) = (server.router.queries.waiting.lock().await, JoinSet::new());
+    let (mut waiting, mut in_flight) = (server.router.follow_up.queries.waiting.lock().await, JoinSet::new());
     loop {
         let (GuestQuery { from, to, method, body }, mut reply) = tokio::select! {
             Some(next) = waiting.recv() => next,
@@ -35,7 +33,7 @@ pub async fn run(server: Arc<NodeServer>) {
         let server = Arc::clone(&server);
         in_flight.spawn(run_on_call_threads(async move {
             tokio::select! {
-                answer = query_object(&server, QuerySource::Object(from), to, (method, body.into())) => {
+                answer = query_object(&server, QuerySource::Object(from), to, method, body.into()) => {
                     drop(reply.send(answer.map(Vec::from)));
                 }
                 () = reply.closed() => {}
@@ -49,13 +47,14 @@ pub async fn query_object(
     server: &NodeServer,
     origin: QuerySource,
     ObjectName { workload, key }: ObjectName,
-    (method, body): (String, Bytes),
+    method: String,
+    body: Bytes,
 ) -> Result<Bytes, GuestQueryError> {
     let view = server.cluster.view();
-    let Some(found) = view.workloads.get(&workload) else {
+    let Some(target) = view.workloads.get(&workload) else {
         return Err(GuestQueryError::NotDeployed(format!("workload {workload:?} not found")));
     };
-    let (method, http) = match found.spec.http.as_ref().map(|_| http_target(&method)) {
+    let (method, http) = match target.spec.http.as_ref().map(|_| http_target(&method)) {
         Some(to) if to.path_and_query.parse::<PathAndQuery>().is_err() => {
             return Err(GuestQueryError::Invalid(format!(
                 "{method:?} is not a valid path: percent-encode it"
@@ -68,19 +67,14 @@ pub async fn query_object(
         None => (method, None),
     };
     let open_call = server.router.begin();
-    let call_request = CallRequest {
-        id: open_call.id(),
-        workload,
-        key_from: None,
-        request: Arc::new(GuestRequest { key, method, headers: Vec::new(), body, http }),
-        kind: CallKind::Query(Arc::new(origin)),
-        identity: Identity::Node(view.this_node),
-        bodies: None,
-        in_flight: None,
-        deadline: Instant::now() + QUERY_TIMEOUT,
-    };
-    let answer =
-        server.router.call(call_request).await.map_err(|problem| GuestQueryError::Failed(problem.detail))?;
+    let request = GuestRequest { key, method, headers: Vec::new(), body, http };
+    let (kind, deadline) = (CallKind::Query(Arc::new(origin)), Instant::now() + QUERY_TIMEOUT);
+    let call = CallRequest::internal(open_call.id(), request, kind, view.this_node, deadline);
+    let answer = server
+        .router
+        .call(&workload, None, call)
+        .await
+        .map_err(|problem| GuestQueryError::Failed(problem.detail))?;
     let text = |body: &[u8]| truncate_text(&String::from_utf8_lossy(body));
     match answer.result {
         Ok(reply) if reply.status < 300 => Ok(reply.body),

@@ -15,10 +15,8 @@ use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::Instant;
 
-use crate::access::Identity;
-use crate::calls::call_kind::CallKind;
-use crate::calls::key_to_shard::{ShardLookupError, shard_of};
-use crate::calls::route_state::CallRequest;
+use crate::calls::lookup::{ShardLookupError, shard_of};
+use crate::calls::request::{CallKind, CallRequest};
 use crate::calls::state_handles::StateHandle;
 use crate::cluster::state::{ShardWriteError, batch, to_changes};
 use crate::problem::Code;
@@ -26,7 +24,7 @@ use crate::server::NodeServer;
 use crate::view::View;
 
 /// Time allowed for a delivery before it is retried.
-const CALL_MAX: Duration = Duration::from_secs(10);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Moves the oldest messages out of a channel. An error means that none has left it.
 pub async fn deliver(server: &NodeServer, channel: &ChannelId) -> Result<DeliveryProgress, BlockReason> {
@@ -43,18 +41,18 @@ pub async fn deliver(server: &NodeServer, channel: &ChannelId) -> Result<Deliver
             return Err(BlockReason::Restoring);
         }
         let void =
-            message_batch.drop_obsolete(|origin, known| view.is_deleted_since((from, to), origin, known));
+            message_batch.drop_obsolete(|origin, known| view.is_deleted_since(from, to, origin, known));
         if !void.is_empty() {
             return write(server, &handle, &channel.from, |_| Ok(void))
                 .await
-                .map(|()| DeliveryProgress::Made);
+                .map(|()| DeliveryProgress::Delivered);
         }
         let leaves_after = outbox::send_gate(AllRules, handle.state.last());
         handle.state.await_commit(leaves_after).await.map_err(|_| not_written(ShardWriteError::NotServed))?;
         let shards = destination_shards(server, &view, channel, &message_batch, &mut unroutable).await?;
         if shards.iter().any(|shard| *shard != channel.shard) {
-            let moved = |naming| message_batch.reroute(AllRules, &shards, (naming, view.applied));
-            return write(server, &handle, &channel.from, moved).await.map(|()| DeliveryProgress::Made);
+            let moved = |naming| message_batch.reroute(AllRules, &shards, naming, view.applied);
+            return write(server, &handle, &channel.from, moved).await.map(|()| DeliveryProgress::Delivered);
         }
         if channel.shard != UNROUTABLE {
             send(server, &view, channel, &message_batch).await?;
@@ -151,17 +149,14 @@ async fn send(
         body: Bytes::new(),
         http: None,
     };
-    let call_request = CallRequest {
-        id: open_call.id(),
-        workload: channel.to.to_string(),
-        key_from: None,
-        request: Arc::new(request),
-        kind: CallKind::Deliver(Arc::new(message_batch.delivery())),
-        identity: Identity::Node(view.this_node),
-        bodies: None,
-        in_flight: None,
-        deadline: Instant::now() + CALL_MAX,
-    };
+    let kind = CallKind::Deliver(Arc::new(message_batch.delivery()));
+    let call_request = CallRequest::internal(
+        open_call.id(),
+        request,
+        kind,
+        view.this_node,
+        Instant::now() + DELIVERY_TIMEOUT,
+    );
     // Waiting out the deadline for a shard that is down would take a delivery slot from other channels.
     let is_down = |view: &View| view.is_down(channel.shard);
     let until = call_request.deadline;
@@ -174,7 +169,7 @@ async fn send(
     let answer = tokio::select! {
         biased;
         () = outage => return Err(BlockReason::NotServed(format!("shard {} is unavailable", channel.shard))),
-        answer = server.router.call(call_request) => answer,
+        answer = server.router.call(&channel.to, None, call_request) => answer,
     };
     let answer = answer.map_err(|problem| match problem.code {
         Code::Overloaded | Code::DiskFull => BlockReason::Full(problem.detail),
@@ -198,7 +193,7 @@ async fn write(
     let batch = batch(&handle.namespace, to_changes(writes));
     handle.state.write(&batch).await.map_err(not_written)?;
     *undelivered = undelivered.saturating_add_signed(delta);
-    server.router.deliveries.observe_changes(location.shard, &location.workload, &batch.changes);
+    server.router.follow_up.deliveries.observe_changes(location.shard, &location.workload, &batch.changes);
     Ok(())
 }
 

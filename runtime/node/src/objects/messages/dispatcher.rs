@@ -23,6 +23,9 @@ use crate::cluster::workload_state::WorkloadState;
 use crate::server::NodeServer;
 use crate::view::View;
 
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::objects::messages::post";
+
 /// Delay before rechecking whether this node serves a shard that it owns.
 const SERVING_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval for checking whether a backup has finished and for refreshing metrics.
@@ -54,7 +57,7 @@ struct DeploymentSnapshot {
 
 /// Delivers messages until the server shuts down.
 pub async fn run(server: &Arc<NodeServer>) {
-    let undelivered = &*server.router.deliveries;
+    let undelivered = &*server.router.follow_up.deliveries;
     let mut dispatcher = MessageDispatcher {
         server,
         undelivered,
@@ -178,8 +181,10 @@ impl MessageDispatcher<'_> {
     fn finish_delivery(&mut self, channel: ChannelId, outcome: Result<DeliveryProgress, BlockReason>) {
         match &outcome {
             Ok(DeliveryProgress::Retained) => drop(self.retained.insert(channel.from.clone())),
-            Ok(DeliveryProgress::Made | DeliveryProgress::Empty) => {}
-            Err(reason) => tracing::debug!(way = ?channel, why = %reason, "message delivery failed"),
+            Ok(DeliveryProgress::Delivered | DeliveryProgress::Empty) => {}
+            Err(reason) => {
+                tracing::debug!(target: LOG_TARGET, way = ?channel, why = %reason, "message delivery failed")
+            }
         }
         self.undelivered.channels().finish(self.undelivered.now(), channel, outcome);
     }

@@ -6,8 +6,7 @@ use shardloom_host::{StateError, StateView};
 use shardloom_objects::messages::{DEAD_LETTER, InboxMessage, PENDING, decode, parse_inbox_row, row};
 use shardloom_objects::replies::{IdempotencyStatus, IdempotentCall};
 use shardloom_protocol::messages::{SentStatus, SentStatusRequest};
-use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferError};
-use shardloom_sharding::ids::NodeId;
+use shardloom_protocol::peer::{TransferError, rpc};
 use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep};
 
@@ -20,18 +19,22 @@ use crate::server::NodeServer;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time allowed for the owner to answer one poll, including a switch to a relay.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number and total size of a key's messages per scan.
-const PAGE: (usize, usize) = (100, 1 << 20);
+/// Maximum number of a key's messages per scan.
+const SCAN_ROWS_MAX: usize = 100;
+/// Maximum total size of the messages per scan.
+const SCAN_BYTES_MAX: usize = 1 << 20;
 
 /// Returns a message's status as soon as it is no longer queued, or at `until` at the latest. Fails if the
 /// workload does not exist or the shard is not being served.
 pub async fn wait_for_status(
     server: &NodeServer,
-    (workload, key, message_id): (&str, &str, u64),
+    workload: &str,
+    key: &str,
+    message_id: u64,
     until: Instant,
 ) -> Result<SentStatus, Problem> {
     loop {
-        let status = poll_status(server, (workload, key, message_id)).await;
+        let status = poll_status(server, workload, key, message_id).await;
         let has_time = Instant::now() + POLL_INTERVAL < until;
         match status {
             Ok(SentStatus::Waits(_)) if has_time => {}
@@ -45,7 +48,9 @@ pub async fn wait_for_status(
 
 async fn poll_status(
     server: &NodeServer,
-    (workload, key, message_id): (&str, &str, u64),
+    workload: &str,
+    key: &str,
+    message_id: u64,
 ) -> Result<SentStatus, Problem> {
     let view = server.cluster.view();
     let unknown = || Problem::unknown_workload(&view, workload);
@@ -56,7 +61,9 @@ async fn poll_status(
     let status = match view.map.owner(shard) {
         Some(owner) if owner == view.this_node => local_status(server, &params).await,
         Some(owner) => {
-            request_from_owner(server, owner, params).await.unwrap_or(Err(TransferError::NotServed))
+            let (request, deadline) = (rpc::SentStatus(params), Instant::now() + OWNER_TIMEOUT);
+            let reply = server.rpc_with_relay(owner, TrafficClass::Control, request, deadline).await;
+            reply.unwrap_or(Err(TransferError::NotServed))
         }
         None => Err(TransferError::NotServed),
     };
@@ -64,25 +71,6 @@ async fn poll_status(
         let detail = format!("cannot read the message's status on shard {shard} ({rejection:?}): try again");
         Problem::new(Code::Resharding, detail)
     })
-}
-
-/// Takes the same path as the call that sent the message, through a relay if necessary.
-async fn request_from_owner(
-    server: &NodeServer,
-    owner: NodeId,
-    params: SentStatusRequest,
-) -> Option<Result<SentStatus, TransferError>> {
-    let (request, deadline) =
-        (PeerRequest::SentStatus(params).encode().ok()?, Instant::now() + OWNER_TIMEOUT);
-    let reply = server
-        .router
-        .relays
-        .request(&server.cluster, (owner, TrafficClass::Control), request, deadline)
-        .await;
-    match PeerReply::decode(&reply.ok()?) {
-        Ok(PeerReply::SentStatus(status)) => Some(status),
-        _ => None,
-    }
 }
 
 /// Returns a message's status. Fails unless this node serves the shard.
@@ -116,8 +104,8 @@ fn read_status(handle: &StateHandle, params: &SentStatusRequest) -> Result<SentS
         awaited.insert(params.ticket, number);
         return Ok(SentStatus::Waits(message.trouble));
     }
-    let known = IdempotentCall::for_message(&params.key, params.ticket).look_up(state)?;
-    if let IdempotencyStatus::Replied(_, reply) = known {
+    let record = IdempotentCall::for_message(&params.key, params.ticket).look_up(state)?;
+    if let IdempotencyStatus::Replied(_, reply) = record {
         return Ok(SentStatus::Done(reply));
     }
     let dead_letter = find(state, params, DEAD_LETTER)?;
@@ -133,7 +121,7 @@ fn find(
 ) -> Result<Option<(u64, InboxMessage)>, StateError> {
     let (mut start, end) = (row(kind, &params.key, 0), [&[kind], params.key.as_bytes(), &[1]].concat());
     loop {
-        let rows = state.scan(&start, Some(&end), PAGE.0, PAGE.1)?;
+        let rows = state.scan(&start, Some(&end), SCAN_ROWS_MAX, SCAN_BYTES_MAX)?;
         let Some((last, _)) = rows.last() else { return Ok(None) };
         start = [&last[..], &[0]].concat().into();
         for (row, message) in rows {

@@ -3,16 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::join_all;
-use shardloom_control::FormatLevel;
+use shardloom_control::features;
 use shardloom_objects::messages::DEAD_LETTER;
 use shardloom_protocol::messages::{BlockedMessages, MessageAlert};
-use shardloom_protocol::peer::{PeerReply, PeerRequest};
-use shardloom_sharding::ids::NodeId;
+use shardloom_protocol::peer::rpc;
 use shardloom_transport::TrafficClass;
-use tokio::time::Instant;
 
-use crate::calls::follow_up::undelivered::MESSAGES_SINCE;
+use crate::cluster::peers::skip_failures;
 use crate::objects::timers::warnings::count_rows;
 use crate::server::NodeServer;
 use crate::view::View;
@@ -21,24 +18,28 @@ use crate::view::View;
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time that messages may be stuck at their sender before this is reported. Longer than a shard's failover.
 const STUCK_REPORT_AFTER_MS: u64 = 3_000;
-/// The first format level at which nodes report stuck messages to each other.
-const STUCK_REPORTS_SINCE: FormatLevel = FormatLevel(9);
 
 /// Collects warnings from all live nodes.
 pub async fn collect(server: &NodeServer, view: &View) -> Vec<String> {
-    if view.format_level < MESSAGES_SINCE {
+    if view.format_level < features::MESSAGES {
         return Vec::new();
     }
-    let (reports, held) = tokio::join!(
-        join_all(view.live_nodes().map(|node| fetch_reports(server, view, node))),
-        join_all(view.live_nodes().map(|node| fetch_stuck(server, view, node)))
-    );
+    let (nodes, local) = (view.live_nodes().collect(), || local_alerts(server));
+    let alerts =
+        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::MessageAlerts, PEER_TIMEOUT, local);
+    let (nodes, local) =
+        (view.live_nodes_supporting(features::STUCK_REPORTS), || async { local_blocked(server) });
+    let blocked =
+        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::BlockedMessages, PEER_TIMEOUT, local);
+    let (alerts, blocked) = tokio::join!(alerts, blocked);
+    let failure = "failed to fetch message status from a peer";
+    let (alerts, blocked) = (skip_failures(alerts, failure), skip_failures(blocked, failure));
     let (mut dead_letters, mut missing) = (BTreeMap::<String, u64>::new(), BTreeSet::new());
-    for report in reports.into_iter().flatten() {
-        if report.is_missing {
-            missing.insert(report.workload.clone());
+    for alert in alerts.into_iter().flatten() {
+        if alert.is_missing {
+            missing.insert(alert.workload.clone());
         }
-        *dead_letters.entry(report.workload).or_default() += report.given_up;
+        *dead_letters.entry(alert.workload).or_default() += alert.given_up;
     }
     let dead_letters = dead_letters.into_iter().filter(|(_, count)| *count > 0).map(|(workload, count)| {
         format!(
@@ -49,48 +50,17 @@ pub async fn collect(server: &NodeServer, view: &View) -> Vec<String> {
     let missing = missing.iter().map(|workload| {
         format!("messages are queued for {workload}, which is not deployed: deploy it to deliver them")
     });
-    let held: BTreeMap<_, _> =
-        held.into_iter().flatten().map(|held| ((held.from, held.to), held.reason)).collect();
-    let held = held.iter().map(|((from, to), reason)| {
+    let blocked: BTreeMap<_, _> =
+        blocked.into_iter().flatten().map(|blocked| ((blocked.from, blocked.to), blocked.reason)).collect();
+    let blocked = blocked.iter().map(|((from, to), reason)| {
         format!("messages from {from} cannot be delivered to {to}, and are queued at the sender: {reason}")
     });
-    dead_letters.chain(missing).chain(held).collect()
-}
-
-async fn fetch_reports(server: &NodeServer, view: &View, node: NodeId) -> Vec<MessageAlert> {
-    if node == view.this_node {
-        return local_reports(server).await;
-    }
-    match request_peer(server, node, PeerRequest::MessageAlerts).await {
-        Some(PeerReply::MessageAlerts(reports)) => reports,
-        _ => Vec::new(),
-    }
-}
-
-async fn fetch_stuck(server: &NodeServer, view: &View, node: NodeId) -> Vec<BlockedMessages> {
-    if node == view.this_node {
-        return local_stuck(server);
-    }
-    if view.format_level >= STUCK_REPORTS_SINCE
-        && let Some(PeerReply::BlockedMessages(held)) =
-            request_peer(server, node, PeerRequest::BlockedMessages).await
-    {
-        return held;
-    }
-    Vec::new()
-}
-
-async fn request_peer(server: &NodeServer, node: NodeId, request: PeerRequest) -> Option<PeerReply> {
-    let deadline = Instant::now() + PEER_TIMEOUT;
-    let reply = server.cluster.request(node, TrafficClass::Control, request.encode().ok()?, deadline).await;
-    let reply = reply
-        .inspect_err(|error| tracing::debug!(%node, %error, "failed to fetch message status from a peer"));
-    PeerReply::decode(&reply.ok()?).ok()
+    dead_letters.chain(missing).chain(blocked).collect()
 }
 
 /// Returns the messages that are stuck at their senders on this node, with one reason per pair of workloads.
-pub fn local_stuck(server: &NodeServer) -> Vec<BlockedMessages> {
-    let (view, undelivered) = (server.cluster.view(), &server.router.deliveries);
+pub fn local_blocked(server: &NodeServer) -> Vec<BlockedMessages> {
+    let (view, undelivered) = (server.cluster.view(), &server.router.follow_up.deliveries);
     let (channels, now) = (undelivered.channels(), undelivered.now());
     let mut reasons = BTreeMap::new();
     for (channel, hold) in
@@ -112,12 +82,19 @@ pub fn local_stuck(server: &NodeServer) -> Vec<BlockedMessages> {
         .collect()
 }
 
-/// Returns the reports for the shards that this node serves.
-pub async fn local_reports(server: &NodeServer) -> Vec<MessageAlert> {
+/// Returns the message alerts of the shards that this node serves.
+pub async fn local_alerts(server: &NodeServer) -> Vec<MessageAlert> {
     let view = server.cluster.view();
-    let dead_letters = count_rows(server, &server.router.deliveries.dead_letters, DEAD_LETTER);
-    let missing: BTreeSet<String> =
-        server.router.deliveries.channels().blocked().keys().map(|way| way.to.to_string()).collect();
+    let dead_letters = count_rows(server, &server.router.follow_up.deliveries.dead_letters, DEAD_LETTER);
+    let missing: BTreeSet<String> = server
+        .router
+        .follow_up
+        .deliveries
+        .channels()
+        .blocked()
+        .keys()
+        .map(|channel| channel.to.to_string())
+        .collect();
     let missing = missing.into_iter().filter(|workload| !view.workloads.contains_key(workload));
     let missing = missing.map(|workload| MessageAlert { workload, given_up: 0, is_missing: true });
     let dead_letters = dead_letters.into_iter().map(|(workload, dead_letters)| MessageAlert {

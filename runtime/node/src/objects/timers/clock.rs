@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_api::nodes::NodeRole;
+use shardloom_control::features;
 use shardloom_sharding::cluster_time::median;
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::sleep;
 
-use crate::cluster::time::TIMERS_SINCE;
 use crate::server::NodeServer;
 use crate::view::View;
 
@@ -23,7 +23,7 @@ pub async fn run(server: &NodeServer) {
     let mut changed = server.cluster.changed();
     loop {
         let view = server.cluster.view();
-        if view.format_level < TIMERS_SINCE {
+        if view.format_level < features::TIMERS {
             if changed.changed().await.is_err() {
                 return;
             }

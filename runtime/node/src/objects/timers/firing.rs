@@ -17,9 +17,9 @@ use shardloom_sharding::ids::{Epoch, ShardId};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::access::Identity;
-use crate::calls::call_kind::CallKind;
-use crate::calls::route_state::{CallRequest, RouteStep};
+use crate::calls::request::CallKind;
+use crate::calls::request::CallRequest;
+use crate::calls::router::RouteStep;
 use crate::calls::task::call_duration_max;
 use crate::cluster::state::ShardState;
 use crate::cluster::workload_state::WorkloadState;
@@ -76,7 +76,7 @@ pub async fn run(server: &Arc<NodeServer>) {
         let idle = driver.idle_time();
         tokio::select! {
             Some(Ok(event)) = driver.runs.join_next() => driver.step(event),
-            () = server.router.timer_queue.wait_for_earlier() => {}
+            () = server.router.follow_up.timer_queue.wait_for_earlier() => {}
             seen = changed.changed() => match seen {
                 Ok(()) => driver.needs_open = true,
                 Err(_) => return,
@@ -94,12 +94,12 @@ impl TimerDriver<'_> {
 
     fn step(&mut self, event: SchedulerEvent) {
         let now = self.now();
-        self.server.router.timer_queue.scheduler().step(now, event, &mut self.commands);
+        self.server.router.follow_up.timer_queue.scheduler().step(now, event, &mut self.commands);
     }
 
     /// Returns the time until there is work to do.
     fn idle_time(&self) -> Duration {
-        let next = self.server.router.timer_queue.scheduler().next_wakeup().unwrap_or(u64::MAX);
+        let next = self.server.router.follow_up.timer_queue.scheduler().next_wakeup().unwrap_or(u64::MAX);
         let longest = if self.needs_open { SERVING_POLL_INTERVAL } else { SLEEP_MAX };
         Duration::from_millis(next.saturating_sub(self.now())).min(longest)
     }
@@ -114,7 +114,7 @@ impl TimerDriver<'_> {
         }
         let is_own = |shard: ShardId| view.map.owner(shard) == Some(view.this_node);
         self.shards.retain(|shard, epoch| is_own(*shard) && view.map.epoch(*shard) == *epoch);
-        self.server.router.timer_queue.dead_letters.retain(is_own);
+        self.server.router.follow_up.timer_queue.dead_letters.retain(is_own);
         self.workloads.retain(|workload, _| view.workloads.contains_key(workload));
         for workload in view.workloads.keys() {
             let is_paused = view.paused.contains(workload);
@@ -152,13 +152,14 @@ impl TimerDriver<'_> {
     }
 
     fn open(&self, location: WorkloadShard) {
-        self.server.router.timer_queue.scheduler().open(&location, self.now());
-        self.server.router.timer_queue.dead_letters.insert(location);
+        self.server.router.follow_up.timer_queue.scheduler().open(&location, self.now());
+        self.server.router.follow_up.timer_queue.dead_letters.insert(location);
     }
 
     fn schedule_full_scan(&self, workload: &str) {
-        self.locations(workload)
-            .for_each(|location| self.server.router.timer_queue.scheduler().notify_write(&location, 0));
+        self.locations(workload).for_each(|location| {
+            self.server.router.follow_up.timer_queue.scheduler().notify_write(&location, 0)
+        });
     }
 
     fn state(&self, shard: ShardId) -> Option<Arc<ShardState>> {
@@ -235,17 +236,8 @@ async fn fire(server: &NodeServer, location: &WorkloadShard, row: &[u8]) -> bool
         },
         name => CallKind::Timer(Arc::new(TimerCommand { name: name.to_owned(), act: TimerAction::Fire })),
     };
-    let call_request = CallRequest {
-        id: server.router.new_id(),
-        workload: workload.name.clone(),
-        key_from: None,
-        request: Arc::new(request),
-        kind,
-        identity: Identity::Node(view.this_node),
-        bodies: None,
-        in_flight: None,
-        deadline: Instant::now() + call_duration_max(&workload.on_shard(location.shard)),
-    };
+    let deadline = Instant::now() + call_duration_max(&workload.on_shard(location.shard));
+    let call_request = CallRequest::internal(server.router.new_id(), request, kind, view.this_node, deadline);
     let outcome = server.router.run_local(location.shard, workload, &call_request).await;
     matches!(outcome, RouteStep::Done(Ok(answer)) if answer.result.is_ok())
 }

@@ -2,37 +2,26 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use futures::future::{join_all, try_join_all};
-use shardloom_api::messages::CHANGES_MAX;
-use shardloom_api::timers::{Act, Acted, Change, ListQuery, Timer as ApiTimer, Timers};
-use shardloom_control::FormatLevel;
+use futures::future::try_join_all;
+use shardloom_api::timers::{Act, Timer as ApiTimer, TimerAck, TimerChange, TimerListQuery, Timers};
+use shardloom_control::features;
 use shardloom_host::StateError;
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::timers::{DEAD_LETTER, Timer, TimerName, is_internal};
 use shardloom_objects::waits::ShardConditions;
-use shardloom_protocol::peer::{PeerReply, PeerRequest};
-use shardloom_protocol::timers::{ListedTimer, TimerAction, TimerCommand, TimersReply, TimersRequest};
-use shardloom_sharding::ids::NodeId;
+use shardloom_protocol::peer::{NodePage, rpc};
+use shardloom_protocol::timers::{ListedTimer, TimerAction, TimerCommand, TimersRequest};
 
 use crate::access::AuthorizedAction;
-use crate::calls::call_kind::CallKind;
-use crate::calls::router::find_workload::{self, check_not_restoring};
+use crate::calls::lookup::{self, check_not_restoring};
+use crate::calls::request::CallKind;
 use crate::cluster::builds;
 use crate::cluster::state::ShardState;
 use crate::objects::bytes_as_text::escape;
-use crate::objects::inspect::request_peer;
-use crate::objects::internal_call;
+use crate::objects::internal_call::{self, QueuedChange};
 use crate::objects::paging;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-
-/// The first format level at which owners can change a timer on the condition that it is dead-lettered.
-const DEAD_LETTER_CONDITION_SINCE: FormatLevel = FormatLevel(9);
-/// Maximum number of timers per page. Fits in one peer message even with the longest bodies.
-const TIMERS_MAX: usize = 1_000;
-/// Default number of timers per page.
-const TIMERS_DEFAULT: usize = 100;
 
 impl paging::PagedRow for ListedTimer {
     type SortKey = (String, String);
@@ -48,20 +37,17 @@ impl paging::PagedRow for ListedTimer {
 
 /// Returns a page of a workload's timers across all shards, ordered by key and name. Fails if the workload
 /// does not exist or is being restored.
-pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<Timers, Problem> {
+pub async fn list(server: &NodeServer, name: &str, query: TimerListQuery) -> Result<Timers, Problem> {
     let view = server.cluster.view();
-    find_workload::lookup_workload(&view, name)?;
-    let limit = query.limit.unwrap_or(TIMERS_DEFAULT).clamp(1, TIMERS_MAX);
+    lookup::lookup_workload(&view, name)?;
+    let limit = paging::page_size(query.limit);
     let after = query.after_key.map(|key| (key, query.after_name.unwrap_or_default()));
     let params =
         TimersRequest { workload: name.to_owned(), key: query.key, given_up: query.given_up, after, limit };
-    let responses = join_all(view.live_nodes().map(|node| list_on_node(server, node, &params))).await;
-    let responses = view
-        .live_nodes()
-        .zip(responses)
-        .filter_map(|(node, found)| found.map(|found| (node, found.timers, found.shards)));
+    let local = || local_timers(server, &params);
+    let pages = paging::fetch_pages(server, &view, "timers", rpc::Timers(params.clone()), local).await;
     check_not_restoring(&server.cluster.view(), name)?;
-    let page = paging::merge(&view, responses.collect(), limit);
+    let page = paging::merge(&view, pages, limit);
     let to_row = |(node, timer)| to_api_timer(timer, paging::conditions(server, &view, name, node));
     Ok(Timers {
         is_paused: view.paused.contains(name),
@@ -71,39 +57,24 @@ pub async fn list(server: &NodeServer, name: &str, query: ListQuery) -> Result<T
     })
 }
 
-async fn list_on_node(server: &NodeServer, node: NodeId, params: &TimersRequest) -> Option<TimersReply> {
-    if node == server.cluster.view().this_node {
-        return local_timers(server, params).await.ok();
-    }
-    match request_peer(server, node, PeerRequest::Timers(params.clone())).await {
-        Ok(PeerReply::Timers(Ok(found))) => Some(found),
-        other => {
-            tracing::warn!(%node, ?other, "failed to list timers on a peer");
-            None
-        }
-    }
-}
-
 /// Returns the first matching timers, ordered by key and name, on the shards that this node serves, and the
 /// list of those shards. Errors are human-readable messages.
-pub async fn local_timers(server: &NodeServer, params: &TimersRequest) -> Result<TimersReply, String> {
-    let (timers, shards) =
-        paging::local_page(server, params.limit, |state| first_timers(state, params)).await?;
-    Ok(TimersReply { timers, shards })
+pub async fn local_timers(
+    server: &NodeServer,
+    params: &TimersRequest,
+) -> Result<NodePage<ListedTimer>, String> {
+    paging::local_page(server, params.limit, |state| first_timers(state, params)).await
 }
 
 /// Returns the first matching timers of one shard.
 fn first_timers(state: &ShardState, params: &TimersRequest) -> Result<Vec<ListedTimer>, StateError> {
     let kind = if params.given_up { DEAD_LETTER } else { TIMERS };
-    let key_bound = |key: &str, end: u8| Bytes::from([&[kind][..], key.as_bytes(), &[end]].concat());
-    let (mut start, end) = match &params.key {
-        Some(key) => (key_bound(key, 0), key_bound(key, 1)),
-        None => (Bytes::copy_from_slice(&[kind]), Bytes::copy_from_slice(&[kind + 1])),
-    };
+    let mut range = paging::row_range(kind, params.key.as_deref());
     if let Some((key, name)) = &params.after {
-        start = start.max([&[kind][..], key.as_bytes(), &[0], name.as_bytes(), &[0]].concat().into());
+        range.start =
+            range.start.max([&[kind][..], key.as_bytes(), &[0], name.as_bytes(), &[0]].concat().into());
     }
-    paging::shard_page(state, &params.workload, start..end, params.limit, |row, value| {
+    paging::shard_page(state, &params.workload, range, params.limit, |row, value| {
         // Internal timers are not listed: they stand for messages, expiring values and erasures.
         let Some(name) = TimerName::from_row(row).filter(|name| !is_internal(name.name)) else {
             return Ok(None);
@@ -138,13 +109,13 @@ pub async fn change(
     server: &NodeServer,
     by: &AuthorizedAction,
     workload: &str,
-    change: Change,
-) -> Result<Acted, Problem> {
+    change: TimerChange,
+) -> Result<TimerAck, Problem> {
     let kind = call_kind(server, &change).await?;
     let description = format!("{} the timer {:?} of {:?} in {workload}", change.act, change.name, change.key);
-    internal_call::run_audited(server, (by, description), (workload, &change.key), kind)
+    internal_call::run_audited(server, by, description, workload, &change.key, kind)
         .await
-        .map(|_| Acted {})
+        .map(|_| TimerAck {})
 }
 
 /// Runs or deletes several timers in order, and writes one audit entry. Returns the number that were found.
@@ -153,37 +124,23 @@ pub async fn change_many(
     server: &NodeServer,
     by: &AuthorizedAction,
     workload: &str,
-    changes: Vec<Change>,
+    changes: Vec<TimerChange>,
 ) -> Result<usize, Problem> {
-    if changes.len() > CHANGES_MAX {
-        return Err(Problem::new(
-            Code::BadRequest,
-            format!("a request can change at most {CHANGES_MAX} timers"),
-        ));
-    }
+    internal_call::check_change_count(changes.len(), "timer")?;
     let kinds = try_join_all(changes.iter().map(|change| call_kind(server, change))).await?;
-    let (mut run, mut dropped, mut failed) = (0, 0, None);
-    for (change, kind) in changes.iter().zip(kinds) {
-        match internal_call::run(server, (workload, &change.key), kind).await {
-            Ok(_) if change.act == Act::Drop => dropped += 1,
-            Ok(_) => run += 1,
-            Err(problem) if problem.code == Code::NotFound => {}
-            Err(problem) => {
-                failed = Some(problem);
-                break;
-            }
-        }
-    }
-    let description = format!("run {run} and drop {dropped} timer(s) in {workload}");
-    server.cluster.record_audit(by, (description, None), None).await;
-    failed.map_or(Ok(run + dropped), Err)
+    let changes = changes.iter().zip(kinds);
+    let changes =
+        changes.map(|(change, kind)| QueuedChange { key: &change.key, act: change.act, kind }).collect();
+    internal_call::apply_changes(server, by, workload, "timer", changes).await
 }
 
-async fn call_kind(server: &NodeServer, change: &Change) -> Result<CallKind, Problem> {
+async fn call_kind(server: &NodeServer, change: &TimerChange) -> Result<CallKind, Problem> {
     if change.given_up {
         let unsupported =
             |reason| Problem::new(Code::Refused, format!("cannot change all dead-lettered timers: {reason}"));
-        builds::wait_for_level(&server.cluster, DEAD_LETTER_CONDITION_SINCE).await.map_err(unsupported)?;
+        builds::wait_for_level(&server.cluster, features::DEAD_LETTER_CONDITION)
+            .await
+            .map_err(unsupported)?;
     }
     let act = match (change.act, change.given_up) {
         (Act::Run, true) => TimerAction::RunGivenUp,

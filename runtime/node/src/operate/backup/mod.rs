@@ -15,13 +15,15 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use shardloom_objects::feed::is_feed_row;
-use shardloom_protocol::peer::{PeerReply, PeerRequest, ReadShard, ShardPart, TransferError};
+use shardloom_protocol::peer::rpc::{self, Rpc};
+use shardloom_protocol::peer::{ReadShard, ShardPart, TransferError};
 use shardloom_protocol::shard_file::{ShardFileEncoder, ShardFileHeader, StateRow};
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::frozen::FrozenShard;
+use crate::cluster::peers::RpcError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::server::backup_reads::BackupRead;
@@ -33,7 +35,7 @@ const PART_BYTES: usize = 1 << 20;
 /// Timeout for one part, including the commit and the transfer.
 const PART_WAIT_MAX: Duration = Duration::from_secs(20);
 /// A read is aborted if no part is requested for this long, because its reader is gone or too slow.
-const IDLE_MAX: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of the shard log held in memory for one read. Without a limit, a slow read of a write-heavy
 /// shard would exhaust memory.
 const WAITING_BYTES_MAX: u64 = 128 << 20;
@@ -47,7 +49,8 @@ pub async fn expire_reads(server: &NodeServer) {
     loop {
         sleep(READ_CHECK_INTERVAL).await;
         let is_active = |reading: &BackupRead| {
-            reading.last_request.elapsed() < IDLE_MAX && reading.state.waiting_bytes() <= WAITING_BYTES_MAX
+            reading.last_request.elapsed() < IDLE_TIMEOUT
+                && reading.state.waiting_bytes() <= WAITING_BYTES_MAX
         };
         server.backup_reads.lock().retain(|_, reading| is_active(reading));
     }
@@ -60,10 +63,10 @@ pub async fn read_local(server: &NodeServer, request: ReadShard) -> Result<Shard
         0 => start_read(server, request.shard).await?,
         // Remove the read from the table while it is in use, so that two requests cannot share it.
         part => {
-            let found = server.backup_reads.lock().remove(&request.transfer);
-            let found = found.filter(|reading| reading.next.0 == part);
+            let read = server.backup_reads.lock().remove(&request.transfer);
+            let read = read.filter(|reading| reading.next.0 == part);
             let lost = || TransferError::Refused("the shard transfer was aborted: start it again".into());
-            (found.ok_or_else(lost)?, BytesMut::new())
+            (read.ok_or_else(lost)?, BytesMut::new())
         }
     };
     let waiting_bytes = reading.state.waiting_bytes();
@@ -140,16 +143,11 @@ impl ShardReader {
     pub async fn next(&mut self, server: &NodeServer) -> Result<ShardPart, Problem> {
         let read_request = self.request.clone();
         self.request.part += 1;
-        let read = match self.owner == server.cluster.view().this_node {
+        let part = match self.owner == server.cluster.view().this_node {
             true => read_local(server, read_request).await,
-            false => match request(server, self.owner, &PeerRequest::ReadShard(read_request)).await? {
-                PeerReply::ReadShard(read) => read,
-                other => {
-                    Err(TransferError::Failed(format!("unexpected reply from the shard's owner: {other:?}")))
-                }
-            },
+            false => send_to_owner(server, self.owner, rpc::ReadShard(read_request)).await?,
         };
-        read.map_err(|rejection| to_problem(self.request.shard, rejection))
+        part.map_err(|rejection| to_problem(self.request.shard, rejection))
     }
 }
 
@@ -165,18 +163,14 @@ pub fn owner(server: &NodeServer, shard: ShardId) -> Result<NodeId, Problem> {
 }
 
 /// Sends an idempotent request to a shard's owner.
-pub async fn request(
-    server: &NodeServer,
-    owner: NodeId,
-    request: &PeerRequest,
-) -> Result<PeerReply, Problem> {
-    let lost = |error: &dyn std::fmt::Display| {
-        Problem::new(Code::Resharding, format!("the shard's owner did not respond: {error}"))
-    };
-    let body = request.encode().map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
-    let deadline = Instant::now() + PART_WAIT_MAX;
-    let reply = server.cluster.request(owner, TrafficClass::Bulk, body, deadline).await;
-    PeerReply::decode(&reply.map_err(|error| lost(&error))?).map_err(|error| lost(&error))
+async fn send_to_owner<R: Rpc>(server: &NodeServer, owner: NodeId, request: R) -> Result<R::Reply, Problem> {
+    let reply = server.cluster.rpc(owner, TrafficClass::Bulk, request, Instant::now() + PART_WAIT_MAX).await;
+    reply.map_err(|error| match error {
+        RpcError::Unexpected(reply) => {
+            Problem::new(Code::Internal, format!("unexpected reply from the shard's owner: {reply:?}"))
+        }
+        error => Problem::new(Code::Resharding, format!("the shard's owner did not respond: {error}")),
+    })
 }
 
 /// Converts the owner's rejection into an error for the caller.

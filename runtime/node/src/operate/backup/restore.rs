@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use shardloom_api::restore::Begin;
 use shardloom_control::operations::{AdminStep, FirstStep};
-use shardloom_control::{ControlCommand, FormatLevel, Restore, RestoreChange};
+use shardloom_control::{ControlCommand, Restore, RestoreChange, features};
 use shardloom_protocol::batch::WORKLOAD_BYTES_MAX;
-use shardloom_protocol::peer::{PeerReply, PeerRequest, RestoreRows, TransferError};
+use shardloom_protocol::peer::{RestoreRows, TransferError, rpc};
 use shardloom_protocol::saved::SavedName;
 use tokio::time::Instant;
 
@@ -25,11 +25,7 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// First format level at which the control log supports restores.
-const RESTORE_SINCE: FormatLevel = FormatLevel(4);
-/// First format level that supports restoring individual workloads alongside existing ones.
-const PARTIAL_SINCE: FormatLevel = FormatLevel(9);
-/// How long to wait for [`RESTORE_SINCE`]. A new cluster reaches it within seconds.
+/// How long to wait for [`features::RESTORE`]. A new cluster reaches it within seconds.
 const LEVEL_WAIT_MAX: Duration = Duration::from_secs(20);
 /// How long an owner waits to apply the control log entry that started the restore.
 const APPLIED_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -42,10 +38,10 @@ pub async fn begin(server: &NodeServer, by: &AuthorizedAction, request: Begin) -
     if names.is_empty() {
         server
             .cluster
-            .view_when(|view| view.format_level >= RESTORE_SINCE, Instant::now() + LEVEL_WAIT_MAX)
+            .view_when(|view| view.format_level >= features::RESTORE, Instant::now() + LEVEL_WAIT_MAX)
             .await;
     } else {
-        let is_reached = builds::wait_for_level(&server.cluster, PARTIAL_SINCE).await;
+        let is_reached = builds::wait_for_level(&server.cluster, features::PARTIAL).await;
         is_reached.map_err(|message| {
             Problem::new(Code::Refused, format!("cannot restore individual workloads: {message}"))
         })?;
@@ -79,7 +75,8 @@ pub async fn record_name(
     server: &NodeServer,
     by: &AuthorizedAction,
     restore: u64,
-    (name, saved): (String, SavedName),
+    name: String,
+    saved: SavedName,
 ) -> Result<(), Problem> {
     validate_name(server, &name, &saved).await?;
     write(server, by, RestoreChange::Name { restore, name, kept: saved }).await.map(drop)
@@ -126,16 +123,11 @@ async fn write(server: &NodeServer, by: &AuthorizedAction, change: RestoreChange
 /// rows may have been written.
 pub async fn write_rows(server: &NodeServer, rows: RestoreRows) -> Result<(), Problem> {
     let (shard, owner) = (rows.shard, backup::owner(server, rows.shard)?);
-    let written = match owner == server.cluster.view().this_node {
+    let result = match owner == server.cluster.view().this_node {
         true => write_rows_local(server, rows).await,
-        false => match backup::request(server, owner, &PeerRequest::RestoreRows(rows)).await? {
-            PeerReply::RestoredRows(written) => written,
-            other => {
-                Err(TransferError::Failed(format!("unexpected reply from the shard's owner: {other:?}")))
-            }
-        },
+        false => backup::send_to_owner(server, owner, rpc::RestoreRows(rows)).await?,
     };
-    written.map_err(|rejection| backup::to_problem(shard, rejection))
+    result.map_err(|rejection| backup::to_problem(shard, rejection))
 }
 
 /// Writes rows to a shard that this node serves. After an error, some of them may have been written.

@@ -10,9 +10,7 @@ use shardloom_control::RestoreError;
 use shardloom_host::StateError;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::peer::{
-    PeerReply, PeerRequest, RestoreShard, RestoreStage, RestoreStep, TransferError,
-};
+use shardloom_protocol::peer::{RestoreShard, RestoreStage, RestoreStep, TransferError, rpc};
 
 use super::restored_rows::{RestoreWriter, to_batches};
 use crate::cluster::state::{ShardState, batch};
@@ -37,16 +35,11 @@ struct RestoreMarker {
 /// any error other than a rejection, the outcome is unknown.
 pub async fn restore(server: &NodeServer, step: RestoreShard) -> Result<RestoreStage, Problem> {
     let (shard, owner) = (step.shard, backup::owner(server, step.shard)?);
-    let done = match owner == server.cluster.view().this_node {
+    let result = match owner == server.cluster.view().this_node {
         true => restore_local(server, step).await,
-        false => match backup::request(server, owner, &PeerRequest::RestoreShard(step)).await? {
-            PeerReply::RestoreShard(done) => done,
-            other => {
-                Err(TransferError::Failed(format!("unexpected reply from the shard's owner: {other:?}")))
-            }
-        },
+        false => backup::send_to_owner(server, owner, rpc::RestoreShard(step)).await?,
     };
-    done.map_err(|rejection| backup::to_problem(shard, rejection))
+    result.map_err(|rejection| backup::to_problem(shard, rejection))
 }
 
 /// Executes a restore step on a shard that this node serves. Errors are as for [`restore`].
@@ -54,21 +47,21 @@ pub async fn restore_local(server: &NodeServer, step: RestoreShard) -> Result<Re
     let RestoreShard { shard, backup, step } = step;
     let writer = RestoreWriter::enter(server, shard)?;
     let reject = |reason: &str| Err(TransferError::Refused(reason.to_owned()));
-    let found = read_marker(&writer.state)?;
-    let (batches, stage) = match (found, step) {
+    let marker = read_marker(&writer.state)?;
+    let (batches, stage) = match (marker, step) {
         (_, RestoreStep::Begin)
             if check_nothing_deployed(&server.cluster.view()).is_ok()
                 && !has_workload_rows(&writer).await? =>
         {
             (vec![marker_batch(backup, RestoreStage::Begun)], RestoreStage::Begun)
         }
-        (Some(mark), _) if mark.backup != backup => {
+        (Some(marker), _) if marker.backup != backup => {
             return reject("it is being restored from another backup; restore into a new cluster");
         }
         (Some(RestoreMarker { stage: RestoreStage::Ended, .. }), RestoreStep::Rows(_)) => {
             return reject("its restore has already finished");
         }
-        (Some(mark), RestoreStep::Begin) => (Vec::new(), mark.stage),
+        (Some(marker), RestoreStep::Begin) => (Vec::new(), marker.stage),
         (Some(RestoreMarker { stage: RestoreStage::Ended, .. }), RestoreStep::End) => {
             (Vec::new(), RestoreStage::Ended)
         }
@@ -101,10 +94,10 @@ async fn has_workload_rows(writer: &RestoreWriter<'_>) -> Result<bool, TransferE
     let frozen = writer.state.freeze().await.map_err(|error| failed(&error))?;
     let mut start = Bytes::new();
     loop {
-        let found = frozen.read(start, 0).await.map_err(|error| failed(&error))?;
-        match found.last() {
+        let rows = frozen.read(start, 0).await.map_err(|error| failed(&error))?;
+        match rows.last() {
             None => return Ok(false),
-            Some(_) if !found.iter().all(backup::is_internal) => return Ok(true),
+            Some(_) if !rows.iter().all(backup::is_internal) => return Ok(true),
             Some(last) => start = shardloom_objects::rows::next_key(&last.key),
         }
     }

@@ -24,8 +24,13 @@ impl SettingValue {
 }
 
 /// Returns the differences between two versions and their labels, sorted by setting name.
-pub fn differences(before: (&WorkloadSpec, &Labels), after: (&WorkloadSpec, &Labels)) -> Vec<Difference> {
-    let (before, after) = (settings(before), settings(after));
+pub fn differences(
+    before: &WorkloadSpec,
+    labels_before: &Labels,
+    after: &WorkloadSpec,
+    labels_after: &Labels,
+) -> Vec<Difference> {
+    let (before, after) = (settings(before, labels_before), settings(after, labels_after));
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
     let differs = names.into_iter().filter_map(|name| {
         let (old, new) = (before.get(name), after.get(name));
@@ -42,7 +47,7 @@ pub fn differences(before: (&WorkloadSpec, &Labels), after: (&WorkloadSpec, &Lab
 }
 
 /// Returns all settings by name.
-fn settings((spec, labels): (&WorkloadSpec, &Labels)) -> BTreeMap<String, SettingValue> {
+fn settings(spec: &WorkloadSpec, labels: &Labels) -> BTreeMap<String, SettingValue> {
     let WorkloadSpec { component, shard_function, config, limits, http, grants, .. } = spec;
     let mut all = BTreeMap::from([("component".to_owned(), SettingValue::Plain(component.to_string()))]);
     let mut insert = |name: String, value: String| drop(all.insert(name, SettingValue::Plain(value)));
@@ -99,13 +104,18 @@ mod tests {
     }
 
     /// Formats each difference as `setting change before after`.
-    fn diff_lines(before: (&WorkloadSpec, &Labels), after: (&WorkloadSpec, &Labels)) -> Vec<String> {
+    fn diff_lines(
+        before: &WorkloadSpec,
+        labels_before: &Labels,
+        after: &WorkloadSpec,
+        labels_after: &Labels,
+    ) -> Vec<String> {
         let line = |difference: Difference| {
             let values =
                 [difference.before, difference.after].map(|value| value.unwrap_or_else(|| "-".into()));
             format!("{} {:?} {}", difference.setting, difference.change, values.join(" "))
         };
-        differences(before, after).into_iter().map(line).collect()
+        differences(before, labels_before, after, labels_after).into_iter().map(line).collect()
     }
 
     #[test]
@@ -133,8 +143,8 @@ mod tests {
             format!("shard-function Removed {function} -"),
             "stream Removed yes -".to_owned(),
         ];
-        assert_eq!(diff_lines((&full, &labels), (&spec(&[]), &none)), expected);
-        assert_eq!(diff_lines((&full, &labels), (&full, &labels)), [""; 0]);
+        assert_eq!(diff_lines(&full, &labels, &spec(&[]), &none), expected);
+        assert_eq!(diff_lines(&full, &labels, &full, &labels), [""; 0]);
     }
 
     #[test]
@@ -142,10 +152,10 @@ mod tests {
         let none = Labels::new();
         let before = spec(&[("key", "old-secret"), ("same", "1")]);
         let after = spec(&[("key", "new-secret"), ("more", "secret"), ("same", "1")]);
-        let found = differences((&before, &none), (&after, &none));
+        let diff = differences(&before, &none, &after, &none);
         let changes: Vec<(&str, SettingChange)> =
-            found.iter().map(|difference| (difference.setting.as_str(), difference.change)).collect();
+            diff.iter().map(|difference| (difference.setting.as_str(), difference.change)).collect();
         assert_eq!(changes, [("config key", SettingChange::Changed), ("config more", SettingChange::Added)]);
-        assert!(!serde_json::to_string(&found).unwrap().contains("secret"));
+        assert!(!serde_json::to_string(&diff).unwrap().contains("secret"));
     }
 }

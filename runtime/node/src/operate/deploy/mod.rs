@@ -12,7 +12,7 @@ use futures::future::join_all;
 use shardloom_api::workloads::Difference;
 use shardloom_control::operations::{ChangeVersion, Note};
 use shardloom_control::{
-    ControlCommand, ControlOutcome, FormatLevel, Labels, RestoreError, VersionChange, check_canary,
+    ControlCommand, ControlOutcome, FormatLevel, Labels, RestoreError, VersionChange, check_canary, features,
 };
 use shardloom_host as host;
 use shardloom_host::{
@@ -21,21 +21,20 @@ use shardloom_host::{
 };
 use shardloom_objects::rows::{ERASED_SINCE, LIVE_SINCE};
 use shardloom_protocol::grant::Grant;
-use shardloom_protocol::peer::{ComponentRole, ComponentTrial, PeerReply, PeerRequest};
+use shardloom_protocol::peer::{ComponentRole, ComponentTrial, rpc};
 use shardloom_protocol::workload::{BodyMode, InstanceReuse, StateScope, WorkloadSpec};
 use shardloom_sharding::canary::CanaryShare;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use self::activation::check_hosts;
 use self::differences::differences;
 use super::state::usage;
 use crate::access::AuthorizedAction;
 use crate::admission;
-use crate::calls::follow_up::undelivered::MESSAGES_SINCE;
 use crate::cluster::builds;
-use crate::cluster::time::{CALENDAR_SINCE, TIMERS_SINCE};
+use crate::cluster::peers::RpcError;
 use crate::guests::{self, GuestError};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -50,6 +49,8 @@ const CONFIG_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of grants per workload. Grants are stored in the control log, and each request is checked
 /// against all of them.
 const GRANTS_MAX: usize = 64;
+/// Delay before retrying a node that did not reply.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Result of a successful deploy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -119,7 +120,7 @@ pub async fn deploy(
     let current = view.workloads.get(name);
     let none = Labels::new();
     let has_labels = *view.required_labels.get(name).unwrap_or(&none) == labels;
-    let same = current.and_then(|current| same_version(current, (&spec, has_labels), rollout));
+    let same = current.and_then(|current| same_version(current, &spec, has_labels, rollout));
     if same.is_none() {
         check_canary_rules(name, current.map(|current| &**current), &spec, rollout)?;
     }
@@ -130,7 +131,7 @@ pub async fn deploy(
     // The control log accepts the deploy only if this version is still current.
     let diff = current.map(|current| diff_versions(&view, current, &spec, rollout, &labels));
     if let Some(version) = same {
-        confirm_unchanged(server, by, name, (version, base)).await?;
+        confirm_unchanged(server, by, name, version, base).await?;
         return Ok(DeployOutcome { version, is_unchanged: true, confirmed_by, diff, notes });
     }
 
@@ -158,11 +159,7 @@ pub async fn deploy(
 
 /// Returns the running version if it is identical to the requested one. Pipelines redeploy unchanged builds,
 /// and that must not evict the rollback targets.
-fn same_version(
-    current: &Workload,
-    (spec, has_labels): (&WorkloadSpec, bool),
-    rollout: Rollout,
-) -> Option<u64> {
+fn same_version(current: &Workload, spec: &WorkloadSpec, has_labels: bool, rollout: Rollout) -> Option<u64> {
     let running = match (&current.canary, rollout) {
         (None, Rollout::All) if has_labels => current,
         (Some(canary), Rollout::Canary(share)) if canary.share == share => &canary.workload,
@@ -177,7 +174,8 @@ async fn confirm_unchanged(
     server: &NodeServer,
     by: &AuthorizedAction,
     name: &str,
-    (version, activation): (u64, u64),
+    version: u64,
+    activation: u64,
 ) -> Result<(), Problem> {
     let note =
         Note { what: format!("deploy {name}, the same as version {version}"), digest: None, refused: None };
@@ -203,7 +201,7 @@ fn diff_versions(
     let before = view.required_labels.get(&current.name).unwrap_or(&none);
     // A canary does not change the labels.
     let after = if rollout == Rollout::All { labels } else { before };
-    let differences = differences((&current.spec, before), (spec, after));
+    let differences = differences(&current.spec, before, spec, after);
     VersionDiff { version: current.version, differences }
 }
 
@@ -321,7 +319,7 @@ async fn check_compatibility(
     }
     check_hosts(server, name, spec)?;
     if imports_timers(&imports) || imports_calendar(&imports) {
-        let level = if imports_calendar(&imports) { CALENDAR_SINCE } else { TIMERS_SINCE };
+        let level = if imports_calendar(&imports) { features::CALENDAR } else { features::TIMERS };
         let is_reached = builds::wait_for_level(&server.cluster, level).await;
         is_reached.map_err(|message| {
             Problem::new(Code::Refused, format!("cannot deploy {name}, which sets timers: {message}"))
@@ -343,7 +341,7 @@ async fn check_compatibility(
         })?;
     }
     if imports_messages(&imports) || imports_expiry(&imports) {
-        let is_reached = builds::wait_for_level(&server.cluster, MESSAGES_SINCE).await;
+        let is_reached = builds::wait_for_level(&server.cluster, features::MESSAGES).await;
         let message = |message| format!("{name} uses messages or TTLs: {message}");
         is_reached.map_err(|error| Problem::new(Code::Refused, message(error)))?;
     }
@@ -440,24 +438,15 @@ async fn validate_on_node(
     trial: &ComponentTrial,
     deadline: Instant,
 ) -> Result<(), String> {
-    let request = PeerRequest::TryOut(trial.clone()).encode().map_err(|error| error.to_string())?;
-    let exchange = async {
+    let attempts = async {
         loop {
-            match server.cluster.request(node, TrafficClass::Bulk, request.clone(), deadline).await {
-                Ok(bytes) => return PeerReply::decode(&bytes).map_err(|error| error.to_string()),
+            match server.cluster.rpc(node, TrafficClass::Bulk, rpc::TryOut(trial.clone()), deadline).await {
+                Ok(result) => return result,
                 // Validation is idempotent, so retry for as long as the node is live.
-                Err(error) if !server.cluster.view().is_live(node) => return Err(error.to_string()),
-                Err(_) => tokio::time::sleep(RETRY_AFTER).await,
+                Err(RpcError::NoReply(_)) if server.cluster.view().is_live(node) => sleep(RETRY_DELAY).await,
+                Err(error) => return Err(error.to_string()),
             }
         }
     };
-    match timeout_at(deadline, exchange).await {
-        Ok(Ok(PeerReply::TriedOut(result))) => result,
-        Ok(Ok(other)) => Err(format!("unexpected reply: {other:?}")),
-        Ok(Err(error)) => Err(error),
-        Err(_) => Err("timed out".into()),
-    }
+    timeout_at(deadline, attempts).await.unwrap_or_else(|_| Err("timed out".into()))
 }
-
-/// Delay before retrying a node that did not reply.
-const RETRY_AFTER: Duration = Duration::from_millis(100);

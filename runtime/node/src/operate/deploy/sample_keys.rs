@@ -5,12 +5,10 @@
 //! pure, so a disagreement means that a node is faulty: it has a corrupt file, bad memory or CPU, or a build
 //! that runs the function differently.
 
-use futures::future::join_all;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
-use tokio::time::Instant;
 
 use crate::guests::GuestRuntime;
 use crate::problem::{Code, Problem};
@@ -52,26 +50,13 @@ pub async fn check_agreement(server: &NodeServer, function: Digest, nodes: &[Nod
     let (keys, shard_count) = (keys(&function), view.shard_count());
     let local = sample_local(&server.guests, &function, keys.clone(), shard_count).await;
     let local = local.map_err(|reason| Problem::new(Code::Internal, reason))?;
-    let deadline = Instant::now() + server.deploy_deadline();
-    let request = PeerRequest::SampleShards { function, keys: keys.clone(), shard_count };
-    let request = request.encode().map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
-    let others = nodes.iter().copied().filter(|node| *node != view.this_node);
-    let requests = others.map(|node| {
-        let request = request.clone();
-        async move {
-            let reply = server.cluster.request(node, TrafficClass::Bulk, request, deadline).await;
-            let reply = reply.map_err(|error| error.to_string());
-            let read = reply.and_then(|bytes| PeerReply::decode(&bytes).map_err(|error| error.to_string()));
-            match read {
-                Ok(PeerReply::SampledShards(replies)) => (node, replies),
-                Ok(other) => (node, Err(format!("unexpected reply: {other:?}"))),
-                Err(error) => (node, Err(error)),
-            }
-        }
-    });
-    for (node, replies) in join_all(requests).await {
-        match replies {
-            Ok(replies) => compare(&keys, (view.this_node, &local), (node, &replies))?,
+    let request = rpc::SampleShards { function, keys: keys.clone(), shard_count };
+    let (timeout, own_reply) = (server.deploy_deadline(), || async { Ok(local.clone()) });
+    for (node, reply) in
+        server.cluster.fan_out(nodes.to_vec(), TrafficClass::Bulk, request, timeout, own_reply).await
+    {
+        match reply.unwrap_or_else(|error| Err(error.to_string())) {
+            Ok(shards) => compare(&keys, view.this_node, &local, node, &shards)?,
             // A node that died in the meantime does not need to confirm.
             Err(_) if !server.cluster.view().is_live(node) => {}
             Err(reason) => return Err(Problem::not_confirmed(node, &reason)),
@@ -99,12 +84,14 @@ pub async fn sample_local(
 
 fn compare(
     keys: &[String],
-    one: (NodeId, &SampledShards),
-    other: (NodeId, &SampledShards),
+    node: NodeId,
+    shards: &SampledShards,
+    other_node: NodeId,
+    other_shards: &SampledShards,
 ) -> Result<(), Problem> {
-    let same = |index: &usize| one.1.get(*index) == other.1.get(*index);
-    let Some(differs) = (0..keys.len()).find(|index| !same(index)) else { return Ok(()) };
-    let describe = |(node, replies): (NodeId, &SampledShards)| match replies.get(differs) {
+    let same = |index: &usize| shards.get(*index) == other_shards.get(*index);
+    let Some(mismatch) = (0..keys.len()).find(|index| !same(index)) else { return Ok(()) };
+    let describe = |node: NodeId, shards: &SampledShards| match shards.get(mismatch) {
         Some(Some(shard)) => format!("node {node} returned shard {shard}"),
         Some(None) => format!("node {node} returned no shard"),
         None => format!("node {node} returned no result"),
@@ -116,9 +103,9 @@ fn compare(
              ({}; {}). Shard functions are deterministic, so one of the two nodes is faulty. Upload \
              the function again through the node whose result is wrong, and remove that node if the \
              problem persists",
-            keys[differs],
-            describe(one),
-            describe(other)
+            keys[mismatch],
+            describe(node, shards),
+            describe(other_node, other_shards)
         ),
     ))
 }
@@ -167,8 +154,8 @@ mod tests {
     fn mismatch_names_nodes_and_key() {
         let keys = ["x".to_owned(), "y".to_owned()];
         let (one, other) = (vec![Some(1), Some(2)], vec![Some(1), None]);
-        assert_eq!(compare(&keys, (NodeId(1), &one), (NodeId(2), &one)), Ok(()));
-        let problem = compare(&keys, (NodeId(1), &one), (NodeId(2), &other)).unwrap_err();
+        assert_eq!(compare(&keys, NodeId(1), &one, NodeId(2), &one), Ok(()));
+        let problem = compare(&keys, NodeId(1), &one, NodeId(2), &other).unwrap_err();
         for part in ["\"y\"", "0000000000000001 returned shard 2", "0000000000000002 returned no shard"] {
             assert!(problem.detail.contains(part), "{}", problem.detail);
         }

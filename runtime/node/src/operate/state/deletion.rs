@@ -7,18 +7,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::join_all;
 use shardloom_control::{Erasures, namespace_workload};
-use shardloom_protocol::peer::{DeletionProgress, PeerReply, PeerRequest};
-use shardloom_sharding::ids::{NodeId, ShardId};
+use shardloom_protocol::peer::{DeletionProgress, rpc};
+use shardloom_sharding::ids::ShardId;
 use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep};
 
-use super::row_removal::{ERASE_MAX, EraseProgress, RETRY_DELAY, erase_shard, incomplete};
+use super::row_removal::{ERASE_TIMEOUT, EraseProgress, RETRY_DELAY, erase_shard, incomplete};
 use super::usage::format_shards;
+use crate::cluster::peers::RpcError;
 use crate::problem::Problem;
 use crate::server::NodeServer;
-use crate::view::View;
 
 /// How long a node works on one request. It then reports its progress and gets another request.
 const TIME_SLICE_MAX: Duration = Duration::from_secs(5);
@@ -32,13 +31,25 @@ const LEFTOVER_SCAN_INTERVAL: Duration = Duration::from_secs(30);
 ///
 /// Fails with `not-confirmed` if rows remain. Those rows are invisible.
 pub async fn remove(server: &NodeServer, name: &str, deleted: u64) -> Result<u64, Problem> {
-    let deadline = Instant::now() + ERASE_MAX;
+    let deadline = Instant::now() + ERASE_TIMEOUT;
     let (mut rows, mut cleared) = (0, BTreeSet::new());
     loop {
         let view = server.cluster.view();
-        let nodes = view.live_nodes().map(|node| remove_on(server, &view, node, name, deleted));
-        for removed in join_all(nodes).await {
-            let DeletionProgress { rows: more, shards } = removed.map_err(|reason| {
+        let (nodes, request) =
+            (view.live_nodes().collect(), rpc::DeleteState { name: name.to_owned(), deleted });
+        let (timeout, local) = (TIME_SLICE_MAX + REPLY_WAIT_MAX, || remove_local(server, name, deleted));
+        for (node, reply) in server.cluster.fan_out(nodes, TrafficClass::Bulk, request, timeout, local).await
+        {
+            let progress = match reply {
+                Ok(progress) => progress,
+                Err(RpcError::NoReply(error)) => {
+                    // The node's shards may get a new owner, which a later round will reach.
+                    tracing::debug!(%node, name, %error, "failed to get state deletion progress from node");
+                    continue;
+                }
+                Err(error) => Err(format!("unexpected reply from node {node}: {error:?}")),
+            };
+            let DeletionProgress { rows: more, shards } = progress.map_err(|reason| {
                 let detail = format!(
                     "the state of {name} is deleted, but some rows are still on disk: {reason}. They will \
                      be removed in the background"
@@ -64,40 +75,14 @@ pub async fn remove(server: &NodeServer, name: &str, deleted: u64) -> Result<u64
     }
 }
 
-async fn remove_on(
-    server: &NodeServer,
-    view: &View,
-    node: NodeId,
-    name: &str,
-    deleted: u64,
-) -> Result<DeletionProgress, String> {
-    if node == view.this_node {
-        return remove_local(server, name, deleted).await;
-    }
-    let request = PeerRequest::DeleteState { name: name.to_owned(), deleted };
-    let request = request.encode().map_err(|error| error.to_string())?;
-    let deadline = Instant::now() + TIME_SLICE_MAX + REPLY_WAIT_MAX;
-    match server.cluster.request(node, TrafficClass::Bulk, request, deadline).await {
-        Ok(bytes) => match PeerReply::decode(&bytes) {
-            Ok(PeerReply::DeletedState(removed)) => removed,
-            other => Err(format!("unexpected reply from node {node}: {other:?}")),
-        },
-        Err(error) => {
-            // The node's shards may get a new owner, which a later round will reach.
-            tracing::debug!(%node, name, %error, "failed to get state deletion progress from node");
-            Ok(DeletionProgress::default())
-        }
-    }
-}
-
 /// Removes the state that `name` had before index `deleted` from the shards that this node serves, for at
 /// most one time slice. After an error, some rows may have been removed.
 pub async fn remove_local(server: &NodeServer, name: &str, deleted: u64) -> Result<DeletionProgress, String> {
     let until = Instant::now() + TIME_SLICE_MAX;
     let view = server.cluster.view_when(|view| view.erasures.last(name) >= deleted, until).await;
-    let mut removed = DeletionProgress::default();
+    let mut progress = DeletionProgress::default();
     if view.erasures.last(name) < deleted {
-        return Ok(removed);
+        return Ok(progress);
     }
     for shard in view.map.shards() {
         if Instant::now() >= until {
@@ -113,16 +98,16 @@ pub async fn remove_local(server: &NodeServer, name: &str, deleted: u64) -> Resu
         for namespace in namespaces {
             let EraseProgress { rows, is_complete: is_cleared } =
                 erase_shard(server, shard, &namespace, |_| Ok(())).await?;
-            removed.rows += rows;
+            progress.rows += rows;
             is_complete &= is_cleared;
         }
         if is_complete {
-            removed.shards.push(shard);
+            progress.shards.push(shard);
         }
         // A scan may read from disk even if it finds nothing.
         tokio::task::yield_now().await;
     }
-    Ok(removed)
+    Ok(progress)
 }
 
 /// Returns the namespaces on a shard, if this node serves it.
@@ -136,7 +121,7 @@ pub async fn remove_leftovers(server: &NodeServer) {
     let mut leftovers = LeftoverNamespaces::default();
     loop {
         sleep(LEFTOVER_SCAN_INTERVAL).await;
-        leftovers.remove(server, ERASE_MAX).await;
+        leftovers.remove(server, ERASE_TIMEOUT).await;
     }
 }
 
@@ -154,8 +139,8 @@ impl LeftoverNamespaces {
         }
         let (now, mut seen) = (Instant::now(), BTreeMap::new());
         for shard in view.map.shards() {
-            let found = namespaces(server, shard).unwrap_or_default();
-            for namespace in found.into_iter().filter(|namespace| is_deleted(&view.erasures, namespace)) {
+            let present = namespaces(server, shard).unwrap_or_default();
+            for namespace in present.into_iter().filter(|namespace| is_deleted(&view.erasures, namespace)) {
                 let since = self.0.get(&namespace).copied().unwrap_or(now);
                 if now.duration_since(since) >= age
                     && let Err(reason) = erase_shard(server, shard, &namespace, |_| Ok(())).await

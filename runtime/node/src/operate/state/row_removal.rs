@@ -10,22 +10,22 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::call::Executed;
-use shardloom_protocol::peer::{PeerReply, PeerRequest};
-use shardloom_sharding::ids::{NodeId, ShardId};
+use shardloom_protocol::peer::rpc;
+use shardloom_sharding::ids::ShardId;
 use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::usage::{StateUsage, collect_usage, format_shards, local_sizes};
+use crate::cluster::peers::RpcError;
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
 
 /// Overall timeout for a removal, including shard handovers.
-pub const ERASE_MAX: Duration = Duration::from_secs(240);
+pub const ERASE_TIMEOUT: Duration = Duration::from_secs(240);
 /// Delay before rechecking shards that no node was serving.
 pub const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Rows removed per batch. Keys are at most 2 KiB, so this is well within the batch size limit.
@@ -44,7 +44,7 @@ pub(super) fn incomplete(detail: String) -> Problem {
 /// Removes all state of an undeployed workload, and returns the number of rows removed. After an error, some
 /// rows may have been removed, and it is safe to retry.
 pub async fn erase(server: &NodeServer, name: &str) -> Result<u64, Problem> {
-    let deadline = Instant::now() + ERASE_MAX;
+    let deadline = Instant::now() + ERASE_TIMEOUT;
     let mut rows = 0;
     loop {
         let view = server.cluster.view();
@@ -66,32 +66,21 @@ pub async fn erase(server: &NodeServer, name: &str) -> Result<u64, Problem> {
             sleep(RETRY_DELAY).await;
             continue;
         }
-        let nodes = view.live_nodes().map(|node| erase_on(server, &view, node, name, deadline));
-        for erased in join_all(nodes).await {
-            rows += erased.map_err(|reason| {
+        let (nodes, request) = (view.live_nodes().collect(), rpc::EraseState(name.to_owned()));
+        let (time_left, local) =
+            (deadline.saturating_duration_since(Instant::now()), || erase_local(server, name));
+        for (node, reply) in
+            server.cluster.fan_out(nodes, TrafficClass::Bulk, request, time_left, local).await
+        {
+            let count = reply.unwrap_or_else(|error| match error {
+                RpcError::NoReply(error) => Err(format!("node {node}: {error}")),
+                error => Err(format!("unexpected reply from node {node}: {error:?}")),
+            });
+            rows += count.map_err(|reason| {
                 let detail = format!("the state of {name} was not completely deleted: {reason}; try again");
                 incomplete(detail)
             })?;
         }
-    }
-}
-
-async fn erase_on(
-    server: &NodeServer,
-    view: &View,
-    node: NodeId,
-    name: &str,
-    deadline: Instant,
-) -> Result<u64, String> {
-    if node == view.this_node {
-        return erase_local(server, name).await;
-    }
-    let request = PeerRequest::EraseState(name.to_owned()).encode().map_err(|error| error.to_string())?;
-    let reply = server.cluster.request(node, TrafficClass::Bulk, request, deadline).await;
-    let bytes = reply.map_err(|error| format!("node {node}: {error}"))?;
-    match PeerReply::decode(&bytes) {
-        Ok(PeerReply::ErasedState(erased)) => erased,
-        other => Err(format!("unexpected reply from node {node}: {other:?}")),
     }
 }
 
@@ -128,35 +117,35 @@ pub async fn erase_shard(
     namespace: &str,
     check: impl Fn(&View) -> Result<(), String>,
 ) -> Result<EraseProgress, String> {
-    let mut erased = EraseProgress { rows: 0, is_complete: false };
-    let Ok(permit) = server.cluster.enter(shard) else { return Ok(erased) };
-    let Some(state) = server.cluster.state_by_namespace(shard, permit.epoch()) else { return Ok(erased) };
+    let mut progress = EraseProgress { rows: 0, is_complete: false };
+    let Ok(permit) = server.cluster.enter(shard) else { return Ok(progress) };
+    let Some(state) = server.cluster.state_by_namespace(shard, permit.epoch()) else { return Ok(progress) };
     loop {
         // Read the log end before checking what is deployed. If the workload is redeployed in between, its
         // calls write after this position, which voids the batch.
         let last = state.last();
         check(&server.cluster.view())?;
-        let found = match state.scan(namespace, &[], None, BATCH_ROWS, SCAN_BYTES) {
-            Ok(found) => found,
-            Err(_) if !permit.may_reply() => return Ok(erased),
+        let rows = match state.scan(namespace, &[], None, BATCH_ROWS, SCAN_BYTES) {
+            Ok(rows) => rows,
+            Err(_) if !permit.may_reply() => return Ok(progress),
             Err(error) => return Err(format!("shard {shard}: {error}")),
         };
-        let count = found.len() as u64;
-        let written = if found.is_empty() {
+        let count = rows.len() as u64;
+        let written = if rows.is_empty() {
             if state.bytes(namespace) == 0 {
-                return Ok(EraseProgress { is_complete: true, ..erased });
+                return Ok(EraseProgress { is_complete: true, ..progress });
             }
             state.recount(namespace).await.map(|()| state.last())
         } else {
             let changes =
-                found.into_iter().map(|(key, _): (Bytes, Bytes)| Change { key, value: None }).collect();
+                rows.into_iter().map(|(key, _): (Bytes, Bytes)| Change { key, value: None }).collect();
             let (request, workload) = (server.router.new_id(), namespace.to_owned());
             let batch = WriteBatch { request, workload, changes, reply: None, idempotency: None };
             state.write_when(&batch, &|newest| newest == last).await
         };
         let position = match written {
             Ok(position) => position,
-            Err(ShardWriteError::NotServed) => return Ok(erased),
+            Err(ShardWriteError::NotServed) => return Ok(progress),
             // Another workload wrote on this shard, or the database is behind.
             Err(ShardWriteError::Conflict | ShardWriteError::Busy(_)) => continue,
             Err(error) => return Err(format!("shard {shard}: {error}")),
@@ -164,8 +153,8 @@ pub async fn erase_shard(
         let mut committed = state.committed();
         let reached = committed.wait_for(|upto| *upto >= position);
         match timeout(COMMIT_WAIT_MAX, reached).await {
-            Ok(Ok(_)) => erased.rows += count,
-            Ok(Err(_)) => return Ok(erased),
+            Ok(Ok(_)) => progress.rows += count,
+            Ok(Err(_)) => return Ok(progress),
             Err(_) => return Err(format!("shard {shard}: timed out waiting for the deletion to commit")),
         }
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use shardloom_control::operations::SetMovable;
-use shardloom_control::{ControlCommand, FormatLevel, MoveKeys};
+use shardloom_control::{ControlCommand, MoveKeys, features};
 use shardloom_protocol::key_from::KeyFrom;
-use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_protocol::peer::rpc;
 use shardloom_protocol::placement::KeyPlacement;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::ids::{NodeId, ShardId};
@@ -15,12 +15,14 @@ use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
 
 use crate::access::{ClusterAction, Identity, check_access};
+use crate::cluster::peers::RpcError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::{View, Workload};
 
-/// First format level at which writes and key placement changes detect each other.
-const MOVE_KEYS_SINCE: FormatLevel = FormatLevel(5);
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::operate::state::survey";
+
 /// Timeout for an owner to report its state sizes.
 const REPLY_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Maximum number of shards listed in an error. The rest are only counted.
@@ -56,7 +58,7 @@ pub async fn guard_placement_change(
     if placement_change(&view, name, spec).is_none() {
         return Ok(change);
     }
-    if view.format_level < MOVE_KEYS_SINCE {
+    if view.format_level < features::MOVE_KEYS {
         check_no_state(server, name, spec, 0).await?;
         return Ok(change);
     }
@@ -152,9 +154,9 @@ fn placement_change(view: &View, name: &str, spec: &WorkloadSpec) -> Option<(Str
 
 /// Formats the number of shards, followed by the first few IDs.
 pub fn format_shards(shards: &[ShardId]) -> String {
-    let named: Vec<String> = shards.iter().take(LISTED_MAX).map(ToString::to_string).collect();
+    let ids: Vec<String> = shards.iter().take(LISTED_MAX).map(ToString::to_string).collect();
     let more = if shards.len() > LISTED_MAX { ", ..." } else { "" };
-    format!("{} shard(s) ({}{more})", shards.len(), named.join(", "))
+    format!("{} shard(s) ({}{more})", shards.len(), ids.join(", "))
 }
 
 /// Collects a workload's state usage from every owner.
@@ -164,7 +166,7 @@ pub async fn collect_usage(server: &NodeServer, view: &View, name: &str) -> Stat
 
 /// Like [`collect_usage`], but counts only owners that have applied the control log up to `since`.
 async fn collect_usage_since(server: &NodeServer, view: &View, name: &str, since: u64) -> StateUsage {
-    let mut found: Vec<Option<u64>> = vec![None; view.shard_count() as usize];
+    let mut shard_bytes: Vec<Option<u64>> = vec![None; view.shard_count() as usize];
     let replies = join_all(
         view.live_nodes()
             .map(|node| async move { (node, fetch_sizes(server, view, node, name, since).await) }),
@@ -172,18 +174,18 @@ async fn collect_usage_since(server: &NodeServer, view: &View, name: &str, since
     for (node, sizes) in replies.await {
         for (shard, bytes) in sizes {
             if view.map.owner(shard) == Some(node)
-                && let Some(row) = found.get_mut(shard.index())
+                && let Some(row) = shard_bytes.get_mut(shard.index())
             {
                 *row = Some(bytes);
             }
         }
     }
     let shards = |wanted: fn(Option<u64>) -> bool| {
-        view.map.shards().filter(|shard| wanted(found[shard.index()])).collect::<Vec<ShardId>>()
+        view.map.shards().filter(|shard| wanted(shard_bytes[shard.index()])).collect::<Vec<ShardId>>()
     };
     StateUsage {
         with_state: shards(|bytes| bytes.is_some_and(|bytes| bytes > 0)),
-        bytes: found.iter().flatten().sum(),
+        bytes: shard_bytes.iter().flatten().sum(),
         unknown: shards(|bytes| bytes.is_none()),
     }
 }
@@ -198,35 +200,26 @@ async fn fetch_sizes(
     if node == view.this_node && view.applied >= since {
         return local_sizes(server, name).await;
     }
-    let deadline = Instant::now() + REPLY_WAIT_MAX;
-    let wait_ms = u32::try_from(REPLY_WAIT_MAX.as_millis()).unwrap_or(u32::MAX);
-    let applied = PeerRequest::AwaitApplied { index: since, wait_ms };
-    let has_applied =
-        |reply: &Option<PeerReply>| matches!(reply, Some(PeerReply::Applied(index)) if *index >= since);
-    if since > 0 && !has_applied(&send_request(server, node, applied, deadline).await) {
-        return Vec::new();
-    }
-    match send_request(server, node, PeerRequest::StateSizes(name.to_owned()), deadline).await {
-        Some(PeerReply::StateSizes(sizes)) => sizes,
-        _ => Vec::new(),
-    }
+    request_sizes(server, node, name, since).await.unwrap_or_else(|error| {
+        tracing::warn!(target: LOG_TARGET, %node, %error, "failed to get workload state usage from node");
+        Vec::new()
+    })
 }
 
-async fn send_request(
+/// Returns no sizes if the node does not apply the control log up to `since` in time.
+async fn request_sizes(
     server: &NodeServer,
     node: NodeId,
-    request: PeerRequest,
-    deadline: Instant,
-) -> Option<PeerReply> {
-    let reply = server.cluster.request(node, TrafficClass::Control, request.encode().ok()?, deadline).await;
-    let reply = reply.map_err(|error| error.to_string());
-    match reply.and_then(|bytes| PeerReply::decode(&bytes).map_err(|error| error.to_string())) {
-        Ok(reply) => Some(reply),
-        Err(error) => {
-            tracing::warn!(%node, error, "failed to get workload state usage from node");
-            None
-        }
+    name: &str,
+    since: u64,
+) -> Result<Vec<(ShardId, u64)>, RpcError> {
+    let (class, deadline) = (TrafficClass::Control, Instant::now() + REPLY_WAIT_MAX);
+    let wait_ms = u32::try_from(REPLY_WAIT_MAX.as_millis()).unwrap_or(u32::MAX);
+    let await_applied = rpc::AwaitApplied { index: since, wait_ms };
+    if since > 0 && server.cluster.rpc(node, class, await_applied, deadline).await? < since {
+        return Ok(Vec::new());
     }
+    server.cluster.rpc(node, class, rpc::StateSizes(name.to_owned()), deadline).await
 }
 
 /// Returns the workload's state size on each shard that this node serves. A size is nonzero exactly if the

@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
-use shardloom_protocol::peer::{FunctionAlarm, PeerReply, PeerRequest};
-use shardloom_sharding::ids::NodeId;
+use shardloom_protocol::peer::{FunctionAlarm, rpc};
 use shardloom_transport::TrafficClass;
-use tokio::time::Instant;
 
+use crate::cluster::peers::skip_failures;
 use crate::server::NodeServer;
 use crate::view::View;
 use crate::view::remedies::sanitize;
@@ -21,7 +19,13 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
     if view.workloads.values().all(|workload| workload.spec.shard_function.is_none()) {
         return Vec::new();
     }
-    let replies = join_all(view.live_nodes().map(|node| fetch(server, view, node))).await;
+    let (nodes, local) =
+        (view.live_nodes().collect(), || async { server.router.failed_functions.alarms(view) });
+    let replies = server
+        .cluster
+        .fan_out(nodes, TrafficClass::Control, rpc::FunctionAlarms, REPLY_WAIT_MAX, local)
+        .await;
+    let replies = skip_failures(replies, "failed to get shard function errors from node");
     let mut merged: BTreeMap<String, FunctionAlarm> = BTreeMap::new();
     for alarm in replies.into_iter().flatten() {
         match merged.get_mut(&alarm.workload) {
@@ -36,22 +40,6 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
         }
     }
     merged.into_values().map(|alarm| format_warning(&alarm)).collect()
-}
-
-async fn fetch(server: &NodeServer, view: &View, node: NodeId) -> Vec<FunctionAlarm> {
-    if node == view.this_node {
-        return server.router.failed_functions.alarms(view);
-    }
-    let Ok(request) = PeerRequest::FunctionAlarms.encode() else { return Vec::new() };
-    let deadline = Instant::now() + REPLY_WAIT_MAX;
-    let reply = server.cluster.request(node, TrafficClass::Control, request, deadline).await;
-    match reply.map(|bytes| PeerReply::decode(&bytes)) {
-        Ok(Ok(PeerReply::FunctionAlarms(alarms))) => alarms,
-        other => {
-            tracing::debug!(%node, ?other, "failed to get shard function errors from node");
-            Vec::new()
-        }
-    }
 }
 
 fn format_warning(alarm: &FunctionAlarm) -> String {

@@ -5,15 +5,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
 use shardloom_control::Setting;
-use shardloom_protocol::peer::{HealingReport, PeerReply, PeerRequest};
+use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::leader::StalledMove;
 use shardloom_sharding::protocol::node::LaggingNode;
 use shardloom_transport::TrafficClass;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
+use crate::cluster::peers::skip_failures;
 use crate::server::NodeServer;
 use crate::view::View;
 
@@ -24,32 +24,19 @@ const LISTED_MAX: usize = 8;
 
 /// Collects replication warnings from all live nodes.
 pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
-    let replies = join_all(view.live_nodes().map(|node| fetch(server, view, node))).await;
+    // The task that reports this also writes to disk. A stalled disk must not block `status` for the operator
+    // who is diagnosing it.
+    let local = || async { timeout(REPLY_WAIT_MAX, server.cluster.healing()).await.unwrap_or_default() };
+    let nodes = view.live_nodes().collect();
+    let replies =
+        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::Healing, REPLY_WAIT_MAX, local).await;
     let (mut warnings, mut laggards) = (Vec::new(), BTreeMap::new());
-    for HealingReport { failing_moves: setbacks, laggards: seen } in replies {
-        warnings.extend(setbacks.iter().map(format_stalled_move));
-        seen.into_iter().for_each(|lagging| merge(&mut laggards, lagging));
+    for report in skip_failures(replies, "failed to get replication status from node") {
+        warnings.extend(report.failing_moves.iter().map(format_stalled_move));
+        report.laggards.into_iter().for_each(|lagging| merge(&mut laggards, lagging));
     }
     warnings.extend(laggards.values().map(|lagging| format_lagging_replica(view, lagging)));
     warnings
-}
-
-async fn fetch(server: &NodeServer, view: &View, node: NodeId) -> HealingReport {
-    let deadline = Instant::now() + REPLY_WAIT_MAX;
-    if node == view.this_node {
-        // The task that reports this also writes to disk. A stalled disk must not block `status` for the
-        // operator who is diagnosing it.
-        return timeout_at(deadline, server.cluster.healing()).await.unwrap_or_default();
-    }
-    let Ok(request) = PeerRequest::Healing.encode() else { return HealingReport::default() };
-    let reply = server.cluster.request(node, TrafficClass::Control, request, deadline).await;
-    match reply.map(|bytes| PeerReply::decode(&bytes)) {
-        Ok(Ok(PeerReply::Healing(report))) => report,
-        other => {
-            tracing::debug!(%node, ?other, "failed to get replication status from node");
-            HealingReport::default()
-        }
-    }
 }
 
 fn merge(laggards: &mut BTreeMap<NodeId, LaggingNode>, lagging: LaggingNode) {
@@ -64,29 +51,29 @@ fn merge(laggards: &mut BTreeMap<NodeId, LaggingNode>, lagging: LaggingNode) {
 }
 
 fn format_stalled_move(stalled: &StalledMove) -> String {
-    let StalledMove { shard, to, gains, reason, stalls: times, retry_in: rests } = stalled;
+    let StalledMove { shard, to, gains, reason, stalls, retry_in } = stalled;
     let action = match gains.is_empty() {
         true => format!("transferring ownership to node {to}"),
         false => {
             format!("adding a replica on {}", join_list(gains.iter().map(|node| format!("node {node}"))))
         }
     };
-    let next = match rests.as_secs() {
+    let next = match retry_in.as_secs() {
         0 => "retrying now".to_owned(),
         seconds => format!("retrying in {seconds} s"),
     };
     format!(
-        "shard {shard}: {action} ({reason}) has stalled {times} times; {next}. Check the logs, connectivity \
+        "shard {shard}: {action} ({reason}) has stalled {stalls} times; {next}. Check the logs, connectivity \
          and disk load of the nodes involved. `shardloom why {shard}` shows the shard's placement"
     )
 }
 
 fn format_lagging_replica(view: &View, lagging: &LaggingNode) -> String {
-    let LaggingNode { node, shards, sample: named, lag_entries_max: entries_most } = lagging;
-    let mut named: Vec<ShardId> = named.clone();
-    named.sort_unstable();
-    named.truncate(LISTED_MAX);
-    let more = if *shards as usize > named.len() { " and others" } else { "" };
+    let LaggingNode { node, shards, sample, lag_entries_max } = lagging;
+    let mut listed: Vec<ShardId> = sample.clone();
+    listed.sort_unstable();
+    listed.truncate(LISTED_MAX);
+    let more = if *shards as usize > listed.len() { " and others" } else { "" };
     let advice = match view.is_live(*node) {
         true => "The node is still renewing its lease: check its log, its connection to the shard \
              owners and its disk load"
@@ -98,9 +85,10 @@ fn format_lagging_replica(view: &View, lagging: &LaggingNode) -> String {
         ),
     };
     format!(
-        "replication to node {node} is stalled on {shards} shard(s) ({}{more}), and is up to {entries_most} \
-         entries behind. These shards have one fewer replica until it catches up. {advice}",
-        join_list(named.iter().map(ShardId::to_string))
+        "replication to node {node} is stalled on {shards} shard(s) ({}{more}), and is up to \
+         {lag_entries_max} entries behind. These shards have one fewer replica until it catches up. \
+         {advice}",
+        join_list(listed.iter().map(ShardId::to_string))
     )
 }
 
@@ -144,11 +132,11 @@ mod tests {
     #[test]
     fn merges_lag_reports_from_owners() {
         let mut laggards = BTreeMap::new();
-        let report = |shard, entries_most| LaggingNode {
+        let report = |shard, lag_entries_max| LaggingNode {
             node: NodeId(3),
             shards: 1,
             sample: vec![ShardId(shard)],
-            lag_entries_max: entries_most,
+            lag_entries_max,
         };
         merge(&mut laggards, report(9, 4));
         merge(&mut laggards, report(2, 7));

@@ -4,21 +4,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
-use shardloom_control::FormatLevel;
-use shardloom_protocol::peer::{FullestShard, PeerReply, PeerRequest};
-use shardloom_sharding::ids::NodeId;
+use shardloom_control::features;
+use shardloom_protocol::peer::{FullestShard, rpc};
 use shardloom_transport::TrafficClass;
-use tokio::time::Instant;
 
+use crate::cluster::peers::skip_failures;
 use crate::guests;
 use crate::server::NodeServer;
 use crate::view::View;
 
 /// Fraction of the limit at which `status` warns.
 const WARNING_THRESHOLD: f64 = 0.8;
-/// First format level at which nodes report their state usage to each other.
-const SINCE: FormatLevel = FormatLevel(9);
 /// Timeout for a node's reply. `status` omits nodes that do not reply in time.
 const REPLY_WAIT_MAX: Duration = Duration::from_millis(500);
 
@@ -46,7 +42,11 @@ pub fn local_fullest(server: &NodeServer) -> Vec<FullestShard> {
 
 /// Collects state limit warnings from all live nodes.
 pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
-    let replies = join_all(view.live_nodes().map(|node| fetch(server, view, node))).await;
+    let (nodes, local) =
+        (view.live_nodes_supporting(features::FULLEST_SHARDS), || async { local_fullest(server) });
+    let replies =
+        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::FullestShards, REPLY_WAIT_MAX, local).await;
+    let replies = skip_failures(replies, "failed to get state usage from node");
     let near = fullest_per_workload(replies.into_iter().flatten())
         .into_iter()
         .filter(|usage| used_fraction(usage) >= WARNING_THRESHOLD);
@@ -59,25 +59,6 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
         )
     })
     .collect()
-}
-
-async fn fetch(server: &NodeServer, view: &View, node: NodeId) -> Vec<FullestShard> {
-    if node == view.this_node {
-        return local_fullest(server);
-    }
-    let Some(request) = PeerRequest::FullestShards.encode().ok().filter(|_| view.format_level >= SINCE)
-    else {
-        return Vec::new();
-    };
-    let reply =
-        server.cluster.request(node, TrafficClass::Control, request, Instant::now() + REPLY_WAIT_MAX).await;
-    match reply.map(|bytes| PeerReply::decode(&bytes)) {
-        Ok(Ok(PeerReply::FullestShards(fullest))) => fullest,
-        other => {
-            tracing::debug!(%node, ?other, "failed to get state usage from node");
-            Vec::new()
-        }
-    }
 }
 
 fn fullest_per_workload(all: impl Iterator<Item = FullestShard>) -> Vec<FullestShard> {

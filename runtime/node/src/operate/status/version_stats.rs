@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
-use shardloom_protocol::peer::{PeerReply, PeerRequest, VersionCount};
+use shardloom_protocol::peer::{VersionCount, rpc};
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
-use tokio::time::Instant;
 
 use crate::server::NodeServer;
 use crate::view::{View, Workload};
+
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::operate::status::version_survey";
 
 /// Timeout for a node's reply. A node that does not reply in time is reported as missing.
 const REPLY_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -26,14 +27,17 @@ pub struct VersionStats {
 
 /// Collects a workload's call counts from all live nodes.
 pub async fn collect(server: &NodeServer, view: &View, workload: &Workload) -> VersionStats {
-    let requests =
-        view.live_nodes().map(|node| async move { (node, fetch(server, view, node, &workload.name).await) });
+    let (nodes, request) = (view.live_nodes().collect(), rpc::VersionCounts(workload.name.clone()));
+    let local = || async { server.router.version_counts.read(&workload.name) };
     let mut stats = VersionStats::default();
-    for (node, counts) in join_all(requests).await {
-        let Some(counts) = counts else {
+    for (node, reply) in
+        server.cluster.fan_out(nodes, TrafficClass::Control, request, REPLY_WAIT_MAX, local).await
+    {
+        let counts = reply.unwrap_or_else(|error| {
+            tracing::debug!(target: LOG_TARGET, %node, %error, "failed to get per-version call counts from node");
             stats.missing.push(node);
-            continue;
-        };
+            Vec::new()
+        });
         // A node that has had no call since the last activation still reports the previous one.
         for count in counts.into_iter().filter(|count| count.activation == workload.activation) {
             match stats.counts.get_mut(&count.version) {
@@ -50,21 +54,5 @@ fn add(sum: &mut VersionCount, count: &VersionCount) {
     sum.errors = sum.errors.saturating_add(count.errors);
     for (sum, count) in sum.latencies.iter_mut().zip(&count.latencies) {
         *sum = sum.saturating_add(*count);
-    }
-}
-
-async fn fetch(server: &NodeServer, view: &View, node: NodeId, name: &str) -> Option<Vec<VersionCount>> {
-    if node == view.this_node {
-        return Some(server.router.version_counts.read(name));
-    }
-    let request = PeerRequest::VersionCounts(name.to_owned()).encode().ok()?;
-    let deadline = Instant::now() + REPLY_WAIT_MAX;
-    let reply = server.cluster.request(node, TrafficClass::Control, request, deadline).await;
-    match reply.map(|bytes| PeerReply::decode(&bytes)) {
-        Ok(Ok(PeerReply::VersionCounts(counts))) => Some(counts),
-        other => {
-            tracing::debug!(%node, ?other, "failed to get per-version call counts from node");
-            None
-        }
     }
 }

@@ -7,15 +7,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use futures::future::join_all;
 use shardloom_api::weigher::BuiltInWeigher;
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::{SetWeigher, SetWeights, WeigherFailed};
 use shardloom_host as host;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::peer::{
-    ComponentRole, ComponentTrial, PeerReply, PeerRequest, ShardLoad, WeightsSummary,
-};
+use shardloom_protocol::peer::rpc::{self, WeighError};
+use shardloom_protocol::peer::{ComponentRole, ComponentTrial, WeightsSummary};
 use shardloom_protocol::workload::WorkloadLimits;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_transport::TrafficClass;
@@ -23,6 +21,7 @@ use tokio::time::Instant;
 
 use super::deploy;
 use crate::access::{AuthorizedAction, ClusterAction, Identity, check_access};
+use crate::cluster::peers::RpcError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
@@ -141,42 +140,43 @@ pub async fn run(server: &NodeServer) -> Result<WeightsSummary, Problem> {
         }
         Some(leader) if leader == view.this_node => run_local(server).await,
         Some(leader) => {
-            let request = PeerRequest::Weigh.encode().map_err(|error| internal(&error.to_string()))?;
             let deadline = Instant::now() + RUN_WAIT_MAX;
-            let reply = server.cluster.request(leader, TrafficClass::Bulk, request, deadline).await;
-            let bytes = reply.map_err(|error| internal(&error.to_string()))?;
-            PeerReply::decode(&bytes).map_err(|error| internal(&error.to_string()))?
+            let reply = server.cluster.rpc(leader, TrafficClass::Bulk, rpc::Weigh, deadline).await;
+            reply.map_err(|error| match error {
+                RpcError::Unexpected(reply) => {
+                    Problem::new(Code::Internal, format!("unexpected reply from the leader: {reply:?}"))
+                }
+                error => Problem::new(Code::Internal, error.to_string()),
+            })?
         }
     };
-    match reply {
-        PeerReply::Weighed(Ok(outline)) => Ok(outline),
-        PeerReply::Weighed(Err(reason)) => Err(Problem::new(Code::Refused, reason)),
-        PeerReply::NotLeader(_) => Err(Problem::new(Code::NoLeader, "the leader changed; try again")),
-        other => Err(internal(&format!("unexpected reply from the leader: {other:?}"))),
-    }
+    reply.map_err(|error| match error {
+        WeighError::Failed(reason) => Problem::new(Code::Refused, reason),
+        WeighError::NotLeader(_) => Problem::new(Code::NoLeader, "the leader changed; try again"),
+    })
 }
 
 /// Runs the weigher on this node, which must be the leader. A failure raises the alarm and keeps the old
 /// weights.
-pub async fn run_local(server: &NodeServer) -> PeerReply {
+pub async fn run_local(server: &NodeServer) -> Result<WeightsSummary, WeighError> {
     let view = server.cluster.view();
     if view.leader != Some(view.this_node) {
-        return PeerReply::NotLeader(view.leader);
+        return Err(WeighError::NotLeader(view.leader));
     }
     let Some(weigher) = &view.weigher else {
-        return PeerReply::Weighed(Err("no weigher is set: set one with `shardloom weigher set`".into()));
+        return Err(WeighError::Failed("no weigher is set: set one with `shardloom weigher set`".into()));
     };
     let component = weigher.component;
-    let weighed = with_timeout(weigh(server, &view, WeigherChoice::from_digest(component)))
+    let result = with_timeout(weigh(server, &view, WeigherChoice::from_digest(component)))
         .await
         .map(|(_, weights)| weights);
     // This runs every 30 seconds, so skip the write if the control log already has the same result.
-    let command = match &weighed {
+    let command = match &result {
         Ok(weights) if view.weights.as_deref() == Some(weights) && weigher.alarm.is_none() => {
-            return PeerReply::Weighed(Ok(summarize(weights)));
+            return Ok(summarize(weights));
         }
         Err(reason) if weigher.alarm.as_ref() == Some(reason) => {
-            return PeerReply::Weighed(Err(reason.clone()));
+            return Err(WeighError::Failed(reason.clone()));
         }
         Ok(weights) => ControlCommand::SetWeights(SetWeights { component, weights: weights.clone() }),
         Err(text) => {
@@ -186,12 +186,12 @@ pub async fn run_local(server: &NodeServer) -> PeerReply {
     };
     let by = check_access(&Identity::Node(view.this_node), ClusterAction::RecordWeights, &view.access)
         .expect("nodes may record weights");
-    match (server.cluster.write_everywhere(&by, command).await, weighed) {
-        (Ok(_), weighed) => PeerReply::Weighed(weighed.map(|weights| summarize(&weights))),
+    match (server.cluster.write_everywhere(&by, command).await, result) {
+        (Ok(_), result) => result.map(|weights| summarize(&weights)).map_err(WeighError::Failed),
         (Err(problem), Ok(_)) => {
-            PeerReply::Weighed(Err(format!("failed to save the weights: {}", problem.detail)))
+            Err(WeighError::Failed(format!("failed to save the weights: {}", problem.detail)))
         }
-        (Err(_), Err(reason)) => PeerReply::Weighed(Err(reason)),
+        (Err(_), Err(reason)) => Err(WeighError::Failed(reason)),
     }
 }
 
@@ -257,9 +257,13 @@ pub async fn collect_loads(server: &NodeServer, view: &View) -> (Vec<host::Shard
         })
         .collect();
     let mut reported = vec![false; loads.len()];
-    let requests = view.live_nodes().map(|node| async move { (node, fetch_loads(server, view, node).await) });
-    for (node, reply) in join_all(requests).await {
-        for load in reply {
+    let (nodes, local) = (view.live_nodes().collect(), || async { server.router.loads() });
+    let replies =
+        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::Loads, LOADS_WAIT_MAX, local).await;
+    for (node, reply) in replies {
+        let reply =
+            reply.inspect_err(|error| tracing::warn!(%node, %error, "failed to get shard loads from node"));
+        for load in reply.unwrap_or_default() {
             // A lagging node may report a shard that it no longer owns.
             if let Some(row) = loads.get_mut(load.shard.index())
                 && view.map.owner(load.shard) == Some(node)
@@ -273,24 +277,4 @@ pub async fn collect_loads(server: &NodeServer, view: &View) -> (Vec<host::Shard
         }
     }
     (loads, reported)
-}
-
-async fn fetch_loads(server: &NodeServer, view: &View, node: NodeId) -> Vec<ShardLoad> {
-    if node == view.this_node {
-        return server.router.loads();
-    }
-    let Ok(request) = PeerRequest::Loads.encode() else { return Vec::new() };
-    let reply =
-        server.cluster.request(node, TrafficClass::Control, request, Instant::now() + LOADS_WAIT_MAX).await;
-    match reply.map(|bytes| PeerReply::decode(&bytes)) {
-        Ok(Ok(PeerReply::Loads(loads))) => loads,
-        other => {
-            tracing::warn!(%node, ?other, "failed to get shard loads from node");
-            Vec::new()
-        }
-    }
-}
-
-fn internal(detail: &str) -> Problem {
-    Problem::new(Code::Internal, detail)
 }

@@ -4,9 +4,10 @@
 //! call's `traceparent`. Every node that the call is forwarded to, and the guest itself, then adds to the
 //! same trace.
 
-pub(crate) mod span_ids;
 pub(crate) mod span_queue;
 
+use std::cell::Cell;
+use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
@@ -18,18 +19,17 @@ use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator};
 use opentelemetry::trace::{
     Span, SpanContext, SpanKind, Status, TraceContextExt, TraceState, Tracer, TracerProvider,
 };
-use opentelemetry::{Context, KeyValue, SpanId};
+use opentelemetry::{Context, KeyValue, SpanId, TraceId};
 use opentelemetry_http::{HttpClient, HttpError};
 use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithHttpConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider};
+use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, Sampler, SdkTracer, SdkTracerProvider};
 use prometheus_client::metrics::counter::Counter;
 use shardloom_cli::agents::system_tls_config;
 use shardloom_host::GuestSpan;
 use shardloom_sharding::ids::NodeId;
 
-use self::span_ids::{SpanIdGenerator, with_id};
 use self::span_queue::SpanQueue;
 use crate::config::TraceConfig;
 
@@ -38,9 +38,9 @@ const TRACEPARENT: &str = "traceparent";
 /// The collector's path for spans.
 const PATH: &str = "v1/traces";
 /// Timeout for exporting a batch of a few hundred spans.
-const SEND_MAX: Duration = Duration::from_secs(10);
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for flushing the last spans at shutdown.
-const FLUSH_MAX: Duration = Duration::from_secs(2);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Creates spans once a collector is configured. Until then, the cost per call is a single check.
 #[derive(Debug, Default)]
@@ -83,7 +83,7 @@ impl Traces {
             .with_http_client(ExportClient::default())
             .with_protocol(Protocol::HttpBinary)
             .with_endpoint(format!("{}/{PATH}", collector.trim_end_matches('/')))
-            .with_timeout(SEND_MAX)
+            .with_timeout(EXPORT_TIMEOUT)
             .build()?;
         let provider = SdkTracerProvider::builder()
             .with_span_processor(SpanQueue::new(exporter, dropped))
@@ -131,13 +131,15 @@ impl Traces {
         &self,
         parent: &TraceContext,
         name: &'static str,
-        (from, to): (Instant, Instant),
+        times: Range<Instant>,
         attributes: Vec<KeyValue>,
     ) {
         let Some(TracePipeline { tracer, .. }) = self.0.get() else { return };
-        let span =
-            tracer.span_builder(name).with_start_time(to_system_time(from)).with_attributes(attributes);
-        span.start_with_context(tracer, &parent.0).end_with_timestamp(to_system_time(to));
+        let span = tracer
+            .span_builder(name)
+            .with_start_time(to_system_time(times.start))
+            .with_attributes(attributes);
+        span.start_with_context(tracer, &parent.0).end_with_timestamp(to_system_time(times.end));
     }
 
     /// Records a span that a guest reported.
@@ -164,7 +166,9 @@ impl Traces {
         let builder = tracer.span_builder(span.name).with_start_time(span.time.0);
         let builder = builder.with_attributes(attributes.collect::<Vec<_>>());
         let mut started = match SpanId::from_hex(&span.id) {
-            Ok(id) if id != SpanId::INVALID => with_id(id, || builder.start_with_context(tracer, &parent)),
+            Ok(id) if id != SpanId::INVALID => {
+                with_span_id(id, || builder.start_with_context(tracer, &parent))
+            }
             _ => return,
         };
         if let Some(message) = span.error {
@@ -176,7 +180,7 @@ impl Traces {
     /// Flushes pending spans. May block for two seconds.
     pub fn shutdown(&self) {
         if let Some(TracePipeline { provider, .. }) = self.0.get()
-            && let Err(error) = provider.shutdown_with_timeout(FLUSH_MAX)
+            && let Err(error) = provider.shutdown_with_timeout(FLUSH_TIMEOUT)
         {
             tracing::warn!(%error, "failed to flush traces to the collector");
         }
@@ -233,7 +237,8 @@ struct ExportClient {
 
 impl Default for ExportClient {
     fn default() -> ExportClient {
-        let config = ureq::Agent::config_builder().timeout_global(Some(SEND_MAX)).http_status_as_error(false);
+        let config =
+            ureq::Agent::config_builder().timeout_global(Some(EXPORT_TIMEOUT)).http_status_as_error(false);
         ExportClient {
             agent: config.tls_config(system_tls_config()).build().into(),
             is_failing: AtomicBool::new(false),
@@ -273,6 +278,34 @@ impl HttpClient for ExportClient {
             Err(error) => Some(error.to_string()),
         });
         Ok(sent?)
+    }
+}
+
+thread_local! {
+    /// ID of the next span started on this thread.
+    static NEXT_SPAN_ID: Cell<Option<SpanId>> = const { Cell::new(None) };
+}
+
+/// Generates random IDs, except for guest spans, whose IDs the guest has already chosen. A generator is the
+/// only way to give a span a specific ID.
+#[derive(Debug, Default)]
+struct SpanIdGenerator(RandomIdGenerator);
+
+/// Runs `start`, giving this ID to the span that it starts.
+fn with_span_id<T>(id: SpanId, start: impl FnOnce() -> T) -> T {
+    NEXT_SPAN_ID.set(Some(id));
+    let started = start();
+    NEXT_SPAN_ID.set(None);
+    started
+}
+
+impl IdGenerator for SpanIdGenerator {
+    fn new_trace_id(&self) -> TraceId {
+        self.0.new_trace_id()
+    }
+
+    fn new_span_id(&self) -> SpanId {
+        NEXT_SPAN_ID.take().unwrap_or_else(|| self.0.new_span_id())
     }
 }
 

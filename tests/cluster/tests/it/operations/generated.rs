@@ -49,7 +49,8 @@ struct CommandSchedule<'a> {
 
 #[test]
 fn overlapping_operations_match_the_model() {
-    let number = |name, default| env::var(name).map_or(default, |text| text.parse().expect("a number"));
+    let number =
+        |name, default| env::var(name).map_or(default, |text| text.parse().expect("the value is a number"));
     let (first, count) = (number("SHARDLOOM_SEED", 0), number("SHARDLOOM_RUNS", SEEDS_IN_CI));
     check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;

@@ -64,7 +64,7 @@ impl ProxyKind {
         fs::create_dir(&directory)?;
         let mut text = with_addresses(&configuration(self.language)?, cluster, &host.to_string());
         if let Some([old, new]) = self.change {
-            ensure!(text.contains(old), "{} is configured otherwise", self.name);
+            ensure!(text.contains(old), "{} has an unexpected configuration", self.name);
             text = text.replace(old, new);
         }
         let (at, mut http2) = (SocketAddr::new(host, self.port), SocketAddr::new(host, self.port));

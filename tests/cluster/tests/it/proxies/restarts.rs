@@ -35,7 +35,7 @@ async fn send_until_restarted(route: &ProxyRoute, minimum: usize, restarted: &At
         sent += REQUESTS_PER_CONNECTION;
         sleep(Duration::from_millis(random.below(PAUSE_MS_MAX) as u64)).await;
     }
-    ensure!(lost.is_empty(), "{} of {sent} are lost:\n{}", lost.len(), lost.join("\n"));
+    ensure!(lost.is_empty(), "{} of {sent} requests were lost:\n{}", lost.len(), lost.join("\n"));
     Ok(sent)
 }
 
@@ -74,7 +74,9 @@ fn check_rolling_restart(kinds: &[ProxyKind], clients: usize) {
     check(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let runs = std::env::var("SHARDLOOM_RUNS").map_or(Ok(1), |runs| runs.parse::<usize>())?;
-        let IpAddr::V4(first) = cluster.node(0).addresses.http.ip() else { bail!("nodes are in 127/8") };
+        let IpAddr::V4(first) = cluster.node(0).addresses.http.ip() else {
+            bail!("the node's address is not in 127.0.0.0/8")
+        };
         let [a, b, c, _] = first.octets();
         let (mut running, mut routes) = (Vec::new(), Vec::new());
         for (kind, host) in kinds.iter().zip(101..) {
@@ -93,7 +95,7 @@ fn check_rolling_restart(kinds: &[ProxyKind], clients: usize) {
             while end.is_ok() && !senders.is_finished() {
                 end = restart_all(cluster);
             }
-            let sent = senders.join().expect("nobody panics");
+            let sent = senders.join().expect("no thread panics");
             end.map(|()| sent)
         })?;
         let (mut all, mut errors) = (0, Vec::new());
@@ -101,8 +103,8 @@ fn check_rolling_restart(kinds: &[ProxyKind], clients: usize) {
             let counted = cluster.call(0, "counter", &route.key(), "get", b"")?.ensure_ok()?.text();
             match sent {
                 Ok(sent) if counted == sent.to_string() => all += sent,
-                Ok(sent) => errors.push(format!("{}: {sent} were carried out as {counted}", route.key())),
-                Err(error) => errors.push(format!("{}: {error:#}; carried out: {counted}", route.key())),
+                Ok(sent) => errors.push(format!("{}: {sent} were sent, {counted} executed", route.key())),
+                Err(error) => errors.push(format!("{}: {error:#}; executed: {counted}", route.key())),
             }
         }
         ensure!(errors.is_empty(), "{}", errors.join("\n"));

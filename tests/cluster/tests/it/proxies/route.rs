@@ -47,7 +47,8 @@ impl ProxyRoute {
     /// the proxy does not accept the connection.
     pub(super) async fn send(&self) -> Result<Vec<String>> {
         let lost = |reply: Result<String>| reply.err().map(|error| format!("{error:#}"));
-        let stream = TokioIo::new(TcpStream::connect(self.proxy).await.context("the proxy")?);
+        let stream =
+            TokioIo::new(TcpStream::connect(self.proxy).await.context("cannot connect to the proxy")?);
         // Dropping this set stops the task that drives the connection.
         let mut driver = JoinSet::new();
         if self.version == Version::HTTP_2 {

@@ -49,17 +49,23 @@ fn streamed_requests_redirect_to_owner() {
     at_level(7, 3, |cluster| {
         cluster.deploy("web-stream", "files", &["--key-from", "header:x-key", "--stream"])?;
         let path = "/w/files/count?a=b%20c";
-        cluster.wait("one node to answer, and the others to name it", super::WAIT_MAX, |cluster| {
-            let send = |node| cluster.request(node, "POST", path).header("x-key", "a").body("12345").send();
-            let replies = (0..3).map(send).collect::<Result<Vec<_>>>()?;
-            let (answers, others): (Vec<_>, Vec<_>) = replies.iter().partition(|reply| reply.status == 200);
-            ensure!(answers.len() == 1 && answers[0].text() == "5", "{replies:?}");
-            let owner = cluster.url(cluster.index_of(answers[0].header("shardloom-node"))?, path);
-            ensure!(
-                others.iter().all(|reply| reply.status == 307 && reply.header("location") == owner),
-                "{others:?}"
-            );
-            Ok(())
-        })
+        cluster.wait(
+            "one node to serve the call, and the others to name that node",
+            super::WAIT_MAX,
+            |cluster| {
+                let send =
+                    |node| cluster.request(node, "POST", path).header("x-key", "a").body("12345").send();
+                let replies = (0..3).map(send).collect::<Result<Vec<_>>>()?;
+                let (answers, others): (Vec<_>, Vec<_>) =
+                    replies.iter().partition(|reply| reply.status == 200);
+                ensure!(answers.len() == 1 && answers[0].text() == "5", "{replies:?}");
+                let owner = cluster.url(cluster.index_of(answers[0].header("shardloom-node"))?, path);
+                ensure!(
+                    others.iter().all(|reply| reply.status == 307 && reply.header("location") == owner),
+                    "{others:?}"
+                );
+                Ok(())
+            },
+        )
     });
 }

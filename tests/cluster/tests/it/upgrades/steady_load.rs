@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use shardloom_harness::HttpClient;
+use shardloom_harness::clients::{run_clients_during, wait_for_more_calls};
 use shardloom_harness::http::call_path;
-use shardloom_harness::{HttpClient, until};
 
 /// Each client has its own keys and one call in flight.
 const CLIENTS: usize = 4;
@@ -34,12 +35,7 @@ pub(super) struct SteadyProgress {
 impl SteadyProgress {
     /// Waits until `count` more calls are answered.
     pub(super) fn wait_for_calls(&self, count: u64) -> Result<()> {
-        let initial = self.answered.load(Ordering::Relaxed);
-        until("calls to be answered", CALLS_TIMEOUT, || {
-            let answered = self.answered.load(Ordering::Relaxed) - initial;
-            ensure!(answered >= count, "{answered} of {count} are");
-            Ok(())
-        })
+        wait_for_more_calls(&self.answered, count, CALLS_TIMEOUT)
     }
 }
 
@@ -62,23 +58,19 @@ pub(super) fn under_load<T>(
     nodes: &[String],
     action: impl FnOnce(&SteadyProgress) -> Result<T>,
 ) -> Result<(T, SteadyReport)> {
-    let (done, progress) = (AtomicBool::new(false), SteadyProgress::default());
-    thread::scope(|scope| {
-        let (done, progress) = (&done, &progress);
-        let clients: Vec<_> =
-            (0..CLIENTS).map(|number| scope.spawn(move || client(number, nodes, done, progress))).collect();
-        let result = action(progress);
-        done.store(true, Ordering::Relaxed);
-        let mut report = SteadyReport::default();
-        for client in clients {
-            let SteadyReport { calls, retried, longest } =
-                client.join().map_err(|_| anyhow!("a client panicked"))??;
-            report.calls += calls;
-            report.retried += retried;
-            report.longest = report.longest.max(longest);
-        }
-        Ok((result?, report))
-    })
+    let progress = SteadyProgress::default();
+    let (result, reports) = run_clients_during(
+        0..CLIENTS,
+        |number, done| client(number, nodes, done, &progress),
+        || action(&progress),
+    )?;
+    let mut report = SteadyReport::default();
+    for SteadyReport { calls, retried, longest } in reports {
+        report.calls += calls;
+        report.retried += retried;
+        report.longest = report.longest.max(longest);
+    }
+    Ok((result, report))
 }
 
 fn client(
@@ -95,10 +87,10 @@ fn client(
         }
         let (slot, key) = (sequence % KEYS, format!("{number}-{}", sequence % KEYS));
         let started = Instant::now();
-        let answer = call(&http, nodes, (number, sequence), &key)?;
+        let answer = call(&http, nodes, number, sequence, &key)?;
         let took = started.elapsed();
         totals[slot] += 1;
-        ensure!(answer.total == totals[slot], "{key}: {} where {} must be", answer.total, totals[slot]);
+        ensure!(answer.total == totals[slot], "{key}: got {}, expected {}", answer.total, totals[slot]);
         let before = std::mem::replace(&mut versions[slot], answer.version);
         ensure!(answer.version >= before, "{key}: version {} after {before}", answer.version);
         report.calls += 1;
@@ -120,7 +112,8 @@ struct CounterReply {
 fn call(
     http: &HttpClient,
     nodes: &[String],
-    (number, sequence): (usize, usize),
+    number: usize,
+    sequence: usize,
     key: &str,
 ) -> Result<CounterReply> {
     let path = call_path("w", key, "add");
@@ -132,7 +125,7 @@ fn call(
         match request.header("idempotency-key", &idempotency).send() {
             Ok(reply) if reply.status == 200 => {
                 let version = reply.header("shardloom-workload-version").parse();
-                let version = version.with_context(|| format!("{key}: an answer without a version"))?;
+                let version = version.with_context(|| format!("{key}: the reply has no version"))?;
                 return Ok(CounterReply { total: reply.text().parse()?, version, tries });
             }
             Ok(reply) => last = format!("{node}: {} {}", reply.status, reply.text()),
@@ -145,5 +138,5 @@ fn call(
             thread::sleep(PAUSE);
         }
     }
-    bail!("call {sequence} of client {number} was not answered within {ANSWERED_MAX:?}, at last: {last}")
+    bail!("call {sequence} of client {number} got no reply within {ANSWERED_MAX:?}; last error: {last}")
 }

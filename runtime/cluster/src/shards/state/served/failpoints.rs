@@ -14,6 +14,13 @@ impl ServedState {
         release
     }
 
+    pub(super) async fn wait_if_delayed(&self) {
+        let delay = self.inner().delay.take();
+        if let Some(delay) = delay {
+            let _ = delay.await;
+        }
+    }
+
     /// Returns whether [`ServedState::delay_next_write`] is armed, and no write has reached it yet.
     pub fn is_write_delay_armed(&self) -> bool {
         self.inner().delay.is_some()

@@ -2,10 +2,11 @@
 //! copy.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use shardloom_protocol::envelope::{self, EnvelopeError, MessageKind};
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::messages::ShardEpoch;
@@ -76,7 +77,7 @@ impl SnapshotReceiver {
     }
 
     fn incoming(&self) -> MutexGuard<'_, BTreeMap<ShardId, IncomingSnapshot>> {
-        self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
+        self.incoming.lock()
     }
 
     /// Stores a snapshot part, and returns the encoded verdict.

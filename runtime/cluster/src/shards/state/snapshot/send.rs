@@ -1,11 +1,12 @@
 //! Sends snapshots, with limits on concurrency and rate.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use shardloom_protocol::envelope::{self, EnvelopeError, MessageKind};
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::messages::ShardEpoch;
@@ -236,7 +237,7 @@ impl SnapshotRateLimiter {
     /// Waits until `bytes` may be sent.
     async fn wait(&self, bytes: usize) {
         let start = {
-            let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut next = self.next.lock();
             let start = (*next).max(Instant::now());
             let rate = self.bytes_per_second.load(Ordering::Relaxed);
             *next = start + Duration::from_secs_f64(bytes as f64 / rate as f64);

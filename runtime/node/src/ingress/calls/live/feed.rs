@@ -68,7 +68,7 @@ pub(crate) async fn open(stored: StoredRequest, headers: &HeaderMap, started: In
     match (after == Some(subscription.cursor()), str::from_utf8(state)) {
         // Send the ID in the same block: some clients forget their cursor at the end of a block without one.
         (true, _) => first.push_str(&format_heartbeat(subscription.cursor())),
-        (false, Ok(state)) => write_event(&mut first, (STATE, Some(subscription.cursor())), state),
+        (false, Ok(state)) => write_event(&mut first, STATE, Some(subscription.cursor()), state),
         (false, Err(_)) => {
             let message =
                 "the reply is not UTF-8, which a feed requires: encode it as text, or use a WebSocket";
@@ -92,10 +92,10 @@ fn format_update(update: SubscriptionUpdate) -> Option<String> {
     let mut text = String::new();
     match update {
         SubscriptionUpdate::Events(events) => {
-            events.iter().for_each(|(id, event)| write_event(&mut text, (&event.topic, *id), &event.data));
+            events.iter().for_each(|(id, event)| write_event(&mut text, &event.topic, *id, &event.data));
         }
         SubscriptionUpdate::State(cursor, state) => {
-            write_event(&mut text, (STATE, Some(cursor)), str::from_utf8(&state).ok()?)
+            write_event(&mut text, STATE, Some(cursor), str::from_utf8(&state).ok()?)
         }
         SubscriptionUpdate::Heartbeat(cursor) => text = format_heartbeat(cursor),
         SubscriptionUpdate::Closed(_) => {}
@@ -108,7 +108,7 @@ fn format_heartbeat(cursor: ClientCursor) -> String {
     format!("id: {cursor}\n\n")
 }
 
-fn write_event(text: &mut String, (name, id): (&str, Option<ClientCursor>), data: &str) {
+fn write_event(text: &mut String, name: &str, id: Option<ClientCursor>, data: &str) {
     text.extend(["event: ", name, "\n"]);
     if let Some(id) = id {
         let _ = writeln!(text, "id: {id}");
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn data_cannot_forge_events() {
         let mut text = String::new();
-        write_event(&mut text, ("said", None), " a\r\n\revent: x\n");
+        write_event(&mut text, "said", None, " a\r\n\revent: x\n");
         assert_eq!(text, "event: said\ndata:  a\ndata: \ndata: event: x\ndata: \n\n");
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::subscription::StoredRequest;
 use super::{feed, upgrade};
-use crate::calls::call_kind::CallKind;
+use crate::calls::request::CallKind;
 use crate::ingress::admin_request::{PathParam, parse_query, read_body};
 use crate::ingress::auth::Authorized;
 use crate::ingress::calls::{CALL_PREFIX, CallTarget, DEFAULT_TYPE, respond};
@@ -31,7 +31,7 @@ pub async fn handle_query(
     State(server): State<Arc<NodeServer>>,
     request: Request,
 ) -> Result<Response, Problem> {
-    let (started, target) = (Instant::now(), CallTarget::parse(&request, CALL_PREFIX, &server)?);
+    let (started, target) = (Instant::now(), CallTarget::parse(&request, CALL_PREFIX, &server.limits)?);
     if upgrade::is_requested(request.headers()) {
         return Ok(upgrade::open(server, target, request, started).await);
     }
@@ -75,7 +75,8 @@ pub async fn query_all(
         .cluster
         .record_audit(
             &by,
-            (format!("query the objects of {name} with method {:?}", options.method), None),
+            format!("query the objects of {name} with method {:?}", options.method),
+            None,
             None,
         )
         .await;

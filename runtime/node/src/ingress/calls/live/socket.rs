@@ -18,9 +18,9 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 use super::subscription::{StoredRequest, Subscription, SubscriptionEnd, SubscriptionUpdate};
-use crate::calls::call_kind::CallKind;
 use crate::calls::in_flight::InFlightPermit;
 use crate::calls::outcome::failure_problem;
+use crate::calls::request::CallKind;
 use crate::ingress::calls::record_metrics;
 use crate::ingress::connection::takeover::Duplex;
 use crate::objects::live::closed_sockets::notify_closed;
@@ -39,7 +39,7 @@ const READ_BYTES: usize = 1 << 10;
 /// Interval between pings. Proxies close idle connections after a minute or less.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// Time without any frame from the client after which the socket is closed.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time allowed for the client to complete the closing handshake.
 const CLOSE_WAIT_MAX: Duration = Duration::from_secs(1);
 
@@ -64,11 +64,7 @@ impl Drop for OpenSocketGuard {
 
 /// Serves a WebSocket until it closes. `buffered` holds the bytes read after the upgrade request, and `first`
 /// is the reply to that request.
-pub(crate) async fn serve(
-    (io, buffered): (Box<dyn Duplex>, Bytes),
-    subscription: Subscription,
-    first: Bytes,
-) {
+pub(crate) async fn serve(io: Box<dyn Duplex>, buffered: Bytes, subscription: Subscription, first: Bytes) {
     let config = WebSocketConfig::default()
         .read_buffer_size(READ_BYTES)
         .max_frame_size(Some(MESSAGE_BYTES_MAX))
@@ -80,7 +76,7 @@ pub(crate) async fn serve(
     let open = OpenSocketGuard(Arc::clone(&stored.server), socket);
     let ((queue, messages), (replies, replied)) = (mpsc::channel(QUEUED_MAX), mpsc::channel(1));
     let relay_task = async move {
-        let close = match relay(&mut websocket, (subscription, socket, first), queue, replied).await {
+        let close = match relay(&mut websocket, subscription, socket, first, queue, replied).await {
             Err(Error::Capacity(_)) => Some((CloseCode::Size, "message exceeds 64 KiB")),
             Err(Error::Protocol(_) | Error::Utf8(_)) => {
                 Some((CloseCode::Protocol, "protocol error (RFC 6455)"))
@@ -109,7 +105,9 @@ pub(crate) async fn serve(
 /// the client did.
 async fn relay(
     websocket: &mut ClientWebSocket,
-    (subscription, socket, first): (Subscription, SocketId, Bytes),
+    subscription: Subscription,
+    socket: SocketId,
+    first: Bytes,
     queue: mpsc::Sender<QueuedMessage>,
     mut replied: mpsc::Receiver<Result<Bytes, CloseReason>>,
 ) -> Result<Option<CloseReason>, Error> {
@@ -150,7 +148,7 @@ async fn relay(
                 SubscriptionUpdate::End(SubscriptionEnd::Unavailable) => return Ok(Some(GOING_AWAY)),
                 SubscriptionUpdate::End(SubscriptionEnd::Rejected) => return Ok(Some(ACCESS_DENIED)),
             },
-            _ = pings.tick() => match queue.capacity() > 0 && last_received.elapsed() >= SILENCE_MAX {
+            _ = pings.tick() => match queue.capacity() > 0 && last_received.elapsed() >= IDLE_TIMEOUT {
                 true => return Ok(Some(RESTART)),
                 false => websocket.send(Message::Ping(Bytes::new())).await?,
             },

@@ -23,8 +23,8 @@ use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::calls::call_kind::CallKind;
 use crate::calls::outcome::CallResponse;
+use crate::calls::request::CallKind;
 use crate::ingress::auth::bearer;
 use crate::ingress::calls::{CallTarget, execute};
 use crate::objects::live::queries::require_format_level;
@@ -85,11 +85,11 @@ impl StoredRequest {
     /// that reply.
     fn authorization_ttl(&self) -> Duration {
         #[derive(Clone, Deserialize)]
-        struct Claims {
+        struct ExpiryClaim {
             exp: f64,
         }
         let claims = bearer(&self.headers)
-            .and_then(|token| jsonwebtoken::dangerous::insecure_decode::<Claims>(token).ok());
+            .and_then(|token| jsonwebtoken::dangerous::insecure_decode::<ExpiryClaim>(token).ok());
         let remaining = claims
             .map(|token| Duration::from_secs((token.claims.exp as u64).saturating_sub(now_unix_ms() / 1000)));
         remaining.unwrap_or(AUTHORIZATION_TTL_MAX).clamp(AUTHORIZATION_TTL_MIN, AUTHORIZATION_TTL_MAX)

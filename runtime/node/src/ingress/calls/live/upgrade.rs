@@ -69,7 +69,7 @@ pub(crate) async fn open(
     if offered.iter().any(|protocol| protocol == SUBPROTOCOL) {
         headers.entry(header::SEC_WEBSOCKET_PROTOCOL).or_insert(HeaderValue::from_static(SUBPROTOCOL));
     }
-    let handler = move |io, buffered| socket::serve((io, buffered), subscription, first).boxed();
+    let handler = move |io, buffered| socket::serve(io, buffered, subscription, first).boxed();
     response.extensions_mut().insert(Takeover::new(Box::new(handler)));
     response.extensions_mut().insert(SubscriberResponse);
     response

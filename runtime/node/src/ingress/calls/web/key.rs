@@ -26,7 +26,7 @@ pub fn find(
     query: Option<&str>,
     headers: &HeaderMap,
 ) -> Result<String, Problem> {
-    let found = match key_from {
+    let extracted = match key_from {
         KeyFrom::OrRandom(part) => match extract(part, path, query, headers)? {
             Some(key) => Some(key),
             None => Some(fallback_key(headers)?),
@@ -40,7 +40,7 @@ pub fn find(
         }
         _ => extract(key_from, path, query, headers)?,
     };
-    found.ok_or_else(|| {
+    extracted.ok_or_else(|| {
         let message =
             format!("the request has no {key_from}, which this workload uses as the key (--key-from)");
         Problem::new(Code::BadRequest, message)
@@ -54,14 +54,14 @@ pub fn explicit_key(
     query: Option<&str>,
     headers: &HeaderMap,
 ) -> Result<Option<String>, Problem> {
-    let found = extract(key_from, path, query, headers)?;
-    let found = match key_from {
+    let extracted = extract(key_from, path, query, headers)?;
+    let extracted = match key_from {
         KeyFrom::FromResponse(_) => {
-            found.as_deref().and_then(session::split_key).map(|(_, key)| key.to_owned())
+            extracted.as_deref().and_then(session::split_key).map(|(_, key)| key.to_owned())
         }
-        _ => found,
+        _ => extracted,
     };
-    Ok(found.filter(|key| !key.is_empty()))
+    Ok(extracted.filter(|key| !key.is_empty()))
 }
 
 /// Returns the value of the request part that `key_from` selects, if present.
@@ -119,8 +119,8 @@ fn at_most_one(
 fn parameters(query: &str, name: &str) -> Result<Vec<String>, Problem> {
     let mut values = Vec::new();
     for pair in query.split('&') {
-        let (given, value) = pair.split_once('=').unwrap_or((pair, ""));
-        if form_decode(given)? == name {
+        let (pair_name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        if form_decode(pair_name)? == name {
             values.push(form_decode(value)?);
         }
     }
@@ -137,8 +137,8 @@ fn cookies(headers: &HeaderMap, name: &str) -> Result<Vec<String>, Problem> {
     let mut values = Vec::new();
     for line in headers.get_all(header::COOKIE) {
         for pair in utf8(line.as_bytes(), "cookie")?.split(';') {
-            if let Some((given, value)) = pair.split_once('=')
-                && given.trim() == name
+            if let Some((pair_name, value)) = pair.split_once('=')
+                && pair_name.trim() == name
             {
                 let value = value.trim();
                 let quoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));

@@ -19,8 +19,8 @@ use tokio::time::Instant;
 use super::live::subscription::StoredRequest;
 use super::live::{feed, upgrade};
 use super::{CallTarget, check_key, conformance, percent_decode, respond};
-use crate::calls::call_kind::CallKind;
-use crate::calls::router::find_workload::not_deployed;
+use crate::calls::lookup::not_deployed;
+use crate::calls::request::CallKind;
 use crate::ingress::calls;
 use crate::ingress::forwarded::ForwardingInfo;
 use crate::ingress::hosts::{RoutedByHost, WEB_PREFIX};
@@ -77,7 +77,7 @@ pub async fn serve(State(server): State<Arc<NodeServer>>, mut request: Request) 
     // The length of a buffered body is computed instead.
     let uses_component_length = |status: u16| head || is_streamed || status == StatusCode::NOT_MODIFIED;
     let reply_header = |name: &HeaderName| {
-        let value = reply?.headers.iter().find(|(given, _)| given == name.as_str())?;
+        let value = reply?.headers.iter().find(|(field, _)| field == name.as_str())?;
         HeaderValue::from_str(&value.1).ok()
     };
     let length =
@@ -155,7 +155,7 @@ fn parse_target(server: &NodeServer, view: &View, request: &Request) -> Result<C
         // A shard handler. The request is rejected later with the correct URL for calls.
         None => String::new(),
     };
-    check_key(&key, server)?;
+    check_key(&key, &server.limits)?;
     let path_and_query = match uri.query() {
         Some(query) => format!("{path}?{query}"),
         None => path,

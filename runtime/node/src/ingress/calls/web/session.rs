@@ -94,7 +94,7 @@ mod tests {
     use shardloom_protocol::call::HttpTarget;
 
     use super::*;
-    use crate::calls::call_kind::CallKind;
+    use crate::calls::request::CallKind;
 
     const KEY: &str = "00112233445566ff";
 

@@ -21,8 +21,7 @@ use crate::admission::KeyPermit;
 use crate::calls::idempotency;
 use crate::calls::in_flight::InFlightPermit;
 use crate::calls::outcome::CallResponse;
-use crate::calls::route_state::CallRequest;
-use crate::calls::streamed_bodies::StreamedBodies;
+use crate::calls::request::{CallRequest, StreamedBodies};
 use crate::ingress::auth::bearer;
 use crate::ingress::calls::{self, AdmittedCall, CallTarget, content_length, grpc, headers};
 use crate::problem::{Code, Problem};
@@ -42,12 +41,12 @@ const CHUNKS_MAX: usize = 2;
 pub(crate) async fn execute(
     server: &NodeServer,
     view: &View,
-    workload: &Arc<Workload>,
+    version: &Arc<Workload>,
     target: CallTarget,
     request: Request,
     started: Instant,
 ) -> Result<(CallResponse, Option<Body>), Problem> {
-    let deadline = started + calls::timeout(server, workload, request.headers())?;
+    let deadline = started + calls::timeout(&server.timings, version, request.headers())?;
     if request.headers().contains_key(idempotency::HEADER) {
         let message = format!(
             "{} streams its responses, so they cannot be stored for retries: omit {}",
@@ -56,8 +55,8 @@ pub(crate) async fn execute(
         );
         return Err(Problem::new(Code::BadRequest, message));
     }
-    let AdmittedCall { headers: mut guest_headers, by, permit } =
-        calls::admit(server, view, workload, &target, request.headers()).await?;
+    let AdmittedCall { headers: mut guest_headers, identity, permit } =
+        calls::admit(server, view, version, &target, request.headers()).await?;
     let reservation = server.router.in_flight.enter(RESERVED_BYTES)?;
     let declared_length = content_length(request.headers())?;
     if let Some(bytes) = declared_length.filter(|_| request.headers().contains_key(header::CONTENT_LENGTH)) {
@@ -68,34 +67,31 @@ pub(crate) async fn execute(
     let path_and_query = request.uri().path_and_query().map_or_else(String::new, ToString::to_string);
     let (head, body) = request.into_parts();
     let body = request_body(body, idle_max);
-    let exchange = Arc::new(StreamedBodies::new(BodyStreams { body, parts, idle_max }, path_and_query));
-    let (version, CallTarget { workload, key, key_from, method, http, kind: errand, .. }) =
-        (workload, target);
+    let bodies = Arc::new(StreamedBodies::new(BodyStreams { body, parts, idle_max }, path_and_query));
+    let CallTarget { workload, key, key_from, method, http, kind, .. } = target;
     let span = server.router.records.traces.start_call(&workload, &method, &mut guest_headers);
     let request = GuestRequest { key, method, headers: guest_headers, body: Bytes::new(), http };
     let open_call = server.router.begin();
-    let call_request = CallRequest {
+    let call = CallRequest {
         id: open_call.id(),
-        workload,
-        key_from,
         request: Arc::new(request),
-        kind: errand,
-        identity: by,
-        bodies: Some(Arc::clone(&exchange)),
+        kind,
+        identity,
+        bodies: Some(Arc::clone(&bodies)),
         in_flight: None,
         deadline,
     };
-    let result = calls::dispatch(server, version, bearer(&head.headers), call_request).await;
+    let result = calls::route_call(server, version, key_from.as_ref(), bearer(&head.headers), call).await;
     drop(open_call);
     if let Some(span) = span {
         // The span ends with the response head.
         calls::end_span(span, &result);
     }
     let answer = result?;
-    let body = exchange.is_taken().then(|| match &answer.result {
+    let body = bodies.is_taken().then(|| match &answer.result {
         // A Trailers-Only response: the client expects the stream to end with the head.
         Ok(head) if grpc::is_trailers_only(&head.headers) => Body::empty(),
-        _ => response_body(received, (reservation, permit)),
+        _ => response_body(received, reservation, permit),
     });
     Ok((answer, body))
 }
@@ -114,7 +110,12 @@ fn request_body(body: Body, idle_max: Duration) -> IncomingBody {
 }
 
 /// Streams the guest's response body. Dropping it stops the guest.
-fn response_body(received: mpsc::Receiver<BodyPart>, guards: (InFlightPermit, Option<KeyPermit>)) -> Body {
+fn response_body(
+    received: mpsc::Receiver<BodyPart>,
+    reservation: InFlightPermit,
+    permit: Option<KeyPermit>,
+) -> Body {
+    let guards = (reservation, permit);
     let parts = stream::try_unfold((received, guards), |(mut received, guards)| async move {
         match received.recv().await {
             Some(BodyPart::Data(bytes)) => Ok(Some((Frame::data(bytes), (received, guards)))),
@@ -141,7 +142,7 @@ mod tests {
         let in_flight = InFlightLimiter::new(1, RESERVED_BYTES, Gauge::default());
         for (last, is_complete) in [(Some(BodyPart::End), true), (None, false)] {
             let (parts, received) = mpsc::channel(CHUNKS_MAX);
-            let body = response_body(received, (in_flight.enter(RESERVED_BYTES).unwrap(), None));
+            let body = response_body(received, in_flight.enter(RESERVED_BYTES).unwrap(), None);
             parts.send(BodyPart::Data(Bytes::from_static(b"some"))).await.unwrap();
             if let Some(last) = last {
                 parts.send(last).await.unwrap();

@@ -1,0 +1,6 @@
+//! Commands that call workloads.
+
+pub(super) mod bench;
+pub(super) mod call;
+pub(super) mod query;
+pub(super) mod send;

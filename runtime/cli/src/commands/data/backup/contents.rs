@@ -1,0 +1,190 @@
+//! Summaries of a shard's rows, for comparing a backup with a cluster.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+
+use anyhow::ensure;
+use sha2::{Digest as _, Sha256};
+use shardloom_api::backup::SHARD;
+use shardloom_protocol::shard_file::{ShardFileHeader, StateRow};
+
+use super::dir::ShardReader;
+use crate::client::{Client, ClientError};
+use crate::shard_work::{PART_IDLE_TIMEOUT, with_retry};
+
+/// An order-independent summary of a shard's rows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ShardSummary {
+    /// The number of rows.
+    pub(crate) rows: u64,
+    /// The workloads that have rows.
+    pub(crate) names: BTreeSet<String>,
+    /// The XOR of all row digests. This is sound because no row occurs twice.
+    checksum: [u8; 32],
+}
+
+impl ShardSummary {
+    /// Adds a row. Fails if its key does not name a workload.
+    pub(crate) fn add(&mut self, row: &StateRow) -> anyhow::Result<()> {
+        let (name, _) = row.split_key()?;
+        if !self.names.contains(name) {
+            self.names.insert(name.to_owned());
+        }
+        let digest = Sha256::new()
+            .chain_update((row.key.len() as u64).to_le_bytes())
+            .chain_update(&row.key)
+            .chain_update(&row.value)
+            .finalize();
+        self.checksum.iter_mut().zip(digest).for_each(|(sum, byte)| *sum ^= byte);
+        self.rows += 1;
+        Ok(())
+    }
+
+    /// Summarizes the current rows of a shard in the cluster.
+    pub(crate) fn fetch(client: &Client, shard: u32) -> anyhow::Result<ShardSummary> {
+        ShardSummary::fetch_filtered(client, shard, |_| true)
+    }
+
+    /// Like [`ShardSummary::fetch`], but only for the workloads that `is_included` selects.
+    pub(crate) fn fetch_filtered(
+        client: &Client,
+        shard: u32,
+        is_included: impl Fn(&str) -> bool,
+    ) -> anyhow::Result<ShardSummary> {
+        with_retry(&format!("shard {shard}"), || {
+            let mut contents = ShardSummary::default();
+            let on_row =
+                |row: StateRow| if is_included(row.split_key()?.0) { contents.add(&row) } else { Ok(()) };
+            read_rows(client, shard, &mut io::sink(), on_row)?;
+            Ok(contents)
+        })
+    }
+}
+
+/// Folds the rows of a shard into a `T`. An interrupted read starts again with a new `T`.
+pub(crate) fn fold_rows<T: Default>(
+    client: &Client,
+    shard: u32,
+    add: impl Fn(&mut T, StateRow) -> anyhow::Result<()>,
+) -> anyhow::Result<T> {
+    with_retry(&format!("shard {shard}"), || {
+        let mut total = T::default();
+        read_rows(client, shard, &mut io::sink(), |row| add(&mut total, row))?;
+        Ok(total)
+    })
+}
+
+/// Downloads a shard's state to `into`, and summarizes it along the way.
+pub(crate) fn read(
+    client: &Client,
+    shard: u32,
+    into: &mut impl Write,
+) -> anyhow::Result<(ShardFileHeader, ShardSummary)> {
+    let mut contents = ShardSummary::default();
+    let header = read_rows(client, shard, into, |row| contents.add(&row))?;
+    Ok((header, contents))
+}
+
+fn read_rows(
+    client: &Client,
+    shard: u32,
+    into: &mut impl Write,
+    on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
+) -> anyhow::Result<ShardFileHeader> {
+    let mut writer = ParsingWriter { into, reader: ShardReader::default(), on_row, parse_error: None };
+    let read = client.download(&SHARD.target(&shard.to_string(), &()), PART_IDLE_TIMEOUT, &mut writer);
+    writer.parse_error.map_or(Ok(()), Err)?;
+    read?;
+    // A truncated body is treated like a missing response.
+    let lost =
+        |error: anyhow::Error| ClientError::Lost { server: "the node".into(), reason: error.to_string() };
+    let (header, _) = writer.reader.finish().map_err(lost)?;
+    ensure!(header.shard.0 == shard, "requested shard {shard}, but the node sent {}", header.shard);
+    Ok(header)
+}
+
+/// A writer that parses a shard's state as it passes through.
+struct ParsingWriter<'a, W, T> {
+    into: &'a mut W,
+    reader: ShardReader,
+    on_row: T,
+    /// The error that stopped parsing.
+    parse_error: Option<anyhow::Error>,
+}
+
+impl<W: Write, T: FnMut(StateRow) -> anyhow::Result<()>> Write for ParsingWriter<'_, W, T> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Err(error) = self.reader.feed(bytes, &mut self.on_row) {
+            self.parse_error = Some(error);
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        self.into.write_all(bytes)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.into.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Read};
+    use std::net::TcpListener;
+    use std::thread;
+    use std::time::Duration;
+
+    use bytes::Bytes;
+
+    use super::*;
+
+    #[test]
+    fn download_has_only_idle_timeout() {
+        const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+        const PIECES: usize = 6;
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let server = format!("http://{}", listener.local_addr().unwrap());
+        let client = Client::open(&[server], Some("token".into()), None).unwrap();
+        thread::scope(|scope| {
+            scope.spawn(move || {
+                let (mut client, _) = listener.accept().unwrap();
+                let request = BufReader::new(client.try_clone().unwrap()).lines();
+                assert!(
+                    request.map_while(Result::ok).any(|line| line.is_empty()),
+                    "the request must be complete"
+                );
+                client.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\n").unwrap();
+                for _ in 0..PIECES {
+                    thread::sleep(IDLE_TIMEOUT / 4);
+                    client.write_all(b"x").unwrap();
+                }
+                // Send nothing more until the client disconnects.
+                let _ = client.read(&mut [0]);
+            });
+            let mut received = Vec::new();
+            let lost = client.download("/", IDLE_TIMEOUT, &mut received);
+            assert!(matches!(lost, Err(ClientError::Lost { .. })), "{lost:?}");
+            assert_eq!(received.len(), PIECES);
+        });
+    }
+
+    fn contents(rows: &[(&'static [u8], &'static [u8])]) -> ShardSummary {
+        let mut contents = ShardSummary::default();
+        for (key, value) in rows {
+            let (key, value) = (Bytes::from_static(key), Bytes::from_static(value));
+            contents.add(&StateRow { key, value }).unwrap();
+        }
+        contents
+    }
+
+    #[test]
+    fn summary_depends_on_rows_not_order() {
+        let rows: [(&[u8], &[u8]); 2] = [(b"\x01aX", b"1"), (b"\x01bX", b"2")];
+        let both = contents(&rows);
+        assert_eq!(both, contents(&[rows[1], rows[0]]));
+        assert_eq!((both.rows, both.names.len()), (2, 2));
+        for other in [&rows[..1], &[rows[0], (b"\x01bX", b"3")], &[rows[0], (b"\x01b", b"X2")]] {
+            assert_ne!(both, contents(other));
+        }
+    }
+}

@@ -1,0 +1,353 @@
+//! `shardloom backup`: saves a running cluster's data to a directory.
+
+pub(super) mod contents;
+pub(super) mod dir;
+pub(super) mod manifest;
+pub(super) mod sent_messages;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use parking_lot::Mutex;
+use serde_json::json;
+use shardloom_api::backup::{BackupQuery, DELETIONS, NAMES, RELEASE, RETAIN};
+use shardloom_api::components::DOWNLOAD;
+use shardloom_api::operations::{COMPLETE, OperationState, OperationType, StartOperation};
+use shardloom_api::status::STATUS;
+use shardloom_api::workloads::{LIST, Workload};
+use shardloom_api::{Code, restore, secrets, settings, weigher};
+use shardloom_protocol::digest::Digest;
+use shardloom_protocol::saved::SavedName;
+
+use super::to_objects::plan::ConversionPlan;
+use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
+use crate::global::Global;
+use crate::shard_work::{PART_IDLE_TIMEOUT, map_shards, with_retry};
+use crate::{bars, operation_client, progress};
+use dir::BackupDir;
+use manifest::{BackupManifest, FileEntry, ShardEntry, WorkloadEntry};
+
+/// The maximum number of attempts to save all shards, if state is deleted during each one.
+const ATTEMPTS_MAX: usize = 5;
+
+/// The interval for renewing message retention. Much shorter than the retention period.
+const RETAIN_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Back up a running cluster to a directory.
+///
+/// Each shard is saved as a point-in-time snapshot that includes every write acknowledged before the backup
+/// started. Shards are saved one after another, so the snapshots of different shards are from different
+/// times.
+///
+/// A backup contains the state of all workloads, including undeployed ones. It also contains the deployed
+/// versions, earlier versions available for rollback, canaries, required labels, cluster settings and the
+/// weigher. It does not contain nodes, certificates, secrets, tokens, the audit log or cluster events. These
+/// all belong to the original cluster.
+///
+/// Configuration and state may contain secrets, so the backup directory is readable only by the user who owns
+/// it.
+#[derive(Args)]
+#[command(after_help = "Example:
+  shardloom backup ./backup-monday")]
+pub struct Backup {
+    /// Destination directory. It must be empty or not exist.
+    directory: PathBuf,
+}
+
+impl Backup {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let client = global.client()?;
+        // Fail before writing anything if a restore is in progress: a backup of a partial restore is useless.
+        workload_metadata(&client)?;
+        self.write(global, &client, &BackupDir::create(&self.directory)?)
+    }
+
+    fn write(&self, global: &Global, client: &Client, directory: &BackupDir) -> anyhow::Result<()> {
+        let manifest = write_backup(client, directory, BTreeMap::new())?;
+        let rows: u64 = manifest.shards.iter().map(|shard| shard.rows).sum();
+        let reply = json!({
+            "directory": self.directory.display().to_string(),
+            "cluster_id": manifest.cluster,
+            "shards": manifest.shard_count,
+            "rows": rows,
+            "workloads": manifest.workloads.len(),
+            "undeployed": manifest.undeployed.len(),
+            "bytes": manifest.bytes(),
+        });
+        global.output().print(&reply, || {
+            format!(
+                "backup written to {}: {} shard(s) with {rows} row(s) and {} workload(s), {} bytes",
+                self.directory.display(),
+                manifest.shard_count,
+                manifest.workloads.len(),
+                manifest.bytes()
+            )
+        })
+    }
+}
+
+/// Replaces the interrupted backup `operation` with a new one in the same directory. No shard is reused,
+/// because a backup must contain every write that was acknowledged before it started.
+pub(crate) fn resume(global: &Global, client: &Client, operation: u64, path: &Path) -> anyhow::Result<()> {
+    let (directory, display_path) = (BackupDir::lock(path)?, path.display());
+    ensure!(
+        ConversionPlan::read(path).is_none(),
+        "this backup is a step of `to-objects`: resume that operation"
+    );
+    ensure!(directory.is_unfinished(), "{display_path} does not contain an interrupted backup");
+    operation_client::abort(client, operation)?;
+    Backup { directory: path.to_owned() }.write(global, client, &directory)
+}
+
+/// Writes a backup. The entries in `overrides` replace the cluster's metadata for those workloads. On
+/// failure, the directory does not contain a valid backup.
+pub(crate) fn write_backup(
+    client: &Client,
+    directory: &BackupDir,
+    overrides: BTreeMap<String, SavedName>,
+) -> anyhow::Result<BackupManifest> {
+    let status = client.read(&STATUS)?.value;
+    ensure!(status.shard_count > 0, "the node did not report the cluster's shard count");
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let mut manifest = BackupManifest::new(status.cluster_id, status.shard_count, now);
+    let query = BackupQuery { backup: getrandom::u64().ok() };
+    let saved = save_shards(client, directory, status.shard_count, &query);
+    // If this fails, as it does with older nodes, the messages are released after 15 minutes.
+    let _ = client.request(&RELEASE, "", &query, &(), SHORT_TIMEOUT);
+    let (shards, mut names) = saved?;
+    names.extend(overrides);
+    manifest.shards = sent_messages::remove_delivered(directory, &shards)?;
+    manifest.secrets = secret_names(client, names.keys())?;
+    manifest.add_workloads(names);
+    (manifest.weigher, manifest.built_in_weigher) = weigher(client)?;
+    manifest.settings = settings(client)?;
+    save_components(client, directory, &mut manifest)?;
+    directory.finish(&manifest)?;
+    Ok(manifest)
+}
+
+/// Returns the names of each workload's secrets. Empty if the nodes are too old to support secrets.
+fn secret_names<'a>(
+    client: &Client,
+    workloads: impl Iterator<Item = &'a String>,
+) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
+    let mut all = BTreeMap::new();
+    for workload in workloads {
+        let stored_secrets = match client.read_resource(&secrets::LIST, workload) {
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => break,
+            stored_secrets => stored_secrets?.value,
+        };
+        if !stored_secrets.is_empty() {
+            all.insert(workload.clone(), stored_secrets.into_iter().map(|secret| secret.name).collect());
+        }
+    }
+    Ok(all)
+}
+
+/// Saves all shards, then reads the workload metadata. Starts over if state is deleted in the meantime,
+/// because a shard saved earlier would bring that state back for whichever workload then has the name.
+fn save_shards(
+    client: &Client,
+    directory: &BackupDir,
+    shards: u32,
+    query: &BackupQuery,
+) -> anyhow::Result<(Vec<ShardEntry>, BTreeMap<String, SavedName>)> {
+    for _ in 0..ATTEMPTS_MAX {
+        let retained = Mutex::new(Instant::now());
+        let guard = ConsistencyGuard::start(client, directory, query)?;
+        let bar = progress::count("shards saved", u64::from(shards));
+        let saved = map_shards(0..shards, |shard| {
+            {
+                let mut since = retained.lock();
+                if since.elapsed() > RETAIN_INTERVAL {
+                    *since = retain(client, query)?;
+                }
+            }
+            let entry = save_shard(client, directory, shard)?;
+            bar.inc(1);
+            Ok(entry)
+        });
+        bar.finish_and_clear();
+        // Read the metadata after the shards: a component must be able to read state written by earlier
+        // versions, but not by later ones.
+        let read = saved.and_then(|saved| Ok((saved, workload_metadata(client)?)));
+        if let (Err(_), ConsistencyGuard::Operation(id)) = (&read, &guard) {
+            // This only records the failure. If it fails too, the operation expires.
+            let _ = operation_client::abort(client, *id);
+        }
+        let (saved, names) = read?;
+        if guard.finish(client)? {
+            return Ok((saved, names));
+        }
+        bars::print_above(
+            "shardloom: state was deleted or restored, or the backup expired: starting over".into(),
+        );
+    }
+    bail!(
+        "backup failed after {ATTEMPTS_MAX} attempts because state was deleted during each one; retry when \
+         `shardloom undeploy --delete-state` is not running"
+    )
+}
+
+/// Detects a deletion or a restore while the shards are read.
+enum ConsistencyGuard {
+    /// The cluster ends this operation if one happens.
+    Operation(u64),
+    /// Below format level 10, the client compares generations itself.
+    Generation(StateGeneration),
+}
+
+impl ConsistencyGuard {
+    /// Starts retaining messages. Fails during a restore.
+    fn start(
+        client: &Client,
+        directory: &BackupDir,
+        query: &BackupQuery,
+    ) -> anyhow::Result<ConsistencyGuard> {
+        let invocation =
+            operation_client::invocation(&operation_client::list(client)?, directory.path(), Vec::new());
+        if let (Some(invocation), Some(token)) = (invocation, query.backup) {
+            let request = StartOperation { kind: OperationType::Backup, token, workload: None, invocation };
+            return operation_client::start(client, &request).map(ConsistencyGuard::Operation);
+        }
+        let generation = StateGeneration::read(client)?;
+        retain(client, query)?;
+        // A restore that began before `generation` was read would not change it.
+        workload_metadata(client)?;
+        Ok(ConsistencyGuard::Generation(generation))
+    }
+
+    /// Returns false if the shards must be read again.
+    fn finish(self, client: &Client) -> anyhow::Result<bool> {
+        let id = match self {
+            ConsistencyGuard::Generation(before) => return Ok(StateGeneration::read(client)? == before),
+            ConsistencyGuard::Operation(id) => id,
+        };
+        let complete = || Ok(client.request(&COMPLETE, &id.to_string(), &(), &(), LONG_TIMEOUT)?);
+        let Err(error) = with_retry("completing the backup", complete) else { return Ok(true) };
+        match operation_client::list(client)?.get(id).map(|operation| operation.state) {
+            Some(OperationState::Superseded | OperationState::Expired) => Ok(false),
+            _ => Err(error),
+        }
+    }
+}
+
+/// Changes whenever the state of a workload is deleted or replaced by a restore.
+#[derive(PartialEq)]
+struct StateGeneration {
+    deletions: BTreeMap<String, u64>,
+    /// A restore of the whole cluster deletes nothing, so it is tracked separately.
+    last_restore: Option<restore::Restore>,
+}
+
+impl StateGeneration {
+    fn read(client: &Client) -> anyhow::Result<StateGeneration> {
+        let last_restore = match client.read(&restore::SHOW) {
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => None,
+            restores => restores?.value.ended,
+        };
+        Ok(StateGeneration { deletions: deletions(client)?, last_restore })
+    }
+}
+
+/// Returns the workloads whose state was deleted, and when. Empty if the nodes are too old to report it.
+fn deletions(client: &Client) -> anyhow::Result<BTreeMap<String, u64>> {
+    match client.read(&DELETIONS) {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => Ok(BTreeMap::new()),
+        deletions => Ok(deletions?.value),
+    }
+}
+
+/// Makes senders retain delivered messages, which shards saved earlier do not contain. Returns the start of
+/// the retention period.
+fn retain(client: &Client, query: &BackupQuery) -> anyhow::Result<Instant> {
+    let since = Instant::now();
+    match client.request(&RETAIN, "", query, &(), LONG_TIMEOUT) {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {}
+        retained => drop(retained?),
+    }
+    Ok(since)
+}
+
+fn save_shard(client: &Client, directory: &BackupDir, shard: u32) -> anyhow::Result<ShardEntry> {
+    let (file, (header, contents)) = with_retry(&format!("shard {shard}"), || {
+        directory.write(BackupDir::shard_file(shard), |file| contents::read(client, shard, file))
+    })?;
+    let (stamp, position) = (header.tail.stamp.0, header.tail.position.0);
+    Ok(ShardEntry { shard, file, rows: contents.rows, stamp, position })
+}
+
+/// Returns the cluster's metadata for each workload name.
+fn workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedName>> {
+    match client.read(&NAMES) {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
+            legacy_workload_metadata(client)
+        }
+        names => Ok(names?.value.into_iter().map(|(name, saved)| (name, saved.0)).collect()),
+    }
+}
+
+/// Fallback for older nodes, which report only the currently deployed workloads.
+fn legacy_workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedName>> {
+    let saved = client.read(&LIST)?.value.into_iter().map(|workload| {
+        let Workload { name, version, spec, require_labels, .. } = workload;
+        let mut saved = WorkloadEntry { name: name.clone(), version, spec, kept: None }.to_saved();
+        saved.require_labels = require_labels.unwrap_or_default();
+        (name, SavedName::Deployed(saved))
+    });
+    Ok(saved.collect())
+}
+
+/// Returns the weigher's digest or built-in name.
+fn weigher(client: &Client) -> anyhow::Result<(Option<Digest>, Option<String>)> {
+    let weigher = client.read(&weigher::SHOW)?.value;
+    Ok((weigher.component.map(|component| component.parse()).transpose()?, weigher.built_in))
+}
+
+/// Returns the settings that differ from their defaults.
+fn settings(client: &Client) -> anyhow::Result<BTreeMap<String, String>> {
+    let settings = client.read(&settings::SHOW)?.value;
+    let set = settings.into_iter().filter(|setting| setting.text != setting.default_text);
+    Ok(set.map(|setting| (setting.name, setting.text)).collect())
+}
+
+fn save_components(
+    client: &Client,
+    directory: &BackupDir,
+    manifest: &mut BackupManifest,
+) -> anyhow::Result<()> {
+    let (needed, optional) = (manifest.required_components(), manifest.optional_components());
+    let bar = progress::count("components saved", (needed.len() + optional.len()) as u64);
+    for component in needed {
+        manifest.components.push(save_component(client, directory, component)?);
+        bar.inc(1);
+    }
+    for component in optional {
+        match save_component(client, directory, component) {
+            Ok(saved) => manifest.components.push(saved),
+            // No deployed workload needs this component, so the nodes may have removed it.
+            Err(error) if is_not_found(&error) => directory.remove(&BackupDir::component_file(&component))?,
+            Err(error) => return Err(error),
+        }
+        bar.inc(1);
+    }
+    bar.finish_and_clear();
+    Ok(())
+}
+
+fn is_not_found(error: &anyhow::Error) -> bool {
+    let client_error = error.downcast_ref::<ClientError>();
+    matches!(client_error, Some(ClientError::Rejected { problem, .. }) if problem.is(Code::NotFound))
+}
+
+fn save_component(client: &Client, directory: &BackupDir, component: Digest) -> anyhow::Result<FileEntry> {
+    let path = DOWNLOAD.target(&component.to_string(), &());
+    let (entry, ()) = directory.write(BackupDir::component_file(&component), |file| {
+        client.download(&path, PART_IDLE_TIMEOUT, file).with_context(|| format!("component {component}"))
+    })?;
+    ensure!(entry.sha256 == component, "the download of component {component} does not match its digest");
+    Ok(entry)
+}

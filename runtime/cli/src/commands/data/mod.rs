@@ -1,0 +1,6 @@
+//! Multi-step operations on stored data: backups, restores and conversions.
+
+pub(super) mod backup;
+pub(super) mod operations;
+pub(super) mod restore;
+pub(super) mod to_objects;

@@ -1,0 +1,248 @@
+//! Restores a whole backup into an empty cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{bail, ensure};
+use shardloom_api::Code;
+use shardloom_api::backup::{Kept, NAMES};
+use shardloom_api::operations::Invocation;
+use shardloom_api::restore::{self, Begin, Restores, Which};
+use shardloom_api::status::STATUS;
+use shardloom_protocol::saved::SavedName;
+
+use super::config::{RestoredConfig, restore_config};
+use super::partial;
+use super::steps::{VerifiedBackup, end_restore, send_rows};
+use crate::client::{Client, ClientError, LONG_TIMEOUT};
+use crate::commands::data::backup::contents::ShardSummary;
+use crate::shard_work::{is_transient, map_shards, with_retry};
+use crate::{operation_client, progress};
+
+/// A backup and its target cluster.
+pub(crate) struct RestoreJob<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) backup: &'a VerifiedBackup,
+    /// The workloads to restore, by name.
+    pub(crate) names: BTreeMap<String, SavedName>,
+    /// `None` if the cluster does not record operations.
+    pub(crate) invocation: Option<Invocation>,
+}
+
+/// Aborts a restore by the id of its operation or, below format level 10, whichever one is running.
+pub(crate) fn abort(client: &Client, operation: Option<u64>) -> Result<u64, ClientError> {
+    Ok(match operation {
+        Some(id) => operation_client::abort(client, id)?.value.rows_deleted,
+        None => client.request(&restore::ABORT, "", &(), &(), LONG_TIMEOUT)?.value.rows_deleted,
+    })
+}
+
+/// Checks that the cluster has no state. Aborting the restore would delete any existing rows too.
+fn check_empty(summaries: &[ShardSummary]) -> anyhow::Result<()> {
+    let Some(shard) = summaries.iter().position(|summary| summary.rows > 0) else { return Ok(()) };
+    let names: BTreeSet<&str> =
+        summaries.iter().flat_map(|summary| &summary.names).map(String::as_str).collect();
+    bail!(
+        "shard {shard} already has state, and a full restore never overwrites data. Restore into a new \
+         cluster. This cluster may have the only copy of the state of {}",
+        names.into_iter().collect::<Vec<&str>>().join(", ")
+    )
+}
+
+impl RestoreJob<'_> {
+    /// Restores the backup. Returns the number of shards written and the outcome for the cluster's settings,
+    /// or `None` if the cluster already matched the backup.
+    pub(crate) fn run(&self) -> anyhow::Result<Option<(u32, RestoredConfig)>> {
+        self.backup.check_shard_count(self.client.read(&STATUS)?.value.shard_count)?;
+        let before = self.fetch_restores()?;
+        match self.restore(before.under_way.is_some()) {
+            // A concurrent run of the same command finished first.
+            Err(_) if self.has_ended_since(before.ended) => Ok(Some((0, RestoredConfig::default()))),
+            done => done,
+        }
+    }
+
+    fn restore(&self, is_resumed: bool) -> anyhow::Result<Option<(u32, RestoredConfig)>> {
+        if is_resumed {
+            // Reject a different backup before comparing any shards.
+            self.begin()?;
+        } else {
+            match self.is_already_restored() {
+                Ok(true) => return Ok(None),
+                Ok(false) => {}
+                // A concurrent run of the same command started this restore. Join it.
+                Err(_) if self.is_in_progress()? => return self.restore(true),
+                Err(error) => return Err(error),
+            }
+        }
+        let existing = self.read_contents()?;
+        // If a restore has started in the meantime, the rows belong to that concurrent run.
+        if !is_resumed && self.fetch_restores()?.under_way.is_none() {
+            check_empty(&existing)?;
+        }
+        let needed = self.names.values().flat_map(SavedName::components).chain(self.backup.manifest.weigher);
+        let needed = needed.collect();
+        let upload =
+            || with_retry("uploading components", || self.backup.upload(self.client, &needed, |_| true));
+        upload()?;
+        let restore = self.begin()?;
+        if self.invocation.is_some() {
+            operation_client::announce(restore);
+        }
+        // The node that received the components may have failed before the others fetched them.
+        let sent =
+            self.send_workloads(restore).or_else(|_| upload().and_then(|()| self.send_workloads(restore)));
+        match sent {
+            Err(error) if !is_transient(&error) && self.is_in_progress()? => {
+                if !is_resumed {
+                    // No row has been written, so release the lock.
+                    let _ = abort(self.client, self.invocation.as_ref().map(|_| restore));
+                }
+                Err(error.context(
+                    "cannot deploy a workload from the backup (use --no-deploy to restore only the state)",
+                ))
+            }
+            sent => {
+                match sent.and_then(|()| self.finish(restore, &existing)) {
+                    Err(error) if is_transient(&error) => Err(error
+                        .context("the restore may be incomplete; run the same command again to resume it")),
+                    finished => finished.map(Some),
+                }
+            }
+        }
+    }
+
+    /// Writes the rows and the settings, and starts the workloads.
+    fn finish(&self, restore: u64, existing: &[ShardSummary]) -> anyhow::Result<(u32, RestoredConfig)> {
+        let restored = self.restore_rows(restore, existing)?;
+        let config =
+            with_retry("restoring the settings", || restore_config(self.client, &self.backup.manifest))?;
+        end_restore(self.client, restore)?;
+        Ok((restored, config))
+    }
+
+    /// Starts or resumes the restore, and returns its id.
+    fn begin(&self) -> anyhow::Result<u64> {
+        let whole = partial::begin_request(self.backup, &BTreeMap::new());
+        let request = Begin { invocation: self.invocation.clone(), ..whole };
+        let begin =
+            || Ok(self.client.request(&restore::BEGIN, "", &(), &request, LONG_TIMEOUT)?.value.restore);
+        with_retry("starting the restore", begin)
+    }
+
+    fn fetch_restores(&self) -> anyhow::Result<Restores> {
+        match self.client.read(&restore::SHOW) {
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
+                bail!(
+                    "the nodes run an older version than this CLI; restore with the same shardloom version \
+                     as the nodes"
+                )
+            }
+            restores => Ok(restores?.value),
+        }
+    }
+
+    /// Returns whether the last restore to end was of this backup, and is not `before`.
+    fn has_ended_since(&self, before: Option<restore::Restore>) -> bool {
+        let ended = self.fetch_restores().ok().and_then(|restores| restores.ended);
+        ended.is_some_and(|ended| ended.backup == self.backup.digest.to_string() && Some(ended) != before)
+    }
+
+    /// Returns whether this backup is being restored.
+    fn is_in_progress(&self) -> anyhow::Result<bool> {
+        let in_progress = self.fetch_restores()?.under_way;
+        Ok(in_progress.is_some_and(|restore| restore.backup == self.backup.digest.to_string()))
+    }
+
+    /// Reads the current contents of each shard.
+    fn read_contents(&self) -> anyhow::Result<Vec<ShardSummary>> {
+        let bar = progress::count("shards compared", u64::from(self.backup.manifest.shard_count));
+        let summaries = map_shards(0..self.backup.manifest.shard_count, |shard| {
+            let summary = ShardSummary::fetch(self.client, shard)?;
+            bar.inc(1);
+            Ok(summary)
+        });
+        bar.finish_and_clear();
+        summaries
+    }
+
+    /// Returns whether the cluster's workloads and state already match the backup. Fails if the cluster has
+    /// deployed workloads, and they or their state differ from the backup.
+    fn is_already_restored(&self) -> anyhow::Result<bool> {
+        let existing = self.client.read(&NAMES)?.value.into_iter();
+        let existing: BTreeMap<String, SavedName> = existing.map(|(name, saved)| (name, saved.0)).collect();
+        let mut deployed = existing.iter().filter(|(_, saved)| matches!(saved, SavedName::Deployed(_)));
+        let Some((first, _)) = deployed.clone().next() else { return Ok(false) };
+        let conflict = |name: &str, but: &str| {
+            format!(
+                "workload {name} is already deployed in this cluster, {but}. A full restore never \
+                 overwrites data. Restore into a new cluster, or replace one workload and its state with \
+                 --workload NAME"
+            )
+        };
+        if let Some((name, _)) = deployed.find(|(name, saved)| self.names.get(*name) != Some(*saved)) {
+            bail!(conflict(name, "and does not match the backup"));
+        }
+        let known = |(name, saved): (&String, &SavedName)| {
+            *saved == SavedName::Rows || existing.get(name) == Some(saved)
+        };
+        ensure!(self.names.iter().all(known), conflict(first, "but other workloads in the backup are not"));
+        let bar = progress::count("shards compared", u64::from(self.backup.manifest.shard_count));
+        let compared = map_shards((0..).zip(&self.backup.contents), |(shard, expected)| {
+            let same = ShardSummary::fetch(self.client, shard)? == *expected;
+            ensure!(
+                same,
+                "the state of shard {shard} differs from the backup, and a full restore never overwrites \
+                 data. Restore into a new cluster, or replace the state of one workload with --workload \
+                 NAME"
+            );
+            bar.inc(1);
+            Ok(())
+        });
+        bar.finish_and_clear();
+        compared.map(|_| true)
+    }
+
+    /// Sends each workload's metadata. The nodes compile and validate the deployed versions.
+    fn send_workloads(&self, restore: u64) -> anyhow::Result<()> {
+        for (name, saved) in &self.names {
+            let wait = progress::spinner(format!("compiling and validating {name} on every node"));
+            let saved = Kept(saved.clone());
+            let send = || {
+                Ok(self.client.request(
+                    &restore::PUT_METADATA,
+                    name,
+                    &Which { restore },
+                    &saved,
+                    LONG_TIMEOUT,
+                )?)
+            };
+            let sent = with_retry(name, send);
+            wait.finish_and_clear();
+            sent?;
+        }
+        Ok(())
+    }
+
+    /// Writes and verifies each shard that differs from the backup. Returns the number of shards restored,
+    /// including empty ones.
+    fn restore_rows(&self, restore: u64, existing: &[ShardSummary]) -> anyhow::Result<u32> {
+        let bar = progress::count("shards restored", u64::from(self.backup.manifest.shard_count));
+        let shards = self.backup.manifest.shards.iter().zip(&self.backup.contents).zip(existing);
+        let restored = map_shards(shards, |((entry, expected), existing)| {
+            let differs = expected != existing;
+            if differs {
+                send_rows(self.client, restore, entry.shard, |sink| self.backup.directory.rows(entry, sink))?;
+                ensure!(
+                    ShardSummary::fetch(self.client, entry.shard)? == *expected,
+                    "shard {} does not match the backup because something else wrote to it during the \
+                     restore. Run `shardloom restore --abort`, then restore again",
+                    entry.shard
+                );
+            }
+            bar.inc(1);
+            Ok(u32::from(differs || existing.rows == 0))
+        });
+        bar.finish_and_clear();
+        Ok(restored?.into_iter().sum())
+    }
+}

@@ -1,0 +1,297 @@
+//! `shardloom restore`: restores a whole backup into an empty cluster, or part of one into a running cluster.
+//!
+//! A restore is reported as successful only after every row has been read back and compared.
+
+mod config;
+mod full;
+mod object;
+pub(super) mod partial;
+pub(super) mod steps;
+mod versions;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use serde_json::json;
+use shardloom_api::calendar;
+use shardloom_api::operations::OperationList;
+use shardloom_protocol::admission::AuthMode;
+use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::workload::StateScope;
+
+use crate::client::Client;
+use crate::global::Global;
+use crate::prompt::{self, PromptMode};
+use crate::{operation_client, output};
+use full::{RestoreJob, abort};
+use steps::VerifiedBackup;
+
+const PAUSED_UNTIL_DEPLOYED: &str =
+    "\ntimers and messages are paused: after you deploy a workload, run `shardloom resume WORKLOAD`";
+
+/// Restore a cluster, workload or object from a backup.
+///
+/// The backup is validated before anything is written, and every restored row is read back and verified. All
+/// workloads then start at the same time. Their versions, canaries and required labels are also restored.
+/// Deploys are blocked until the restore completes. To resume an interrupted restore, run the same command
+/// again.
+///
+/// A full restore never overwrites data. It requires an empty cluster with the same number of shards as the
+/// backup. Any settings that you have already changed on the target cluster are kept.
+///
+/// `--workload` replaces the state and versions of one workload, and `--key` replaces the state of one
+/// object. The rest of the cluster keeps serving. Writes made to that workload or object since the backup are
+/// lost, so take a new backup first.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  shardloom restore ./backup-monday
+  shardloom restore ./backup-monday --workload carts
+  shardloom restore ./backup-monday --workload carts --key customer-7
+  shardloom restore ./backup-monday --no-deploy
+  shardloom restore --abort")]
+pub struct Restore {
+    /// Backup directory.
+    #[arg(required_unless_present = "give_up")]
+    directory: Option<PathBuf>,
+    /// Restore only this workload, replacing its current state. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    workload: Vec<String>,
+    /// Restore only the object with this key, including its values, timers, messages and idempotency records.
+    #[arg(long, requires = "workload")]
+    key: Option<String>,
+    /// Do not prompt for confirmation. When not run in a terminal, the command proceeds without prompting.
+    #[arg(long, short)]
+    yes: bool,
+    /// Restore state without deploying workloads.
+    ///
+    /// Use this if the components cannot run on the cluster, or if its nodes do not match a workload's
+    /// `--require-label`. With `--workload`, the deployed version is kept.
+    #[arg(long)]
+    no_deploy: bool,
+    /// Abort an interrupted restore, delete the data it restored, and release its locks.
+    #[arg(long = "abort", alias = "give-up", conflicts_with_all = ["directory", "no_deploy", "workload"])]
+    give_up: bool,
+}
+
+impl Restore {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let client = global.client()?;
+        self.run_since(global, &client, &operation_client::list(&client)?)
+    }
+
+    /// Runs the command. It changes no workload that has changed since `seen` was read.
+    pub(crate) fn run_since(
+        self,
+        global: &Global,
+        client: &Client,
+        seen: &OperationList,
+    ) -> anyhow::Result<()> {
+        let Some(path) = &self.directory else {
+            return abort_restore(client, global, seen, PromptMode::detect(self.yes));
+        };
+        let options = Vec::from_iter(self.no_deploy.then(|| "--no-deploy".to_owned()));
+        let invocation = operation_client::invocation(seen, path, options);
+        let backup = VerifiedBackup::open(path)?;
+        let mut names = backup.names();
+        if self.no_deploy {
+            for saved in names.values_mut() {
+                if let SavedName::Deployed(workload) = saved {
+                    *saved = workload.undeployed();
+                }
+            }
+        }
+        if let Some(unknown) = self.workload.iter().find(|name| !names.contains_key(*name)) {
+            let known: Vec<&str> = names.keys().map(String::as_str).collect();
+            bail!("the backup has no workload {unknown:?}; it contains: {}", known.join(", "));
+        }
+        match (&self.workload[..], &self.key) {
+            ([], _) => {
+                // A whole restore sends each workload in a request of its own.
+                for name in &mut names {
+                    warn_of_omitted(versions::trim([name]));
+                }
+                self.run_full(RestoreJob { client, backup: &backup, names, invocation }, global)
+            }
+            ([workload], Some(key)) => self.run_object(client, &backup, workload, key, global),
+            (_, Some(_)) => bail!("--key requires exactly one --workload"),
+            (wanted, None) => {
+                names.retain(|name, _| wanted.contains(name));
+                warn_of_omitted(versions::trim(&mut names));
+                self.run_partial(RestoreJob { client, backup: &backup, names, invocation }, global)
+            }
+        }
+    }
+
+    fn run_object(
+        &self,
+        client: &Client,
+        backup: &VerifiedBackup,
+        workload: &str,
+        key: &str,
+        global: &Global,
+    ) -> anyhow::Result<()> {
+        let scope = backup.names().remove(workload).map(|saved| match saved {
+            SavedName::Deployed(workload) => workload.undeployed().remaining_scope(),
+            saved => saved.remaining_scope(),
+        });
+        ensure!(
+            scope == Some(StateScope::Object),
+            "cannot use --key: {workload} uses shard scope in this backup, so it has no objects"
+        );
+        let rows = object::find(backup, workload, key)?;
+        self.confirm(
+            &format!("The values, timers, messages and idempotency records of {key:?} in {workload}"),
+            backup,
+        )?;
+        object::replace(client, workload, key, &rows)?;
+        let reply = json!({ "directory": self.directory_string(), "workload": workload, "key": key, "rows": rows.len() });
+        global
+            .output()
+            .print(&reply, || format!("restored object {key} of {workload} ({} row(s))", rows.len()))
+    }
+
+    fn run_partial(
+        &self,
+        RestoreJob { client, backup, names, invocation }: RestoreJob<'_>,
+        global: &Global,
+    ) -> anyhow::Result<()> {
+        let listed = Vec::from_iter(names.keys().map(String::as_str)).join(", ");
+        let versions = if self.no_deploy { "" } else { " and versions" };
+        let access_changes = access_changes(client, &names)?;
+        for change in &access_changes {
+            output::print_stderr(format!("shardloom: warning: {change}"));
+        }
+        self.confirm(&format!("The state{versions} of {listed}"), backup)?;
+        let rows = partial::restore(client, backup, &names, invocation)?;
+        let follow_up = backup.follow_up(client, &names);
+        let reply = json!({
+            "directory": self.directory_string(),
+            "from_cluster_id": backup.manifest.cluster,
+            "access_changes": access_changes,
+            "names": Vec::from_iter(names.keys()),
+            "rows": rows,
+            "paused": follow_up.paused,
+            "missing_secrets": follow_up.missing_secrets,
+        });
+        global.output().print(&reply, || {
+            let is_undeployed = self.no_deploy && follow_up.paused.len() < names.len();
+            let note = if is_undeployed { PAUSED_UNTIL_DEPLOYED } else { "" };
+            format!("restored {listed} ({rows} row(s)){note}{}", follow_up.instructions())
+        })
+    }
+
+    /// Returns the directory as a string. JSON cannot hold a path that is not UTF-8.
+    fn directory_string(&self) -> Option<String> {
+        self.directory.as_ref().map(|path| path.display().to_string())
+    }
+
+    /// Asks for confirmation before `target` is replaced.
+    fn confirm(&self, target: &str, backup: &VerifiedBackup) -> anyhow::Result<()> {
+        if PromptMode::detect(self.yes) == PromptMode::NonInteractive {
+            return Ok(());
+        }
+        let then = calendar::format_utc(backup.manifest.begun_at_unix_s.saturating_mul(1_000));
+        prompt::confirm(&format!(
+            "{target} will be replaced from the backup taken at {then}. All later changes, including pending \
+             messages, will be lost unless you save them with `shardloom backup` first."
+        ))
+    }
+
+    fn run_full(&self, job: RestoreJob<'_>, global: &Global) -> anyhow::Result<()> {
+        let outcome = job.run()?;
+        let is_unchanged = outcome.is_none();
+        let (restored, config) = outcome.unwrap_or_default();
+        let manifest = &job.backup.manifest;
+        let follow_up = job.backup.follow_up(job.client, &job.names);
+        let rows: u64 = manifest.shards.iter().map(|shard| shard.rows).sum();
+        let workloads = if self.no_deploy { 0 } else { manifest.workloads.len() };
+        let reply = json!({
+            "directory": self.directory_string(),
+            "from_cluster_id": manifest.cluster,
+            "shards": manifest.shard_count,
+            "shards_restored_now": restored,
+            "rows": rows,
+            "workloads": workloads,
+            "settings": config.set,
+            "left_as_they_are": config.skipped,
+            "paused": follow_up.paused,
+            "missing_secrets": follow_up.missing_secrets,
+        });
+        global.output().print(&reply, || {
+            let shards = manifest.shard_count;
+            if is_unchanged {
+                return format!(
+                    "the cluster already matches this backup; nothing was changed{}",
+                    follow_up.instructions()
+                );
+            }
+            let mut text = format!("restored {shards} shard(s), {rows} row(s) and {workloads} workload(s)");
+            for (setting, value) in &config.set {
+                text.push_str(&format!("\nset {setting} to {value}"));
+            }
+            for follow_up in &config.skipped {
+                text.push_str(&format!("\n{follow_up}"));
+            }
+            if self.no_deploy {
+                text.push_str(PAUSED_UNTIL_DEPLOYED);
+            }
+            text + &follow_up.instructions()
+        })?;
+        match config.weigher_error {
+            Some(error) => Err(error.context("the restore completed, but the weigher failed")),
+            None => Ok(()),
+        }
+    }
+}
+
+fn warn_of_omitted(omitted: BTreeMap<String, Vec<u64>>) {
+    for (name, versions) in omitted {
+        let versions = Vec::from_iter(versions.iter().map(u64::to_string)).join(", ");
+        output::print_stderr(format!(
+            "shardloom: warning: old version(s) {versions} of {name} are not restored, because one restore request \
+             holds at most 2 MiB of settings. You cannot roll back to them"
+        ));
+    }
+}
+
+/// Describes each access restriction of a deployed workload that its restored versions lack.
+fn access_changes(client: &Client, names: &BTreeMap<String, SavedName>) -> anyhow::Result<BTreeSet<String>> {
+    let mut changes = BTreeSet::new();
+    for deployed in client.read(&shardloom_api::workloads::LIST)?.value {
+        let (name, current) = (&deployed.name, &deployed.spec);
+        let Some(SavedName::Deployed(restored)) = names.get(name) else { continue };
+        for spec in restored.running().map(|version| &version.spec) {
+            if current.callers != AuthMode::Open && spec.callers != current.callers {
+                changes.insert(match spec.callers {
+                    AuthMode::Open => {
+                        format!("the restore removes --callers from {name}: anyone can call it")
+                    }
+                    _ => format!("the restore changes --callers of {name}"),
+                });
+            }
+            changes.extend(current.host_only.difference(&spec.host_only).map(|method| {
+                format!("the restore removes --host-only {method} from {name}: clients may call it")
+            }));
+        }
+    }
+    Ok(changes)
+}
+
+fn abort_restore(
+    client: &Client,
+    global: &Global,
+    seen: &OperationList,
+    prompt_mode: PromptMode,
+) -> anyhow::Result<()> {
+    if seen.index.is_some() {
+        let running = seen.running().find(|operation| operation.replaces_state);
+        let running = running.context("nothing to abort: no restore is in progress")?;
+        return operation_client::confirm_and_abort(global, client, running, prompt_mode);
+    }
+    let rows = abort(client, None)?;
+    global
+        .output()
+        .print(&json!({ "rows_deleted": rows }), || format!("aborted the restore and deleted {rows} row(s)"))
+}

@@ -1,0 +1,194 @@
+//! Steps shared by full and partial restores.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use anyhow::Context;
+use shardloom_api::components::UploadQuery;
+use shardloom_api::restore::{self, ROWS, RestoredShard, Step, Which};
+use shardloom_api::secrets;
+use shardloom_protocol::digest::Digest;
+use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::shard_file::{StateRow, encode_rows};
+
+use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
+use crate::commands::data::backup::contents::ShardSummary;
+use crate::commands::data::backup::dir::BackupDir;
+use crate::commands::data::backup::manifest::BackupManifest;
+use crate::commands::deployment::deploy::upload_bytes;
+use crate::progress;
+use crate::shard_work::with_retry;
+
+/// Size of the rows in one request, below a node's body limit.
+const BATCH_BYTES: usize = 768 << 10;
+
+/// Maximum number of paused workloads listed after a restore, so that a long list does not hide other output.
+const PAUSED_LISTED_MAX: usize = 10;
+
+/// Receives rows one at a time.
+pub(crate) type RowSink<'a> = dyn FnMut(StateRow) -> anyhow::Result<()> + 'a;
+
+/// A backup whose files have been verified.
+pub(crate) struct VerifiedBackup {
+    pub(crate) directory: BackupDir,
+    pub(crate) manifest: BackupManifest,
+    /// Digest of the manifest.
+    pub(crate) digest: Digest,
+    /// Contents of each shard.
+    pub(crate) contents: Vec<ShardSummary>,
+}
+
+/// Manual steps that remain after a restore.
+pub(crate) struct RestoreFollowUp {
+    /// Workloads whose timers and incoming messages are paused.
+    pub(crate) paused: Vec<String>,
+    /// Secrets that each workload had when it was backed up, but lacks in this cluster.
+    pub(crate) missing_secrets: BTreeMap<String, Vec<String>>,
+}
+
+impl VerifiedBackup {
+    /// Opens a backup, and reads and verifies all its files.
+    pub(crate) fn open(path: &Path) -> anyhow::Result<VerifiedBackup> {
+        let (directory, manifest, digest) = BackupDir::open(path)?;
+        let total = manifest.shards.len() + manifest.components.len();
+        let bar = progress::count("files checked", total as u64);
+        for component in &manifest.components {
+            directory.check(component)?;
+            bar.inc(1);
+        }
+        let mut contents = Vec::with_capacity(manifest.shards.len());
+        for shard in &manifest.shards {
+            directory.check(&shard.file)?;
+            let mut shard_contents = ShardSummary::default();
+            directory.rows(shard, |row| shard_contents.add(&row))?;
+            contents.push(shard_contents);
+            bar.inc(1);
+        }
+        bar.finish_and_clear();
+        Ok(VerifiedBackup { directory, manifest, digest, contents })
+    }
+
+    /// Returns the metadata of each workload that has rows or was deployed.
+    pub(crate) fn names(&self) -> BTreeMap<String, SavedName> {
+        // The first release did not save undeployed workloads, so only their rows exist.
+        let with_rows = self.contents.iter().flat_map(|contents| &contents.names);
+        with_rows.map(|name| (name.clone(), SavedName::Rows)).chain(self.manifest.names()).collect()
+    }
+
+    /// Checks that the cluster has the same number of shards as the backup.
+    pub(crate) fn check_shard_count(&self, shard_count: u32) -> anyhow::Result<()> {
+        let shards = self.manifest.shard_count;
+        anyhow::ensure!(
+            shard_count == shards,
+            "the backup has {shards} shards, but the cluster has {shard_count}. Create a cluster in a new \
+             data directory with `shardloom node --bootstrap --shards {shards}`"
+        );
+        Ok(())
+    }
+
+    /// Uploads the components that are `needed` or `is_useful`. Ignores the rejection of one that is not
+    /// needed, such as the shard function of an undeployed workload.
+    pub(crate) fn upload(
+        &self,
+        client: &Client,
+        needed: &BTreeSet<Digest>,
+        is_useful: impl Fn(&Digest) -> bool,
+    ) -> anyhow::Result<()> {
+        let components = self.manifest.components.iter();
+        for component in components.filter(|file| needed.contains(&file.sha256) || is_useful(&file.sha256)) {
+            let mut bytes = Vec::new();
+            std::io::Read::read_to_end(&mut self.directory.read(&component.file)?, &mut bytes)?;
+            // Its imports were already accepted when it was deployed.
+            let query = UploadQuery { allow_missing_imports: true };
+            match upload_bytes(client, &component.sha256, &bytes, &query) {
+                Err(ClientError::Rejected { .. }) if !needed.contains(&component.sha256) => {}
+                sent => sent.with_context(|| component.file.clone())?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the manual steps that remain after restoring these workloads. Nodes too old to report pauses
+    /// or secrets support neither.
+    pub(crate) fn follow_up(&self, client: &Client, names: &BTreeMap<String, SavedName>) -> RestoreFollowUp {
+        let deployed =
+            client.read(&shardloom_api::workloads::LIST).map(|list| list.value).unwrap_or_default();
+        let paused =
+            deployed.into_iter().filter(|workload| workload.paused && names.contains_key(&workload.name));
+        let mut missing_secrets = self.manifest.secrets.clone();
+        missing_secrets.retain(|workload, wanted| {
+            let found =
+                client.read_resource(&secrets::LIST, workload).map(|list| list.value).unwrap_or_default();
+            wanted.retain(|name| found.iter().all(|secret| secret.name != *name));
+            names.contains_key(workload) && !wanted.is_empty()
+        });
+        RestoreFollowUp { paused: paused.map(|workload| workload.name).collect(), missing_secrets }
+    }
+}
+
+impl RestoreFollowUp {
+    /// Formats the steps in the order in which to take them. Each line starts with a newline.
+    pub(crate) fn instructions(&self) -> String {
+        let secrets = self.missing_secrets.iter().flat_map(|(workload, names)| {
+            names.iter().map(move |name| {
+                format!(
+                    "\n{workload} is missing the secret {name}, because backups do not include secrets; \
+                     run `shardloom secrets set {workload} {name}`"
+                )
+            })
+        });
+        let paused = self.paused.iter().take(PAUSED_LISTED_MAX).map(|workload| {
+            format!(
+                "\ntimers and message delivery are paused for {workload}; run `shardloom resume {workload}`"
+            )
+        });
+        let more = (self.paused.len() > PAUSED_LISTED_MAX).then(|| {
+            let more = self.paused.len() - PAUSED_LISTED_MAX;
+            format!(
+                "\n{more} more workload(s) are paused; run `shardloom resume --all` to resume every workload"
+            )
+        });
+        secrets.chain(paused).chain(more).collect()
+    }
+}
+
+/// Writes the rows that `rows` produces to a shard. After an error, some may have been written.
+pub(crate) fn send_rows(
+    client: &Client,
+    restore: u64,
+    shard: u32,
+    rows: impl FnOnce(&mut RowSink<'_>) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let (shard_name, step) = (shard.to_string(), Step { restore: Some(restore), ..Step::default() });
+    let send = |rows: &mut Vec<_>| {
+        let body = encode_rows(&*rows)?;
+        rows.clear();
+        with_retry(&format!("shard {shard}"), || {
+            let request =
+                OutgoingRequest::for_endpoint(&ROWS, &shard_name, &step).body(&body).deadline(LONG_TIMEOUT);
+            Ok(client.send_json::<RestoredShard>(
+                request.header("content-type", ROWS.request_content.media_type()),
+            )?)
+        })
+    };
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    rows(&mut |row| {
+        bytes += row.key.len() + row.value.len();
+        batch.push(row);
+        if bytes >= BATCH_BYTES {
+            bytes = 0;
+            send(&mut batch)?;
+        }
+        Ok(())
+    })?;
+    if !batch.is_empty() {
+        send(&mut batch)?;
+    }
+    Ok(())
+}
+
+/// Ends the restore, which starts the restored workloads. Fails if the restore was aborted.
+pub(crate) fn end_restore(client: &Client, restore: u64) -> anyhow::Result<()> {
+    let end = || Ok(client.request(&restore::END, "", &Which { restore }, &(), LONG_TIMEOUT)?);
+    with_retry("finishing the restore", end).map(drop)
+}

@@ -1,0 +1,47 @@
+//! Fits the versions of a backup into the requests of a restore.
+//!
+//! A deploy sends one version at a time, but a restore sends all versions of a workload together. Versions
+//! that do not run are only needed for rollbacks, so they are left out rather than blocking the restore.
+
+use std::collections::BTreeMap;
+
+use shardloom_protocol::saved::{SavedName, SavedVersion, SavedWorkload};
+
+/// The JSON size of the versions in one request. A node accepts 2 MiB, and the request has other fields.
+const VERSIONS_BYTES_MAX: usize = (2 << 20) - (128 << 10);
+
+/// Removes old versions until `names` fit into one request, and returns the removed ones by workload.
+///
+/// The workload with the largest history loses its oldest version first. Running versions always stay.
+pub(crate) fn trim<'a>(
+    names: impl IntoIterator<Item = (&'a String, &'a mut SavedName)>,
+) -> BTreeMap<String, Vec<u64>> {
+    let mut total = 0;
+    let mut histories = Vec::new();
+    for (name, saved) in names {
+        total += json_bytes(saved);
+        if let SavedName::Deployed(workload) = saved {
+            histories.push((name, old_versions(workload), workload));
+        }
+    }
+    let mut removed = BTreeMap::<String, Vec<u64>>::new();
+    while total > VERSIONS_BYTES_MAX {
+        let largest = histories.iter_mut().max_by_key(|(_, old, _)| old.values().sum::<usize>());
+        let Some((name, old, workload)) = largest else { break };
+        let Some((version, bytes)) = old.pop_first() else { break };
+        workload.versions.retain(|saved| saved.version != version);
+        removed.entry((*name).clone()).or_default().push(version);
+        total -= bytes;
+    }
+    removed
+}
+
+/// Returns the size of each version that is neither current nor the canary.
+fn old_versions(workload: &SavedWorkload) -> BTreeMap<u64, usize> {
+    let is_old = |saved: &&SavedVersion| workload.running().all(|running| running.version != saved.version);
+    workload.versions.iter().filter(is_old).map(|saved| (saved.version, json_bytes(saved))).collect()
+}
+
+fn json_bytes(value: &impl serde::Serialize) -> usize {
+    serde_json::to_vec(value).map_or(0, |json| json.len())
+}

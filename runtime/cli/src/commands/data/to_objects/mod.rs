@@ -1,0 +1,501 @@
+//! `shardloom to-objects`: converts a workload's state from shard scope to object scope.
+//!
+//! The workload is undeployed, backed up, and then restored on its own with its rows converted. The original
+//! state therefore remains in the backup.
+
+pub(super) mod plan;
+mod row_pattern;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use anyhow::{Context, bail, ensure};
+use bytes::Bytes;
+use clap::Args;
+use serde_json::json;
+use shardloom_api::backup::NAMES;
+use shardloom_api::operations::{
+    OperationList, OperationState, OperationSummary, OperationType, StartOperation,
+};
+use shardloom_api::restore::Begin;
+use shardloom_api::status::STATUS;
+use shardloom_api::workloads::{LIST, SHOW, UNDEPLOY, UndeployQuery};
+use shardloom_api::{Code, timers};
+use shardloom_objects::feed::is_feed_row;
+use shardloom_objects::key_layout::split;
+use shardloom_objects::limits::WriteLimits;
+use shardloom_objects::object::KEY_BYTES_MAX;
+use shardloom_objects::replies;
+use shardloom_objects::scope_migration::ScopeMigration;
+use shardloom_protocol::grant::Grant;
+use shardloom_protocol::saved::{SavedName, SavedVersion, SavedWorkload};
+use shardloom_protocol::shard_file::StateRow;
+use shardloom_protocol::workload::{StateScope, WorkloadSpec};
+use shardloom_sharding::key::shard_of_str;
+
+use super::backup;
+use super::backup::contents;
+use super::backup::dir::BackupDir;
+use super::restore::partial;
+use super::restore::partial::RowSource;
+use super::restore::steps::{RowSink, VerifiedBackup};
+use crate::client::{Client, ClientError, LONG_TIMEOUT};
+use crate::global::Global;
+use crate::prompt::{self, PromptMode};
+use crate::shard_work::map_shards;
+use crate::{operation_client, output};
+use plan::ConversionPlan;
+use row_pattern::RowPattern;
+
+/// Format level that the conversion requires.
+const REQUIRED_LEVEL: u32 = 9;
+
+/// Convert a workload from shard scope to object scope.
+///
+/// Each row moves to the object whose key appears in the row's name. The row keeps its name, but is then
+/// accessible only to that object.
+///
+/// The command first checks every row while the workload is still serving. It then undeploys the workload,
+/// backs up the cluster, and deploys a new version with `--state-scope object`. To resume an interrupted
+/// conversion, run the same command again.
+///
+/// In a pattern, `{key}` matches the object's key, `\0` matches a zero byte, and a leading or trailing `*`
+/// matches any text. If you give no patterns, rows must be named `{key}` or `{key}\0*`, or be in buckets
+/// named `*/{key}`.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  shardloom to-objects carts ./carts-by-shard
+  shardloom to-objects accounts ./before --row 'balance {key}' --row 'notes {key}' --check")]
+pub struct ToObjects {
+    /// Workload name.
+    name: String,
+    /// Directory for the backup. It must be empty or not exist.
+    directory: PathBuf,
+    /// Pattern for row names. Can be repeated.
+    #[arg(long, value_name = "PATTERN")]
+    row: Vec<RowPattern>,
+    /// Pattern for bucket names. All rows in a matching bucket move to the same object. Can be repeated.
+    #[arg(long, value_name = "PATTERN")]
+    bucket: Vec<RowPattern>,
+    /// Check that every row maps to an object, without changing anything.
+    #[arg(long)]
+    check: bool,
+    /// Do not prompt for confirmation. When not run in a terminal, the command proceeds without prompting.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+/// A conversion whose workload is undeployed.
+struct Conversion {
+    plan: ConversionPlan,
+    directory: BackupDir,
+    /// The id of its operation, or `None` below format level 10.
+    operation: Option<u64>,
+    /// Whether an earlier run has deleted the original rows.
+    replaces_state: bool,
+}
+
+/// The result of converting the rows of one shard, computed before anything changes.
+#[derive(Default)]
+struct ShardPreview {
+    rescoping: ScopeMigration,
+    objects: BTreeSet<String>,
+    bytes: u64,
+}
+
+/// Maps a workload's rows to their objects.
+struct RowMapper<'a> {
+    args: &'a ToObjects,
+    /// The cluster's shard count, if the workload uses the built-in shard function. A row can then belong
+    /// only to a key on its own shard.
+    shard_count: Option<u32>,
+}
+
+impl ToObjects {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let client = global.client()?;
+        self.run_since(global, &client, &operation_client::list(&client)?)
+    }
+
+    /// Runs the command. It does not start a conversion if the workload has changed since `seen` was read.
+    pub(crate) fn run_since(
+        mut self,
+        global: &Global,
+        client: &Client,
+        seen: &OperationList,
+    ) -> anyhow::Result<()> {
+        let name = &self.name.clone();
+        let Conversion { plan, directory, operation, replaces_state } = match self
+            .find_interrupted(client, seen)?
+        {
+            Some(conversion) => {
+                self.apply_default_patterns(&conversion.plan.kept)?;
+                if let Some(running) = conversion.operation.and_then(|id| seen.get(id)) {
+                    ensure!(
+                        running.options == self.options(),
+                        "operation {0} was started with other patterns ({1}). Run `shardloom operations resume \
+                         {0}` to keep them, or `shardloom operations abort {0}` and start again",
+                        running.summary.id,
+                        running.options.join(" ")
+                    );
+                }
+                conversion
+            }
+            None => {
+                let (plan, senders) = self.plan(client)?;
+                self.apply_default_patterns(&plan.kept)?;
+                let objects = self.count_objects(client, &plan.kept)?;
+                if self.check {
+                    let message = || {
+                        format!(
+                            "every row of {name} belongs to one of {objects} object(s); nothing was changed"
+                        )
+                    };
+                    return global.output().print(&json!({ "name": name, "objects": objects }), message);
+                }
+                self.confirm(objects, &senders)?;
+                self.start(client, seen, plan)?
+            }
+        };
+        if let Some(id) = operation {
+            operation_client::announce(id);
+        }
+        if directory.is_unfinished() {
+            let deployed = BTreeMap::from([(name.clone(), SavedName::Deployed(plan.kept))]);
+            backup::write_backup(client, &directory, deployed).map_err(|error| match operation {
+                Some(id) => self.explain_failure(client, id, error),
+                None => error.context(format!(
+                    "{name} is undeployed and its state is unchanged. Run the same command again to resume"
+                )),
+            })?;
+        }
+        let backup = VerifiedBackup::open(&self.directory)?;
+        let (version, rows) = self.restore_converted(client, &backup, operation, replaces_state)?;
+        ConversionPlan::remove(&directory)?;
+        // The last step of an operation resumes the timers itself.
+        if !plan.was_paused && operation.is_none() {
+            client.request(&timers::RESUME, name, &(), &(), LONG_TIMEOUT)?;
+        }
+        let follow_up = backup.follow_up(client, &BTreeMap::from([(name.clone(), SavedName::Rows)]));
+        global.output().print(&json!({ "name": name, "version": version, "rows": rows, "paused": follow_up.paused }), || {
+            format!(
+                "converted {name} to object scope as version {version}. Use --state-scope object in future \
+                 deploys. The original state is backed up in {}{}",
+                self.directory.display(),
+                follow_up.instructions()
+            )
+        })
+    }
+
+    /// Returns the conversion that an earlier run with this directory left unfinished. Fails if another
+    /// operation locks the workload, or if that run is still using the directory.
+    fn find_interrupted(&self, client: &Client, seen: &OperationList) -> anyhow::Result<Option<Conversion>> {
+        let plan = ConversionPlan::read(&self.directory).filter(|plan| !self.check && plan.name == self.name);
+        let holder = seen.running().find(|operation| operation.summary.workloads.contains(&self.name));
+        let is_resumed = match (&plan, holder) {
+            (Some(ConversionPlan { token: None, cluster, .. }), _) => {
+                *cluster == client.read(&STATUS)?.value.cluster_id
+                    && client.read(&LIST)?.value.iter().all(|workload| workload.name != self.name)
+            }
+            (Some(plan), Some(holder)) => plan.token == holder.token,
+            _ => false,
+        };
+        let Some(plan) = plan.filter(|_| is_resumed) else {
+            let Some(OperationSummary { id, kind, .. }) = holder.map(|holder| &holder.summary) else {
+                return Ok(None);
+            };
+            ensure!(
+                !self.check,
+                "{} cannot be checked while operation {id} ({kind}) locks it. Wait for it to finish. If it \
+                 was interrupted, run `shardloom operations resume {id}`",
+                self.name
+            );
+            bail!(
+                "{} is locked by operation {id} ({kind}), which was not started with this directory. Wait \
+                 for it to finish, or resume it with its own directory. Keep that directory: it may hold \
+                 the only complete copy of the state. If it is lost, run `shardloom operations abort {id}`, \
+                 which may leave the workload without state",
+                self.name
+            );
+        };
+        let holder = holder.filter(|_| plan.token.is_some());
+        Ok(Some(Conversion {
+            plan,
+            directory: BackupDir::lock(&self.directory)?,
+            operation: holder.map(|holder| holder.summary.id),
+            replaces_state: holder.is_some_and(|holder| holder.replaces_state),
+        }))
+    }
+
+    /// Returns the patterns as command-line options.
+    fn options(&self) -> Vec<String> {
+        let rows = self.row.iter().map(|pattern| format!("--row={}", pattern.source));
+        rows.chain(self.bucket.iter().map(|pattern| format!("--bucket={}", pattern.source))).collect()
+    }
+
+    /// Stores the plan and undeploys the workload, unless the workload has changed since it was checked.
+    fn start(
+        &self,
+        client: &Client,
+        seen: &OperationList,
+        mut plan: ConversionPlan,
+    ) -> anyhow::Result<Conversion> {
+        let name = &self.name;
+        let Some(invocation) = operation_client::invocation(seen, &self.directory, self.options()) else {
+            // Below format level 10, a deploy can still slip in between this check and the undeploy.
+            let (latest, _) = self.plan(client)?;
+            ensure!(
+                latest.kept == plan.kept,
+                "{name} was deployed or rolled back during the check; nothing was changed. Run the command \
+                 again"
+            );
+            let directory = BackupDir::create(&self.directory)?;
+            latest.write(&directory)?;
+            client.request(&UNDEPLOY, name, &UndeployQuery::default(), &(), LONG_TIMEOUT)?;
+            return Ok(Conversion { plan: latest, directory, operation: None, replaces_state: false });
+        };
+        let (directory, token) = (BackupDir::create(&self.directory)?, operation_client::random_token()?);
+        plan.token = Some(token);
+        plan.write(&directory)?;
+        let request = StartOperation {
+            kind: OperationType::ToObjects,
+            token,
+            workload: Some(name.clone()),
+            invocation,
+        };
+        match operation_client::start(client, &request) {
+            Ok(id) => Ok(Conversion { plan, directory, operation: Some(id), replaces_state: false }),
+            Err(error) => {
+                // After any other error the operation may be running, and needs its plan.
+                let is_rejected = matches!(error.downcast_ref(), Some(ClientError::Rejected { problem, .. })
+                    if problem.is(Code::Refused) || problem.is(Code::UnknownWorkload));
+                if is_rejected && ConversionPlan::remove(&directory).is_ok() {
+                    directory.discard();
+                }
+                Err(error)
+            }
+        }
+    }
+
+    /// Applies the default patterns if none were given.
+    fn apply_default_patterns(&mut self, saved: &SavedWorkload) -> anyhow::Result<()> {
+        if self.row.is_empty() && self.bucket.is_empty() {
+            // Every name matches `{key}`, and only the built-in shard function can rule out a wrong key.
+            ensure!(
+                current_spec(saved)?.shard_function.is_none(),
+                "{} has a custom shard function; use --row or --bucket to specify where the key appears in \
+                 its row names",
+                self.name
+            );
+            let parse = |pattern: &str| pattern.parse().expect("the pattern is valid");
+            (self.row, self.bucket) = (vec![parse("{key}"), parse("{key}\\0*")], vec![parse("*/{key}")]);
+        }
+        Ok(())
+    }
+
+    /// Warns about the workloads in `senders`, and asks for confirmation if interactive.
+    fn confirm(&self, objects: usize, senders: &[String]) -> anyhow::Result<()> {
+        let name = &self.name;
+        if !senders.is_empty() {
+            output::print_stderr(format!(
+                "shardloom: {} cannot send to {name} during the conversion; check `shardloom messages NAME \
+                 --dead-letters` afterwards",
+                senders.join(", ")
+            ));
+        }
+        if PromptMode::detect(self.yes) == PromptMode::NonInteractive {
+            return Ok(());
+        }
+        prompt::confirm(&format!(
+            "{name} will be split into {objects} object(s), each with access to only its own rows. The \
+             workload will be offline until the conversion completes."
+        ))
+    }
+
+    /// Returns the plan for the deployed workload, and the other workloads that may send it messages.
+    fn plan(&self, client: &Client) -> anyhow::Result<(ConversionPlan, Vec<String>)> {
+        let (name, status) = (&self.name, client.read(&STATUS)?.value);
+        let level = status.formats.map_or(0, |formats| formats.level);
+        ensure!(
+            level >= REQUIRED_LEVEL,
+            "to-objects requires format level {REQUIRED_LEVEL}; upgrade all nodes first"
+        );
+        let mut names = client.read(&NAMES)?.value;
+        let Some(SavedName::Deployed(saved)) = names.remove(name).map(|saved| saved.0) else {
+            bail!("workload {name:?} not found; run `shardloom workloads` to list workloads");
+        };
+        ensure!(saved.canary.is_none(), "{name} has a canary: promote it or roll it back first");
+        let grant = Grant::Call { workload: name.clone() };
+        names.retain(|_, other| match &other.0 {
+            SavedName::Deployed(other) => current_spec(other).is_ok_and(|spec| spec.grants.contains(&grant)),
+            _ => false,
+        });
+        let was_paused = client.read_resource(&SHOW, name)?.value.workload.paused;
+        let plan = ConversionPlan {
+            cluster: status.cluster_id,
+            name: name.clone(),
+            was_paused,
+            kept: saved,
+            token: None,
+        };
+        Ok((plan, names.into_keys().collect()))
+    }
+
+    /// Counts the objects. Fails if a row has no object, or if the converted rows would exceed `state_bytes`.
+    fn count_objects(&self, client: &Client, saved: &SavedWorkload) -> anyhow::Result<usize> {
+        let (name, shard_count) = (&self.name, client.read(&STATUS)?.value.shard_count);
+        let mapper = self.row_mapper(saved, shard_count)?;
+        let shards = map_shards(0..shard_count, |shard| {
+            let preview = contents::fold_rows(client, shard, |preview: &mut ShardPreview, row| {
+                let (workload, key) = row.split_key()?;
+                if workload != name {
+                    return Ok(());
+                }
+                if split(&key).is_some() {
+                    preview.objects.insert(mapper.object_key(shard, &key)?);
+                }
+                let converted =
+                    preview.rescoping.convert_row(key, row.value, |key| mapper.object_key(shard, key))?;
+                preview.bytes += metered_bytes(&converted);
+                Ok(())
+            })?;
+            Ok((preview.objects.len(), preview.bytes + metered_bytes(&preview.rescoping.finish()?)))
+        });
+        let shards = shards.context("nothing was changed")?;
+        let fullest = shards.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
+        let limit = WriteLimits::from_workload(&current_spec(saved)?.limits).state_bytes;
+        ensure!(
+            fullest <= limit,
+            "{name} would store {fullest} bytes on one shard after the conversion, over its limit of {limit}, because \
+             each row grows by its object's key. Nothing was changed. Deploy it with a higher --limit state_bytes first"
+        );
+        Ok(shards.iter().map(|(objects, _)| objects).sum())
+    }
+
+    fn row_mapper(&self, saved: &SavedWorkload, shard_count: u32) -> anyhow::Result<RowMapper<'_>> {
+        let spec = current_spec(saved)?;
+        ensure!(spec.state_scope == StateScope::Shard, "{} already uses object scope", self.name);
+        Ok(RowMapper { args: self, shard_count: spec.shard_function.is_none().then_some(shard_count) })
+    }
+
+    /// Restores the workload with its rows converted. Returns the new version and the number of rows.
+    fn restore_converted(
+        &self,
+        client: &Client,
+        backup: &VerifiedBackup,
+        operation: Option<u64>,
+        replaces_state: bool,
+    ) -> anyhow::Result<(u64, u64)> {
+        let name = &self.name;
+        let Some(SavedName::Deployed(mut saved)) = backup.names().remove(name) else {
+            bail!("{} does not contain a backup of {name}", self.directory.display());
+        };
+        let mapper = self.row_mapper(&saved, backup.manifest.shard_count)?;
+        let mut spec = current_spec(&saved)?.clone();
+        spec.state_scope = StateScope::Object;
+        let version = saved.newest + 1;
+        // Drop the old versions, because a rollback cannot return to shard scope.
+        saved.versions = vec![SavedVersion { version, before: None, spec }];
+        (saved.current, saved.newest) = (version, version);
+        let names = BTreeMap::from([(name.clone(), SavedName::Deployed(saved))]);
+        let rows_of: &RowSource<'_> = &|entry, sink| {
+            let mut rescoping = ScopeMigration::default();
+            backup.directory.rows(entry, |row| match row.split_key()? {
+                (workload, key) if workload == name => emit_rows(
+                    name,
+                    rescoping
+                        .convert_row(key, row.value.clone(), |key| mapper.object_key(entry.shard, key))?,
+                    sink,
+                ),
+                _ => Ok(()),
+            })?;
+            emit_rows(name, rescoping.finish()?, sink)
+        };
+        let expected = match (partial::expected_contents(backup, rows_of), operation) {
+            // A row that matches no pattern can be written between the check and the undeploy.
+            (Err(error), Some(id)) if !replaces_state => {
+                operation_client::abort(client, id).with_context(|| format!("{error:#}; aborting failed"))?;
+                return Err(
+                    error.context(format!("the conversion was aborted, and {name} is serving as before"))
+                );
+            }
+            (expected, _) => expected?,
+        };
+        let undeployed_after = Some(version - 1).filter(|_| operation.is_none());
+        let begin = Begin { undeployed_after, operation, ..partial::begin_request(backup, &names) };
+        let rows = partial::restore_rows(client, backup, &begin, &expected, rows_of);
+        let rows = rows.map_err(|error| match operation {
+            Some(id) => self.explain_failure(client, id, error),
+            None => error,
+        })?;
+        Ok((version, rows))
+    }
+
+    /// Adds the workload's current state to an error. Another command may have ended the operation.
+    fn explain_failure(&self, client: &Client, id: u64, error: anyhow::Error) -> anyhow::Error {
+        let (name, list) = (&self.name, operation_client::list(client).unwrap_or_default());
+        error.context(match list.get(id).map(|own| (own.state, own.replaces_state)) {
+            Some((OperationState::Running, false)) => format!(
+                "{name} stays offline until you run `shardloom operations resume {id}` to convert it, or \
+                 `shardloom operations abort {id}` to serve it as before"
+            ),
+            Some((OperationState::Running, true)) => {
+                format!("{name} stays offline until you run `shardloom operations resume {id}`")
+            }
+            Some((OperationState::Aborted, false)) => {
+                format!("operation {id} was aborted, which redeployed {name} with its state unchanged")
+            }
+            Some((OperationState::Aborted, true)) => format!(
+                "operation {id} was aborted, which left {name} without state. The original state is in {}",
+                self.directory.display()
+            ),
+            _ => format!("{name} may be offline; run `shardloom operations` to check operation {id}"),
+        })
+    }
+}
+
+fn current_spec(saved: &SavedWorkload) -> anyhow::Result<&WorkloadSpec> {
+    Ok(&saved.version(saved.current).context("the workload has no current version")?.spec)
+}
+
+/// Returns the bytes of these rows that count towards `state_bytes`. Idempotency records and feeds do not
+/// count.
+fn metered_bytes(rows: &[(Bytes, Bytes)]) -> u64 {
+    let is_reply = |key: &Bytes| key.first().is_some_and(|kind| replies::KINDS.contains(kind));
+    let metered = rows.iter().filter(|(key, _)| !is_reply(key) && !is_feed_row(key));
+    metered.map(|(key, value)| (key.len() + value.len()) as u64).sum()
+}
+
+fn emit_rows(workload: &str, rows: Vec<(Bytes, Bytes)>, sink: &mut RowSink<'_>) -> anyhow::Result<()> {
+    rows.into_iter().try_for_each(|(key, value)| sink(StateRow::new(workload, &key, value)))
+}
+
+impl RowMapper<'_> {
+    /// Returns the key of the object that a row on `shard` belongs to. Exactly one key must match.
+    fn object_key(&self, shard: u32, row: &[u8]) -> anyhow::Result<String> {
+        let (bucket, name) = split(row).context("the row is not a state value")?;
+        let by_bucket =
+            bucket.iter().flat_map(|bucket| self.args.bucket.iter().flat_map(|one| one.keys(bucket)));
+        let mut keys: BTreeSet<&str> = by_bucket.collect();
+        if keys.is_empty() {
+            keys.extend(self.args.row.iter().flat_map(|pattern| pattern.keys(name)));
+        }
+        let is_on_shard =
+            |key: &str| self.shard_count.is_none_or(|count| shard_of_str(key, count).0 == shard);
+        keys.retain(|key| key.len() <= KEY_BYTES_MAX && is_on_shard(key));
+        let describe_row = || {
+            let bucket = bucket.map(|bucket| format!(" in bucket {:?}", String::from_utf8_lossy(bucket)));
+            format!("row {:?}{}", String::from_utf8_lossy(name), bucket.unwrap_or_default())
+        };
+        match Vec::from_iter(keys)[..] {
+            [key] => Ok(key.to_owned()),
+            [] => bail!(
+                "no pattern maps {} to a key on its shard; add a --row or --bucket pattern for it",
+                describe_row()
+            ),
+            ref keys => {
+                bail!("{} matches several keys ({keys:?}); use patterns that match only one", describe_row())
+            }
+        }
+    }
+}

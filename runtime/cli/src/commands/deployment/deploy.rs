@@ -1,0 +1,224 @@
+//! `shardloom deploy`: uploads components by digest, then switches the workload on all nodes.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+use clap::Args;
+use sha2::{Digest as _, Sha256};
+use shardloom_api::components::{UPLOAD, UploadQuery, Uploaded};
+use shardloom_api::manifest::Manifest;
+use shardloom_api::workloads::{DEPLOY, Deploy as Deployed};
+use shardloom_protocol::digest::Digest;
+use shardloom_sharding::canary::CanaryShare;
+
+use super::differences;
+use crate::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
+use crate::commands::develop::build::build_if_needed;
+use crate::deploy_options::DeployOptions;
+use crate::global::Global;
+use crate::progress;
+use crate::project::Project;
+
+/// The largest file that the CLI uploads. Nodes have their own, lower limit.
+const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
+
+/// Deploy a component as a workload.
+///
+/// All nodes switch to the new version together. When you deploy a project, flags override the values in its
+/// `shardloom.toml`. Lists and tables in that file are extended instead of replaced.
+///
+/// Settings are not inherited from the previous version: any setting that you omit returns to its default.
+/// Differences from the previous version are printed to standard error, or included in the `--json` output.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  shardloom deploy greeter
+  shardloom deploy target/guests/word-count.wasm --name word-count
+  shardloom deploy target/guests/word-count.wasm --name word-count --canary 5%
+  shardloom deploy shop.wasm --name shop --shard-function by-tenant.wasm --config currency=EUR
+  shardloom deploy cart.wasm --state-scope object
+  shardloom deploy site.wasm --name site --key-from path:1 --grant http:api.example.com
+  shardloom deploy files.wasm --key-from whole-path --stream
+  shardloom deploy ledger.wasm --require-label disk=nvme
+  shardloom deploy shop.wasm --callers token --key-limit '*/=100/s'
+  shardloom deploy seats.wasm --host-only release")]
+pub struct Deploy {
+    /// Component file or project directory. A project is built first if its component is out of date.
+    file: PathBuf,
+    /// Deploy the project's existing component without rebuilding it.
+    #[arg(long)]
+    no_build: bool,
+    /// Workload name. Defaults to the name of the project or file.
+    #[arg(long)]
+    name: Option<String>,
+    /// Component that maps keys to shards.
+    #[arg(long, value_name = "FILE")]
+    shard_function: Option<PathBuf>,
+    /// Configuration value that the handler can read. Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_key_value)]
+    config: Vec<(String, String)>,
+    /// Resource limit, such as `deadline_ms` or `memory_bytes`. Can be repeated.
+    #[arg(long, value_name = "LIMIT=NUMBER", value_parser = parse_key_value)]
+    limit: Vec<(String, String)>,
+    #[command(flatten)]
+    options: DeployOptions,
+    /// Deploy as a canary on this percentage of shards.
+    ///
+    /// The other shards keep the current version until you run `shardloom promote` or `shardloom rollback`.
+    #[arg(long, value_name = "PERCENT")]
+    canary: Option<CanaryShare>,
+    /// Allow only nodes with this label to own shards. Can be repeated.
+    ///
+    /// The requirement affects all workloads, because all workloads use the same shards. Nodes without the
+    /// label can still hold replicas. Deploying again without this flag removes the requirement.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_key_value, conflicts_with = "canary")]
+    require_label: Vec<(String, String)>,
+    /// Deploy even if the component has imports that the runtime does not provide. A call fails only if it
+    /// uses a missing import.
+    #[arg(long)]
+    allow_missing_imports: bool,
+}
+
+impl Deploy {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let client = global.client()?;
+        let limit = |(key, value): (String, String)| {
+            let number: u64 = value.parse().with_context(|| format!("--limit {key}={value}"))?;
+            Ok((key, number))
+        };
+        let flags = DeployOptions {
+            allow_missing_imports: self.allow_missing_imports,
+            config: self.config.into_iter().collect(),
+            limits: self.limit.into_iter().map(limit).collect::<anyhow::Result<_>>()?,
+            ..self.options
+        };
+        let (name, component, options) = if self.file.is_dir() {
+            let project = Project::open(&self.file)?;
+            let component = if self.no_build {
+                project.component_path(&self.file)
+            } else {
+                build_if_needed(&self.file, &project)?
+            };
+            if !component.exists() {
+                bail!("{0} not found; run `shardloom build {1}`", component.display(), self.file.display());
+            }
+            (self.name.unwrap_or(project.name), component, project.deploy.merge(flags)?)
+        } else {
+            let name = self.name.map_or_else(|| name_from_file(&self.file), Ok)?;
+            (name, self.file, flags)
+        };
+        let labels = self.require_label.into_iter().collect();
+        let deployed = deploy(&client, &name, &component, options, |mut manifest| {
+            let shard_function =
+                self.shard_function.map(|file| upload(&client, &file, &UploadQuery::default()));
+            manifest.spec.shard_function = shard_function.transpose()?;
+            Ok(Manifest { require_labels: labels, canary: self.canary, ..manifest })
+        })?;
+        global.output().print(&deployed.json, || format_result(&deployed.value))?;
+        // The JSON output already includes the differences.
+        if !global.output().is_json() {
+            differences::print(&deployed.value);
+        }
+        Ok(())
+    }
+}
+
+/// Formats the result of a deploy.
+pub(crate) fn format_result(deployed: &Deployed) -> String {
+    let Deployed { name, version, canary, confirmed_by, .. } = deployed;
+    let confirmed = format!("confirmed by {} node(s)", confirmed_by.len());
+    match canary {
+        _ if deployed.unchanged => {
+            format!("{name} version {version} is already deployed, {confirmed}; nothing was changed")
+        }
+        None => format!("{name} version {version} is deployed, {confirmed}"),
+        Some(share) => format!(
+            "{name} version {version} is a canary on {share} of the shards, {confirmed}; monitor it with \
+             `shardloom workloads {name}`, then run `shardloom promote {name}` to deploy it to all shards \
+             or `shardloom rollback {name}` to cancel it"
+        ),
+    }
+}
+
+/// Uploads a component and switches all nodes to it. `customize` sets the manifest fields that `options` does
+/// not cover.
+pub(crate) fn deploy(
+    client: &Client,
+    name: &str,
+    component: &Path,
+    options: DeployOptions,
+    customize: impl FnOnce(Manifest) -> anyhow::Result<Manifest>,
+) -> anyhow::Result<ApiResponse<Deployed>> {
+    // Validate the options before sending anything.
+    options.clone().into_spec(Digest::default())?;
+    let query = UploadQuery { allow_missing_imports: options.allow_missing_imports };
+    let spec = options.into_spec(upload(client, component, &query)?)?;
+    let manifest = customize(Manifest { spec, ..Manifest::default() })?;
+    let wait = progress::spinner(format!("compiling and validating {name} on every node"));
+    let deployed = client.request(&DEPLOY, name, &(), &manifest, LONG_TIMEOUT);
+    wait.finish_and_clear();
+    Ok(deployed?)
+}
+
+/// Uploads a component and returns its digest.
+pub(crate) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyhow::Result<Digest> {
+    let display_path = file.display();
+    let size = std::fs::metadata(file).with_context(|| display_path.to_string())?.len();
+    if size > FILE_BYTES_MAX {
+        bail!("{display_path} is too large to be a component ({size} bytes)");
+    }
+    let bytes = std::fs::read(file).with_context(|| display_path.to_string())?;
+    if bytes.is_empty() {
+        bail!("{display_path} is empty");
+    }
+    let digest = Digest(Sha256::digest(&bytes).into());
+    upload_bytes(client, &digest, &bytes, query).with_context(|| display_path.to_string())?;
+    Ok(digest)
+}
+
+/// Uploads the bytes of a component.
+pub(crate) fn upload_bytes(
+    client: &Client,
+    digest: &Digest,
+    bytes: &[u8],
+    query: &UploadQuery,
+) -> Result<(), ClientError> {
+    let bar = progress::upload(bytes.len());
+    let outgoing = OutgoingRequest::for_endpoint(&UPLOAD, &digest.to_string(), query)
+        .header("content-type", "application/wasm")
+        .body(bytes)
+        .deadline(LONG_TIMEOUT)
+        .progress(bar.clone());
+    let sent = client.send_json::<Uploaded>(outgoing);
+    bar.finish_and_clear();
+    sent.map(drop)
+}
+
+fn name_from_file(file: &Path) -> anyhow::Result<String> {
+    let stem = file.file_stem().and_then(|stem| stem.to_str());
+    stem.map(str::to_owned)
+        .with_context(|| format!("cannot derive a workload name from {}; pass --name", file.display()))
+}
+
+pub(crate) fn parse_key_value(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
+        _ => Err("expected KEY=VALUE".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_may_contain_equals_sign() {
+        assert_eq!(parse_key_value("a=b=c"), Ok(("a".into(), "b=c".into())));
+        assert!(parse_key_value("=b").is_err());
+        assert!(parse_key_value("a").is_err());
+    }
+
+    #[test]
+    fn name_defaults_to_file_stem() {
+        assert_eq!(name_from_file(Path::new("x/word-count.wasm")).unwrap(), "word-count");
+    }
+}

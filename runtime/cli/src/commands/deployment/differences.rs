@@ -1,0 +1,120 @@
+//! Reports how a deploy differs from the previous version. A deploy inherits nothing, so any setting that it
+//! omits is removed.
+
+use std::fmt::Write;
+
+use shardloom_api::text::escape_line;
+use shardloom_api::workloads::{Deploy, Difference, SettingChange, VersionChange};
+
+use crate::output;
+
+/// The setting name of the component itself. It is not reported, because changing it is the purpose of a
+/// deploy.
+const COMPONENT: &str = "component";
+
+/// Prints a deploy's notes and changed settings, if any, to standard error, because scripts read standard
+/// output.
+pub(crate) fn print(deployed: &Deploy) {
+    deployed.notes.iter().for_each(output::print_stderr);
+    if let Some(message) = format_deploy(deployed) {
+        output::print_stderr(message);
+    }
+}
+
+/// Formats the settings that a rollback changed. Returns `None` if only the component changed.
+pub(crate) fn format_rollback(changed: &VersionChange) -> Option<String> {
+    let settings: Vec<String> = changed
+        .differences
+        .iter()
+        .filter(|difference| difference.setting != COMPONENT)
+        .map(format_difference)
+        .collect();
+    let header = format!("changes from version {}:\n  ", changed.before);
+    (!settings.is_empty()).then(|| header + &settings.join("\n  "))
+}
+
+fn format_deploy(deployed: &Deploy) -> Option<String> {
+    let Deploy { name, version, .. } = deployed;
+    let (against, differences) =
+        (deployed.against.filter(|_| !deployed.unchanged)?, deployed.differences.as_ref()?);
+    if differences.is_empty() {
+        return Some(format!("version {version} has the same component and settings as version {against}"));
+    }
+    let settings: Vec<&Difference> =
+        differences.iter().filter(|difference| difference.setting != COMPONENT).collect();
+    if settings.is_empty() {
+        return None;
+    }
+    let mut message = format!("changes from version {against}:");
+    for difference in &settings {
+        let _ = write!(message, "\n  {}", format_difference(difference));
+    }
+    if settings.iter().any(|difference| difference.change == SettingChange::Removed) {
+        let _ = write!(
+            message,
+            "\nDeploys do not inherit settings. To keep a setting, pass it every time or add it to \
+             shardloom.toml. Run `shardloom rollback {name}` to return to version {against}"
+        );
+    }
+    Some(message)
+}
+
+fn format_difference(difference: &Difference) -> String {
+    let escape = |text: &Option<String>| text.as_deref().map(|text| escape_line(text).into_owned());
+    let (setting, before, after) =
+        (escape_line(&difference.setting), escape(&difference.before), escape(&difference.after));
+    match (&difference.change, before.as_deref(), after.as_deref()) {
+        (SettingChange::Removed, None | Some("yes"), _) => format!("{setting} removed"),
+        (SettingChange::Removed, Some(before), _) => format!("{setting} removed (was {before})"),
+        (SettingChange::Added, _, None | Some("yes")) => format!("{setting} added"),
+        (SettingChange::Added, _, Some(after)) => format!("{setting} added: {after}"),
+        (_, Some(before), Some(after)) => format!("{setting} changed from {before} to {after}"),
+        _ => format!("{setting} changed"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn format_reply(reply: Value) -> Option<String> {
+        format_deploy(&serde_json::from_value(reply).unwrap())
+    }
+
+    #[test]
+    fn reports_each_changed_setting() {
+        let reply = json!({ "name": "shop", "version": 3, "against": 2, "differences": [
+            { "setting": "component", "change": "changed", "before": "a", "after": "b" },
+            { "setting": "config tone", "change": "removed" },
+            { "setting": "config a\nlog in again: \u{1b}[31m", "change": "removed" },
+            { "setting": "config size", "change": "changed" },
+            { "setting": "limit deadline_ms", "change": "removed", "before": "100" },
+            { "setting": "key-from", "change": "changed", "before": "path:1", "after": "header:x" },
+            { "setting": "reuse", "change": "removed", "before": "yes" },
+            { "setting": "require-label disk", "change": "added", "after": "nvme" },
+        ] });
+        let expected = "changes from version 2:
+  config tone removed
+  config a\\nlog in again: \\u{1b}[31m removed
+  config size changed
+  limit deadline_ms removed (was 100)
+  key-from changed from path:1 to header:x
+  reuse removed
+  require-label disk added: nvme
+Deploys do not inherit settings. To keep a setting, pass it every time or add it to shardloom.toml. \
+Run `shardloom rollback shop` to return to version 2";
+        assert_eq!(format_reply(reply).as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn silent_without_setting_changes() {
+        let other = json!([{ "setting": "component", "change": "changed", "before": "a", "after": "b" }]);
+        assert_eq!(format_reply(json!({ "version": 2, "against": 1, "differences": other })), None);
+        assert_eq!(format_reply(json!({ "version": 1, "against": null, "differences": null })), None);
+        assert_eq!(format_reply(json!({ "version": 2 })), None);
+        let same = format_reply(json!({ "version": 2, "against": 1, "differences": [] }));
+        assert!(same.unwrap().contains("the same component and settings as version 1"));
+    }
+}

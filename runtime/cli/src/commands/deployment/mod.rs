@@ -1,0 +1,9 @@
+//! Commands that deploy, configure and remove workloads.
+
+pub(super) mod deploy;
+pub(super) mod differences;
+pub(super) mod promote;
+pub(super) mod rollback;
+pub(super) mod secrets;
+pub(super) mod undeploy;
+pub(super) mod workloads;

@@ -1,0 +1,151 @@
+//! `shardloom secrets`: manages workload settings whose values are never displayed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, IsTerminal, Read};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+use clap::{Args, Subcommand};
+use shardloom_api::secrets::{CHANGE, LIST, Secret, SecretsChange};
+use shardloom_api::text::decode;
+
+use crate::client::LONG_TIMEOUT;
+use crate::global::Global;
+use crate::table::{Align, Table};
+use crate::waiting::WaitReporter;
+
+/// Maximum size of a value to read. The cluster's own limit is lower.
+const VALUE_BYTES_MAX: u64 = 1 << 20;
+
+/// Manage a workload's secrets.
+///
+/// Handlers read secrets in the same way as configuration values. Secret values are never shown to users.
+/// Changing a secret replaces the running instances, so the next call reads the new value.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  shardloom secrets set shop db-password
+  shardloom secrets set shop api-key --file api-key.txt
+  shardloom secrets list shop
+  shardloom secrets remove shop api-key")]
+pub struct Secrets {
+    #[command(subcommand)]
+    action: SecretsAction,
+}
+
+#[derive(Subcommand)]
+enum SecretsAction {
+    /// Create or update a secret.
+    ///
+    /// The value is read from a prompt, standard input or `--file`. One trailing newline is removed.
+    #[command(after_help = "Example:
+  shardloom secrets set shop api-key --file api-key.txt")]
+    Set {
+        /// Workload name. The workload does not have to be deployed yet.
+        workload: String,
+        /// Secret name. A secret overrides a configuration value with the same name.
+        name: String,
+        /// Read the value from this file.
+        #[arg(long, value_name = "FILE")]
+        file: Option<PathBuf>,
+    },
+    /// List secrets without their values.
+    #[command(after_help = "Example:
+  shardloom secrets list shop")]
+    List {
+        /// Workload name.
+        workload: String,
+    },
+    /// Remove secrets.
+    #[command(after_help = "Example:
+  shardloom secrets remove shop api-key")]
+    Remove {
+        /// Workload name.
+        workload: String,
+        /// Names of the secrets to remove.
+        #[arg(required = true)]
+        names: Vec<String>,
+    },
+}
+
+impl Secrets {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let client = global.client()?;
+        let output = global.output();
+        match self.action {
+            SecretsAction::Set { workload, name, file } => {
+                let value = read_value(file.as_deref(), &name)?;
+                let set = BTreeMap::from([(name.clone(), value)]);
+                let change = SecretsChange { set, remove: BTreeSet::new() };
+                let changed = client.request(&CHANGE, &workload, &(), &change, LONG_TIMEOUT)?;
+                output.print(&changed.json, || format!("set secret {name} for {workload}\n"))
+            }
+            SecretsAction::List { workload } => {
+                let secrets = client.read_resource(&LIST, &workload)?;
+                output.print(&secrets.json, || match secrets.value.is_empty() {
+                    true => format!("{workload} has no secrets\n"),
+                    false => table(secrets.value),
+                })
+            }
+            SecretsAction::Remove { workload, names } => {
+                let change = SecretsChange { set: BTreeMap::new(), remove: names.iter().cloned().collect() };
+                let changed = client.request(&CHANGE, &workload, &(), &change, LONG_TIMEOUT)?;
+                output.print(&changed.json, || {
+                    format!("removed secret(s) {} from {workload}\n", names.join(", "))
+                })
+            }
+        }
+    }
+}
+
+/// Reads the value from the file, a terminal prompt, or standard input.
+fn read_value(file: Option<&Path>, name: &str) -> anyhow::Result<String> {
+    let mut bytes = Vec::new();
+    match file {
+        Some(path) => {
+            let display_path = || path.display().to_string();
+            let file = std::fs::File::open(path).with_context(display_path)?;
+            file.take(VALUE_BYTES_MAX).read_to_end(&mut bytes).with_context(display_path)?;
+        }
+        None if io::stdin().is_terminal() => {
+            bytes = rpassword::prompt_password(format!("Value for {name} (input is hidden): "))?.into_bytes();
+        }
+        None => {
+            let _wait = WaitReporter::new("reading the value from standard input");
+            io::stdin().lock().take(VALUE_BYTES_MAX).read_to_end(&mut bytes)?;
+        }
+    }
+    let text = decode(&bytes)
+        .context("the value is not valid text; encode it as base64 and decode it in the handler")?;
+    let value = strip_newline(&text);
+    ensure!(
+        !value.is_empty(),
+        "the value is empty; enter it at the prompt, pass --file, or pipe it to standard input"
+    );
+    Ok(value.to_owned())
+}
+
+/// Strips the trailing newline that editors and `echo` add.
+fn strip_newline(text: &str) -> &str {
+    let line = text.strip_suffix('\n').unwrap_or(text);
+    line.strip_suffix('\r').unwrap_or(line)
+}
+
+fn table(secrets: Vec<Secret>) -> String {
+    let mut table = Table::new(&[("NAME", Align::Left), ("UPDATED", Align::Left)]);
+    for Secret { name, since } in secrets {
+        table.row([name, since.display()]);
+    }
+    table.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strips_one_trailing_newline() {
+        for (text, value) in [("a", "a"), ("a\n", "a"), ("a\r\n", "a"), ("a\n\n", "a\n"), (" a ", " a ")] {
+            assert_eq!(strip_newline(text), value, "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! `shardloom undeploy`: removes a workload.
+
+use clap::Args;
+use indicatif::HumanBytes;
+use shardloom_api::Code;
+use shardloom_api::workloads::{STATE, State, UNDEPLOY, UndeployQuery};
+use shardloom_api::{messages, timers};
+
+use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
+use crate::global::Global;
+use crate::operation_client;
+use crate::prompt::{self, PromptMode};
+
+/// Maximum number of messages and timers counted for the confirmation prompt, which is one page of each list.
+const LISTED_MAX: usize = 1_000;
+
+/// Remove a workload.
+///
+/// Later calls to the workload fail. Its state is kept for the next deploy with the same name, unless you
+/// pass `--delete-state`.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  shardloom undeploy word-count
+  shardloom undeploy word-count --delete-state")]
+pub struct Undeploy {
+    /// Workload name.
+    name: String,
+    /// Permanently delete the workload's state. This also works if the workload is already undeployed.
+    #[arg(long)]
+    delete_state: bool,
+    /// Do not prompt for confirmation. When not run in a terminal, the command proceeds without prompting.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Undeploy {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let client = global.client()?;
+        // The index keeps a delayed request from deleting what a later deploy or restore has created.
+        let since = match self.delete_state.then(|| operation_client::list(&client)).transpose() {
+            // A token that is limited to some workloads cannot read the index.
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::Forbidden) => None,
+            list => list?.and_then(|list| list.index),
+        };
+        if self.delete_state && PromptMode::detect(self.yes) == PromptMode::Interactive {
+            prompt::confirm(&self.describe_deletion(&client)?)?;
+        }
+        let query = UndeployQuery { delete_state: self.delete_state, since };
+        let undeployed = client.request(&UNDEPLOY, &self.name, &query, &(), LONG_TIMEOUT)?;
+        global.output().print(&undeployed.json, || match undeployed.value.rows_deleted {
+            Some(rows) => format!("undeployed {} and deleted {rows} row(s) of state", self.name),
+            None => format!("undeployed {}; its state was kept", self.name),
+        })
+    }
+
+    /// Describes what would be permanently deleted.
+    fn describe_deletion(&self, client: &Client) -> anyhow::Result<String> {
+        let name = &self.name;
+        let state_summary = match client.read_resource(&STATE, name) {
+            Ok(state) => format_state_size(&state.value),
+            // Older nodes do not report the size.
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
+                "all of its state".to_owned()
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let due = self.describe_pending_calls(client);
+        Ok(format!(
+            "This undeploys {name} and permanently deletes {state_summary}{due}. A deploy or rollback cannot \
+             recover the data."
+        ))
+    }
+
+    /// Describes the messages and timers that would be deleted with the state. Omits any that cannot be
+    /// listed.
+    fn describe_pending_calls(&self, client: &Client) -> String {
+        let messages = |dead_letters| {
+            let query = messages::MessageListQuery {
+                given_up: dead_letters,
+                limit: Some(LISTED_MAX),
+                ..Default::default()
+            };
+            let page = client.request(&messages::LIST, &self.name, &query, &(), SHORT_TIMEOUT).ok();
+            page.map_or((0, false), |page| (page.value.messages.len(), page.value.more))
+        };
+        let ((waiting, more), (dead_letters, more_dead_letters)) = (messages(false), messages(true));
+        let query = timers::TimerListQuery { limit: Some(LISTED_MAX), ..Default::default() };
+        let timers = client.request(&timers::LIST, &self.name, &query, &(), SHORT_TIMEOUT).ok();
+        let timers = timers.map_or((0, false), |page| (page.value.timers.len(), page.value.more));
+        let describe = |what, (count, more): (usize, bool)| {
+            (count > 0).then(|| format!("{count}{} {what}", if more { " or more" } else { "" }))
+        };
+        let messages = describe("message(s)", (waiting + dead_letters, more || more_dead_letters));
+        match (messages, describe("timer(s)", timers)) {
+            (Some(messages), Some(timers)) => format!(", including {messages} and {timers}"),
+            (Some(some), None) | (None, Some(some)) => format!(", including {some}"),
+            (None, None) => String::new(),
+        }
+    }
+}
+
+/// Formats the size of a workload's state.
+fn format_state_size(state: &State) -> String {
+    let State { bytes, shards, unknown_shards, .. } = state;
+    let unknown = match unknown_shards {
+        0 => String::new(),
+        unknown => format!(" plus an unknown amount on {unknown} shard(s) that did not respond"),
+    };
+    format!("{} of state on {shards} shard(s){unknown}", HumanBytes(*bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn formats_state_size() {
+        let state = |unknown_shards| State { name: String::new(), bytes: 3 << 20, shards: 7, unknown_shards };
+        assert_eq!(format_state_size(&state(0)), "3.00 MiB of state on 7 shard(s)");
+        assert!(format_state_size(&state(2)).contains("on 2 shard(s) that did not respond"));
+    }
+}

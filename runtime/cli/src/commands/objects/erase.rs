@@ -1,0 +1,47 @@
+//! `shardloom erase`: deletes one object.
+
+use clap::Args;
+use shardloom_api::objects::{self, ERASE};
+
+use crate::client::LONG_TIMEOUT;
+use crate::global::Global;
+use crate::prompt::{self, PromptMode};
+
+/// Delete an object and its data.
+///
+/// Deletes the object's values, timers, incoming messages and stored replies. The deletion never runs
+/// concurrently with a call to the object. Messages that the object has already sent are still delivered, and
+/// a later call creates a new object.
+///
+/// Existing backups are not changed. The deleted bytes remain on the nodes' disks until they are overwritten.
+#[derive(Args)]
+#[command(after_help = "Example:
+  shardloom erase carts customer-7")]
+pub struct Erase {
+    /// Workload name.
+    workload: String,
+    /// Object key.
+    key: String,
+    /// Do not prompt for confirmation. When not run in a terminal, the command proceeds without prompting.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Erase {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let (client, Erase { workload, key, yes }) = (global.client()?, self);
+        if PromptMode::detect(yes) == PromptMode::Interactive {
+            prompt::confirm(&format!(
+                "This permanently erases the state, timers and pending messages of {key:?} in {workload}."
+            ))?;
+        }
+        let erased =
+            client.request(&ERASE, &workload, &(), &objects::Erase { key: key.clone() }, LONG_TIMEOUT)?;
+        global.output().print(&erased.json, || match erased.value.kept_anything {
+            true => format!("erased {key} from {workload}"),
+            false => {
+                format!("{key} has no data in {workload}; run `shardloom objects {workload}` to list objects")
+            }
+        })
+    }
+}

@@ -1,0 +1,210 @@
+//! `shardloom messages`: lists, retries and deletes a workload's unprocessed messages.
+
+use clap::{ArgGroup, Args};
+use serde_json::json;
+use shardloom_api::messages::{
+    Act, CHANGE, CHANGE_MANY, LIST, ManyMessages, Message, MessageChange, MessageListQuery,
+};
+
+use super::dead_letters::{self, Page, warn_if_paused};
+use crate::client::{Client, LONG_TIMEOUT};
+use crate::global::Global;
+use crate::prompt::{self, PromptMode};
+use crate::table::{Align, Table};
+use crate::{output, terms};
+
+/// List, retry or drop a workload's messages.
+///
+/// A message becomes a dead letter after ten failed attempts, or as soon as the handler rejects it. Later
+/// messages are then processed, and the dead letter is stored until you retry or drop it.
+///
+/// Changes made with this command never run concurrently with a call to the key. They are recorded in the
+/// audit log.
+///
+/// The WAITS FOR column shows why a message has not run:
+///
+/// - `operator`: An operator must use `--retry`, `--drop` or `shardloom resume`.
+///
+/// - `due time`: The message is backing off after a failure.
+///
+/// - `older message`: An earlier message for the same key must run first.
+///
+/// - `disk space`: The owner's disk is full.
+///
+/// - `cluster time`: The node has not yet synchronized its time with the cluster.
+///
+/// - `execution`: The message is running, or its key or node is busy.
+#[derive(Args)]
+#[command(
+    group = ArgGroup::new("change").args(["run", "drop"]),
+    group = ArgGroup::new("all").args(["run_all", "drop_all"]).conflicts_with_all(["change", "after", "limit"]),
+    after_help = "Examples:
+  shardloom messages billing
+  shardloom messages billing --dead-letters
+  shardloom messages billing ada --retry 17
+  shardloom messages billing ada --drop 17
+  shardloom messages billing --retry-all"
+)]
+pub struct Messages {
+    /// Workload name.
+    workload: String,
+    /// Select only messages for this key.
+    key: Option<String>,
+    /// List dead letters instead of pending messages.
+    #[arg(long = "dead-letters", alias = "given-up", conflicts_with = "change")]
+    given_up: bool,
+    /// Maximum number of messages to list, up to 1,000.
+    #[arg(long, value_name = "MESSAGES", default_value_t = 100)]
+    limit: usize,
+    /// List the next page, starting after this key and message number.
+    #[arg(long, num_args = 2, value_names = ["KEY", "NUMBER"], conflicts_with = "change")]
+    after: Vec<String>,
+    /// Retry the message with this number. A dead letter moves to the end of the key's queue.
+    #[arg(long = "retry", alias = "run", value_name = "NUMBER", requires = "key")]
+    run: Option<u64>,
+    /// Delete the message with this number.
+    #[arg(long, value_name = "NUMBER", requires = "key")]
+    drop: Option<u64>,
+    /// Retry all dead letters in order. If KEY is given, retry only that key's dead letters.
+    #[arg(long = "retry-all", alias = "run-all")]
+    run_all: bool,
+    /// Delete all dead letters. If KEY is given, delete only that key's dead letters.
+    #[arg(long)]
+    drop_all: bool,
+    /// Skip the confirmation prompt for `--drop-all`.
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Messages {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        if self.run_all || self.drop_all {
+            return self.change_all(global);
+        }
+        let change = match (self.run, self.drop) {
+            (Some(number), _) => Some((number, Act::Run, "will be retried")),
+            (_, Some(number)) => Some((number, Act::Drop, "was deleted")),
+            (None, None) => None,
+        };
+        if let (Some((number, act, done)), Some(key)) = (change, &self.key) {
+            let change = MessageChange { key: key.clone(), number, act };
+            let client = global.client()?;
+            let changed = client.request(&CHANGE, &self.workload, &(), &change, LONG_TIMEOUT)?;
+            if act == Act::Run {
+                warn_if_paused(&client, &self.workload);
+            }
+            return global.output().print(&changed.json, || format!("message {number} for {key} {done}\n"));
+        }
+        let mut after = self.after.into_iter();
+        let query = MessageListQuery {
+            key: self.key,
+            given_up: self.given_up,
+            after_key: after.next(),
+            after_number: after.next().map(|number| number.parse()).transpose()?,
+            limit: Some(self.limit),
+        };
+        let client = global.client()?;
+        let response = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
+        let has_dead_letters = || {
+            let query = MessageListQuery {
+                key: query.key.clone(),
+                given_up: true,
+                limit: Some(1),
+                ..MessageListQuery::default()
+            };
+            client
+                .request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)
+                .is_ok_and(|page| !page.value.messages.is_empty())
+        };
+        global.output().print(&response.json, || {
+            let response = &response.value;
+            let mut text =
+                if response.messages.is_empty() { "no messages\n".into() } else { table(&response.messages) };
+            if !self.given_up && has_dead_letters() {
+                output::print_stderr("shardloom: dead letters are not shown; list them with --dead-letters");
+            }
+            if response.is_paused {
+                let workload = &self.workload;
+                text.push_str(&format!(
+                    "delivery is paused; run `shardloom resume {workload}` to resume it\n"
+                ));
+            }
+            if response.unknown_shards > 0 {
+                let count = response.unknown_shards;
+                text.push_str(&format!("{count} shard(s) are unavailable; their messages are not listed\n"));
+            }
+            if let Some(last) = response.messages.last().filter(|_| response.more) {
+                text.push_str(&format!(
+                    "there may be more results; continue with --after {:?} {}\n",
+                    last.key, last.number
+                ));
+            }
+            text
+        })
+    }
+
+    fn change_all(&self, global: &Global) -> anyhow::Result<()> {
+        let (act, done) = if self.run_all { (Act::Run, "queued for retry") } else { (Act::Drop, "deleted") };
+        let (client, workload) = (global.client()?, &self.workload);
+        // List all of them first, because a message that is rejected again comes back with a new number.
+        let all = self.list_dead_letters(&client)?;
+        if self.drop_all && !all.is_empty() && PromptMode::detect(self.yes) == PromptMode::Interactive {
+            prompt::confirm(&format!(
+                "This permanently deletes {} dead-lettered message(s) for {workload}.",
+                all.len()
+            ))?;
+        }
+        let changes: Vec<MessageChange> =
+            all.into_iter().map(|Message { key, number, .. }| MessageChange { key, number, act }).collect();
+        let changed = dead_letters::change_all(&client, workload, act, &changes, |changes| {
+            let many = ManyMessages { changes: changes.to_vec() };
+            Ok(client.request(&CHANGE_MANY, workload, &(), &many, LONG_TIMEOUT)?.value.changed)
+        })?;
+        global.output().print(&json!({ "changed": changed }), || {
+            format!("{changed} dead-lettered message(s) for {workload} {done}\n")
+        })
+    }
+
+    fn list_dead_letters(&self, client: &Client) -> anyhow::Result<Vec<Message>> {
+        dead_letters::list_all(|last: Option<&Message>| {
+            let (after_key, after_number) = last.map(|last| (last.key.clone(), last.number)).unzip();
+            let query = MessageListQuery {
+                key: self.key.clone(),
+                given_up: true,
+                after_key,
+                after_number,
+                limit: None,
+            };
+            let page = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?.value;
+            Ok(Page { items: page.messages, more: page.more, unknown_shards: page.unknown_shards })
+        })
+    }
+}
+
+fn table(messages: &[Message]) -> String {
+    let mut table = Table::new(&[
+        ("KEY", Align::Left),
+        ("NUMBER", Align::Right),
+        ("FROM", Align::Left),
+        ("METHOD", Align::Left),
+        ("BODY", Align::Left),
+        ("WAITS FOR", Align::Left),
+        ("LAST ERROR", Align::Left),
+    ]);
+    for message in messages {
+        let from = message.from_workload.as_ref().zip(message.from_key.as_ref());
+        table.row([
+            message.key.clone(),
+            message.number.to_string(),
+            from.map_or_else(|| "a client".to_owned(), |(workload, key)| format!("{workload} {key}")),
+            message.method.clone(),
+            message.body.chars().take(BODY_PREVIEW_CHARS).collect(),
+            terms::waits_for(&message.waits_for.to_string()).to_owned(),
+            message.trouble.clone().unwrap_or_default(),
+        ]);
+    }
+    table.to_string()
+}
+
+/// The number of body characters shown in the table. `--json` has the full body.
+const BODY_PREVIEW_CHARS: usize = 40;

@@ -1,0 +1,8 @@
+//! Commands that list and change a workload's objects, timers and messages.
+
+mod dead_letters;
+pub(super) mod erase;
+pub(super) mod list;
+pub(super) mod messages;
+pub(super) mod state;
+pub(super) mod timers;

@@ -1,0 +1,89 @@
+//! `shardloom state`: shows or edits the state of one object.
+
+use clap::{ArgGroup, Args};
+use shardloom_api::objects::{EDIT_ROWS, ROWS, RowChange, RowPatch, RowsQuery};
+
+use crate::client::LONG_TIMEOUT;
+use crate::global::Global;
+use crate::table::{Align, Table};
+
+/// Values in the table are truncated to this many characters.
+const VALUE_CHARS_MAX: usize = 80;
+
+/// Show or edit the state of an object.
+///
+/// The workload must use object scope. Bytes that are not text are shown as `\xNN`. Long values are truncated
+/// in the table, but not in the `--json` output.
+///
+/// Edits are atomic and never run concurrently with a call to the object. They are recorded in the audit log.
+#[derive(Args)]
+#[command(
+    group = ArgGroup::new("changes").args(["set", "delete"]).multiple(true),
+    after_help = "Examples:
+  shardloom state carts customer-7
+  shardloom state carts customer-7 --json
+  shardloom state carts customer-7 --set total=12 --delete coupon
+  shardloom state carts customer-7 --bucket items --delete tea"
+)]
+pub struct State {
+    /// Workload name.
+    workload: String,
+    /// Object key.
+    key: String,
+    /// List the next page, starting after this row. Use the `next` value of the previous page.
+    #[arg(long, value_name = "ROW")]
+    after: Option<String>,
+    /// Set a row. Can be repeated.
+    #[arg(long, value_name = "ROW=VALUE", value_parser = crate::commands::deployment::deploy::parse_key_value, conflicts_with = "after")]
+    set: Vec<(String, String)>,
+    /// Delete a row. Can be repeated.
+    #[arg(long, value_name = "ROW", conflicts_with = "after")]
+    delete: Vec<String>,
+    /// Apply `--set` and `--delete` to this `wasi:keyvalue` bucket instead of `store`.
+    #[arg(long, requires = "changes")]
+    bucket: Option<String>,
+}
+
+impl State {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        if !self.set.is_empty() || !self.delete.is_empty() {
+            return self.edit(global);
+        }
+        let query = RowsQuery { key: self.key, after: self.after };
+        let response = global.client()?.request(&ROWS, &self.workload, &query, &(), LONG_TIMEOUT)?;
+        global.output().print(&response.json, || {
+            if response.value.rows.is_empty() {
+                return "no rows\n".into();
+            }
+            let mut table =
+                Table::new(&[("BUCKET", Align::Left), ("KEY", Align::Left), ("VALUE", Align::Left)]);
+            for row in &response.value.rows {
+                table.row([row.bucket.clone().unwrap_or_default(), row.key.clone(), truncate(&row.value)]);
+            }
+            let next = response
+                .value
+                .next
+                .iter()
+                .map(|next| format!("there may be more results; continue with --after '{next}'\n"));
+            table.to_string() + &next.collect::<String>()
+        })
+    }
+}
+
+impl State {
+    fn edit(self, global: &Global) -> anyhow::Result<()> {
+        let row = |key, value| RowChange { bucket: self.bucket.clone(), key, value };
+        let set = self.set.iter().map(|(key, value)| row(key.clone(), Some(value.clone())));
+        let deleted = self.delete.iter().map(|key| row(key.clone(), None));
+        let request = RowPatch { key: self.key.clone(), changes: set.chain(deleted).collect() };
+        let done = global.client()?.request(&EDIT_ROWS, &self.workload, &(), &request, LONG_TIMEOUT)?;
+        global.output().print(&done.json, || format!("changed {} row(s)\n", done.value.changes))
+    }
+}
+
+fn truncate(value: &str) -> String {
+    match value.char_indices().nth(VALUE_CHARS_MAX) {
+        Some((at, _)) => format!("{}...", &value[..at]),
+        None => value.to_owned(),
+    }
+}

@@ -1,0 +1,285 @@
+//! `shardloom timers`, `pause` and `resume`: manage a workload's timers.
+
+use anyhow::ensure;
+use clap::{ArgGroup, Args};
+use serde_json::json;
+use shardloom_api::timers::{
+    Act, CHANGE, CHANGE_MANY, LIST, ManyTimers, PAUSE, RESUME, Timer, TimerChange, TimerListQuery,
+};
+use shardloom_api::{Code, calendar, workloads};
+
+use super::dead_letters::{self, Page, warn_if_paused};
+use crate::client::{Client, ClientError, LONG_TIMEOUT};
+use crate::global::Global;
+use crate::prompt::{self, PromptMode};
+use crate::table::{Align, Table};
+use crate::{output, progress, terms};
+
+/// List, run or drop a workload's timers.
+///
+/// A timer is dead-lettered after ten failed attempts, or as soon as the handler rejects the call. A one-shot
+/// timer then does not fire until you retry it with `--run` or `--retry-all`. A repeating timer continues at
+/// its next due time.
+///
+/// Changes made with this command never run concurrently with a call to the key. They are recorded in the
+/// audit log.
+///
+/// The WAITS FOR column shows why a timer has not run:
+///
+/// - `operator`: An operator must use `--run`, `--drop` or `shardloom resume`.
+///
+/// - `due time`: The timer is not due yet, or is backing off after a failure.
+///
+/// - `disk space`: The owner's disk is full.
+///
+/// - `cluster time`: The node has not yet synchronized its time with the cluster.
+///
+/// - `execution`: The timer is running, or its key or node is busy.
+#[derive(Args)]
+#[command(
+    group = ArgGroup::new("change").args(["run", "drop"]),
+    group = ArgGroup::new("all").args(["run_all", "drop_all"]).conflicts_with_all(["change", "after", "limit"]),
+    after_help = "Examples:
+  shardloom timers rooms
+  shardloom timers rooms room-7
+  shardloom timers rooms --dead-letters
+  shardloom timers rooms room-7 --run release
+  shardloom timers rooms room-7 --drop release
+  shardloom timers rooms --retry-all"
+)]
+pub struct Timers {
+    /// Workload name.
+    workload: String,
+    /// Select only timers for this key.
+    key: Option<String>,
+    /// List only dead-lettered timers. A repeating timer stays in this list until a later run succeeds.
+    #[arg(long = "dead-letters", alias = "given-up", conflicts_with = "change")]
+    given_up: bool,
+    /// Maximum number of timers to list, up to 1,000.
+    #[arg(long, value_name = "TIMERS", default_value_t = 100)]
+    limit: usize,
+    /// List the next page, starting after this key and timer name.
+    #[arg(long, num_args = 2, value_names = ["KEY", "NAME"], conflicts_with = "change")]
+    after: Vec<String>,
+    /// Run the timer with this name now.
+    #[arg(long, value_name = "NAME", requires = "key")]
+    run: Option<String>,
+    /// Delete the timer with this name.
+    #[arg(long, value_name = "NAME", requires = "key")]
+    drop: Option<String>,
+    /// Retry all dead-lettered timers. If KEY is given, retry only that key's timers.
+    #[arg(long = "retry-all", alias = "run-all")]
+    run_all: bool,
+    /// Delete all dead-lettered one-shot timers. If KEY is given, delete only that key's timers.
+    ///
+    /// To delete a repeating timer, use `--drop`.
+    #[arg(long)]
+    drop_all: bool,
+    /// Skip the confirmation prompt for `--drop-all`.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Pause a workload's timers and message delivery.
+///
+/// The workload still serves calls. Run `shardloom resume` to end the pause.
+#[derive(Args)]
+#[command(after_help = "Example:
+  shardloom pause rooms")]
+pub struct Pause {
+    /// Workload name.
+    workload: String,
+}
+
+/// Resume a workload's timers and message delivery.
+///
+/// Use this after `shardloom pause` or a restore. Overdue timers and messages run immediately. A repeating
+/// timer runs only once to catch up, even if it missed several runs.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  shardloom resume rooms
+  shardloom resume --all")]
+pub struct Resume {
+    /// Workload name.
+    #[arg(required_unless_present = "all")]
+    workload: Option<String>,
+    /// Resume every paused workload.
+    #[arg(long, conflicts_with = "workload")]
+    all: bool,
+}
+
+impl Timers {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        if self.run_all || self.drop_all {
+            return self.change_all(global);
+        }
+        let change = match (&self.run, &self.drop) {
+            (Some(name), _) => Some((name, Act::Run, "triggered")),
+            (_, Some(name)) => Some((name, Act::Drop, "deleted")),
+            (None, None) => None,
+        };
+        if let (Some((name, act, done)), Some(key)) = (change, &self.key) {
+            let change = TimerChange { key: key.clone(), name: name.clone(), act, given_up: false };
+            let client = global.client()?;
+            let changed = client.request(&CHANGE, &self.workload, &(), &change, LONG_TIMEOUT)?;
+            if act == Act::Run {
+                warn_if_paused(&client, &self.workload);
+            }
+            return global.output().print(&changed.json, || format!("{done} timer {name} of {key}\n"));
+        }
+        let mut after = self.after.into_iter();
+        let query = TimerListQuery {
+            key: self.key,
+            given_up: self.given_up,
+            after_key: after.next(),
+            after_name: after.next(),
+            limit: Some(self.limit),
+        };
+        let response = global.client()?.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
+        global.output().print(&response.json, || {
+            let timers = &response.value;
+            let mut text =
+                if timers.timers.is_empty() { "no timers\n".into() } else { table(&timers.timers) };
+            if timers.is_paused {
+                text.push_str(&format!(
+                    "timers are paused; run `shardloom resume {}` to resume them\n",
+                    self.workload
+                ));
+            }
+            if timers.unknown_shards > 0 {
+                let count = timers.unknown_shards;
+                text.push_str(&format!("{count} shard(s) are unavailable, so their timers are not listed\n"));
+            }
+            if let Some(last) = timers.timers.last().filter(|_| timers.more) {
+                text.push_str(&format!(
+                    "there may be more results; continue with --after {:?} {:?}\n",
+                    last.key, last.name
+                ));
+            }
+            text
+        })
+    }
+
+    fn change_all(&self, global: &Global) -> anyhow::Result<()> {
+        let (act, done) = if self.run_all { (Act::Run, "retrying") } else { (Act::Drop, "deleted") };
+        let (client, workload) = (global.client()?, &self.workload);
+        let mut all = self.list_dead_letters(&client)?;
+        all.retain(|timer| self.run_all || timer.due_unix_ms.is_none());
+        if self.drop_all && !all.is_empty() && PromptMode::detect(self.yes) == PromptMode::Interactive {
+            prompt::confirm(&format!(
+                "{} dead-lettered timer(s) of {workload} will be deleted and will never run.",
+                all.len()
+            ))?;
+        }
+        let changes: Vec<TimerChange> = all
+            .into_iter()
+            .map(|Timer { key, name, .. }| TimerChange { key, name, act, given_up: true })
+            .collect();
+        let send = |changes: &[TimerChange]| change_many(&client, workload, changes);
+        let changed = dead_letters::change_all(&client, workload, act, &changes, send)?;
+        global.output().print(&json!({ "changed": changed }), || {
+            format!("{done} {changed} dead-lettered timer(s) of {workload}\n")
+        })
+    }
+
+    fn list_dead_letters(&self, client: &Client) -> anyhow::Result<Vec<Timer>> {
+        dead_letters::list_all(|last: Option<&Timer>| {
+            let (after_key, after_name) = last.map(|last| (last.key.clone(), last.name.clone())).unzip();
+            let query =
+                TimerListQuery { key: self.key.clone(), given_up: true, after_key, after_name, limit: None };
+            let page = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?.value;
+            Ok(Page { items: page.timers, more: page.more, unknown_shards: page.unknown_shards })
+        })
+    }
+}
+
+/// Returns the number of timers that were found. Nodes of older releases need one request for each.
+fn change_many(client: &Client, workload: &str, changes: &[TimerChange]) -> Result<usize, ClientError> {
+    match client.request(&CHANGE_MANY, workload, &(), &ManyTimers { changes: changes.to_vec() }, LONG_TIMEOUT)
+    {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {}
+        reply => return Ok(reply?.value.changed),
+    }
+    let change_one = |change| match client.request(&CHANGE, workload, &(), change, LONG_TIMEOUT) {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::NotFound) => Ok(0),
+        reply => reply.map(|_| 1),
+    };
+    changes.iter().map(change_one).sum()
+}
+
+fn table(timers: &[Timer]) -> String {
+    let mut table = Table::new(&[
+        ("KEY", Align::Left),
+        ("NAME", Align::Left),
+        ("DUE", Align::Left),
+        ("EVERY", Align::Right),
+        ("METHOD", Align::Left),
+        ("ATTEMPTS", Align::Right),
+        ("WAITS FOR", Align::Left),
+        ("LAST ERROR", Align::Left),
+    ]);
+    for timer in timers {
+        table.row([
+            timer.key.clone(),
+            timer.name.clone(),
+            timer.due_unix_ms.map_or_else(|| "dead letter".to_owned(), calendar::format_utc),
+            timer.every_ms.map(|every| format!("{} s", every as f64 / 1000.0)).unwrap_or_default(),
+            timer.method.clone(),
+            timer.due_unix_ms.map(|_| timer.tries.to_string()).unwrap_or_default(),
+            terms::waits_for(&timer.waits_for.to_string()).to_owned(),
+            timer.trouble.clone().unwrap_or_default(),
+        ]);
+    }
+    table.to_string()
+}
+
+impl Pause {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let done = global.client()?.request(&PAUSE, &self.workload, &(), &(), LONG_TIMEOUT)?;
+        global
+            .output()
+            .print(&done.json, || format!("paused timers and message delivery for {0}\n", self.workload))
+    }
+}
+
+impl Resume {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let client = global.client()?;
+        let Some(name) = &self.workload else {
+            let resumed = resume_all(&client)?;
+            return global.output().print(&json!({ "resumed": resumed }), || {
+                format!("resumed timers and message delivery for {} workload(s)\n", resumed.len())
+            });
+        };
+        let done = client.request(&RESUME, name, &(), &(), LONG_TIMEOUT)?;
+        global.output().print(&done.json, || format!("resumed timers and message delivery for {name}\n"))
+    }
+}
+
+/// Returns the names of the resumed workloads. A workload that cannot be resumed does not block the others.
+fn resume_all(client: &Client) -> anyhow::Result<Vec<String>> {
+    let mut paused = client.read(&workloads::LIST)?.value;
+    paused.retain(|workload| workload.paused);
+    let bar = progress::count("workloads resumed", paused.len() as u64);
+    let (total, mut resumed) = (paused.len(), Vec::new());
+    for workload in paused {
+        match client.request(&RESUME, &workload.name, &(), &(), LONG_TIMEOUT) {
+            Ok(_) => resumed.push(workload.name),
+            Err(ClientError::Rejected { problem, .. })
+                if problem.is(Code::Refused) || problem.is(Code::UnknownWorkload) =>
+            {
+                bar.suspend(|| {
+                    output::print_stderr(format!("shardloom: {}: {}", workload.name, problem.detail))
+                });
+            }
+            Err(error) => {
+                let context = format!("resumed {} of {total} workload(s)", resumed.len());
+                return Err(anyhow::Error::from(error).context(context));
+            }
+        }
+        bar.inc(1);
+    }
+    bar.finish_and_clear();
+    ensure!(resumed.len() == total, "resumed only {} of {total} workload(s)", resumed.len());
+    Ok(resumed)
+}

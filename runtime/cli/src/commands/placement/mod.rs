@@ -1,0 +1,7 @@
+//! Commands that explain and change the placement of shards.
+
+pub(super) mod plan;
+pub(super) mod rebalance;
+pub(super) mod shards;
+pub(super) mod weigher;
+pub(super) mod why;

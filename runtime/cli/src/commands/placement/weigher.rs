@@ -1,0 +1,225 @@
+//! `shardloom weigher`: manages the function that computes shard weights.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use crate::client::{Client, LONG_TIMEOUT};
+use crate::commands::deployment::deploy::upload;
+use crate::global::Global;
+use crate::table::{Align, Table};
+use shardloom_api::components::UploadQuery;
+use shardloom_api::weigher::{self, BuiltInWeigher, Run, RunQuery, Weights};
+
+/// Maximum number of shards in a dry run's text output, largest change first. JSON output lists all.
+const LISTED_MAX: usize = 20;
+
+/// Manage the weigher that estimates shard load.
+///
+/// A weigher assigns each shard a weight, which the cluster uses for rebalancing. You can supply your own
+/// weigher component or use a built-in weigher.
+#[derive(Args)]
+#[command(after_help = "Example:
+  shardloom weigher set --built-in by-load")]
+pub struct Weigher {
+    #[command(subcommand)]
+    action: WeigherAction,
+}
+
+#[derive(Subcommand)]
+enum WeigherAction {
+    /// Set the weigher.
+    ///
+    /// The weigher runs immediately, and then every 30 seconds.
+    #[command(after_help = "Examples:
+  shardloom weigher set target/guests/by-busy-time.wasm
+  shardloom weigher set --built-in by-load")]
+    Set {
+        #[command(flatten)]
+        choice: WeigherArgs,
+    },
+    /// Remove the weigher, so that all shards have equal weight.
+    #[command(after_help = "Example:
+  shardloom weigher unset")]
+    Unset,
+    /// Show the current weigher and its latest result.
+    #[command(after_help = "Example:
+  shardloom weigher show --json")]
+    Show,
+    /// Run the weigher now.
+    #[command(after_help = "Examples:
+  shardloom weigher run
+  shardloom weigher run --dry-run
+  shardloom weigher run --dry-run target/guests/by-state-size.wasm
+  shardloom weigher run --dry-run --built-in by-load --json")]
+    Run {
+        /// Show the weights and their effect without applying them. A dry run can use any weigher, not only
+        /// the current one.
+        #[arg(long = "dry-run", alias = "dry")]
+        dry: bool,
+        #[command(flatten)]
+        choice: WeigherArgs,
+    },
+}
+
+/// A weigher component or the name of a built-in weigher.
+#[derive(Args)]
+struct WeigherArgs {
+    /// Weigher component file.
+    file: Option<PathBuf>,
+    /// Use a built-in weigher: `uniform` (equal weights) or `by-load` (calls and busy time).
+    #[arg(long, alias = "builtin", value_name = "NAME", conflicts_with = "file")]
+    built_in: Option<BuiltInWeigher>,
+}
+
+impl WeigherArgs {
+    /// Uploads the component, if any, and returns the choice in the API's form.
+    fn upload(&self, client: &Client) -> anyhow::Result<weigher::Choice> {
+        let component =
+            self.file.as_ref().map(|file| upload(client, file, &UploadQuery::default())).transpose()?;
+        Ok(weigher::Choice { component, built_in: self.built_in })
+    }
+}
+
+impl Weigher {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let client = global.client()?;
+        let output = global.output();
+        match self.action {
+            WeigherAction::Set { choice } => {
+                let choice = choice.upload(&client)?;
+                anyhow::ensure!(
+                    choice != weigher::Choice::default(),
+                    "specify a weigher component file, or --built-in uniform|by-load"
+                );
+                let run = client.request(&weigher::SET, "", &(), &choice, LONG_TIMEOUT)?;
+                output.print(&run.json, || format_weights(&run.value.weights))
+            }
+            WeigherAction::Unset => {
+                let done = client.request(&weigher::UNSET, "", &(), &(), LONG_TIMEOUT)?;
+                output.print(&done.json, || "removed the weigher; all shards have equal weight".into())
+            }
+            WeigherAction::Show => {
+                let weigher = client.read(&weigher::SHOW)?;
+                output.print(&weigher.json, || format_weigher(weigher.value))
+            }
+            WeigherAction::Run { dry, choice } => {
+                let choice = choice.upload(&client)?;
+                anyhow::ensure!(
+                    dry || choice == weigher::Choice::default(),
+                    "only a dry run can use a different weigher; add --dry-run, or use `shardloom weigher \
+                     set`"
+                );
+                let run = client.request(&weigher::RUN, "", &RunQuery { dry }, &choice, LONG_TIMEOUT)?;
+                output.print(&run.json, || {
+                    if dry { format_dry_run(run.value) } else { format_weights(&run.value.weights) }
+                })
+            }
+        }
+    }
+}
+
+fn format_weights(weights: &Weights) -> String {
+    format!("weights from {} to {}, {} total", weights.min, weights.max, weights.sum)
+}
+
+fn format_weigher(weigher: weigher::Weigher) -> String {
+    let mut text = match (weigher.component, weigher.built_in) {
+        (Some(component), _) => format!("component  {component}\n"),
+        (None, Some(name)) => format!("built-in   {name}\n"),
+        (None, None) => return "no weigher is set; all shards have equal weight".into(),
+    };
+    let weights = weigher.weights.as_ref().map_or_else(|| "not yet set".to_owned(), format_weights);
+    text.push_str(&format!("weights    {}\n", weights.trim_start_matches("weights ")));
+    if let Some(run) = weigher.last_run {
+        text.push_str(&format!("updated    {}\n", run.display()));
+    }
+    if let Some(alarm) = weigher.alarm {
+        text.push_str(&format!("alarm      {alarm}; keeping the previous weights\n"));
+    }
+    text
+}
+
+/// Formats the result of a dry run.
+fn format_dry_run(run: Run) -> String {
+    let (mut changes, nodes) = run.found.map(|found| (found.changes, found.nodes)).unwrap_or_default();
+    let mut text = format!("dry run    {}; nothing was changed\n", format_weights(&run.weights));
+    text.push_str(&format!("changes    {} shard(s)\n", changes.len()));
+    if !changes.is_empty() {
+        changes.sort_by_key(|change| std::cmp::Reverse(change.would_be.abs_diff(change.weight)));
+        let mut table = Table::new(&[
+            ("SHARD", Align::Right),
+            ("OWNER", Align::Left),
+            ("WEIGHT", Align::Right),
+            ("PROPOSED", Align::Right),
+            ("CALLS/S", Align::Right),
+            ("BUSY MS/S", Align::Right),
+            ("STATE BYTES", Align::Right),
+            ("QUEUED", Align::Right),
+        ]);
+        let more = changes.len().saturating_sub(LISTED_MAX);
+        for change in changes.into_iter().take(LISTED_MAX) {
+            table.row([
+                change.shard.to_string(),
+                change.owner.unwrap_or_default(),
+                change.weight.to_string(),
+                change.would_be.to_string(),
+                format!("{:.1}", change.calls_per_second),
+                format!("{:.1}", change.busy_ms_per_second),
+                change.state_bytes.to_string(),
+                change.queue_depth.to_string(),
+            ]);
+        }
+        text.push_str(&format!("\n{table}"));
+        if more > 0 {
+            text.push_str(&format!("and {more} more; use --json to list all\n"));
+        }
+    }
+    let mut table =
+        Table::new(&[("NODE", Align::Left), ("WEIGHT", Align::Right), ("PROPOSED", Align::Right)]);
+    for node in nodes {
+        table.row([node.node, node.weight.to_string(), node.would_be.to_string()]);
+    }
+    text.push_str(&format!("\n{table}"));
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn dry_run_shows_proposed_weights() {
+        let reply = json!({
+            "weights": { "min": 1, "max": 90, "sum": 92 },
+            "changes": [
+                { "shard": 1, "owner": "aa", "weight": 1, "would_be": 2, "busy_ms_per_second": 0.5 },
+                { "shard": 7, "owner": "bb", "weight": 1, "would_be": 90, "calls_per_second": 80.04, "state_bytes": 12 },
+            ],
+            "nodes": [{ "node": "aa", "weight": 1, "would_be": 2 }, { "node": "bb", "weight": 1, "would_be": 90 }],
+        });
+        let text = format_dry_run(serde_json::from_value(reply).unwrap());
+        let lines: Vec<&str> = text.lines().collect();
+        assert_eq!(lines[0], "dry run    weights from 1 to 90, 92 total; nothing was changed");
+        assert!(lines[4].trim_start().starts_with("7  bb") && lines[4].contains("80.0"), "{text}");
+        assert!(lines.last().unwrap().starts_with("bb"), "{text}");
+    }
+
+    #[test]
+    fn show_includes_weigher_and_alarm() {
+        let reply = json!({ "built_in": "by-load", "weights": { "min": 1, "max": 2, "sum": 3 }, "last_run": { "index": 9, "at": "2024-02-29T00:00:00.000Z" },
+            "alarm": "the weigher trapped" });
+        let text = format_weigher(serde_json::from_value(reply).unwrap());
+        assert_eq!(
+            text,
+            "built-in   by-load\nweights    from 1 to 2, 3 total\nupdated    \
+             2024-02-29T00:00:00.000Z\nalarm      the weigher trapped; keeping the previous weights\n"
+        );
+        assert_eq!(
+            format_weigher(weigher::Weigher::default()),
+            "no weigher is set; all shards have equal weight"
+        );
+    }
+}

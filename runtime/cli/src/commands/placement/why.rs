@@ -1,0 +1,136 @@
+//! `shardloom why`: explains a shard's placement.
+
+use clap::Args;
+use shardloom_api::why::{Reason, WHY, Why as Reasons};
+
+use crate::global::Global;
+use crate::table::{Align, Table};
+use crate::terms;
+
+/// Explain the placement of a shard.
+///
+/// Shows the shard's owner, its replicas and their zones, its weight, any change in progress, and recent
+/// changes with their reasons. If the shard is not being served, the output explains why.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  shardloom why 17
+  shardloom why 17 --json")]
+pub struct Why {
+    /// Shard number, as listed by `shardloom shards`.
+    shard: u32,
+}
+
+impl Why {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let why = global.client()?.read_resource(&WHY, &self.shard.to_string())?;
+        global.output().print(&why.json, || format_placement(&why.value))
+    }
+}
+
+fn format_placement(why: &Reasons) -> String {
+    let mut text = format!(
+        "shard      {}, {}\nowner      {} since epoch {}\nweight     {}\nreplicas   {} of {} configured{}\n",
+        why.shard,
+        why.state,
+        node_or_none(&why.owner),
+        why.epoch,
+        why.weight,
+        why.replicas.len(),
+        why.replicas_wanted,
+        format_unreachable(why),
+    );
+    if let Some(reason) = &why.not_served {
+        text.push_str(&format!("not served {reason}\n"));
+    }
+    if let Some(pending) = &why.pending {
+        text.push_str(&format!(
+            "pending    epoch {}: owner {}, replicas {}; {}\n",
+            pending.epoch,
+            node_or_none(&pending.owner),
+            pending.replicas.join(","),
+            format_reasons(&pending.reasons),
+        ));
+    }
+    let mut replicas = Table::new(&[
+        ("REPLICA", Align::Left),
+        ("ROLE", Align::Left),
+        ("STATE", Align::Left),
+        ("ZONE", Align::Left),
+        ("CAPACITY", Align::Right),
+        ("WEIGHT OWNED", Align::Right),
+    ]);
+    for replica in &why.replicas {
+        replicas.row([
+            replica.node.clone(),
+            if replica.owner { "owner" } else { "replica" }.to_owned(),
+            replica.state.map_or("not a member", terms::node_state).to_owned(),
+            replica.zone.clone().unwrap_or_default(),
+            replica.capacity.map(|capacity| capacity.to_string()).unwrap_or_default(),
+            replica.weight_owned.to_string(),
+        ]);
+    }
+    let mut history = Table::new(&[
+        ("TIME", Align::Left),
+        ("EPOCH", Align::Right),
+        ("FROM", Align::Left),
+        ("TO", Align::Left),
+        ("ADDED", Align::Left),
+        ("REMOVED", Align::Left),
+        ("REASON", Align::Left),
+    ]);
+    for change in &why.history {
+        history.row([
+            change.entry.display(),
+            change.epoch.to_string(),
+            node_or_none(&change.from).to_owned(),
+            node_or_none(&change.to).to_owned(),
+            change.gained.join(","),
+            change.lost.join(","),
+            format_reasons(&change.reasons),
+        ]);
+    }
+    format!("{text}\n{replicas}\n{history}")
+}
+
+/// Formats the number of unreachable replicas, if there are any.
+fn format_unreachable(why: &Reasons) -> String {
+    let count = why.replicas.iter().filter(|replica| !why.live_nodes.contains(&replica.node)).count();
+    if count == 0 { String::new() } else { format!(", {count} of them unreachable") }
+}
+
+fn node_or_none(node: &Option<String>) -> &str {
+    node.as_deref().unwrap_or("none")
+}
+
+fn format_reasons(reasons: &[Reason]) -> String {
+    reasons.iter().map(|reason| reason.text.as_str()).collect::<Vec<_>>().join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn shows_placement_and_history() {
+        let why = json!({
+            "shard": 3, "state": "resharding", "owner": "a1", "epoch": 7, "weight": 2, "replicas_wanted": 3, "live_nodes": ["b2"],
+            "not_served": "it is being handed over",
+            "pending": { "epoch": 9, "owner": "b2", "replicas": ["b2"], "reasons": [{ "text": "node a1 is drained" }] },
+            "replicas": [{ "node": "a1", "owner": true, "state": "draining", "zone": "z", "capacity": 100, "weight_owned": 5 }],
+            "history": [{ "index": 8, "at": "2024-02-29T00:00:00.000Z", "epoch": 7, "from": null, "to": "a1", "gained": ["a1"], "lost": [], "reasons": [{ "text": "it had no owner before" }] }],
+        });
+        let text = format_placement(&serde_json::from_value(why).unwrap());
+        for line in [
+            "owner      a1 since epoch 7",
+            "replicas   1 of 3 configured, 1 of them unreachable",
+            "not served it is being handed over",
+            "pending    epoch 9: owner b2, replicas b2; node a1 is drained",
+            "a1       owner  draining  z          100             5",
+            "2024-02-29T00:00:00.000Z      7  none  a1  a1     -        it had no owner before",
+        ] {
+            assert!(text.contains(line), "no {line:?} in\n{text}");
+        }
+    }
+}

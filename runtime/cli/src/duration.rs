@@ -1,0 +1,116 @@
+//! Parses and formats durations such as `500ms`, `60s`, `12h` or `90d`.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// Parses a whole, positive number followed by a unit. A number without a unit is in seconds.
+fn parse(text: &str) -> Option<Duration> {
+    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let (count, unit) = text.split_at(digits);
+    let count = count.parse::<u64>().ok().filter(|count| *count > 0)?;
+    let unit_seconds = match unit.trim() {
+        "ms" => return Some(Duration::from_millis(count)),
+        "" | "s" => 1,
+        "m" | "min" => 60,
+        "h" => 3_600,
+        "d" => 86_400,
+        "w" => 7 * 86_400,
+        _ => return None,
+    };
+    count.checked_mul(unit_seconds).map(Duration::from_secs)
+}
+
+/// A timeout given on the command line or in `shardloom.toml`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub(crate) struct Timeout {
+    /// Milliseconds, always greater than zero.
+    pub(crate) ms: u32,
+}
+
+impl FromStr for Timeout {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        // The unit is required, because other timeout flags take plain milliseconds.
+        let ms = parse(text)
+            .filter(|_| text.contains(char::is_alphabetic))
+            .and_then(|duration| u32::try_from(duration.as_millis()).ok())
+            .ok_or_else(|| format!("invalid duration {text:?}: expected a value such as 500ms, 60s or 1m"))?;
+        Ok(Self { ms })
+    }
+}
+
+impl fmt::Display for Timeout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.ms % 1_000 {
+            0 => write!(f, "{}s", self.ms / 1_000),
+            _ => write!(f, "{}ms", self.ms),
+        }
+    }
+}
+
+impl From<Timeout> for String {
+    fn from(timeout: Timeout) -> Self {
+        timeout.to_string()
+    }
+}
+
+impl TryFrom<String> for Timeout {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+/// A token's lifetime, in whole seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Lifetime {
+    /// Always greater than zero.
+    pub(crate) seconds: u64,
+}
+
+impl FromStr for Lifetime {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let duration = parse(text).filter(|duration| duration.subsec_nanos() == 0).ok_or_else(|| {
+            format!("invalid duration {text:?}; use a value such as 90d, 12h or 900 (seconds)")
+        })?;
+        Ok(Self { seconds: duration.as_secs() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeout_requires_unit() {
+        for (text, ms) in
+            [("500ms", 500), ("60s", 60_000), ("1m", 60_000), ("2 min", 120_000), ("1h", 3_600_000)]
+        {
+            assert_eq!(text.parse::<Timeout>().unwrap().ms, ms, "{text}");
+        }
+        assert_eq!([1_500, 60_000].map(|ms| Timeout { ms }.to_string()), ["1500ms", "60s"]);
+        for text in ["", "60", "0s", "-1s", "1y", "99999999m", "s"] {
+            assert!(text.parse::<Timeout>().is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn lifetime_defaults_to_seconds() {
+        for (text, seconds) in
+            [("900", 900), ("60s", 60), ("5min", 300), ("12h", 43_200), ("90d", 7_776_000), ("1w", 604_800)]
+        {
+            assert_eq!(text.parse::<Lifetime>().unwrap().seconds, seconds, "{text}");
+        }
+        for text in ["", "0", "0d", "-1", "1y", "d", "1.5h", "500ms", "99999999999999999d"] {
+            assert!(text.parse::<Lifetime>().is_err(), "{text:?}");
+        }
+    }
+}

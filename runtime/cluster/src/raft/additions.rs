@@ -1,0 +1,92 @@
+//! Snapshot encoding of the control state that format levels above 1 added.
+//!
+//! Levels 2 to 8 append fields by position, and are frozen. Later additions are sections with a name, a length
+//! and bytes. A missing section takes its default value, so a new part of the state needs only one line each
+//! in [`encode_sections`] and [`decode_sections`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+use shardloom_control::ControlState;
+use shardloom_control::features;
+use shardloom_control::level::FormatLevel;
+
+use crate::formats::encoded_bytes;
+
+/// The first level with named sections.
+const SECTIONS_LEVEL: FormatLevel = FormatLevel(9);
+
+/// The bytes of each section, by name.
+type Sections = BTreeMap<String, Vec<u8>>;
+
+/// Generates the encoder, the decoder and the size function from one list of fields.
+macro_rules! positional_fields {
+    ($($level:literal: $($field:ident),+;)+) => {
+        /// Appends the additions of all levels up to the state's level.
+        pub(super) fn encode(control: &ControlState, mut body: Vec<u8>) -> Result<Vec<u8>, postcard::Error> {
+            $(if control.level() >= FormatLevel($level) {
+                $(body = postcard::to_extend(&control.$field, body)?;)+
+            })+
+            if control.level() >= SECTIONS_LEVEL {
+                body = postcard::to_extend(&encode_sections(control)?, body)?;
+            }
+            Ok(body)
+        }
+
+        /// Decodes the additions of all levels up to the snapshot's level.
+        pub(super) fn decode_into(
+            control: &mut ControlState,
+            level: FormatLevel,
+            mut rest: &[u8],
+        ) -> Result<(), postcard::Error> {
+            $(if level >= FormatLevel($level) {
+                $((control.$field, rest) = postcard::take_from_bytes(rest)?;)+
+            })+
+            if level >= SECTIONS_LEVEL {
+                decode_sections(control, &postcard::from_bytes(rest)?)?;
+            }
+            Ok(())
+        }
+
+        /// Returns the encoded size of the additions, including those above the state's level.
+        pub(super) fn size_bytes(control: &ControlState) -> u64 {
+            let sections = encode_sections(control).unwrap_or_default();
+            encoded_bytes(&sections) $($(+ encoded_bytes(&control.$field))+)+
+        }
+    };
+}
+
+positional_fields! {
+    2: level, certificates, exclusions;
+    3: erasures, keys_left_by;
+    4: restores, leases, joined;
+    5: unreachable, movable, objects_left;
+    6: paused;
+    7: messages_retained_until;
+    8: decided, secrets;
+}
+
+fn encode_sections(control: &ControlState) -> Result<Sections, postcard::Error> {
+    let mut sections = Sections::from([
+        ("backups".to_owned(), postcard::to_stdvec(&control.backups)?),
+        ("partial-restores".to_owned(), postcard::to_stdvec(&control.restores.partial)?),
+        ("token-limits".to_owned(), postcard::to_stdvec(&control.access.limits())?),
+    ]);
+    if control.level() >= features::OPERATIONS {
+        sections.insert("admin-operations".to_owned(), postcard::to_stdvec(&control.admin_operations)?);
+    }
+    Ok(sections)
+}
+
+fn decode_sections(control: &mut ControlState, sections: &Sections) -> Result<(), postcard::Error> {
+    control.admin_operations = section(sections, "admin-operations")?;
+    control.backups = section(sections, "backups")?;
+    Arc::make_mut(&mut control.restores).partial = section(sections, "partial-restores")?;
+    control.access.set_limits(section(sections, "token-limits")?);
+    Ok(())
+}
+
+fn section<T: DeserializeOwned + Default>(sections: &Sections, name: &str) -> Result<T, postcard::Error> {
+    sections.get(name).map_or_else(|| Ok(T::default()), |bytes| postcard::from_bytes(bytes))
+}

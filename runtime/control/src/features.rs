@@ -1,0 +1,77 @@
+//! The format level that introduced each feature. A node uses a feature only once the cluster's active level
+//! is at least this high, because older builds may still be members until then.
+
+use crate::level::FormatLevel;
+
+/// The control log records state deletions.
+pub const DELETION: FormatLevel = FormatLevel(3);
+
+/// Operators' membership changes are checked when their entry is applied.
+pub const MEMBER_CHECKS: FormatLevel = FormatLevel(4);
+/// The control log supports restores.
+pub const RESTORE: FormatLevel = FormatLevel(4);
+
+/// Writes and changes of key placement detect each other.
+pub const MOVE_KEYS: FormatLevel = FormatLevel(5);
+/// The control log records which members are reachable.
+pub const REACHABILITY: FormatLevel = FormatLevel(5);
+
+/// Workloads can set timers.
+pub const TIMERS: FormatLevel = FormatLevel(6);
+
+/// Workloads can send messages.
+pub const MESSAGES: FormatLevel = FormatLevel(7);
+
+/// The later of two operator decisions about a node wins.
+pub const DECISIONS: FormatLevel = FormatLevel(8);
+/// Workloads can have secrets.
+pub const SECRETS: FormatLevel = FormatLevel(8);
+/// All nodes forward streamed calls.
+pub const STREAM_FORWARDING: FormatLevel = FormatLevel(8);
+
+/// A lease is valid only once its node has applied the latest access change. Older builds would wait forever
+/// for a proposal at the index of such an entry.
+pub const ACCESS_IN_LEASES: FormatLevel = FormatLevel(9);
+/// The control log distinguishes concurrent backups.
+pub const BACKUP_IDS: FormatLevel = FormatLevel(9);
+/// Timers can have a first due time and a time zone.
+pub const CALENDAR: FormatLevel = FormatLevel(9);
+/// Owners can change a timer on the condition that it is dead-lettered.
+pub const DEAD_LETTER_CONDITION: FormatLevel = FormatLevel(9);
+/// Nodes report their state usage to each other.
+pub const FULLEST_SHARDS: FormatLevel = FormatLevel(9);
+/// All nodes use the bulk class for calls whose replies may be large.
+pub const LARGE_REPLIES: FormatLevel = FormatLevel(9);
+/// The shard's owner receives the client's credentials and authorizes the call. Below this level, the
+/// receiving node authorizes the call and the owner trusts that decision.
+pub const OWNER_AUTH: FormatLevel = FormatLevel(9);
+/// Individual workloads can be restored alongside existing ones.
+pub const PARTIAL: FormatLevel = FormatLevel(9);
+/// Nodes relay calls for each other.
+pub const RELAYS: FormatLevel = FormatLevel(9);
+/// A pause applies to a workload's state, whether or not the workload is deployed.
+pub const STATES_PAUSE: FormatLevel = FormatLevel(9);
+/// A drained member stays empty, regardless of earlier plans.
+pub const STAYS_DRAINED: FormatLevel = FormatLevel(9);
+/// Nodes report stuck messages to each other.
+pub const STUCK_REPORTS: FormatLevel = FormatLevel(9);
+/// All nodes enforce a token's workload restrictions and expiry.
+pub const TOKEN_LIMITS: FormatLevel = FormatLevel(9);
+/// All nodes support trailers in streamed calls.
+pub const TRAILERS: FormatLevel = FormatLevel(9);
+
+/// A node can fetch a snapshot from a peer. Older builds treat an unknown Raft request as a sign that they
+/// are outdated, and stop.
+pub const FETCH: FormatLevel = FormatLevel(10);
+/// Snapshots can exceed 64 MiB. Older builds stop on such a snapshot.
+pub const LARGE_SNAPSHOTS: FormatLevel = FormatLevel(10);
+/// Forwarded calls carry a start limit.
+pub const LIMITS: FormatLevel = FormatLevel(10);
+/// Nodes notify each other of erased keys, with `PeerRequest::ForgetObjects`.
+pub const NOTICES: FormatLevel = FormatLevel(10);
+/// The control state has the table of admin operations.
+pub const OPERATIONS: FormatLevel = FormatLevel(10);
+/// A node requests current call counts before it rejects a call because of other nodes' reports.
+pub const RECHECK: FormatLevel = FormatLevel(10);
+/// The control log rejects a hostname that another workload uses.
+pub const UNIQUE_HOSTS: FormatLevel = FormatLevel(10);

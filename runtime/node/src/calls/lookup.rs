@@ -1,0 +1,69 @@
+//! Looks up a call's workload, and the shard of its key.
+
+use std::sync::Arc;
+
+use shardloom_control::admin_operations::OperationError;
+use shardloom_sharding::ids::ShardId;
+use shardloom_sharding::key;
+
+use crate::guests::GuestRuntime;
+use crate::problem::{Code, Problem};
+use crate::view::{View, Workload};
+
+/// Returns the workload with this name. Fails if it is not deployed or is being restored.
+pub fn lookup_workload(view: &View, name: &str) -> Result<Arc<Workload>, Problem> {
+    let workload = view.workloads.get(name).ok_or_else(|| not_deployed(view, name))?;
+    check_not_restoring(view, name)?;
+    Ok(Arc::clone(workload))
+}
+
+/// Checks that a workload is not being restored. Calls and listings must not see a partial restore.
+pub fn check_not_restoring(view: &View, name: &str) -> Result<(), Problem> {
+    if view.restores.holds(name) {
+        let message = format!("{name} is being restored from a backup: retry when that has finished");
+        return Err(Problem::new(Code::ShardUnavailable, message));
+    }
+    Ok(())
+}
+
+/// Returns the error for a workload that this node does not know.
+pub fn not_deployed(view: &View, name: &str) -> Problem {
+    if let Err(OperationError::Locked { id, .. }) = view.operations.check_unlocked(name) {
+        let message = format!(
+            "{name} is being restored or converted to objects (operation {id}): retry when that has finished"
+        );
+        Problem::new(Code::ShardUnavailable, message)
+    } else if view.lease_live {
+        Problem::unknown_workload(view, name)
+    } else {
+        Problem::new(Code::NoLeader, format!("cannot look up workload {name:?}: this node has no lease"))
+    }
+}
+
+/// The reason that a key could not be mapped to a shard, as a human-readable message.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ShardLookupError {
+    /// The shard function could not be loaded on this node.
+    #[error("{0}")]
+    NotLoaded(String),
+    /// The shard function did not return a shard.
+    #[error("{0}")]
+    FunctionFailed(String),
+}
+
+/// Returns the shard of a key, using the workload's shard function if it has one.
+pub async fn shard_of(
+    guests: &GuestRuntime,
+    view: &View,
+    workload: &Workload,
+    key: &str,
+) -> Result<ShardId, ShardLookupError> {
+    let Some(component) = &workload.spec.shard_function else {
+        return Ok(key::shard_of_str(key, view.shard_count()));
+    };
+    // Boxed to keep the future of every call small. Only the first call loads the function.
+    let function = Box::pin(guests.shard_function(component)).await;
+    let function = function.map_err(|error| ShardLookupError::NotLoaded(error.to_string()))?;
+    let shard = function.shard_of(key, view.shard_count());
+    shard.map(ShardId).map_err(|error| ShardLookupError::FunctionFailed(error.to_string()))
+}

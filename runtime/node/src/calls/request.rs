@@ -1,0 +1,291 @@
+//! The [`CallRequest`], which describes a call from ingress to the shard task's queue, and its parts: the
+//! kind of call, the request ID and the streamed bodies.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use parking_lot::Mutex;
+use shardloom_api::location::CallCause;
+use shardloom_control::{FormatLevel, features};
+use shardloom_host::BodyStreams;
+use shardloom_objects::timers::{MESSAGES, is_internal};
+use shardloom_protocol::call::{Call, GuestReply, GuestRequest};
+use shardloom_protocol::credentials::{ClientCall, Credentials};
+use shardloom_protocol::live::{ClosedSockets, LiveRequest, QuerySource, SocketContext};
+use shardloom_protocol::messages::{Delivery, DeliveryCall, MessageCall, MessageCommand};
+use shardloom_protocol::objects::{ObjectEdit, RowChanges};
+use shardloom_protocol::peer::PeerRequest;
+use shardloom_protocol::timers::{TimerAction, TimerCall, TimerCommand};
+use shardloom_sharding::ids::NodeId;
+use shardloom_sharding::requests::{OpenRequests, RequestId};
+use tokio::time::Instant;
+
+use super::in_flight::InFlightPermit;
+use crate::access::{Identity, Trigger};
+use crate::cluster::state::ShardWriteError;
+
+/// A call as this node received it. Clones share the request and its bodies.
+#[derive(Debug, Clone)]
+pub struct CallRequest {
+    /// The request ID, by which the shard's log knows whether the call was executed. It is fixed from the
+    /// first attempt that may have run.
+    pub id: u128,
+    pub request: Arc<GuestRequest>,
+    pub kind: CallKind,
+    /// The originator of the call.
+    pub identity: Identity,
+    /// Set if the call's bodies are streamed.
+    pub bodies: Option<Arc<StreamedBodies>>,
+    /// The call's share of the node's in-flight limits, released with the last reference.
+    pub in_flight: Option<Arc<InFlightPermit>>,
+    /// When the caller stops waiting.
+    pub deadline: Instant,
+}
+
+impl CallRequest {
+    /// Creates a call that `node` itself originates. It does not count against the in-flight limits.
+    pub fn internal(
+        id: u128,
+        request: GuestRequest,
+        kind: CallKind,
+        node: NodeId,
+        deadline: Instant,
+    ) -> CallRequest {
+        let (request, identity) = (Arc::new(request), Identity::Node(node));
+        CallRequest { id, request, kind, identity, bodies: None, in_flight: None, deadline }
+    }
+
+    /// Returns the kind of attempt that follows one that may have run. A query can safely run again.
+    pub fn next_attempt(&self) -> Attempt {
+        if matches!(self.kind, CallKind::Query(_)) { Attempt::First } else { Attempt::Repeated }
+    }
+
+    /// Reserves memory for the guest's reply. Fails if the node has no capacity for it.
+    pub fn reserve_reply(&self, reply: &GuestReply) -> Result<(), ShardWriteError> {
+        let full = "this node cannot buffer the reply: too many replies are unread";
+        let has_capacity = self.in_flight.as_ref().is_none_or(|permit| permit.try_reserve_reply(&reply.body));
+        if has_capacity { Ok(()) } else { Err(ShardWriteError::Busy(full.into())) }
+    }
+}
+
+/// Whether an earlier attempt may have executed the call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Attempt {
+    /// No earlier attempt can have run.
+    First,
+    /// An earlier attempt may have run, so the log is checked first.
+    Repeated,
+}
+
+/// The operation that a call performs.
+#[derive(Clone, Debug, Default)]
+pub enum CallKind {
+    /// Passes the request to the guest.
+    #[default]
+    Call,
+    /// Changes rows of the object, at an operator's request.
+    EditRows(Arc<RowChanges>),
+    /// Replaces all rows of the object, at an operator's request.
+    Replace(Arc<RowChanges>),
+    /// Erases the object, at an operator's request.
+    Erase,
+    /// Fires or changes one of the key's timers.
+    Timer(Arc<TimerCommand>),
+    /// Retries or deletes one of the key's messages.
+    Message(Arc<MessageCommand>),
+    /// Stores messages that arrive for keys of the shard.
+    Deliver(Arc<Delivery>),
+    /// Stores the request as a message for its key, to be passed to the guest later.
+    Send,
+    /// Passes the request to the guest read-only, without waiting for other calls.
+    Query(Arc<QuerySource>),
+    /// Passes a WebSocket message to the guest.
+    Socket(Arc<SocketContext>),
+    /// Handles closed WebSockets of the key.
+    SocketsClosed(Arc<ClosedSockets>),
+}
+
+impl CallKind {
+    /// Returns the trigger under which the call is authorized.
+    pub fn trigger(&self, request: &GuestRequest) -> Trigger {
+        match self {
+            CallKind::Call if request.is_preflight() => Trigger::Preflight,
+            CallKind::Query(query) if **query == QuerySource::Admin => Trigger::Manual,
+            CallKind::Query(_) if self.is_internal_query() => Trigger::Delivered,
+            CallKind::Call | CallKind::Send | CallKind::Query(_) | CallKind::Socket(_) => Trigger::Client,
+            CallKind::Timer(command) if command.act == TimerAction::Fire => Trigger::Stored,
+            CallKind::SocketsClosed(_) => Trigger::Stored,
+            CallKind::Timer(_)
+            | CallKind::Message(_)
+            | CallKind::EditRows(_)
+            | CallKind::Replace(_)
+            | CallKind::Erase => Trigger::Manual,
+            CallKind::Deliver(_) => Trigger::Delivered,
+        }
+    }
+
+    /// Returns the cause to show to operators, or `None` for calls that only enqueue messages and for
+    /// internal timers.
+    pub fn cause(&self) -> Option<CallCause> {
+        match self {
+            CallKind::Call | CallKind::Query(_) | CallKind::Socket(_) => Some(CallCause::Client),
+            CallKind::EditRows(_) | CallKind::Replace(_) | CallKind::Erase => Some(CallCause::Change),
+            CallKind::Timer(command) if command.name == MESSAGES => Some(CallCause::Message),
+            CallKind::Timer(command) => (!is_internal(&command.name)).then_some(CallCause::Timer),
+            CallKind::Message(_) => Some(CallCause::Message),
+            CallKind::Deliver(_) | CallKind::Send | CallKind::SocketsClosed(_) => None,
+        }
+    }
+
+    /// Returns whether the call only enqueues messages. Such a call needs no guest and waits for no other
+    /// call of the key.
+    pub fn is_enqueue(&self) -> bool {
+        matches!(self, CallKind::Deliver(_) | CallKind::Send)
+    }
+
+    /// Returns whether this is a query that a node makes on behalf of a handler or an admin.
+    pub fn is_internal_query(&self) -> bool {
+        matches!(self, CallKind::Query(query) if matches!(**query, QuerySource::Object(_) | QuerySource::Admin))
+    }
+
+    /// Returns whether a client initiated the call, so that it counts towards the key's limits.
+    pub fn is_rate_limited(&self) -> bool {
+        match self {
+            CallKind::Call | CallKind::Send | CallKind::Socket(_) => true,
+            CallKind::Query(query) => {
+                matches!(**query, QuerySource::Client | QuerySource::Follower { is_again: false, .. })
+            }
+            _ => false,
+        }
+    }
+
+    /// Builds the request to the shard's owner.
+    pub fn to_peer_request(&self, call: Call, identity: &Identity, format_level: FormatLevel) -> PeerRequest {
+        let client_call = |call| match identity {
+            Identity::Client(credentials) => ClientCall { call, shown: credentials.clone() },
+            Identity::PreAuthorized(_) | Identity::Node(_) => {
+                ClientCall { call, shown: Credentials::Nothing }
+            }
+        };
+        let live = |request| PeerRequest::Live(Box::new(request));
+        match self {
+            CallKind::Call | CallKind::Send if format_level >= features::OWNER_AUTH => {
+                let call = Box::new(client_call(call));
+                if matches!(self, CallKind::Send) {
+                    PeerRequest::ClientSend(call)
+                } else {
+                    PeerRequest::ClientCall(call)
+                }
+            }
+            CallKind::Call => PeerRequest::Call(call),
+            CallKind::EditRows(changes) => {
+                PeerRequest::EditObject(Box::new(ObjectEdit { call, changes: changes.to_vec() }))
+            }
+            CallKind::Replace(rows) => {
+                PeerRequest::Replace(Box::new(ObjectEdit { call, changes: rows.to_vec() }))
+            }
+            CallKind::Erase => PeerRequest::Erase(call),
+            CallKind::Timer(command) => {
+                PeerRequest::Timer(Box::new(TimerCall { call, turn: TimerCommand::clone(command) }))
+            }
+            CallKind::Message(command) => {
+                PeerRequest::Message(Box::new(MessageCall { call, turn: **command }))
+            }
+            CallKind::Deliver(delivery) => {
+                PeerRequest::Deliver(Box::new(DeliveryCall { call, delivery: Delivery::clone(delivery) }))
+            }
+            CallKind::Send => PeerRequest::Send(call),
+            CallKind::Query(query) => {
+                live(LiveRequest::Question(client_call(call), QuerySource::clone(query)))
+            }
+            CallKind::Socket(context) => live(LiveRequest::Socket(client_call(call), **context)),
+            CallKind::SocketsClosed(sockets) => {
+                live(LiveRequest::SocketEnds(call, ClosedSockets::clone(sockets)))
+            }
+        }
+    }
+}
+
+/// Allocates request IDs for the calls that this process receives. An ID also tells which of the process's
+/// calls have finished, so that shards can forget them.
+#[derive(Debug)]
+pub struct RequestIds {
+    /// The process's start time in microseconds since the Unix epoch. It only serves to make the IDs later
+    /// than those of the previous process.
+    started_unix_us: u64,
+    started_at: std::time::Instant,
+    open: Mutex<OpenRequests>,
+}
+
+/// Keeps a request ID open until drop. After dropping it, the caller must not send the call again.
+#[derive(Debug)]
+pub struct OpenRequest {
+    ids: Arc<RequestIds>,
+    id: RequestId,
+}
+
+impl RequestIds {
+    /// `process` is a random ID for this process.
+    pub fn new(process: u64) -> Arc<RequestIds> {
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Arc::new(RequestIds {
+            started_unix_us: since_epoch.as_micros() as u64,
+            started_at: std::time::Instant::now(),
+            open: Mutex::new(OpenRequests::new(process)),
+        })
+    }
+
+    /// Allocates the ID for a new call.
+    pub fn begin(self: &Arc<Self>) -> OpenRequest {
+        let now = self.started_unix_us + self.started_at.elapsed().as_micros() as u64;
+        let id = self.open.lock().begin(now);
+        OpenRequest { ids: Arc::clone(self), id }
+    }
+}
+
+impl OpenRequest {
+    /// Returns the call's ID, which is the same for every attempt.
+    pub fn id(&self) -> u128 {
+        self.id.0
+    }
+}
+
+impl Drop for OpenRequest {
+    fn drop(&mut self) {
+        self.ids.open.lock().end(self.id);
+    }
+}
+
+/// The streamed bodies of one call, which can be taken only once.
+pub struct StreamedBodies {
+    streams: Mutex<Option<BodyStreams>>,
+    path_and_query: String,
+}
+
+impl StreamedBodies {
+    /// `path_and_query` is from the original request.
+    pub fn new(streams: BodyStreams, path_and_query: String) -> StreamedBodies {
+        StreamedBodies { streams: Mutex::new(Some(streams)), path_and_query }
+    }
+
+    /// Takes the bodies, to pass them to a guest or forward them.
+    pub fn take(&self) -> Option<BodyStreams> {
+        self.streams.lock().take()
+    }
+
+    /// Returns the path and query of the original request.
+    pub fn path_and_query(&self) -> &str {
+        &self.path_and_query
+    }
+
+    pub fn is_taken(&self) -> bool {
+        self.streams.lock().is_none()
+    }
+}
+
+impl fmt::Debug for StreamedBodies {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StreamedBodies").field("is_taken", &self.is_taken()).finish_non_exhaustive()
+    }
+}

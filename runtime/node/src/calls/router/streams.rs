@@ -1,0 +1,321 @@
+//! Forwards calls with streamed bodies over a [`Tunnel`]: `forward_stream` is the sending side, and
+//! [`handle_stream`] is the owner's. In a cluster of older builds, the caller gets a redirect instead.
+//!
+//! Each direction carries the usual call or reply message, followed by the body in chunks.
+//!
+//! ```text
+//! chunk    | length (u32, little-endian) | data     |  an empty chunk ends a complete body
+//! trailers | length with the top bit set | postcard |  before the end; since format level 9
+//! ```
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+use shardloom_control::{FormatLevel, features};
+use shardloom_host::{BodyError, BodyPart, BodyStreams, IncomingBody, fields};
+use shardloom_protocol::call::{Call, GuestReply, ReplySource};
+use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_threads::run_on_call_threads;
+use shardloom_transport::Tunnel;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{timeout, timeout_at};
+use tokio_util::task::TaskTracker;
+
+use super::forward::{ForwardAttempt, owner_changed};
+use super::{CallRouter, RouteState, RouteStep, ShardOwner};
+use crate::access::Identity;
+use crate::calls::outcome::{CallLocation, CallResponse};
+use crate::calls::request::{CallKind, CallRequest, StreamedBodies};
+use crate::cluster::peers::PeerRequestError;
+use crate::problem::{Code, Problem};
+use crate::view::{View, Workload};
+
+/// Log filters refer to this target, so it does not follow the module path.
+const LOG_TARGET: &str = "shardloom::calls::router::stream_in";
+
+/// The maximum chunk size. It must fit a call message with its headers, and a slightly larger reply message.
+const CHUNK_BYTES_MAX: u32 = 16 << 20;
+
+/// The bit in the length prefix that marks trailers.
+const TRAILERS_FLAG: u32 = 1 << 31;
+
+/// The number of response chunks to buffer for the other node. A guest that gets further ahead blocks.
+const PARTS_MAX: usize = 2;
+
+/// A redirect that preserves the method and body.
+const STATUS_TEMPORARY_REDIRECT: u16 = 307;
+
+/// Forwards a call and returns once the response head arrives. A task in `tasks` continues to forward the
+/// response body.
+pub(super) async fn forward_stream(
+    forward: &ForwardAttempt<'_>,
+    workload: &Workload,
+    routing: &mut RouteState,
+    bodies: &StreamedBodies,
+    tasks: &TaskTracker,
+) -> RouteStep {
+    let ForwardAttempt { cluster, owner, format_level, .. } = *forward;
+    let call = match forward.encode(workload, routing) {
+        Ok(call) => call,
+        Err(problem) => return RouteStep::Done(Err(problem)),
+    };
+    let deadline = routing.call.deadline;
+    let tunnel = match cluster.tunnel(owner.node, deadline).await {
+        Ok(tunnel) => tunnel,
+        // The bodies are untouched, so the call can be retried.
+        Err(error) => return forward.handle_reply(Err(error), routing),
+    };
+    // Any later attempt finds the bodies consumed.
+    let Some(streams) = bodies.take() else { return RouteStep::Retry };
+    let (head, head_receiver) = oneshot::channel();
+    tasks.spawn(run_on_call_threads(copy_bodies(tunnel, call, format_level, streams, head)));
+    let received = tokio::select! {
+        biased;
+        received = timeout_at(deadline, head_receiver) => received,
+        () = owner_changed(cluster, owner) => return RouteStep::RetryInDoubt,
+    };
+    let reply = match received {
+        Ok(Ok(reply)) => Ok(reply),
+        Ok(Err(_)) => Err(PeerRequestError::Unknown("the peer closed the stream".into())),
+        Err(_) => Err(PeerRequestError::Unknown("the deadline passed".into())),
+    };
+    forward.handle_reply(reply, routing)
+}
+
+/// Copies both bodies of a call until the response ends or the caller disconnects.
+async fn copy_bodies(
+    tunnel: Tunnel,
+    call: Bytes,
+    format_level: FormatLevel,
+    streams: BodyStreams,
+    mut head: oneshot::Sender<Bytes>,
+) {
+    let (mut from, mut to) = split(tunnel);
+    let BodyStreams { body, parts, idle_max } = streams;
+    let sending = async {
+        if write_chunk(&mut to, &BodyPart::Data(call)).await.is_ok() {
+            // If the end marker is missing, the owner reports a truncated body to the guest.
+            let _ = match send_request_body(body, format_level, &mut to).await {
+                Ok(()) => to.flush().await,
+                Err(_) => to.shutdown().await,
+            };
+        }
+        // The owner may reply before it has read the whole request, or without reading it.
+        std::future::pending::<()>().await;
+    };
+    let receiving = async {
+        tokio::select! {
+            reply = read_chunk(&mut from) => match reply {
+                Ok(BodyPart::Data(reply)) => drop(head.send(reply)),
+                _ => return,
+            },
+            // The caller is no longer waiting for the reply.
+            () = head.closed() => return,
+        }
+        let receiver_watch = parts.clone();
+        tokio::select! {
+            () = receive_response_body(&mut from, parts, idle_max) => {}
+            () = receiver_watch.closed() => {}
+        }
+    };
+    tokio::select! {
+        () = sending => {}
+        () = receiving => {}
+    }
+}
+
+async fn send_request_body(
+    mut body: IncomingBody,
+    format_level: FormatLevel,
+    to: &mut (impl AsyncWrite + Unpin),
+) -> Result<(), String> {
+    while let Some(frame) = body.frame().await {
+        let part = match frame.map_err(|error| error.to_string())?.into_data() {
+            Ok(data) => BodyPart::Data(data),
+            Err(frame) if format_level >= features::TRAILERS => {
+                BodyPart::Trailers(frame.trailers_ref().map(fields::from_http).unwrap_or_default())
+            }
+            Err(_) => continue,
+        };
+        write_chunk(to, &part).await.map_err(|error| error.to_string())?;
+    }
+    write_chunk(to, &BodyPart::End).await.map_err(|error| error.to_string())
+}
+
+/// Forwards the response body. If the end marker is missing, the caller sees an incomplete response.
+async fn receive_response_body(
+    from: &mut (impl AsyncRead + Unpin),
+    parts: mpsc::Sender<BodyPart>,
+    idle_max: Duration,
+) {
+    while let Ok(Ok(part)) = timeout(idle_max, read_chunk(from)).await {
+        let is_last = part == BodyPart::End;
+        if !matches!(timeout(idle_max, parts.send(part)).await, Ok(Ok(()))) || is_last {
+            return;
+        }
+    }
+}
+
+/// Handles a streamed call from another node. `client` extracts the call and its caller's identity from the
+/// request.
+pub async fn handle_stream(
+    router: &CallRouter,
+    client: impl Fn(PeerRequest) -> Option<(Call, Identity)>,
+    tunnel: Tunnel,
+    idle_max: Duration,
+) {
+    let stopped = tunnel.stopped();
+    let (mut from, mut to) = split(tunnel);
+    let serving = async {
+        let Ok(Ok(BodyPart::Data(bytes))) = timeout(idle_max, read_chunk(&mut from)).await else {
+            return;
+        };
+        let Some((call, identity)) = PeerRequest::decode(&bytes).ok().and_then(client) else {
+            tracing::warn!(target: LOG_TARGET, "peer forwarded an invalid streaming call");
+            return;
+        };
+        let (parts, mut received) = mpsc::channel(PARTS_MAX);
+        let streams = BodyStreams { body: receive_request_body(from, idle_max), parts, idle_max };
+        let bodies = Arc::new(StreamedBodies::new(streams, String::new()));
+        let has_limit = call.limit.is_some();
+        let reply = router.handle_forwarded(call, CallKind::Call, identity, Some(Arc::clone(&bodies))).await;
+        let clock = has_limit.then(|| router.start_guard.now());
+        let Ok(reply) = PeerReply::Call(reply).encode_with_clock(clock) else { return };
+        if write_chunk(&mut to, &BodyPart::Data(reply)).await.is_err() {
+            return;
+        }
+        if !bodies.is_taken() {
+            // There is no body, and no guest to send the end marker.
+            let _ = write_chunk(&mut to, &BodyPart::End).await;
+        }
+        while bodies.is_taken()
+            && let Some(part) = received.recv().await
+        {
+            if matches!(part, BodyPart::Trailers(_)) && router.formats() < features::TRAILERS {
+                continue;
+            }
+            if write_chunk(&mut to, &part).await.is_err() || part == BodyPart::End {
+                break;
+            }
+        }
+        let _ = to.shutdown().await;
+        // Written data may be in transit until the other node closes its end.
+        let _ = timeout(idle_max, std::future::pending::<()>()).await;
+    };
+    tokio::select! {
+        () = serving => {}
+        () = stopped => {}
+    }
+}
+
+fn receive_request_body(from: impl AsyncRead + Send + Unpin + 'static, idle_max: Duration) -> IncomingBody {
+    let parts = stream::try_unfold(Some(from), move |from| async move {
+        let Some(mut from) = from else { return Ok(None) };
+        match timeout(idle_max, read_chunk(&mut from)).await {
+            Ok(Ok(BodyPart::Data(data))) => Ok(Some((Frame::data(data), Some(from)))),
+            Ok(Ok(BodyPart::Trailers(fields))) => {
+                Ok(Some((Frame::trailers(fields::to_http(&fields)), Some(from))))
+            }
+            Ok(Ok(BodyPart::End)) => Ok(None),
+            Ok(Err(error)) => Err(BodyError::Aborted(error.to_string())),
+            Err(_) => Err(BodyError::Idle(idle_max)),
+        }
+    });
+    StreamBody::new(parts).boxed_unsync()
+}
+
+/// Redirects the caller to the shard's owner, which can read the body. Fails with `shard-unavailable` if the
+/// owner's address is unknown.
+pub(super) fn redirect_to_owner(
+    view: &View,
+    owner: ShardOwner,
+    workload: &Workload,
+    call: &CallRequest,
+) -> Result<CallResponse, Problem> {
+    let ShardOwner { shard, node, epoch } = owner;
+    let address = view.members.get(&node).map(|member| &member.http).filter(|address| !address.is_empty());
+    let (Some(address), Some(bodies)) = (address, &call.bodies) else {
+        let message = format!("this node does not know the address of node {node}, which owns shard {shard}");
+        return Err(Problem::new(Code::ShardUnavailable, message).with_epoch(epoch));
+    };
+    let is_tls = call.request.http.as_ref().is_some_and(|target| target.tls);
+    let scheme = if is_tls { "https" } else { "http" };
+    let location = format!("{scheme}://{address}{}", bodies.path_and_query());
+    let reply = GuestReply {
+        status: STATUS_TEMPORARY_REDIRECT,
+        headers: vec![("location".to_owned(), location)],
+        body: Bytes::new(),
+    };
+    let call_location =
+        CallLocation { node, shard, epoch, version: workload.version, given: ReplySource::Now };
+    Ok(CallResponse { location: call_location, result: Ok(reply) })
+}
+
+/// Writes one chunk.
+async fn write_chunk(to: &mut (impl AsyncWrite + Unpin), part: &BodyPart) -> io::Result<()> {
+    match part {
+        // An empty chunk would mark the end of the body.
+        BodyPart::Data(data) if data.is_empty() => Ok(()),
+        BodyPart::Data(data) => write_bytes(to, data, 0).await,
+        BodyPart::Trailers(fields) => {
+            let fields = postcard::to_allocvec(fields).map_err(io::Error::other)?;
+            write_bytes(to, &fields, TRAILERS_FLAG).await
+        }
+        BodyPart::End => write_bytes(to, b"", 0).await,
+    }
+}
+
+async fn write_bytes(to: &mut (impl AsyncWrite + Unpin), part: &[u8], kind: u32) -> io::Result<()> {
+    let bytes = u32::try_from(part.len()).ok().filter(|bytes| *bytes <= CHUNK_BYTES_MAX);
+    let bytes = bytes.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "chunk is too large"))?;
+    to.write_all(&(bytes | kind).to_le_bytes()).await?;
+    to.write_all(part).await
+}
+
+/// Reads the next chunk.
+async fn read_chunk(from: &mut (impl AsyncRead + Unpin)) -> io::Result<BodyPart> {
+    let invalid = |message: String| io::Error::new(io::ErrorKind::InvalidData, message);
+    let prefix = from.read_u32_le().await?;
+    let bytes = prefix & !TRAILERS_FLAG;
+    if bytes > CHUNK_BYTES_MAX {
+        return Err(invalid(format!("chunk of {bytes} bytes is too large")));
+    }
+    if prefix == 0 {
+        return Ok(BodyPart::End);
+    }
+    let mut part = vec![0; bytes as usize];
+    from.read_exact(&mut part).await?;
+    if prefix == bytes {
+        return Ok(BodyPart::Data(part.into()));
+    }
+    postcard::from_bytes(&part).map(BodyPart::Trailers).map_err(|error| invalid(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn chunks_round_trip_and_truncation_fails() {
+        let (mut to, mut from) = tokio::io::duplex(1024);
+        let data = |bytes: &'static [u8]| BodyPart::Data(Bytes::from_static(bytes));
+        let trailers = BodyPart::Trailers(vec![("grpc-status".into(), "0".into())]);
+        let parts = [data(b"some"), data(b"more"), trailers, BodyPart::End];
+        write_chunk(&mut to, &data(b"")).await.unwrap();
+        for part in &parts {
+            write_chunk(&mut to, part).await.unwrap();
+        }
+        for part in parts {
+            assert_eq!(read_chunk(&mut from).await.unwrap(), part);
+        }
+        to.write_all(&7_u32.to_le_bytes()).await.unwrap();
+        drop(to);
+        assert!(read_chunk(&mut from).await.is_err());
+    }
+}

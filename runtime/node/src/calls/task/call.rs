@@ -1,0 +1,114 @@
+//! A call as its shard task sees it: [`QueuedCall`] while it waits, and [`CallContext`] once it has started.
+
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use shardloom_cluster::shards::serving::CallPermit;
+use shardloom_protocol::call::GuestRequest;
+use shardloom_sharding::ids::Epoch;
+use shardloom_sharding::requests::attempts::StartLimit;
+use tokio::sync::oneshot;
+
+use super::TaskContext;
+use super::query_lock::QueryGuard;
+use crate::access::AuthorizedRun;
+use crate::calls::cancel_handle::CancelHandle;
+use crate::calls::outcome::CallOutcome;
+use crate::calls::request::{Attempt, CallRequest};
+use crate::calls::start_guard::StartGuard;
+use crate::calls::state_handles::StateHandle;
+use crate::view::{View, Workload};
+
+/// A call in a task's queue.
+#[derive(Debug)]
+pub struct QueuedCall {
+    /// The permit to run the call.
+    pub permit: CallPermit,
+    /// The version that ran on the shard when the call was queued.
+    pub workload: Arc<Workload>,
+    /// The request ID, which is the same for every attempt.
+    pub id: u128,
+    /// Whether the call only enqueues messages, so that it needs no guest and waits for no other call.
+    pub is_enqueue: bool,
+    /// Set if the call is a query.
+    pub query: Option<QueryGuard>,
+    /// The request, set when the call starts.
+    pub request: OnceLock<Arc<GuestRequest>>,
+    /// Whether the call may have run before.
+    pub attempt: Attempt,
+    /// When the caller stops waiting.
+    pub deadline: Instant,
+    /// Set if another node forwarded the call.
+    pub limit: Option<StartLimit>,
+    /// Holds the call's input until the call starts or is cancelled.
+    pub cancel_handle: Arc<CancelHandle<CallRequest>>,
+    /// The channel for the outcome. The caller may have stopped waiting.
+    pub reply: oneshot::Sender<CallOutcome>,
+    pub queued_at: Instant,
+    /// When the guest finished.
+    pub guest_finished_at: OnceLock<Instant>,
+}
+
+impl QueuedCall {
+    /// Whether the call was queued as read-only, but `version` allows its method to write.
+    pub fn is_misqueued(&self, version: &Workload) -> bool {
+        let was_lifted = |request: &Arc<GuestRequest>| {
+            self.workload.is_read_only(&request.method) && !version.is_read_only(&request.method)
+        };
+        self.query.is_some() && self.request.get().is_some_and(was_lifted)
+    }
+
+    /// Whether the call may start now (rule 44). The timer that cancels a queued call may fire late.
+    pub fn may_start(&self, guard: &StartGuard) -> bool {
+        Instant::now() < self.deadline
+            && self.limit.is_none_or(|limit| guard.allows(self.id, &limit, self.permit.epoch()))
+    }
+
+    /// Returns whether the workload's state was deleted after the call was received.
+    pub(super) fn is_deleted(&self, view: &View) -> bool {
+        view.erasures.last(&self.workload.name) > self.workload.activation
+    }
+}
+
+/// A started call, with everything that its steps need.
+pub(super) struct CallContext<'a> {
+    pub(super) services: &'a TaskContext,
+    pub(super) call: &'a QueuedCall,
+    pub(super) input: &'a CallRequest,
+    /// The version that runs the call. It may be newer than the one for which the call was queued.
+    pub(super) workload: &'a Arc<Workload>,
+    /// The workload's state on the shard, in the call's epoch.
+    pub(super) handle: &'a StateHandle,
+}
+
+impl CallContext<'_> {
+    pub(super) fn key(&self) -> &str {
+        &self.input.request.key
+    }
+
+    pub(super) fn epoch(&self) -> Epoch {
+        self.call.permit.epoch()
+    }
+
+    /// Returns the cluster time in milliseconds since 1970, or 0 until this node knows it.
+    pub(super) fn now_or_zero(&self) -> u64 {
+        self.services.time.now().unwrap_or(0)
+    }
+}
+
+/// A call that has passed the access check. Only such a call runs a guest or executes its [kind].
+///
+/// [kind]: crate::calls::request::CallKind
+pub(super) struct AuthorizedCall<'a> {
+    pub(super) context: &'a CallContext<'a>,
+    pub(super) run: AuthorizedRun,
+}
+
+impl<'a> Deref for AuthorizedCall<'a> {
+    type Target = CallContext<'a>;
+
+    fn deref(&self) -> &CallContext<'a> {
+        self.context
+    }
+}

@@ -1,0 +1,242 @@
+//! The steps of a started call: authorize, deduplicate, admit, clean up, then execute its kind.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use shardloom_control::{AccessTokens, features};
+use shardloom_host::{InvocationKind, StateView, Write};
+use shardloom_objects::object::scope_writes;
+use shardloom_objects::replies::IdempotentCall;
+use shardloom_objects::sockets;
+use shardloom_protocol::call::{CALLER, GuestReply, GuestRequest};
+use shardloom_sharding::ids::Position;
+use shardloom_sharding::protocol::rules::AllRules;
+
+use super::call::{AuthorizedCall, CallContext};
+use super::gate::LogEffect;
+use super::query::read_only_message;
+use super::reply::{CallCompletion, empty_reply, state_deleted_problem};
+use super::timer::FROM_HEADER;
+use super::warm_instance::{GuestRun, to_host_request};
+use super::write::CallChanges;
+use super::{ShardTask, earlier_attempts, erasure, expiry};
+use crate::access::token_secret::contains_token;
+use crate::access::{AuthorizedRun, RunRequest, check_access};
+use crate::admission::check_rate_limits;
+use crate::calls::outcome::{self, CallOutcome};
+use crate::calls::request::{Attempt, CallKind};
+use crate::cluster::state::ShardWriteError;
+use crate::problem::{Code, Problem};
+use crate::view::View;
+
+const AUTHORIZATION: &str = "authorization";
+
+impl ShardTask {
+    /// Executes one call. `cluster` is the view from when the call started.
+    pub(super) async fn execute(&mut self, cx: &CallContext<'_>, cluster: &View) -> CallCompletion {
+        let input = cx.input;
+        let run = RunRequest::new(
+            Arc::clone(cx.workload),
+            input.kind.trigger(&input.request),
+            input.request.target(),
+        );
+        let authorized = check_access(&input.identity, run, &cluster.access);
+        let request = match &authorized {
+            Ok(run) => with_caller_headers(&input.request, run, &cluster.access),
+            Err(_) => Arc::clone(&input.request),
+        };
+        // If authorization failed, the request still names the caller that another node assumed, who may have
+        // stored replies here.
+        let idempotent = IdempotentCall::from_request(&request, cluster.format_level.0)
+            .filter(|_| authorized.is_ok() && cx.call.query.is_none());
+        let idempotent = match input.kind {
+            CallKind::Send => idempotent.map(IdempotentCall::deferred),
+            _ => idempotent,
+        };
+        if let Some(completion) = deduplicate(cx, cluster, idempotent.as_ref()).await {
+            return completion;
+        }
+
+        // An attempt that was already executed got its reply above, even if its caller has since lost access.
+        let cx = &match authorized {
+            Ok(run) => AuthorizedCall { context: cx, run },
+            Err(denied) => return cx.reject(denied.into()),
+        };
+        if input.kind.is_rate_limited()
+            && cluster.format_level >= features::OWNER_AUTH
+            && let Err(problem) = check_rate_limits(&cx.services.limiter, &cx.run, cx.key())
+        {
+            return cx.reject(problem);
+        }
+        // Rare paths are boxed to keep the future of every call small.
+        if let Some(query_guard) = &cx.call.query {
+            return Box::pin(self.run_query(cx, &request, &query_guard.object)).await;
+        }
+
+        if let Ok(parts) = cx.handle.take_orphaned_chunks()
+            && !parts.is_empty()
+        {
+            Box::pin(cx.remove_chunks(&parts)).await;
+        }
+        let (mut expired_until, mut _running) = (None, None);
+        if !cx.call.is_enqueue && cx.handle.may_need_cleanup().unwrap_or(true) {
+            let cleanup = async {
+                erasure::finish(cx).await?;
+                expiry::expire_for_call(cx).await
+            };
+            match Box::pin(cleanup).await {
+                Ok((until, running)) => (expired_until, _running) = (until, Some(running)),
+                Err(error) => return cx.complete(Err(error), Ok(Ok(empty_reply()))),
+            }
+        }
+
+        let view = cx.handle.view_for_key(cx.workload.spec.state_scope, cx.key(), expired_until);
+        // Keep the guest's quota reservation until its writes are logged.
+        let _reserved = Arc::clone(&view);
+        match &input.kind {
+            CallKind::Call | CallKind::Socket(_) | CallKind::Query(_) => {
+                self.run_guest(cx, &request, view, idempotent).await
+            }
+            CallKind::Timer(command) => Box::pin(self.handle_timer(cx, command, view)).await,
+            CallKind::SocketsClosed(closed) => Box::pin(cx.handle_closed_sockets(closed)).await,
+            CallKind::EditRows(changes) => Box::pin(cx.edit_rows(changes)).await,
+            CallKind::Replace(rows) => Box::pin(cx.replace(rows)).await,
+            CallKind::Erase => Box::pin(cx.erase()).await,
+            CallKind::Message(command) => Box::pin(cx.change_message(**command)).await,
+            CallKind::Deliver(delivery) => Box::pin(cx.deliver(delivery)).await,
+            CallKind::Send => Box::pin(cx.send(&request, idempotent)).await,
+        }
+    }
+
+    /// Runs a client's call or WebSocket message in the guest, then writes its changes.
+    async fn run_guest(
+        &mut self,
+        cx: &AuthorizedCall<'_>,
+        request: &GuestRequest,
+        view: Arc<dyn StateView>,
+        idempotent: Option<IdempotentCall>,
+    ) -> CallCompletion {
+        if let CallKind::Socket(socket) = &cx.input.kind {
+            match sockets::is_open(&*cx.handle.view, cx.key(), **socket) {
+                Ok(true) => {}
+                Ok(false) => return cx.fail(Problem::new(Code::Refused, "this WebSocket is already closed")),
+                Err(error) => return cx.read_failure(error),
+            }
+        }
+        cx.handle.recount_if_near_quota(cx.workload).await;
+        let warm = match self.acquire_instance(&cx.run, cx.handle).await {
+            Ok(warm) => warm,
+            Err(problem) => return cx.fail(problem),
+        };
+        if let Some(streams) = cx.input.bodies.as_ref().and_then(|bodies| bodies.take()) {
+            return Box::pin(self.stream(cx, request, warm, streams, view)).await;
+        }
+        let mut guest_request = to_host_request(request);
+        if let CallKind::Socket(socket) = &cx.input.kind {
+            guest_request.headers.push((FROM_HEADER.to_owned(), sockets::sender(socket.socket)));
+        }
+        let is_preflight = guest_request.purpose != InvocationKind::Call;
+        let Some(GuestRun { warm, answer, writes }) = self.invoke(cx, warm, guest_request, view).await else {
+            return CallCompletion::without_writes(CallOutcome::NotRun, Position(0));
+        };
+        let _ = cx.call.guest_finished_at.set(Instant::now());
+        let is_discarded = is_preflight && !writes.is_empty();
+        let written = match &answer {
+            Ok(Ok(reply)) => match prepare_writes(cx, reply, writes) {
+                Ok(writes) if is_discarded || writes.is_empty() => Ok(LogEffect::Unchanged),
+                Ok(writes) => {
+                    cx.write(CallChanges { writes, idempotent, ..CallChanges::default() }, reply).await
+                }
+                Err(error) => Err(error),
+            },
+            _ => Ok(LogEffect::Unchanged),
+        };
+        let written = cx.check_not_deleted(written);
+        self.retain_instance(cx.workload, warm, written.is_ok() && !is_discarded);
+        cx.complete(written, answer)
+    }
+}
+
+/// Completes a call that must not run: an earlier attempt or a call with the same idempotency key has been
+/// executed, or its state was deleted. Returns `None` for any other call.
+async fn deduplicate(
+    cx: &CallContext<'_>,
+    cluster: &View,
+    idempotent: Option<&IdempotentCall>,
+) -> Option<CallCompletion> {
+    let handle = cx.handle;
+    if cx.call.attempt == Attempt::Repeated {
+        match earlier_attempts::find_outcome(
+            &handle.state,
+            cx.call.id,
+            &*handle.view,
+            idempotent,
+            cx.epoch(),
+            cx.workload.version,
+        ) {
+            Ok(None) => {}
+            Ok(Some((outcome, upto))) => {
+                return Some(CallCompletion { outcome, wrote: LogEffect::Appended, upto });
+            }
+            // The shard's next owner can determine the outcome.
+            Err(_) => return Some(CallCompletion::without_writes(CallOutcome::NotRun, Position(0))),
+        }
+    }
+    if cx.call.is_deleted(cluster) {
+        return Some(cx.fail(state_deleted_problem(&cx.workload.name)));
+    }
+    let idempotent = idempotent?;
+    // An earlier owner may have left the reply of an erased object.
+    if !cx.call.is_enqueue && handle.may_have_erasures() {
+        Box::pin(erasure::try_finish(cx)).await;
+    }
+    match idempotent.look_up(&*handle.view) {
+        // The call that stored the reply may not have committed yet.
+        Ok(status) => outcome::replay(status, cx.epoch())
+            .map(|outcome| CallCompletion::without_writes(outcome, handle.state.last())),
+        Err(error) => Some(cx.read_failure(error)),
+    }
+}
+
+/// Returns the writes to log for a call whose guest has replied.
+fn prepare_writes(
+    cx: &CallContext<'_>,
+    reply: &GuestReply,
+    writes: Vec<Write>,
+) -> Result<Vec<Write>, ShardWriteError> {
+    cx.input.reserve_reply(reply)?;
+    let GuestRequest { key, method, .. } = &*cx.input.request;
+    // A WebSocket message does not run as a query, and a method may have become read-only while its call was
+    // queued.
+    if !writes.is_empty() && cx.workload.is_read_only(method) {
+        return Err(ShardWriteError::TooLarge(read_only_message(method)));
+    }
+    let mut writes =
+        if writes.is_empty() { writes } else { scope_writes(cx.workload.spec.state_scope, key, writes) };
+    if let CallKind::Socket(socket) = &cx.input.kind
+        && let Some(method) = sockets::when_closed(reply)
+    {
+        writes.extend(sockets::watch(AllRules, &*cx.handle.view, key, **socket, method, cx.now_or_zero())?);
+    }
+    Ok(writes)
+}
+
+/// Returns the request with the authorized caller in its headers, and without cluster tokens. The receiving
+/// node may have had outdated information about the caller.
+pub(crate) fn with_caller_headers(
+    request: &Arc<GuestRequest>,
+    authorized: &AuthorizedRun,
+    tokens: &AccessTokens,
+) -> Arc<GuestRequest> {
+    let caller = authorized.caller();
+    let claimed = request.headers.iter().filter(|(name, _)| name == CALLER).map(|(_, value)| value.as_str());
+    let has_token =
+        |(name, value): &(String, String)| name == AUTHORIZATION && contains_token(value.as_bytes(), tokens);
+    if claimed.eq(caller.as_deref()) && !request.headers.iter().any(has_token) {
+        return Arc::clone(request);
+    }
+    let mut request = GuestRequest::clone(request);
+    request.headers.retain(|header| header.0 != CALLER && !has_token(header));
+    request.headers.extend(caller.map(|caller| (CALLER.to_owned(), caller)));
+    Arc::new(request)
+}

@@ -1,0 +1,341 @@
+//! Writes a call's changes: adds the rows that are derived from them, and appends the batch to the shard's
+//! log. [`large_values`](super::large_values) splits values that do not fit into one batch.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use shardloom_control::ControlCommand;
+use shardloom_control::operations::SetMovable;
+use shardloom_host::{StateError, StateView, Write};
+use shardloom_objects::expiry::parse_ttl_row;
+use shardloom_objects::expiry_index::with_expiry;
+use shardloom_objects::limits::ENTRY_BYTES_MAX;
+use shardloom_objects::messages::{SentMessage, decode};
+use shardloom_objects::outbox::staged_message;
+use shardloom_objects::parts::{PART_BYTES, UNSPLIT_BYTES_MAX, fit};
+use shardloom_objects::replies::IdempotentCall;
+use shardloom_objects::rows::RowKind;
+use shardloom_objects::timers::with_index;
+use shardloom_objects::{erasure, feed};
+use shardloom_protocol::batch::{Change, WriteBatch};
+use shardloom_protocol::call::GuestReply;
+use shardloom_protocol::live::ObjectName;
+use shardloom_sharding::ids::{Position, ShardId};
+use shardloom_sharding::protocol::rules::AllRules;
+use tokio::time::timeout_at;
+
+use super::TaskContext;
+use super::call::{CallContext, QueuedCall};
+use super::gate::LogEffect;
+use super::query_lock::ExclusiveGuard;
+use crate::access::{ClusterAction, Identity, check_access};
+use crate::calls::follow_up::subscriptions::CommitBarrier;
+use crate::calls::lookup::shard_of;
+use crate::calls::outcome::encode_for_log;
+use crate::calls::shared_rows::{SharedRows, UNDELIVERED_MAX};
+use crate::calls::state_handles::StateHandle;
+use crate::cluster::state::{ShardWriteError, to_changes};
+use crate::guests;
+use crate::view::{View, Workload};
+
+/// The changes of one call.
+#[derive(Default)]
+pub(super) struct CallChanges<'a> {
+    /// The writes of the guest or of an operator.
+    pub(super) writes: Vec<Write>,
+    /// The idempotency key under which the reply is stored.
+    pub(super) idempotent: Option<IdempotentCall>,
+    /// Additional changes to the rows that objects share.
+    pub(super) shared: Option<SharedChange<'a>>,
+    /// Whether the call itself is stored in the state. Such a call may always send messages. Otherwise two
+    /// shards with full outboxes for each other would deadlock.
+    pub(super) is_stored: bool,
+    /// Whether the changes are separate from the call, so that the log does not mark the call as executed.
+    pub(super) is_auxiliary: bool,
+}
+
+/// Computes writes from the workload's rows on the shard, while holding the shared rows lock.
+pub(super) type SharedChange<'a> =
+    Box<dyn FnOnce(&dyn StateView, &mut SharedRows) -> Result<Vec<Write>, ShardWriteError> + Send + 'a>;
+
+/// The ordering constraint for logging a batch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WriteOrder {
+    /// Only while no query of its object is running (rule 39).
+    BetweenQueries,
+    /// At any time, because no query reads its rows or the writer already holds the lock.
+    Any,
+}
+
+impl CallContext<'_> {
+    /// Writes a call's changes and its reply.
+    pub(super) async fn write(
+        &self,
+        changes: CallChanges<'_>,
+        reply: &GuestReply,
+    ) -> Result<LogEffect, ShardWriteError> {
+        if fit(&changes.writes, UNSPLIT_BYTES_MAX) && !self.handle.may_have_chunks()? {
+            return self.write_unchunked(changes, reply).await;
+        }
+        if self.services.cluster.view().format_level.0 < RowKind::Auxiliary.level() {
+            let entry_max = ENTRY_BYTES_MAX as usize;
+            if fit(&changes.writes, entry_max) {
+                return self.write_unchunked(changes, reply).await;
+            }
+            let message = format!(
+                "until all nodes are upgraded, a value is limited to {PART_BYTES} bytes and a call's writes to \
+             {entry_max} bytes"
+            );
+            return Err(ShardWriteError::TooLarge(message));
+        }
+        // Boxed because this path is rare.
+        Box::pin(self.write_chunked(changes, reply)).await
+    }
+
+    /// Writes a call's changes and its reply. Every value must fit into a single row.
+    pub(super) async fn write_unchunked(
+        &self,
+        changes: CallChanges<'_>,
+        reply: &GuestReply,
+    ) -> Result<LogEffect, ShardWriteError> {
+        let receivers = target_shards(self.services, &changes.writes).await?;
+        let erases = erasure::requested_key(&changes.writes).is_some();
+        // The handling of events depends on the feed head, which a query may write (rule 40).
+        let publishes = erases || changes.writes.iter().any(feed::is_staged);
+        // Lock this before the shared rows, so that no other object waits for this object's queries.
+        let needs_lock = !self.call.is_enqueue && (publishes || self.services.object_locks.has_queries());
+        let _write_guard = if needs_lock { Some(self.exclude_queries().await) } else { None };
+        let order =
+            if needs_lock || self.call.is_enqueue { WriteOrder::Any } else { WriteOrder::BetweenQueries };
+        if changes.idempotent.is_none() && changes.shared.is_none() && receivers.is_empty() && !publishes {
+            let writes = with_index_rows(self.handle, changes.writes)?;
+            let stored_reply = (!changes.is_auxiliary).then(|| encode_for_log(reply));
+            return self.submit(to_changes(writes), stored_reply, order).await;
+        }
+        let mut shared = self.handle.lock_shared_rows().await;
+        let written = self.write_shared(changes, order, receivers, reply, &mut shared).await;
+        if written.is_err() {
+            shared.invalidate_counts();
+        }
+        written
+    }
+
+    /// Writes a call's changes while holding the shared rows lock.
+    async fn write_shared(
+        &self,
+        changes: CallChanges<'_>,
+        order: WriteOrder,
+        receivers: Vec<ShardId>,
+        reply: &GuestReply,
+        shared: &mut SharedRows,
+    ) -> Result<LogEffect, ShardWriteError> {
+        let CallChanges { mut writes, idempotent, shared: change, is_stored, .. } = changes;
+        let mut staged = writes.extract_if(.., |write| feed::is_staged(write)).last();
+        if !receivers.is_empty() {
+            let undelivered = shared.undelivered(&*self.handle.view)?;
+            if !is_stored && *undelivered >= UNDELIVERED_MAX {
+                let message =
+                    format!("{undelivered} messages from {} are awaiting delivery", self.call.workload.name);
+                return Err(ShardWriteError::Busy(message));
+            }
+            *undelivered += receivers.len();
+        }
+        let mut writes = self
+            .handle
+            .message_naming(&self.services.cluster.view())
+            .assign_names(AllRules, writes, receivers);
+        if let Some(change) = change {
+            writes.extend(change(&*self.handle.view, shared)?);
+        }
+        if let Some(key) = erasure::requested_key(&writes) {
+            self.handle.record_erasure()?;
+            let marker_rows = erasure::start_writes(&*self.handle.view, key, self.now_or_zero())?;
+            writes.extend(marker_rows);
+            staged = Some(feed::staged_removal());
+        }
+        let stored = staged.map(|staged| {
+            feed::resolve_staged(AllRules, &*self.handle.view, self.key(), staged, event_nonce())
+        });
+        let (rows, notification) = stored.transpose()?.unwrap_or_default();
+        writes.extend(rows);
+        let mut changes = with_index_rows(self.handle, writes)?;
+        let (served, mut growth) = (shared.aged_until.elapsed(), 0);
+        if let Some(idempotency) = &idempotent {
+            let state_bytes_max = guests::limits(&self.call.workload.spec.limits).state_bytes;
+            let stored = idempotency.record_reply(
+                &*self.handle.view,
+                state_bytes_max,
+                self.workload.version,
+                reply,
+                served,
+            )?;
+            growth = self.handle.view.unmetered_growth(&stored)?;
+            changes.extend(stored);
+        }
+        if changes.is_empty() {
+            return Ok(LogEffect::Unchanged);
+        }
+        self.submit(to_changes(changes), Some(encode_for_log(reply)), order).await?;
+        if idempotent.is_some() {
+            shared.aged_until += served;
+            self.handle.view.add_unmetered(growth);
+        }
+        if let Some(notification) = notification {
+            let object = ObjectName { workload: self.call.workload.name.clone(), key: self.key().to_owned() };
+            let upto = feed::event_gate(AllRules, self.handle.state.last());
+            let commit = CommitBarrier {
+                at: (self.handle.shard, self.handle.epoch),
+                upto,
+                committed: self.handle.state.committed(),
+            };
+            self.services.follow_up.subscriptions.notify(object, notification, commit);
+        }
+        Ok(LogEffect::Appended)
+    }
+
+    /// Appends the changes to the log. Without a `reply`, the batch is not attributed to the call.
+    pub(super) async fn submit(
+        &self,
+        changes: Vec<Change>,
+        reply: Option<Bytes>,
+        order: WriteOrder,
+    ) -> Result<LogEffect, ShardWriteError> {
+        let workload = self.handle.namespace.to_string();
+        let request = if reply.is_some() { self.call.id } else { 0 };
+        let growth = self.handle.view.feed_growth(&changes)?;
+        let batch = WriteBatch { request, workload, changes, reply, idempotency: None };
+        let (changed, mut exclusive) = (self.services.cluster.changed(), None);
+        loop {
+            // Read the change count first, so that the view is at least as new.
+            let change_count = *changed.borrow();
+            let view = self.services.cluster.view();
+            if self.call.is_deleted(&view) {
+                return Err(ShardWriteError::Deleted);
+            }
+            if is_misplaced(self.call, &view) {
+                return Err(ShardWriteError::NotServed);
+            }
+            if view.movable.contains(&self.call.workload.name) {
+                self.pin_keys().await?;
+                continue;
+            }
+            // If anything has changed, check again at the moment the write becomes visible. A deploy that asks
+            // this node whether the workload has state then either sees the write, or is seen here.
+            let is_placed =
+                || *changed.borrow() == change_count || may_write(self.call, &self.services.cluster.view());
+            // A query that is registered after this check reads after the batch.
+            let must_wait = || {
+                order == WriteOrder::BetweenQueries
+                    && exclusive.is_none()
+                    && self.services.object_locks.has_queries()
+            };
+            let written = self.handle.state.write_when(&batch, &|_| is_placed() && !must_wait()).await;
+            match written {
+                Err(ShardWriteError::Conflict) if must_wait() => {
+                    exclusive = Some(self.exclude_queries().await)
+                }
+                Err(ShardWriteError::Conflict) => {}
+                written => {
+                    written?;
+                    self.handle.view.add_unmetered(growth);
+                    self.services.follow_up.timer_queue.observe_changes(
+                        self.handle.shard,
+                        &self.call.workload.name,
+                        &batch.changes,
+                    );
+                    self.services.follow_up.deliveries.observe_changes(
+                        self.handle.shard,
+                        &self.call.workload.name,
+                        &batch.changes,
+                    );
+                    return Ok(LogEffect::Appended);
+                }
+            }
+        }
+    }
+
+    /// Pins the workload's keys to their shards. The deploy that was about to move them detects this.
+    async fn pin_keys(&self) -> Result<(), ShardWriteError> {
+        let until = self.call.deadline.into();
+        let command =
+            ControlCommand::SetMovable(SetMovable { name: self.call.workload.name.clone(), movable: false });
+        let view = self.services.cluster.view();
+        let authorized =
+            check_access(&Identity::Node(self.services.node), ClusterAction::PinKeys, &view.access)
+                .expect("it is for nodes");
+        match timeout_at(until, self.services.cluster.write(&authorized, command)).await {
+            Ok(Ok(written)) => {
+                self.services.cluster.view_when(|view| view.applied >= written.index, until).await;
+                Ok(())
+            }
+            // The call counts as not run, so the router retries it until its deadline.
+            Ok(Err(_)) | Err(_) => Err(ShardWriteError::NotServed),
+        }
+    }
+
+    /// Waits until no query of the call's object is running.
+    async fn exclude_queries(&self) -> ExclusiveGuard {
+        // Boxed to keep the future of every call small.
+        Box::pin(
+            self.services
+                .object_locks
+                .get(&self.call.workload, self.handle.shard, self.key())
+                .lock_exclusive(),
+        )
+        .await
+    }
+
+    /// Waits until the log is committed up to `upto`.
+    pub(super) async fn wait_for_commit(&self, upto: Position) -> Result<(), ShardWriteError> {
+        let mut committed = self.handle.state.committed();
+        let committed = committed.wait_for(|committed| *committed >= upto);
+        match timeout_at(self.call.deadline.into(), committed).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(ShardWriteError::NotServed),
+        }
+    }
+}
+
+/// Returns whether the call's writes would be unreachable here, because its workload was undeployed (with or
+/// without its state) or now maps keys differently.
+fn is_misplaced(call: &QueuedCall, view: &View) -> bool {
+    let stays = |now: &Arc<Workload>| now.spec.placement().is_compatible_with(call.workload.spec.placement());
+    !view.workloads.get(&call.workload.name).is_some_and(stays) || call.is_deleted(view)
+}
+
+/// Returns whether the call may write, according to `view`.
+fn may_write(call: &QueuedCall, view: &View) -> bool {
+    !is_misplaced(call, view) && !view.movable.contains(&call.workload.name)
+}
+
+/// Returns the destination shard of each message in a call's writes, in write order.
+async fn target_shards(context: &TaskContext, writes: &[Write]) -> Result<Vec<ShardId>, ShardWriteError> {
+    let mut shards = Vec::new();
+    for (staged, row) in writes.iter().filter_map(staged_message) {
+        let view = context.cluster.view();
+        // On a retry, `send` itself reports the error.
+        let undeployed =
+            || ShardWriteError::Busy(format!("{} was undeployed during the call", staged.workload));
+        let workload = view.workloads.get(staged.workload).ok_or_else(undeployed)?;
+        let sent: SentMessage = decode(row)?;
+        let shard = shard_of(&context.guests, &view, workload, &sent.to).await;
+        shards.push(
+            shard.map_err(|error| ShardWriteError::NoReceiver(format!("{}: {error}", staged.workload)))?,
+        );
+    }
+    Ok(shards)
+}
+
+/// Returns the random part of an event ID.
+pub(super) fn event_nonce() -> u32 {
+    rand::random()
+}
+
+/// Adds the index rows for timers and expiring values to a call's writes.
+fn with_index_rows(handle: &StateHandle, writes: Vec<Write>) -> Result<Vec<Write>, StateError> {
+    if writes.iter().any(|write| parse_ttl_row(&write.key).is_some()) {
+        handle.record_expiry()?;
+    }
+    let writes = if handle.may_expire()? { with_expiry(&*handle.view, writes)? } else { writes };
+    with_index(&*handle.view, writes)
+}
