@@ -94,7 +94,11 @@ fn bit_flip_damages_only_its_page() {
     let used: Vec<usize> = (0..original.len()).filter(|at| original[*at] != 0).collect();
     let (mut hit, mut harmless) = (0, 0);
     silence_sled();
-    for case in 0..20_usize {
+    for case in 0..200_usize {
+        // sled's layout differs between runs, and with it the number of cases that hit a live page.
+        if case >= 20 && hit > 2 && harmless > 2 {
+            break;
+        }
         let dir = parent.path().join(format!("{case}.db"));
         copy(&home, &dir);
         let mut bytes = original.clone();
