@@ -83,8 +83,8 @@ mod tests {
     fn parses_url_or_host_and_port() {
         assert_eq!(address("127.0.0.1:7080").to_string(), "http://127.0.0.1:7080");
         assert_eq!(address("https://node.example:443/").to_string(), "https://node.example:443");
-        for wrong in ["", "http://", "http://host/path", "http://user@host:1", "a b"] {
-            assert!(wrong.parse::<Address>().is_err(), "{wrong:?}");
+        for invalid in ["", "http://", "http://host/path", "http://user@host:1", "a b"] {
+            assert!(invalid.parse::<Address>().is_err(), "{invalid:?}");
         }
     }
 
@@ -93,8 +93,8 @@ mod tests {
         let peer = |text| address("https://a:1").peer_address(text).map(|address| address.to_string());
         assert_eq!(peer("10.0.0.2:7080").as_deref(), Some("https://10.0.0.2:7080"));
         assert_eq!(peer("[::1]:7080").as_deref(), Some("https://[::1]:7080"));
-        for wrong in ["0.0.0.0:7080", "[::]:7080", "host", ""] {
-            assert_eq!(peer(wrong), None, "{wrong:?}");
+        for invalid in ["0.0.0.0:7080", "[::]:7080", "host", ""] {
+            assert_eq!(peer(invalid), None, "{invalid:?}");
         }
     }
 }

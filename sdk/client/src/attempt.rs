@@ -89,7 +89,7 @@ pub(crate) async fn open_feed(
         };
         if TRANSIENT_STATUSES.contains(&head.status.as_u16()) && !is_permanent {
             Err((
-                AttemptFailure::Refused {
+                AttemptFailure::Rejected {
                     retry_after: retry_after(&head.headers),
                     scope: RejectionScope::Node,
                 },
@@ -163,7 +163,7 @@ fn classify_error(
         _ => return (AttemptFailure::Lost, unexpected_response(address, status, "no problem document")),
     };
     let failure = match (problem.executed, problem.retryable) {
-        (Executed::No, true) => AttemptFailure::Refused {
+        (Executed::No, true) => AttemptFailure::Rejected {
             retry_after: retry_after(headers),
             scope: if problem.code == "overloaded" { RejectionScope::Shard } else { RejectionScope::Node },
         },

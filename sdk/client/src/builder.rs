@@ -22,7 +22,7 @@ const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub struct Builder {
     nodes: Vec<String>,
-    named: Vec<(String, String)>,
+    named_nodes: Vec<(String, String)>,
     token: Option<String>,
     pool: Option<Pool>,
     deadline: Duration,
@@ -70,7 +70,7 @@ impl Builder {
     fn new() -> Builder {
         Builder {
             nodes: Vec::new(),
-            named: Vec::new(),
+            named_nodes: Vec::new(),
             token: None,
             pool: None,
             deadline: DEADLINE,
@@ -91,7 +91,7 @@ impl Builder {
     /// address, even if the cluster advertises another one. No token is required.
     #[must_use]
     pub fn named_node(mut self, id: impl Into<String>, address: impl Into<String>) -> Builder {
-        self.named.push((id.into(), address.into()));
+        self.named_nodes.push((id.into(), address.into()));
         self
     }
 
@@ -140,7 +140,7 @@ impl Builder {
     pub fn build(self) -> Result<Client, BuildError> {
         let mut nodes = self.nodes.iter().map(|text| text.parse()).collect::<Result<Vec<Address>, _>>()?;
         let routing = SharedRouting::default();
-        for (id, address) in &self.named {
+        for (id, address) in &self.named_nodes {
             let (id, address): (NodeId, Address) = (id.parse()?, address.parse()?);
             routing.lock().owners.pin_address(id, address.clone());
             nodes.push(address);
@@ -148,11 +148,11 @@ impl Builder {
         if nodes.is_empty() {
             return Err(BuildError::NoNodes);
         }
-        if let (None, Some(secured)) = (&self.pool, nodes.iter().find(|node| !node.is_plain())) {
-            return Err(BuildError::Scheme(secured.clone()));
+        if let (None, Some(tls_node)) = (&self.pool, nodes.iter().find(|node| !node.is_plain())) {
+            return Err(BuildError::Scheme(tls_node.clone()));
         }
         let pool = self.pool.unwrap_or_else(Pool::plain);
-        let map = match &self.token {
+        let map_refresher = match &self.token {
             Some(token) => {
                 let fetcher = MapFetcher::new(pool.clone(), nodes.clone(), token);
                 Some(MapRefresher::new(fetcher.ok_or(BuildError::Token)?, routing.clone()))
@@ -161,7 +161,7 @@ impl Builder {
         };
         let Builder { deadline, attempts_max, attempt_time_max, .. } = self;
         let settings = Settings { nodes, deadline, attempts_max, attempt_time_max };
-        Ok(Client::new(settings, pool, routing, map))
+        Ok(Client::new(settings, pool, routing, map_refresher))
     }
 }
 

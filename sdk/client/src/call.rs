@@ -255,8 +255,8 @@ mod tests {
 
     #[test]
     fn rejects_invalid_headers() {
-        let wrong = Call::new("w", "k").header("bad name", "x");
-        assert_eq!(wrong.to_template().unwrap_err().executed, crate::Executed::No);
+        let invalid = Call::new("w", "k").header("bad name", "x");
+        assert_eq!(invalid.to_template().unwrap_err().executed, crate::Executed::No);
         assert!(Call::new("w", "k").idempotent_under("line\nfeed").to_template().is_err());
     }
 }

@@ -57,14 +57,14 @@ impl Cooldowns {
         let start = rotation.checked_rem(others.len()).unwrap_or(0);
         let (before, after) = others.split_at(start);
         let all = owner.into_iter().chain(after.iter().copied()).chain(before.iter().copied());
-        let (mut order, mut last): (Vec<Address>, Vec<Address>) = (Vec::new(), Vec::new());
+        let (mut order, mut cooling_down): (Vec<Address>, Vec<Address>) = (Vec::new(), Vec::new());
         for address in all {
-            let list = if self.is_cooling_down(address, now) { &mut last } else { &mut order };
+            let list = if self.is_cooling_down(address, now) { &mut cooling_down } else { &mut order };
             if !list.contains(address) {
                 list.push(address.clone());
             }
         }
-        order.append(&mut last);
+        order.append(&mut cooling_down);
         order.truncate(CANDIDATES_MAX);
         order
     }

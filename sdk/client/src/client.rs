@@ -29,7 +29,7 @@ struct Inner {
     settings: Settings,
     pool: Pool,
     routing: SharedRouting,
-    map: Option<MapRefresher>,
+    map_refresher: Option<MapRefresher>,
     rotation: AtomicUsize,
 }
 
@@ -47,9 +47,11 @@ impl Client {
         settings: Settings,
         pool: Pool,
         routing: SharedRouting,
-        map: Option<MapRefresher>,
+        map_refresher: Option<MapRefresher>,
     ) -> Client {
-        Client { inner: Arc::new(Inner { settings, pool, routing, map, rotation: AtomicUsize::new(0) }) }
+        Client {
+            inner: Arc::new(Inner { settings, pool, routing, map_refresher, rotation: AtomicUsize::new(0) }),
+        }
     }
 
     /// Fetches the shard map now, so that even the first call goes directly to the owner. The client also
@@ -61,7 +63,7 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe: it only reads.
     pub async fn read_map(&self) -> Result<(), MapError> {
-        self.inner.map.as_ref().ok_or(MapError::NoToken)?.refresh().await
+        self.inner.map_refresher.as_ref().ok_or(MapError::NoToken)?.refresh().await
     }
 
     /// Sends a call, retrying as described in the [crate documentation](crate#retries).
@@ -75,9 +77,8 @@ impl Client {
     /// may have executed, or may still execute. To learn the outcome, make the call [`Call::idempotent`],
     /// keep it, and send it again. The client and its other calls are unaffected.
     pub async fn call(&self, call: &Call) -> Result<Reply, CallError> {
-        let idempotence =
-            if call.idempotency_key().is_some() { RetrySafety::Safe } else { RetrySafety::Unsafe };
-        self.send(call, &call.to_template()?, idempotence).await
+        let safety = if call.idempotency_key().is_some() { RetrySafety::Safe } else { RetrySafety::Unsafe };
+        self.send(call, &call.to_template()?, safety).await
     }
 
     /// Sends a query: a read-only call that does not wait for other calls. It is routed like a call, and is
@@ -96,24 +97,23 @@ impl Client {
         &self,
         call: &Call,
         template: &RequestTemplate,
-        idempotence: RetrySafety,
+        safety: RetrySafety,
     ) -> Result<Reply, CallError> {
         let inner = &*self.inner;
         let timeout = call.deadline.unwrap_or(inner.settings.deadline);
         let deadline = Instant::now() + timeout;
-        let mut retry =
-            RetryState::new(idempotence, inner.settings.attempts_max, inner.settings.attempt_time_max);
+        let mut retry = RetryState::new(safety, inner.settings.attempts_max, inner.settings.attempt_time_max);
         let mut attempts = 0;
         loop {
             let order = self.candidates(call);
             for (index, address) in order.iter().enumerate() {
-                let left = deadline.saturating_duration_since(Instant::now());
-                if left.is_zero() {
+                let time_left = deadline.saturating_duration_since(Instant::now());
+                if time_left.is_zero() {
                     let executed = retry.overall_outcome(Executed::No);
                     return Err(CallError { reason: Reason::Deadline(timeout), executed });
                 }
                 attempts += 1;
-                let result = attempt(&inner.pool, address, template, retry.attempt_time(left)).await;
+                let result = attempt(&inner.pool, address, template, retry.attempt_time(time_left)).await;
                 self.record_attempt(call, address, &result);
                 let (failure, reason) = match result.outcome {
                     Ok(reply) => return Ok(Reply { attempts, ..reply }),
@@ -126,9 +126,9 @@ impl Client {
                     random: getrandom::u32().unwrap_or_default(),
                 };
                 match retry.decide(failure, context) {
-                    RetryDecision::Elsewhere => {}
-                    RetryDecision::Pause(pause) => {
-                        tokio::time::sleep(pause).await;
+                    RetryDecision::TryNextNode => {}
+                    RetryDecision::Backoff(backoff) => {
+                        tokio::time::sleep(backoff).await;
                         break;
                     }
                     RetryDecision::Stop(executed) => return Err(CallError { reason, executed }),
@@ -152,8 +152,8 @@ impl Client {
         let now = Instant::now();
         let routing = self.inner.routing.lock();
         let owner = routing.owners.owner_address(&call.workload, &call.key);
-        if let (None, Some(map)) = (owner, &self.inner.map) {
-            map.request_refresh(now);
+        if let (None, Some(map_refresher)) = (owner, &self.inner.map_refresher) {
+            map_refresher.request_refresh(now);
         }
         routing.cooldowns.order(
             owner,
@@ -170,8 +170,8 @@ impl Client {
         match &result.outcome {
             Err((_, Reason::Unreachable { .. } | Reason::Lost { .. })) => {
                 routing.cooldowns.mark_unreachable(address, now);
-                if let Some(map) = &self.inner.map {
-                    map.request_refresh(now);
+                if let Some(map_refresher) = &self.inner.map_refresher {
+                    map_refresher.request_refresh(now);
                 }
             }
             Ok(_) | Err(_) => routing.cooldowns.mark_reachable(address),

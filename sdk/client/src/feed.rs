@@ -36,7 +36,7 @@ pub struct Feed {
     idle_timeout: Duration,
     on_break: Box<dyn FnMut(&Reason) + Send>,
     /// Nodes not yet tried in this round.
-    round: VecDeque<Address>,
+    untried_nodes: VecDeque<Address>,
     /// Failures since the last healthy connection.
     failures: u32,
     phase: FeedPhase,
@@ -44,10 +44,10 @@ pub struct Feed {
 
 /// All pending state is stored here, which makes `next` cancel safe.
 enum FeedPhase {
-    Pause { until: Instant, broken: Option<Address> },
+    Backoff { until: Instant, failed_node: Option<Address> },
     Opening(Address, Pin<Box<dyn Future<Output = AttemptResult<BodyStream>> + Send>>),
     Open(Box<Connection>),
-    Refused(CallError),
+    Failed(CallError),
 }
 
 struct Connection {
@@ -56,15 +56,15 @@ struct Connection {
     /// Bytes received but not yet parsed.
     bytes: Bytes,
     parser: Parser,
-    opened: Instant,
+    opened_at: Instant,
     /// The idle deadline. It is set when a wait for bytes starts, so time spent by the reader does not count.
     deadline: Option<Instant>,
 }
 
 /// The reason why a connection ended.
 enum ConnectionError {
-    Broken(String),
-    Unfit(InvalidFeed),
+    Disconnected(String),
+    InvalidFeed(InvalidFeed),
 }
 
 impl Client {
@@ -77,9 +77,9 @@ impl Client {
             last_id: None,
             idle_timeout: IDLE_TIMEOUT,
             on_break: Box::new(|_| {}),
-            round: VecDeque::new(),
+            untried_nodes: VecDeque::new(),
             failures: 0,
-            phase: FeedPhase::Pause { until: Instant::now(), broken: None },
+            phase: FeedPhase::Backoff { until: Instant::now(), failed_node: None },
         }
     }
 }
@@ -122,10 +122,10 @@ impl Feed {
     pub async fn next(&mut self) -> Result<Update, CallError> {
         loop {
             match &mut self.phase {
-                FeedPhase::Pause { until, broken } => {
+                FeedPhase::Backoff { until, failed_node } => {
                     sleep_until(*until).await;
-                    let broken = broken.take();
-                    self.phase = self.open(broken.as_ref()).unwrap_or_else(FeedPhase::Refused);
+                    let failed_node = failed_node.take();
+                    self.phase = self.open(failed_node.as_ref()).unwrap_or_else(FeedPhase::Failed);
                 }
                 FeedPhase::Opening(address, opening) => {
                     let (result, address) = (opening.await, address.clone());
@@ -133,13 +133,13 @@ impl Feed {
                     self.phase = match result.outcome {
                         Ok(body) => FeedPhase::Open(Box::new(Connection::new(address, body))),
                         Err((AttemptFailure::Final(executed), reason)) => {
-                            FeedPhase::Refused(CallError { reason, executed }.for_query())
+                            FeedPhase::Failed(CallError { reason, executed }.for_query())
                         }
-                        Err((AttemptFailure::Refused { retry_after, .. }, cause)) => {
-                            self.pause(address, &cause, retry_after)
+                        Err((AttemptFailure::Rejected { retry_after, .. }, cause)) => {
+                            self.start_backoff(address, &cause, retry_after)
                         }
                         Err((AttemptFailure::NotSent | AttemptFailure::Lost, cause)) => {
-                            self.pause(address, &cause, Duration::ZERO)
+                            self.start_backoff(address, &cause, Duration::ZERO)
                         }
                     };
                 }
@@ -152,25 +152,26 @@ impl Feed {
                             return Ok(update);
                         }
                     }
-                    Err(ConnectionError::Broken(message)) => {
+                    Err(ConnectionError::Disconnected(message)) => {
                         let (address, retry_delay) = (connection.address.clone(), connection.parser.retry);
-                        if connection.parser.has_parsed_block || connection.opened.elapsed() >= HEALTHY_AFTER
+                        if connection.parser.has_parsed_block
+                            || connection.opened_at.elapsed() >= HEALTHY_AFTER
                         {
                             self.failures = 0;
                         }
-                        self.phase = self.pause(
+                        self.phase = self.start_backoff(
                             address.clone(),
                             &Reason::Lost { address, words: message },
                             retry_delay,
                         );
                     }
-                    Err(ConnectionError::Unfit(InvalidFeed(message))) => {
+                    Err(ConnectionError::InvalidFeed(InvalidFeed(message))) => {
                         let address = connection.address.clone();
                         let reason = Reason::Strange { address, status: 200, words: message.to_owned() };
-                        self.phase = FeedPhase::Refused(CallError { reason, executed: Executed::No });
+                        self.phase = FeedPhase::Failed(CallError { reason, executed: Executed::No });
                     }
                 },
-                FeedPhase::Refused(error) => return Err(error.clone()),
+                FeedPhase::Failed(error) => return Err(error.clone()),
             }
         }
     }
@@ -180,15 +181,15 @@ impl Feed {
     }
 
     /// Connects to the next node. The node that just failed is tried last.
-    fn open(&mut self, broken: Option<&Address>) -> Result<FeedPhase, CallError> {
+    fn open(&mut self, failed_node: Option<&Address>) -> Result<FeedPhase, CallError> {
         let template = self.call.to_query_template()?.into_feed(self.last_id())?;
         // After a healthy connection, the rest of its round is stale.
-        if self.round.is_empty() || self.failures == 1 {
+        if self.untried_nodes.is_empty() || self.failures == 1 {
             let mut order = self.client.candidates(&self.call);
-            order.sort_by_key(|address| Some(address) == broken);
-            self.round = order.into();
+            order.sort_by_key(|address| Some(address) == failed_node);
+            self.untried_nodes = order.into();
         }
-        let address = self.round.pop_front().expect("a client has a node");
+        let address = self.untried_nodes.pop_front().expect("a client has a node");
         let (pool, target, idle_timeout) = (self.client.pool().clone(), address.clone(), self.idle_timeout);
         Ok(FeedPhase::Opening(
             address,
@@ -196,36 +197,39 @@ impl Feed {
         ))
     }
 
-    fn pause(&mut self, broken: Address, cause: &Reason, retry_after: Duration) -> FeedPhase {
+    fn start_backoff(&mut self, failed_node: Address, cause: &Reason, retry_after: Duration) -> FeedPhase {
         (self.on_break)(cause);
-        let pause = retry::feed_backoff(self.failures, retry_after, getrandom::u32().unwrap_or_default());
+        let backoff = retry::feed_backoff(self.failures, retry_after, getrandom::u32().unwrap_or_default());
         self.failures = self.failures.saturating_add(1);
-        FeedPhase::Pause { until: Instant::now() + pause, broken: Some(broken) }
+        FeedPhase::Backoff { until: Instant::now() + backoff, failed_node: Some(failed_node) }
     }
 }
 
 impl Connection {
     fn new(address: Address, body: BodyStream) -> Connection {
         let (bytes, parser) = (Bytes::new(), Parser::default());
-        Connection { address, body, bytes, parser, opened: Instant::now(), deadline: None }
+        Connection { address, body, bytes, parser, opened_at: Instant::now(), deadline: None }
     }
 
     async fn next_block(&mut self, idle_timeout: Duration) -> Result<EventBlock, ConnectionError> {
         loop {
-            if let Some(block) = self.parser.read(&mut self.bytes).map_err(ConnectionError::Unfit)? {
+            if let Some(block) = self.parser.read(&mut self.bytes).map_err(ConnectionError::InvalidFeed)? {
                 return Ok(block);
             }
             let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + idle_timeout);
-            let timed_out =
-                |_| ConnectionError::Broken(format!("no data received for {} ms", idle_timeout.as_millis()));
+            let timed_out = |_| {
+                ConnectionError::Disconnected(format!("no data received for {} ms", idle_timeout.as_millis()))
+            };
             let chunk = timeout_at(deadline, self.body.read())
                 .await
                 .map_err(timed_out)?
-                .map_err(ConnectionError::Broken)?;
-            let ended = || {
-                ConnectionError::Broken(self.parser.comment.take().unwrap_or("the feed has ended".to_owned()))
+                .map_err(ConnectionError::Disconnected)?;
+            let end_of_stream = || {
+                ConnectionError::Disconnected(
+                    self.parser.comment.take().unwrap_or("the feed has ended".to_owned()),
+                )
             };
-            self.bytes = chunk.ok_or_else(ended)?;
+            self.bytes = chunk.ok_or_else(end_of_stream)?;
             self.deadline = None;
         }
     }

@@ -108,7 +108,7 @@ mod tests {
         owners
     }
 
-    fn owned(node: u64, epoch: u64) -> Owner {
+    fn owner(node: u64, epoch: u64) -> Owner {
         Owner { node: NodeId(node), epoch: Epoch(epoch) }
     }
 
@@ -117,12 +117,12 @@ mod tests {
         let mut owners = owners();
         owners.record_shard_count(4);
         let shard = shard_of_str("k", 4);
-        owners.record_owner(shard, owned(1, 5));
+        owners.record_owner(shard, owner(1, 5));
         assert_eq!(owners.owner_address("w", "k"), Some(&address(1)));
-        owners.record_owner(shard, owned(2, 7));
+        owners.record_owner(shard, owner(2, 7));
         assert_eq!(owners.owner_address("w", "k"), Some(&address(2)));
         for epoch in [6, 7] {
-            owners.record_owner(shard, owned(1, epoch));
+            owners.record_owner(shard, owner(1, epoch));
             assert_eq!(owners.owner_address("w", "k"), Some(&address(2)), "epoch {epoch}");
         }
     }
@@ -132,7 +132,7 @@ mod tests {
         let mut owners = owners();
         let shard = shard_of_str("k", 1024);
         owners.record_shard("w", "k", shard);
-        owners.record_owner(shard, owned(2, 1));
+        owners.record_owner(shard, owner(2, 1));
         assert_eq!(owners.owner_address("w", "k"), Some(&address(2)));
         assert_eq!(owners.owner_address("other", "k"), None);
     }
@@ -141,7 +141,7 @@ mod tests {
     fn owner_without_address_is_none() {
         let mut owners = owners();
         owners.record_shard_count(1);
-        owners.record_owner(ShardId(0), owned(3, 1));
+        owners.record_owner(ShardId(0), owner(3, 1));
         assert_eq!(owners.owner_address("w", "k"), None);
     }
 
@@ -149,7 +149,7 @@ mod tests {
     fn pinned_address_overrides_and_survives_removal() {
         let mut owners = owners();
         owners.record_shard_count(1);
-        owners.record_owner(ShardId(0), owned(1, 1));
+        owners.record_owner(ShardId(0), owner(1, 1));
         owners.pin_address(NodeId(1), address(9));
         assert_eq!(owners.owner_address("w", "k"), Some(&address(9)));
         assert_eq!(owners.addresses().collect::<Vec<_>>(), [&address(2)]);

@@ -16,49 +16,49 @@ const KEYS_MAX: usize = 10_000;
 /// The mapping of a workload's keys to shards.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Placement {
-    /// The built-in function, with a shard count in `fewest..=most`.
+    /// The built-in function, with a shard count in `count_min..=count_max`.
     BuiltIn {
         /// The lowest shard count consistent with all replies.
-        fewest: u32,
+        count_min: u32,
         /// The highest shard count consistent with all replies.
-        most: u32,
+        count_max: u32,
     },
     /// A custom shard function.
-    Own(BTreeMap<String, ShardId>),
+    Custom(BTreeMap<String, ShardId>),
 }
 
 impl Placement {
     pub(crate) fn unknown() -> Placement {
-        Placement::BuiltIn { fewest: 1, most: SHARD_COUNT_MAX }
+        Placement::BuiltIn { count_min: 1, count_max: SHARD_COUNT_MAX }
     }
 
     pub(crate) fn with_shard_count(shard_count: u32) -> Placement {
-        Placement::BuiltIn { fewest: shard_count, most: shard_count }
+        Placement::BuiltIn { count_min: shard_count, count_max: shard_count }
     }
 
     /// Returns the key's shard, if it is the same for every possible shard count.
     pub(crate) fn shard(&self, key: &str) -> Option<ShardId> {
         match self {
-            Placement::BuiltIn { fewest, most } => {
-                let shard = shard_of_str(key, *fewest);
-                (shard == shard_of_str(key, *most)).then_some(shard)
+            Placement::BuiltIn { count_min, count_max } => {
+                let shard = shard_of_str(key, *count_min);
+                (shard == shard_of_str(key, *count_max)).then_some(shard)
             }
-            Placement::Own(keys) => keys.get(key).copied(),
+            Placement::Custom(keys) => keys.get(key).copied(),
         }
     }
 
     /// Records the shard that a reply reported for `key`.
     pub(crate) fn observe(&mut self, key: &str, shard: ShardId) {
         match self {
-            Placement::BuiltIn { fewest, most } => {
-                let from = partition_point(*fewest, *most, |count| shard_of_str(key, count) >= shard);
-                let until = partition_point(*fewest, *most, |count| shard_of_str(key, count) > shard);
+            Placement::BuiltIn { count_min, count_max } => {
+                let from = partition_point(*count_min, *count_max, |count| shard_of_str(key, count) >= shard);
+                let until = partition_point(*count_min, *count_max, |count| shard_of_str(key, count) > shard);
                 *self = match from < until {
-                    true => Placement::BuiltIn { fewest: from, most: until - 1 },
-                    false => Placement::Own(BTreeMap::from([(key.to_owned(), shard)])),
+                    true => Placement::BuiltIn { count_min: from, count_max: until - 1 },
+                    false => Placement::Custom(BTreeMap::from([(key.to_owned(), shard)])),
                 };
             }
-            Placement::Own(keys) => {
+            Placement::Custom(keys) => {
                 if keys.len() >= KEYS_MAX && !keys.contains_key(key) {
                     keys.clear();
                 }
@@ -91,11 +91,11 @@ mod tests {
     fn infers_shard_count_from_replies() {
         for shard_count in [1, 7, 1024, 10_000, SHARD_COUNT_MAX] {
             let mut placement = Placement::unknown();
-            let enough = (0..).find(|number| {
+            let replies_needed = (0..).find(|number| {
                 placement.observe(&key(*number), shard_of_str(&key(*number), shard_count));
                 placement == Placement::with_shard_count(shard_count)
             });
-            assert!(enough.unwrap() < 100, "{shard_count} shards: {enough:?} replies");
+            assert!(replies_needed.unwrap() < 100, "{shard_count} shards: {replies_needed:?} replies");
         }
     }
 
@@ -113,14 +113,14 @@ mod tests {
     #[test]
     fn custom_function_uses_bounded_key_cache() {
         let mut placement = Placement::with_shard_count(1024);
-        let elsewhere = ShardId(shard_of_str("a", 1024).0 ^ 1);
-        placement.observe("a", elsewhere);
-        assert_eq!(placement.shard("a"), Some(elsewhere));
+        let custom_shard = ShardId(shard_of_str("a", 1024).0 ^ 1);
+        placement.observe("a", custom_shard);
+        assert_eq!(placement.shard("a"), Some(custom_shard));
         assert_eq!(placement.shard("b"), None);
         for number in 0..KEYS_MAX as u32 {
             placement.observe(&key(number), ShardId(number % 7));
         }
-        let Placement::Own(keys) = &placement else { panic!("{placement:?}") };
+        let Placement::Custom(keys) = &placement else { panic!("{placement:?}") };
         assert!(keys.len() <= KEYS_MAX);
         assert_eq!(placement.shard(&key(9_999)), Some(ShardId(9_999 % 7)));
     }

@@ -24,7 +24,7 @@ pub(crate) enum AttemptFailure {
     /// The request was sent, and its outcome is unknown.
     Lost,
     /// A node did not execute the call. It may succeed on another node, or later.
-    Refused {
+    Rejected {
         /// The delay that the node requested.
         retry_after: Duration,
         /// Whether another node might accept the call.
@@ -47,9 +47,9 @@ pub(crate) enum RejectionScope {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RetryDecision {
     /// Try the next node immediately.
-    Elsewhere,
+    TryNextNode,
     /// Back off, then start a new round.
-    Pause(Duration),
+    Backoff(Duration),
     /// Give up, with this outcome across all attempts.
     Stop(Executed),
 }
@@ -121,7 +121,7 @@ impl RetryState {
                     return RetryDecision::Stop(Executed::Unknown);
                 }
             }
-            AttemptFailure::Refused { retry_after, .. } => {
+            AttemptFailure::Rejected { retry_after, .. } => {
                 self.retry_after = self.retry_after.max(retry_after)
             }
             AttemptFailure::NotSent => {}
@@ -129,17 +129,18 @@ impl RetryState {
         if self.attempts_left == 0 {
             return RetryDecision::Stop(self.overall_outcome(Executed::No));
         }
-        let elsewhere = !matches!(failure, AttemptFailure::Refused { scope: RejectionScope::Shard, .. });
-        if elsewhere && context.nodes_left > 0 {
-            return RetryDecision::Elsewhere;
+        let other_node_may_accept =
+            !matches!(failure, AttemptFailure::Rejected { scope: RejectionScope::Shard, .. });
+        if other_node_may_accept && context.nodes_left > 0 {
+            return RetryDecision::TryNextNode;
         }
-        let pause = self.backoff(context.random);
-        if pause >= context.time_left {
+        let backoff = self.backoff(context.random);
+        if backoff >= context.time_left {
             return RetryDecision::Stop(self.overall_outcome(Executed::No));
         }
         self.rounds += 1;
         self.retry_after = Duration::ZERO;
-        RetryDecision::Pause(pause)
+        RetryDecision::Backoff(backoff)
     }
 
     /// Returns the outcome across all attempts, given that of the last one.
@@ -176,7 +177,7 @@ mod tests {
     }
 
     fn rejected(scope: RejectionScope) -> AttemptFailure {
-        AttemptFailure::Refused { retry_after: Duration::from_secs(1), scope }
+        AttemptFailure::Rejected { retry_after: Duration::from_secs(1), scope }
     }
 
     #[test]
@@ -184,7 +185,7 @@ mod tests {
         let mut call = retry(RetrySafety::Unsafe, 5);
         assert_eq!(call.decide(AttemptFailure::Lost, CONTEXT), RetryDecision::Stop(Executed::Unknown));
         let mut call = retry(RetrySafety::Safe, 5);
-        assert_eq!(call.decide(AttemptFailure::Lost, CONTEXT), RetryDecision::Elsewhere);
+        assert_eq!(call.decide(AttemptFailure::Lost, CONTEXT), RetryDecision::TryNextNode);
     }
 
     #[test]
@@ -203,46 +204,46 @@ mod tests {
     #[test]
     fn attempts_are_bounded() {
         let mut call = retry(RetrySafety::Unsafe, 3);
-        assert_eq!(call.decide(AttemptFailure::NotSent, CONTEXT), RetryDecision::Elsewhere);
-        assert_eq!(call.decide(AttemptFailure::NotSent, CONTEXT), RetryDecision::Elsewhere);
+        assert_eq!(call.decide(AttemptFailure::NotSent, CONTEXT), RetryDecision::TryNextNode);
+        assert_eq!(call.decide(AttemptFailure::NotSent, CONTEXT), RetryDecision::TryNextNode);
         assert_eq!(call.decide(AttemptFailure::NotSent, CONTEXT), RetryDecision::Stop(Executed::No));
     }
 
     #[test]
     fn rejection_scope_selects_failover_or_backoff() {
         let mut call = retry(RetrySafety::Unsafe, 5);
-        assert_eq!(call.decide(rejected(RejectionScope::Node), CONTEXT), RetryDecision::Elsewhere);
+        assert_eq!(call.decide(rejected(RejectionScope::Node), CONTEXT), RetryDecision::TryNextNode);
         assert_eq!(
             call.decide(rejected(RejectionScope::Shard), CONTEXT),
-            RetryDecision::Pause(Duration::from_secs(1))
+            RetryDecision::Backoff(Duration::from_secs(1))
         );
     }
 
     #[test]
     fn backoff_grows_with_jitter_until_deadline() {
         let mut call = retry(RetrySafety::Unsafe, 20);
-        assert_eq!(call.decide(AttemptFailure::NotSent, NO_NODES_LEFT), RetryDecision::Pause(BACKOFF_MIN));
+        assert_eq!(call.decide(AttemptFailure::NotSent, NO_NODES_LEFT), RetryDecision::Backoff(BACKOFF_MIN));
         assert_eq!(
             call.decide(AttemptFailure::NotSent, NO_NODES_LEFT),
-            RetryDecision::Pause(BACKOFF_MIN * 2)
+            RetryDecision::Backoff(BACKOFF_MIN * 2)
         );
-        let most = RetryContext { random: u32::MAX, ..NO_NODES_LEFT };
-        assert_eq!(call.decide(AttemptFailure::NotSent, most), RetryDecision::Pause(BACKOFF_MIN * 6));
+        let max_jitter = RetryContext { random: u32::MAX, ..NO_NODES_LEFT };
+        assert_eq!(call.decide(AttemptFailure::NotSent, max_jitter), RetryDecision::Backoff(BACKOFF_MIN * 6));
         for _ in 0..10 {
             assert!(
-                matches!(call.decide(AttemptFailure::NotSent, NO_NODES_LEFT), RetryDecision::Pause(pause) if pause <= BACKOFF_MAX)
+                matches!(call.decide(AttemptFailure::NotSent, NO_NODES_LEFT), RetryDecision::Backoff(backoff) if backoff <= BACKOFF_MAX)
             );
         }
-        let late = RetryContext { time_left: BACKOFF_MAX, ..NO_NODES_LEFT };
-        assert_eq!(call.decide(AttemptFailure::NotSent, late), RetryDecision::Stop(Executed::No));
+        let near_deadline = RetryContext { time_left: BACKOFF_MAX, ..NO_NODES_LEFT };
+        assert_eq!(call.decide(AttemptFailure::NotSent, near_deadline), RetryDecision::Stop(Executed::No));
     }
 
     #[test]
     fn feed_backoff_grows_and_honors_delay() {
-        let pauses =
+        let backoffs =
             |random| [0, 1, 4, 5, u32::MAX].map(|n| feed_backoff(n, Duration::ZERO, random).as_millis());
-        assert_eq!(pauses(0), [100, 200, 1600, 2500, 2500]);
-        assert_eq!(pauses(u32::MAX), [200, 400, 3200, 5000, 5000]);
+        assert_eq!(backoffs(0), [100, 200, 1600, 2500, 2500]);
+        assert_eq!(backoffs(u32::MAX), [200, 400, 3200, 5000, 5000]);
         assert_eq!(feed_backoff(0, Duration::from_secs(9), u32::MAX), Duration::from_millis(9100));
         assert_eq!(feed_backoff(0, Duration::MAX, 0), FEED_WAIT_MAX);
     }

@@ -60,7 +60,7 @@ impl Call {
 
     /// Returns the origin of the call. The node sets it, and clients cannot forge it.
     pub fn origin(&self) -> Origin {
-        self.header(HEADER).map_or(Origin::Client, Origin::of)
+        self.header(HEADER).map_or(Origin::Client, Origin::parse)
     }
 
     /// Returns the request body.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::ask_error::AskError;
+use crate::query_error::AskError;
 use crate::state_error::StateError;
 
 /// The error that a handler returns instead of a reply. The call's writes are rolled back.
@@ -22,23 +22,23 @@ pub enum Failure {
 
 impl Failure {
     /// Creates a [`Failure::Invalid`].
-    pub fn invalid(words: impl Into<String>) -> Failure {
-        Failure::Invalid(words.into())
+    pub fn invalid(message: impl Into<String>) -> Failure {
+        Failure::Invalid(message.into())
     }
 
     /// Creates a [`Failure::NotFound`].
-    pub fn not_found(words: impl Into<String>) -> Failure {
-        Failure::NotFound(words.into())
+    pub fn not_found(message: impl Into<String>) -> Failure {
+        Failure::NotFound(message.into())
     }
 
     /// Creates a [`Failure::Conflict`].
-    pub fn conflict(words: impl Into<String>) -> Failure {
-        Failure::Conflict(words.into())
+    pub fn conflict(message: impl Into<String>) -> Failure {
+        Failure::Conflict(message.into())
     }
 
     /// Creates a [`Failure::Failed`].
-    pub fn failed(words: impl Into<String>) -> Failure {
-        Failure::Failed(words.into())
+    pub fn failed(message: impl Into<String>) -> Failure {
+        Failure::Failed(message.into())
     }
 
     /// Returns the message that is sent to the caller.
@@ -70,7 +70,7 @@ impl From<StateError> for Failure {
     /// Attributes oversized data to the caller (`Invalid`), and any other error to the handler (`Failed`).
     fn from(error: StateError) -> Failure {
         match error {
-            StateError::TooLarge(words) => Failure::Invalid(words),
+            StateError::TooLarge(message) => Failure::Invalid(message),
             other => Failure::Failed(other.to_string()),
         }
     }

@@ -67,8 +67,8 @@ pub(crate) trait Host {
     /// Writes a value. Changes nothing on error.
     fn set(&self, key: &[u8], value: &[u8]) -> Result<(), StateError>;
 
-    /// Writes a value that expires `after` this long. Changes nothing on error.
-    fn set_for(&self, key: &[u8], value: &[u8], after: Duration) -> Result<(), StateError>;
+    /// Writes a value that expires after `ttl`. Changes nothing on error.
+    fn set_for(&self, key: &[u8], value: &[u8], ttl: Duration) -> Result<(), StateError>;
 
     /// Erases the call's object. In a component this is a function in `imports`, like `repeat_timer`.
     #[cfg(not(target_arch = "wasm32"))]
@@ -83,8 +83,8 @@ pub(crate) trait Host {
     /// Sets a timer for the call's key. Changes nothing on error.
     fn set_timer(&self, name: &str, due: Due, method: &str, body: &[u8]) -> Result<(), StateError>;
 
-    /// Sets a calendar timer. A component includes every method of this trait, used or not, so there this is
-    /// a function in `imports` instead. That way, only handlers that call it require a node with `calendar`.
+    /// Sets a calendar timer. On WebAssembly this is a free function in `imports`, because a component links
+    /// every trait method, used or not. Only handlers that call it then require a node with `calendar`.
     #[cfg(not(target_arch = "wasm32"))]
     fn repeat_timer(
         &self,
@@ -106,7 +106,7 @@ pub(crate) trait Host {
     /// Queries an object of `workload`, which defaults to the current one. In a component, this method and
     /// the next three are functions in `imports`, like `repeat_timer`.
     #[cfg(not(target_arch = "wasm32"))]
-    fn question(
+    fn query(
         self: std::rc::Rc<Self>,
         workload: Option<&str>,
         key: &str,

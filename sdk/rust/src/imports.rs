@@ -67,15 +67,15 @@ impl Host for Imports {
     }
 
     fn set(&self, key: &[u8], value: &[u8]) -> Result<(), StateError> {
-        store::set(key, value).map_err(refused)
+        store::set(key, value).map_err(from_store_error)
     }
 
-    fn set_for(&self, key: &[u8], value: &[u8], after: Duration) -> Result<(), StateError> {
-        expiry::set(None, key, value, milliseconds(after)).map_err(refused)
+    fn set_for(&self, key: &[u8], value: &[u8], ttl: Duration) -> Result<(), StateError> {
+        expiry::set(None, key, value, milliseconds(ttl)).map_err(from_store_error)
     }
 
     fn delete(&self, key: &[u8]) -> Result<(), StateError> {
-        store::delete(key).map_err(refused)
+        store::delete(key).map_err(from_store_error)
     }
 
     fn scan(&self, start: &[u8], end: Option<&[u8]>, rows_max: u32) -> Vec<Row> {
@@ -88,11 +88,11 @@ impl Host for Imports {
             Due::At(time) => timers::Due::At(time),
             Due::Every(every) => timers::Due::Every(milliseconds(every)),
         };
-        timers::set(name, due, method, body).map_err(no_timer)
+        timers::set(name, due, method, body).map_err(from_timer_error)
     }
 
     fn cancel_timer(&self, name: &str) -> Result<bool, StateError> {
-        timers::cancel(name).map_err(no_timer)
+        timers::cancel(name).map_err(from_timer_error)
     }
 
     fn timers(&self, after: Option<&str>, timers_max: u32) -> Vec<Timer> {
@@ -108,9 +108,9 @@ impl Host for Imports {
 
     fn send(&self, workload: Option<&str>, key: &str, method: &str, body: &[u8]) -> Result<(), StateError> {
         messages::send(workload, key, method, body).map_err(|error| match error {
-            messages::MessageError::Invalid(words) => StateError::Invalid(words),
-            messages::MessageError::Refused(words) => StateError::Refused(words),
-            messages::MessageError::TooLarge(words) => StateError::TooLarge(words),
+            messages::MessageError::Invalid(message) => StateError::Invalid(message),
+            messages::MessageError::Refused(message) => StateError::Refused(message),
+            messages::MessageError::TooLarge(message) => StateError::TooLarge(message),
             messages::MessageError::QuotaExceeded => StateError::QuotaExceeded,
             messages::MessageError::Closed => StateError::Closed,
         })
@@ -148,47 +148,52 @@ pub(crate) fn repeat_timer(
 ) -> Result<(), StateError> {
     let Dates { every, first, zone } = dates;
     let dates = calendar::Dates { every: every.into(), first: first.into(), zone: zone.into() };
-    calendar::repeat(name, &dates, method, body).map_err(no_timer)
+    calendar::repeat(name, &dates, method, body).map_err(from_timer_error)
 }
 
 /// Erases the call's object.
 pub(crate) fn erase() -> Result<(), StateError> {
     erasure::erase().map_err(|error| match error {
-        store::StoreError::TooLarge(words) => StateError::Invalid(words),
-        error => refused(error),
+        store::StoreError::TooLarge(message) => StateError::Invalid(message),
+        error => from_store_error(error),
     })
 }
 
 /// Queries an object of `workload`, which defaults to the current one.
-pub(crate) fn ask(workload: Option<&str>, key: &str, method: &str, body: &[u8]) -> Result<Vec<u8>, AskError> {
+pub(crate) fn query(
+    workload: Option<&str>,
+    key: &str,
+    method: &str,
+    body: &[u8],
+) -> Result<Vec<u8>, AskError> {
     questions::ask(workload, key, method, body).map_err(|error| match error {
-        questions::AskError::Invalid(words) => AskError::Invalid(words),
-        questions::AskError::Refused(words) => AskError::Refused(words),
-        questions::AskError::Declined(words) => AskError::Declined(words),
-        questions::AskError::Failed(words) => AskError::Failed(words),
+        questions::AskError::Invalid(message) => AskError::Invalid(message),
+        questions::AskError::Refused(message) => AskError::Refused(message),
+        questions::AskError::Declined(message) => AskError::Declined(message),
+        questions::AskError::Failed(message) => AskError::Failed(message),
     })
 }
 
 /// Publishes an event after the call commits.
 pub(crate) fn publish(topic: &str, data: &str) -> Result<(), StateError> {
-    feed::publish(topic, data).map_err(not_told)
+    feed::publish(topic, data).map_err(from_feed_error)
 }
 
 /// Sends an ephemeral event immediately.
 pub(crate) fn hint(topic: &str, data: &str) -> Result<(), StateError> {
-    feed::hint(topic, data).map_err(not_told)
+    feed::hint(topic, data).map_err(from_feed_error)
 }
 
 /// Rechecks subscribers after the call commits.
 pub(crate) fn recheck(topic: &str) -> Result<(), StateError> {
-    feed::recheck(topic).map_err(not_told)
+    feed::recheck(topic).map_err(from_feed_error)
 }
 
-fn not_told(error: feed::FeedError) -> StateError {
+fn from_feed_error(error: feed::FeedError) -> StateError {
     match error {
-        feed::FeedError::Invalid(words) => StateError::Invalid(words),
-        feed::FeedError::TooLarge(words) => StateError::TooLarge(words),
-        feed::FeedError::Refused(words) => StateError::Refused(words),
+        feed::FeedError::Invalid(message) => StateError::Invalid(message),
+        feed::FeedError::TooLarge(message) => StateError::TooLarge(message),
+        feed::FeedError::Refused(message) => StateError::Refused(message),
     }
 }
 
@@ -196,18 +201,18 @@ fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn no_timer(error: timers::TimerError) -> StateError {
+fn from_timer_error(error: timers::TimerError) -> StateError {
     match error {
-        timers::TimerError::Invalid(words) => StateError::Invalid(words),
-        timers::TimerError::TooLarge(words) => StateError::TooLarge(words),
+        timers::TimerError::Invalid(message) => StateError::Invalid(message),
+        timers::TimerError::TooLarge(message) => StateError::TooLarge(message),
         timers::TimerError::QuotaExceeded => StateError::QuotaExceeded,
         timers::TimerError::Closed => StateError::Closed,
     }
 }
 
-fn refused(error: store::StoreError) -> StateError {
+fn from_store_error(error: store::StoreError) -> StateError {
     match error {
-        store::StoreError::TooLarge(words) => StateError::TooLarge(words),
+        store::StoreError::TooLarge(message) => StateError::TooLarge(message),
         store::StoreError::QuotaExceeded => StateError::QuotaExceeded,
         store::StoreError::Closed => StateError::Closed,
     }

@@ -39,7 +39,6 @@
 //! - [`testing`] runs a handler in unit tests.
 //! - `host` abstracts over a node and the test host, and `imports` implements it for a node.
 
-mod ask_error;
 mod call;
 mod failure;
 mod feed;
@@ -49,7 +48,8 @@ mod host;
 pub mod imports;
 mod map;
 mod messages;
-mod questions;
+mod queries;
+mod query_error;
 mod reply;
 mod sender;
 mod state;
@@ -59,14 +59,14 @@ pub mod testing;
 mod timer;
 mod timers;
 
-pub use ask_error::AskError;
 pub use call::Call;
 pub use failure::Failure;
 pub use feed::Feed;
 pub use host::{Level, Place, Row};
 pub use map::{Key, Map};
 pub use messages::Messages;
-pub use questions::Questions;
+pub use queries::Questions;
+pub use query_error::AskError;
 pub use reply::Reply;
 pub use sender::{Origin, Sender};
 pub use state::{Rows, State};

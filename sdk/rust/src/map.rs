@@ -36,8 +36,8 @@ use crate::state_error::StateError;
 pub struct Map<K, V> {
     prefix: &'static str,
     /// The bytes that follow the prefix in every row key. They encode the owning key of a per-key map.
-    of: Vec<u8>,
-    kinds: PhantomData<fn(K) -> V>,
+    owner_prefix: Vec<u8>,
+    marker: PhantomData<fn(K) -> V>,
 }
 
 /// A key of a [`Map`]. Its byte encoding must sort in the same order as the keys.
@@ -52,7 +52,7 @@ pub trait Key: Sized {
 impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     /// Creates a map over the rows whose keys start with `prefix`.
     pub const fn new(prefix: &'static str) -> Map<K, V> {
-        Map { prefix, of: Vec::new(), kinds: PhantomData }
+        Map { prefix, owner_prefix: Vec::new(), marker: PhantomData }
     }
 
     /// Returns the map for one key of the shard, which shares no rows with the maps of other keys. Do not mix
@@ -60,7 +60,11 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     pub fn of(&self, key: &str) -> Map<K, V> {
         // The length separates two keys where one is a prefix of the other.
         let length = (key.len() as u64).to_be_bytes();
-        Map { prefix: self.prefix, of: [&self.of, &length[..], key.as_bytes()].concat(), kinds: PhantomData }
+        Map {
+            prefix: self.prefix,
+            owner_prefix: [&self.owner_prefix, &length[..], key.as_bytes()].concat(),
+            marker: PhantomData,
+        }
     }
 
     /// Returns the value of `key`, or `None` if there is none.
@@ -68,7 +72,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     /// # Errors
     /// Returns [`StateError::Damaged`] if the value cannot be deserialized as `V`.
     pub fn get(&self, state: &State, key: &K) -> Result<Option<V>, StateError> {
-        state.json(self.row(key))
+        state.json(self.row_key(key))
     }
 
     /// Writes the value of `key`, replacing any existing value.
@@ -76,7 +80,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     /// # Errors
     /// Same as [`State::set_json`].
     pub fn insert(&self, state: &mut State, key: &K, value: &V) -> Result<(), StateError> {
-        state.set_json(self.row(key), value)
+        state.set_json(self.row_key(key), value)
     }
 
     /// Removes `key`. A missing key is not an error.
@@ -84,7 +88,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
     /// # Errors
     /// Same as [`State::delete`].
     pub fn remove(&self, state: &mut State, key: &K) -> Result<(), StateError> {
-        state.delete(self.row(key))
+        state.delete(self.row_key(key))
     }
 
     /// Iterates over all entries in key order. Yields [`StateError::Damaged`] for an entry that cannot be
@@ -93,27 +97,27 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
         &self,
         state: &'a State,
     ) -> impl Iterator<Item = Result<(K, V), StateError>> + use<'a, K, V> {
-        let (prefix, begin) = (self.prefix, self.begin());
-        state.scan_prefix(&begin).map(move |(row, value)| {
-            let key = K::decode(&row[begin.len()..]);
+        let (prefix, row_prefix) = (self.prefix, self.row_prefix());
+        state.scan_prefix(&row_prefix).map(move |(row, value)| {
+            let key = K::decode(&row[row_prefix.len()..]);
             let key = key.ok_or_else(|| StateError::Damaged(format!("a key in {prefix:?} is corrupt")))?;
             Ok((key, state::decode(&value)?))
         })
     }
 
-    fn row(&self, key: &K) -> Vec<u8> {
-        [self.begin(), key.encode()].concat()
+    fn row_key(&self, key: &K) -> Vec<u8> {
+        [self.row_prefix(), key.encode()].concat()
     }
 
     /// Returns the prefix of all row keys in this map.
-    fn begin(&self) -> Vec<u8> {
-        [self.prefix.as_bytes(), &self.of].concat()
+    fn row_prefix(&self) -> Vec<u8> {
+        [self.prefix.as_bytes(), &self.owner_prefix].concat()
     }
 }
 
 impl<K, V> std::fmt::Debug for Map<K, V> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Map").field(&self.prefix).field(&self.of).finish()
+        f.debug_tuple("Map").field(&self.prefix).field(&self.owner_prefix).finish()
     }
 }
 
@@ -186,11 +190,11 @@ mod tests {
     const NOTES: Map<String, String> = Map::new("notes/");
 
     fn notes(call: &Call, state: &mut State) -> Result<Reply, Failure> {
-        let own = NOTES.of(call.key());
+        let key_notes = NOTES.of(call.key());
         if call.method() == "keep" {
-            own.insert(state, &call.text()?.to_owned(), &call.key().to_owned())?;
+            key_notes.insert(state, &call.text()?.to_owned(), &call.key().to_owned())?;
         }
-        Reply::json(&own.iter(state).collect::<Result<Vec<_>, _>>()?)
+        Reply::json(&key_notes.iter(state).collect::<Result<Vec<_>, _>>()?)
     }
 
     #[test]
@@ -202,8 +206,8 @@ mod tests {
         }
         assert_eq!(shard.rows().count(), keys.len());
         for key in keys {
-            let seen = shard.call(key, "", "").unwrap();
-            assert_eq!(seen.body, format!(r#"[["a note","{key}"]]"#).as_bytes());
+            let reply = shard.call(key, "", "").unwrap();
+            assert_eq!(reply.body, format!(r#"[["a note","{key}"]]"#).as_bytes());
         }
     }
 

@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn unserializable_json_fails() {
-        let no_text = BTreeMap::from([((1, 2), 3)]);
-        assert!(matches!(Reply::json(&no_text), Err(Failure::Failed(_))));
+        let non_string_keys = BTreeMap::from([((1, 2), 3)]);
+        assert!(matches!(Reply::json(&non_string_keys), Err(Failure::Failed(_))));
     }
 }

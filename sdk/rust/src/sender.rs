@@ -33,28 +33,28 @@ pub(crate) const HEADER: &str = "shardloom-from";
 
 impl Origin {
     /// Parses the value of [`HEADER`].
-    pub(crate) fn of(header: &str) -> Origin {
-        let known = match header.split_once(' ') {
+    pub(crate) fn parse(header: &str) -> Origin {
+        let origin = match header.split_once(' ') {
             Some(("timer", name)) => Some(Origin::Timer(name.to_owned())),
-            Some(("message", who)) => Sender::of(who).map(Origin::Message),
-            Some(("question", who)) => Sender::of(who).map(|asker| Origin::Question(Some(asker))),
+            Some(("message", sender)) => Sender::parse(sender).map(Origin::Message),
+            Some(("question", sender)) => Sender::parse(sender).map(|sender| Origin::Question(Some(sender))),
             Some(("socket", id)) => Some(Origin::Socket(id.to_owned())),
             _ => (header == "question").then_some(Origin::Question(None)),
         };
-        known.unwrap_or(Origin::Unknown)
+        origin.unwrap_or(Origin::Unknown)
     }
 }
 
 impl Sender {
     /// Parses `WORKLOAD KEY`.
-    fn of(who: &str) -> Option<Sender> {
-        let (workload, key) = who.split_once(' ')?;
-        Some(Sender { workload: workload.to_owned(), key: decoded(key)? })
+    fn parse(sender: &str) -> Option<Sender> {
+        let (workload, key) = sender.split_once(' ')?;
+        Some(Sender { workload: workload.to_owned(), key: percent_decode(key)? })
     }
 }
 
 /// Percent-decodes `text`.
-fn decoded(text: &str) -> Option<String> {
+fn percent_decode(text: &str) -> Option<String> {
     let mut bytes = text.bytes();
     let mut decoded = Vec::with_capacity(text.len());
     while let Some(byte) = bytes.next() {
@@ -79,29 +79,29 @@ mod tests {
     fn decodes_any_key() {
         for (key, encoded) in [("ada", "ada"), ("a b/ü%", "a%20b%2F%C3%BC%25"), ("", "")] {
             let sender = Sender { workload: "w".to_owned(), key: key.to_owned() };
-            assert_eq!(Origin::of(&format!("message w {encoded}")), Origin::Message(sender.clone()));
-            assert_eq!(Origin::of(&format!("question w {encoded}")), Origin::Question(Some(sender)));
+            assert_eq!(Origin::parse(&format!("message w {encoded}")), Origin::Message(sender.clone()));
+            assert_eq!(Origin::parse(&format!("question w {encoded}")), Origin::Question(Some(sender)));
         }
     }
 
     #[test]
     fn parses_timer_admin_and_socket_origins() {
-        assert_eq!(Origin::of("timer green tea"), Origin::Timer("green tea".to_owned()));
-        assert_eq!(Origin::of("question"), Origin::Question(None));
-        assert_eq!(Origin::of("socket 7f"), Origin::Socket("7f".to_owned()));
+        assert_eq!(Origin::parse("timer green tea"), Origin::Timer("green tea".to_owned()));
+        assert_eq!(Origin::parse("question"), Origin::Question(None));
+        assert_eq!(Origin::parse("socket 7f"), Origin::Socket("7f".to_owned()));
     }
 
     #[test]
     fn malformed_origin_is_unknown() {
         for header in ["", "message w", "message w %4", "question w", "question w %zz", "socket", "owl 1"] {
-            assert_eq!(Origin::of(header), Origin::Unknown, "{header}");
+            assert_eq!(Origin::parse(header), Origin::Unknown, "{header}");
         }
     }
 
     #[test]
     fn only_messages_have_senders() {
         let mut shard =
-            Shard::new(|call, _| Ok(Reply::text(call.sender().map(|by| by.key).unwrap_or_default())));
+            Shard::new(|call, _| Ok(Reply::text(call.sender().map(|sender| sender.key).unwrap_or_default())));
         for (from, key) in
             [("message w ada", "ada"), ("question w ada", ""), ("socket 7f", ""), ("timer t", "")]
         {

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use crate::feed::Feed;
 use crate::host::{Host, Row};
 use crate::messages::Messages;
-use crate::questions::Questions;
+use crate::queries::Questions;
 use crate::state_error::StateError;
 use crate::timers::Timers;
 
@@ -76,8 +76,8 @@ impl State {
     /// # Errors
     /// Returns [`StateError::Damaged`] if the value is not UTF-8.
     pub fn text(&self, key: impl AsRef<[u8]>) -> Result<Option<String>, StateError> {
-        let text = |_| StateError::Damaged("a value is not UTF-8".to_owned());
-        self.get(key).map(|value| String::from_utf8(value).map_err(text)).transpose()
+        let not_utf8 = |_| StateError::Damaged("a value is not UTF-8".to_owned());
+        self.get(key).map(|value| String::from_utf8(value).map_err(not_utf8)).transpose()
     }
 
     /// Reads a value that was written by [`State::set_json`].
@@ -121,9 +121,9 @@ impl State {
         &mut self,
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
-        after: Duration,
+        ttl: Duration,
     ) -> Result<(), StateError> {
-        self.host.set_for(key.as_ref(), value.as_ref(), after)
+        self.host.set_for(key.as_ref(), value.as_ref(), ttl)
     }
 
     /// Erases the call's object once the call has replied: its values, timers, pending incoming messages, and
@@ -173,12 +173,12 @@ impl State {
     /// Iterates in key order over the rows whose keys start with `prefix`.
     pub fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Rows<'_> {
         let prefix = prefix.as_ref();
-        self.scan(prefix, after_prefix(prefix).as_deref())
+        self.scan(prefix, prefix_upper_bound(prefix).as_deref())
     }
 }
 
 /// Returns the first key that sorts after every key with this prefix, if there is one.
-fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
+fn prefix_upper_bound(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
     let mut end = prefix[..=last].to_vec();
     end[last] += 1;
@@ -238,10 +238,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn after_prefix_returns_upper_bound() {
-        assert_eq!(after_prefix(b"ab").as_deref(), Some(&b"ac"[..]));
-        assert_eq!(after_prefix(b"a\xff\xff").as_deref(), Some(&b"b"[..]));
-        assert_eq!(after_prefix(b"\xff\xff"), None);
-        assert_eq!(after_prefix(b""), None);
+    fn prefix_upper_bound_follows_all_matching_keys() {
+        assert_eq!(prefix_upper_bound(b"ab").as_deref(), Some(&b"ac"[..]));
+        assert_eq!(prefix_upper_bound(b"a\xff\xff").as_deref(), Some(&b"b"[..]));
+        assert_eq!(prefix_upper_bound(b"\xff\xff"), None);
+        assert_eq!(prefix_upper_bound(b""), None);
     }
 }

@@ -26,10 +26,10 @@ pub enum StateError {
 impl fmt::Display for StateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            StateError::TooLarge(words)
-            | StateError::Invalid(words)
-            | StateError::Refused(words)
-            | StateError::Damaged(words) => f.write_str(words),
+            StateError::TooLarge(message)
+            | StateError::Invalid(message)
+            | StateError::Refused(message)
+            | StateError::Damaged(message) => f.write_str(message),
             StateError::QuotaExceeded => f.write_str("this shard has no room for more keys"),
             StateError::Closed => f.write_str("cannot write after the reply has started"),
         }

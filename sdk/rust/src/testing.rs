@@ -2,29 +2,29 @@
 //! rules as a node.
 //!
 //! In reading order: [`Shard`] is the test API, [`Bounds`] holds a call's limits, and [`Told`] is a
-//! notification to subscribers. `desk` implements the handler's host, `answers` handles its queries, and
-//! `pipe` connects to the test host.
+//! notification to subscribers. `host` forwards the handler's imports to the test host process, `pipe` is the
+//! connection to that process, and `query_mocks` mocks queries to other workloads.
 
-mod answers;
-mod bounds;
-mod desk;
+mod host;
+mod limits;
+mod notification;
 mod pipe;
-mod told;
+mod query_mocks;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;
 use std::time::Duration;
 
-pub use bounds::Bounds;
-pub use told::{Told, ToldKind};
+pub use limits::Bounds;
+pub use notification::{Told, ToldKind};
 
 use crate::call::Request;
 use crate::host::{Host, Level, Place, Row};
 use crate::sender::{HEADER, Sender};
 use crate::timer::Timer;
 use crate::{AskError, Failure, Handler, Reply};
-use desk::Desk;
-use pipe::{Said, text};
+use host::TestHost;
+use pipe::{ResponseValues, text};
 
 /// A line that a handler logged.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,7 +71,7 @@ pub struct Message {
 ///
 /// let mut shard = Shard::new(greet);
 /// assert_eq!(shard.call("Ada", "", ""), Err(Failure::failed("no greeting is set")));
-/// assert_eq!(shard.value("Ada"), None); // a failed call leaves nothing
+/// assert_eq!(shard.value("Ada"), None); // a failed call's writes are rolled back
 ///
 /// let mut shard = Shard::new(greet).with_config("greeting", "Hello");
 /// assert_eq!(shard.call("Ada", "", "").unwrap().body, b"Hello, Ada");
@@ -79,37 +79,37 @@ pub struct Message {
 /// ```
 #[derive(Debug)]
 pub struct Shard {
-    desk: Rc<Desk>,
+    host: Rc<TestHost>,
     /// Limits set by the test. If `None`, writes use the project's limits.
-    bounds: Option<Bounds>,
+    limits: Option<Bounds>,
 }
 
 impl Shard {
     /// Creates an empty shard.
     pub fn new(handler: Handler) -> Shard {
-        Shard { desk: Rc::new(Desk::open(handler)), bounds: None }
+        Shard { host: Rc::new(TestHost::start(handler)), limits: None }
     }
 
     /// Adds a setting, like `shardloom deploy --config`.
     #[must_use]
     pub fn with_config(self, key: &str, value: &str) -> Shard {
-        self.desk.config.borrow_mut().insert(key.to_owned(), value.to_owned());
+        self.host.config.borrow_mut().insert(key.to_owned(), value.to_owned());
         self
     }
 
     /// Changes the [`Place`] that the handler sees.
     #[must_use]
     pub fn at(self, change: impl FnOnce(&mut Place)) -> Shard {
-        change(&mut self.desk.place.borrow_mut());
-        self.desk.tell("name", &[&self.desk.place().workload]);
+        change(&mut self.host.place.borrow_mut());
+        self.host.command("name", &[&self.host.place().workload]);
         self
     }
 
     /// Overrides the limits.
     #[must_use]
-    pub fn with_bounds(mut self, bounds: Bounds) -> Shard {
-        self.bounds = Some(bounds);
-        self.bound_writes(self.bounds);
+    pub fn with_bounds(mut self, limits: Bounds) -> Shard {
+        self.limits = Some(limits);
+        self.set_write_limits(self.limits);
         self
     }
 
@@ -119,9 +119,9 @@ impl Shard {
     pub fn with_answers(
         self,
         workload: &str,
-        answers: impl FnMut(&str, &str, &[u8]) -> Result<Vec<u8>, AskError> + 'static,
+        mock: impl FnMut(&str, &str, &[u8]) -> Result<Vec<u8>, AskError> + 'static,
     ) -> Shard {
-        self.desk.others.borrow_mut().insert(workload, Box::new(answers));
+        self.host.query_mocks.borrow_mut().insert(workload, Box::new(mock));
         self
     }
 
@@ -141,11 +141,11 @@ impl Shard {
     #[must_use]
     pub fn with_row_of(self, object: &str, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Shard {
         // Use the default limits, since the row may predate the current ones.
-        self.bound_writes(Some(Bounds::default()));
-        self.desk.tell("begin", &[object, ""]);
-        self.desk.set(key.as_ref(), value.as_ref()).expect("failed to write the test row");
-        self.desk.tell("end", &["done"]);
-        self.bound_writes(self.bounds);
+        self.set_write_limits(Some(Bounds::default()));
+        self.host.command("begin", &[object, ""]);
+        self.host.set(key.as_ref(), value.as_ref()).expect("failed to write the test row");
+        self.host.command("end", &["done"]);
+        self.set_write_limits(self.limits);
         self
     }
 
@@ -176,7 +176,7 @@ impl Shard {
         headers: &[(&str, &str)],
         body: impl AsRef<[u8]>,
     ) -> Result<Reply, Failure> {
-        self.desk.tell("begin", &[key, method]);
+        self.host.command("begin", &[key, method]);
         self.run(request(key, method, headers, body.as_ref()))
     }
 
@@ -205,31 +205,32 @@ impl Shard {
         headers: &[(&str, &str)],
         body: impl AsRef<[u8]>,
     ) -> Result<Reply, Failure> {
-        self.desk.tell("question", &[key, method]);
+        self.host.command("question", &[key, method]);
         self.run(request(key, method, headers, body.as_ref()))
     }
 
     /// Runs the handler for a call that the test host has started.
     fn run(&mut self, request: Request) -> Result<Reply, Failure> {
-        let ended = catch_unwind(AssertUnwindSafe(|| {
-            self.desk.handle(request).inspect(|reply| self.bounds.unwrap_or_default().check(reply))
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            self.host.handle(request).inspect(|reply| self.limits.unwrap_or_default().check_reply(reply))
         }));
-        self.desk.end(&ended).expect("only a question within a call fails at its end");
-        ended.unwrap_or_else(|panic| resume_unwind(panic))
+        self.host.finish(&outcome).expect("only a question within a call fails at its end");
+        outcome.unwrap_or_else(|panic| resume_unwind(panic))
     }
 
     /// Runs the handler for a timer or message, if the test host has started one.
-    fn run_stored(&mut self, call: Said) -> Option<Result<Reply, Failure>> {
-        let [key, method, body, sender] = call.try_into().ok()?;
+    fn run_timer_or_message(&mut self, response: ResponseValues) -> Option<Result<Reply, Failure>> {
+        let [key, method, body, sender] = response.try_into().ok()?;
         let headers = vec![(HEADER.to_owned(), text(&sender))];
         Some(self.run(Request { key: text(&key), method: text(&method), headers, body: body? }))
     }
 
-    fn bound_writes(&self, bounds: Option<Bounds>) {
+    /// Sets the test host's write limits. `None` restores the project's limits.
+    fn set_write_limits(&self, limits: Option<Bounds>) {
         let numbers =
-            bounds.map(|of| [of.key_bytes, of.value_bytes, of.changes, of.batch_bytes, of.state_bytes]);
-        let texts: Vec<String> = numbers.iter().flatten().map(usize::to_string).collect();
-        self.desk.tell("bounds", &texts.iter().map(String::as_str).collect::<Vec<_>>());
+            limits.map(|max| [max.key_bytes, max.value_bytes, max.changes, max.batch_bytes, max.state_bytes]);
+        let args: Vec<String> = numbers.iter().flatten().map(usize::to_string).collect();
+        self.host.command("bounds", &args.iter().map(String::as_str).collect::<Vec<_>>());
     }
 
     /// Advances the clock, and calls the handler for each timer that becomes due, in order. Returns the
@@ -238,9 +239,12 @@ impl Shard {
     ///
     /// # Panics
     /// Same as [`Shard::call`].
-    pub fn advance(&mut self, by: Duration) -> Vec<Result<Reply, Failure>> {
-        let until = self.now().saturating_add(u64::try_from(by.as_millis()).unwrap_or(u64::MAX));
-        std::iter::from_fn(|| self.run_stored(self.desk.tell("next-timer", &[&until.to_string()]))).collect()
+    pub fn advance(&mut self, duration: Duration) -> Vec<Result<Reply, Failure>> {
+        let until = self.now().saturating_add(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+        std::iter::from_fn(|| {
+            self.run_timer_or_message(self.host.command("next-timer", &[&until.to_string()]))
+        })
+        .collect()
     }
 
     /// Delivers each pending message for this workload in order, including the messages that those calls
@@ -249,60 +253,60 @@ impl Shard {
     /// # Panics
     /// Same as [`Shard::call`].
     pub fn deliver(&mut self) -> Vec<Result<Reply, Failure>> {
-        std::iter::from_fn(|| self.run_stored(self.desk.tell("next-message", &[]))).collect()
+        std::iter::from_fn(|| self.run_timer_or_message(self.host.command("next-message", &[]))).collect()
     }
 
     /// Returns the messages that [`Shard::deliver`] has not delivered, in order. Messages for other workloads
     /// are never delivered, and stay in this list.
     pub fn messages(&self) -> Vec<Message> {
         let message = |row: &[Option<Vec<u8>>]| Message {
-            from: Sender { workload: self.desk.place().workload, key: text(&row[4]) },
+            from: Sender { workload: self.host.place().workload, key: text(&row[4]) },
             workload: text(&row[0]),
             key: text(&row[1]),
             method: text(&row[2]),
             body: row[3].clone().unwrap_or_default(),
         };
-        self.desk.tell("messages", &[]).chunks(5).map(message).collect()
+        self.host.command("messages", &[]).chunks(5).map(message).collect()
     }
 
     /// Returns the notifications sent to subscribers since this method was last called, in order. A failed
     /// call contributes only its ephemeral events.
     pub fn told(&mut self) -> Vec<Told> {
-        self.desk.tell("told", &[]).chunks(4).map(Told::of).collect()
+        self.host.command("told", &[]).chunks(4).map(Told::from_row).collect()
     }
 
     /// Returns the test clock, in milliseconds since the Unix epoch. Only [`Shard::advance`] moves it.
     pub fn now(&self) -> u64 {
-        text(&self.desk.tell("now", &[])[0]).parse().unwrap_or_default()
+        text(&self.host.command("now", &[])[0]).parse().unwrap_or_default()
     }
 
     /// Returns the timers of `key`, ordered by name.
     pub fn timers(&self, key: &str) -> Vec<Timer> {
-        let mut found: Vec<Timer> = Vec::new();
+        let mut timers: Vec<Timer> = Vec::new();
         loop {
-            let page = self.desk.timers_of(Some(key), found.last().map(|last| &*last.name), u32::MAX);
+            let page = self.host.timer_page(Some(key), timers.last().map(|last| &*last.name), u32::MAX);
             if page.is_empty() {
-                return found;
+                return timers;
             }
-            found.extend(page);
+            timers.extend(page);
         }
     }
 
     /// Returns the value of a row in the state that the last call used.
     pub fn value(&self, key: impl AsRef<[u8]>) -> Option<Vec<u8>> {
-        self.desk.get(key.as_ref())
+        self.host.get(key.as_ref())
     }
 
     /// Returns all rows of the state that the last call used, in key order.
     pub fn rows(&self) -> impl Iterator<Item = Row> + use<> {
-        // No row has a bucket.
-        let mut said = self.desk.tell("values", &[]).into_iter().flatten();
-        std::iter::from_fn(move || said.next().zip(said.next()))
+        // Each row is (bucket, key, value). This SDK never sets a bucket, so flattening leaves key-value pairs.
+        let mut values = self.host.command("values", &[]).into_iter().flatten();
+        std::iter::from_fn(move || values.next().zip(values.next()))
     }
 
     /// Returns all lines logged so far, including those of failed calls.
     pub fn lines(&self) -> Vec<Line> {
-        self.desk.lines.borrow().clone()
+        self.host.log_lines.borrow().clone()
     }
 }
 
@@ -312,14 +316,14 @@ fn request(key: &str, method: &str, headers: &[(&str, &str)], body: &[u8]) -> Re
 }
 
 impl Bounds {
-    fn check(&self, reply: &Reply) {
+    fn check_reply(&self, reply: &Reply) {
         let header_bytes: usize = reply.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
-        for (what, found, name, max) in [
+        for (unit, found, name, max) in [
             ("bytes", reply.body.len(), "reply_bytes", self.reply_bytes),
             ("headers", reply.headers.len(), "reply_headers", self.reply_headers),
             ("bytes of headers", header_bytes, "reply_header_bytes", self.reply_header_bytes),
         ] {
-            assert!(found <= max, "the reply has {found} {what}; {name} allows {max}");
+            assert!(found <= max, "the reply has {found} {unit}; {name} allows {max}");
         }
     }
 }
@@ -332,7 +336,7 @@ mod tests {
     use crate::{Call, State};
 
     /// Writes the body, then acts according to the method.
-    fn write_then(call: &Call, state: &mut State) -> Result<Reply, Failure> {
+    fn write_then_dispatch(call: &Call, state: &mut State) -> Result<Reply, Failure> {
         state.set(call.key(), call.body())?;
         assert_eq!(state.get(call.key()).as_deref(), Some(call.body()), "a call reads its own writes");
         call.warn("written");
@@ -348,7 +352,7 @@ mod tests {
 
     #[test]
     fn failed_call_keeps_only_its_log() {
-        let mut shard = Shard::new(write_then).with_row("k", "before");
+        let mut shard = Shard::new(write_then_dispatch).with_row("k", "before");
         assert_eq!(shard.call("k", "fail", "after"), Err(Failure::failed("as asked")));
         assert_eq!(shard.value("k").as_deref(), Some(&b"before"[..]));
         assert_eq!(shard.lines()[0].message, "written");
@@ -357,7 +361,7 @@ mod tests {
 
     #[test]
     fn panic_rolls_back_and_shard_recovers() {
-        let mut shard = Shard::new(write_then);
+        let mut shard = Shard::new(write_then_dispatch);
         assert!(catch_unwind(AssertUnwindSafe(|| shard.call("k", "panic", "v"))).is_err());
         assert_eq!(shard.rows().count(), 0);
         assert_eq!(shard.call("other", "", "v").unwrap().body, b"1");
@@ -365,13 +369,14 @@ mod tests {
 
     #[test]
     fn oversized_reply_rolls_back() {
-        let mut shard = Shard::new(write_then).with_bounds(Bounds { reply_headers: 1, ..Bounds::default() });
+        let mut shard =
+            Shard::new(write_then_dispatch).with_bounds(Bounds { reply_headers: 1, ..Bounds::default() });
         assert!(catch_unwind(AssertUnwindSafe(|| shard.call("k", "headers", "v"))).is_err());
         assert_eq!(shard.value("k"), None);
     }
 
     /// Forwards the body from `a` to `b` to `c`, and from `c` to another workload.
-    fn pass_on(call: &Call, state: &mut State) -> Result<Reply, Failure> {
+    fn forward(call: &Call, state: &mut State) -> Result<Reply, Failure> {
         let from = call.sender().map_or_else(String::new, |sender| sender.key);
         state.set(call.key(), from)?;
         match call.key() {
@@ -387,14 +392,14 @@ mod tests {
 
     #[test]
     fn delivers_own_messages_and_retains_others() {
-        let mut shard = Shard::new(pass_on);
+        let mut shard = Shard::new(forward);
         assert!(shard.call("a", "fail", "1").is_err() && shard.messages().is_empty());
         shard.call("a", "", "1").unwrap();
         assert_eq!(shard.deliver().len(), 2);
         assert_eq!([shard.value("b"), shard.value("c")], [Some(b"a".to_vec()), Some(b"b".to_vec())]);
-        let left = shard.messages();
+        let undelivered = shard.messages();
         assert_eq!(
-            (left.len(), &*left[0].workload, &*left[0].key, &*left[0].body),
+            (undelivered.len(), &*undelivered[0].workload, &*undelivered[0].key, &*undelivered[0].body),
             (1, "other", "d", &b"1"[..])
         );
         let long = "k".repeat(513);
@@ -402,13 +407,13 @@ mod tests {
             state.messages().send(call.text()?, "", "").map(|()| Reply::empty()).map_err(Failure::from)
         });
         assert!(
-            matches!(shard.call("a", "", long), Err(Failure::Failed(words)) if words.contains("at most 512"))
+            matches!(shard.call("a", "", long), Err(Failure::Failed(message)) if message.contains("at most 512"))
         );
     }
 
     #[test]
     fn rows_are_ordered_and_exclude_deleted() {
-        let mut shard = Shard::new(write_then).with_row("c", "3").with_row("a", "1");
+        let mut shard = Shard::new(write_then_dispatch).with_row("c", "3").with_row("a", "1");
         shard.call("c", "delete", "").unwrap();
         shard.call("b", "", "2").unwrap();
         let keys: Vec<Vec<u8>> = shard.rows().map(|(key, _)| key).collect();
@@ -417,7 +422,7 @@ mod tests {
 
     #[test]
     fn scan_continues_across_byte_limited_pages() {
-        let mut shard = Shard::new(write_then);
+        let mut shard = Shard::new(write_then_dispatch);
         for number in 0..60 {
             shard = shard.with_row(format!("row {number:02}"), [0; 48 << 10]);
         }
@@ -426,7 +431,7 @@ mod tests {
 
     #[test]
     fn text_rejects_invalid_utf8() {
-        let mut shard = Shard::new(write_then);
+        let mut shard = Shard::new(write_then_dispatch);
         assert_eq!(shard.call("k", "text", "grün").unwrap().body, "grün".as_bytes());
         assert_eq!(shard.call("k", "text", [255]), Err(Failure::failed("a value is not UTF-8")));
     }

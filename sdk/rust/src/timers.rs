@@ -121,8 +121,8 @@ mod tests {
     #[test]
     fn nightly_timer_follows_daylight_saving() {
         let mut shard = Shard::new(nightly);
-        let refused = shard.call("k", "start", "Europe/Nowhere").expect_err("there is no such zone");
-        assert!(refused.text().contains("Europe/Nowhere"), "{refused}");
+        let error = shard.call("k", "start", "Europe/Nowhere").expect_err("there is no such zone");
+        assert!(error.text().contains("Europe/Nowhere"), "{error}");
         shard.call("k", "start", "Europe/Berlin").expect("it is set");
         // 2030-03-30 02:00 UTC. The following night is one hour shorter.
         let first = 1_901_066_400_000;

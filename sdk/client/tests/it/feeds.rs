@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::node::{FeedEnding, MockNode, MockResponse};
 
 const WAIT_MAX: Duration = Duration::from_secs(30);
-const RAN: MockResponse = MockResponse::Ran { node: 1, shard: 0, epoch: 1, http: None };
+const SUCCESS: MockResponse = MockResponse::Success { node: 1, shard: 0, epoch: 1, http: None };
 const STATE: &str = "event: state\nid: 1\ndata: s\n\n";
 const SECOND: &str = "event: moved\nid: 2\ndata: m2\n\n";
 
@@ -26,8 +26,8 @@ fn html_response(status: u16) -> MockResponse {
     MockResponse::Raw(status, "<html>".to_owned())
 }
 
-fn events(lines: &[&str], then: FeedEnding) -> MockResponse {
-    MockResponse::Events(lines.concat(), then)
+fn events(lines: &[&str], ending: FeedEnding) -> MockResponse {
+    MockResponse::Events(lines.concat(), ending)
 }
 
 /// Starts a node that responds with `first` once, and with `later` afterwards.
@@ -64,7 +64,7 @@ fn cursors(node: &MockNode) -> Vec<String> {
     node.calls().iter().map(cursor).collect()
 }
 
-async fn until_closed(node: &MockNode) {
+async fn wait_until_closed(node: &MockNode) {
     let closed = async {
         while node.closed() == 0 {
             tokio::task::yield_now().await;
@@ -75,21 +75,21 @@ async fn until_closed(node: &MockNode) {
 
 #[tokio::test]
 async fn query_is_plain_get() {
-    let node = MockNode::always(RAN).await;
+    let node = MockNode::always(SUCCESS).await;
     let client = Client::open([node.url()]).unwrap();
     client.ask(&query().idempotent()).await.unwrap();
     let error = client.ask(&query().body("x")).await.unwrap_err();
     assert!(matches!(error.reason, Reason::Unfit(_)), "{error}");
-    let [got] = &node.calls()[..] else { panic!("{:?}", node.calls()) };
-    assert_eq!((got.method.as_str(), got.path.as_str()), ("GET", "/v1/call/w/k?method=view"));
-    assert_eq!(got.headers["authorization"], "Bearer t");
-    assert!(!got.headers.contains_key("idempotency-key"));
+    let [request] = &node.calls()[..] else { panic!("{:?}", node.calls()) };
+    assert_eq!((request.method.as_str(), request.path.as_str()), ("GET", "/v1/call/w/k?method=view"));
+    assert_eq!(request.headers["authorization"], "Bearer t");
+    assert!(!request.headers.contains_key("idempotency-key"));
 }
 
 #[tokio::test]
 async fn lost_query_is_retried_never_unknown() {
     for lost in [MockResponse::HangUp, html_response(502), problem(502, "owner-lost", "unknown")] {
-        let nodes = [MockNode::always(lost.clone()).await, MockNode::always(RAN).await];
+        let nodes = [MockNode::always(lost.clone()).await, MockNode::always(SUCCESS).await];
         let client = Client::open([nodes[0].url(), nodes[1].url()]).unwrap();
         assert_eq!(client.ask(&query()).await.unwrap().attempts, 2, "{lost:?}");
         let client = Client::builder().node(nodes[0].url()).attempts(2).build().unwrap();
@@ -102,7 +102,8 @@ async fn lost_query_is_retried_never_unknown() {
 async fn queries_and_feeds_use_known_owner() {
     let owner = MockNode::always(events(&[STATE], FeedEnding::StayOpen)).await;
     let other =
-        MockNode::always(MockResponse::Ran { node: 1, shard: 0, epoch: 1, http: Some(owner.address) }).await;
+        MockNode::always(MockResponse::Success { node: 1, shard: 0, epoch: 1, http: Some(owner.address) })
+            .await;
     let client = Client::open([other.url()]).unwrap();
     client.ask(&query()).await.unwrap();
     for _ in 0..2 {
@@ -121,9 +122,12 @@ async fn feed_yields_all_update_kinds() {
     assert_eq!(feed.last_id(), Some("1"));
     let moved = Update::Event { topic: "moved".into(), data: "m2".into(), id: "2".into() };
     assert_eq!(next(&mut feed).await, moved);
-    let got = &node.calls()[0];
-    assert_eq!((got.method.as_str(), got.path.as_str()), ("GET", "/v1/call/w/k?method=view"));
-    assert_eq!([&got.headers["accept"], &got.headers["authorization"]], ["text/event-stream", "Bearer t"]);
+    let request = &node.calls()[0];
+    assert_eq!((request.method.as_str(), request.path.as_str()), ("GET", "/v1/call/w/k?method=view"));
+    assert_eq!(
+        [&request.headers["accept"], &request.headers["authorization"]],
+        ["text/event-stream", "Bearer t"]
+    );
     assert_eq!(cursors(&node), ["-"]);
 }
 
@@ -131,8 +135,8 @@ async fn feed_yields_all_update_kinds() {
 async fn feed_resumes_after_last_complete_event() {
     let dead = TcpSocket::new_v4().unwrap();
     dead.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    for then in [FeedEnding::End, FeedEnding::Break] {
-        let first = MockNode::always(events(&[STATE, "event: moved\nid: 2\ndata: cut\n"], then)).await;
+    for ending in [FeedEnding::End, FeedEnding::Break] {
+        let first = MockNode::always(events(&[STATE, "event: moved\nid: 2\ndata: cut\n"], ending)).await;
         let second = MockNode::always(events(&[SECOND], FeedEnding::StayOpen)).await;
         let mut feed = follow([first.url(), dead.local_addr().unwrap().to_string(), second.url()]);
         assert_eq!(take(&mut feed, 2).await, ["s", "m2"]);
@@ -175,35 +179,37 @@ async fn feed_honors_retry_delay() {
         if earlier_calls < 3 { html_response(503) } else { events(&[STATE], FeedEnding::StayOpen) }
     })
     .await;
-    let mut hurrying = follow([busy.url()]);
+    let mut retrying = follow([busy.url()]);
     tokio::select! {
         update = waiting.next() => panic!("{update:?}"),
-        _ = next(&mut hurrying) => assert_eq!(delaying.calls().len(), 1),
+        _ = next(&mut retrying) => assert_eq!(delaying.calls().len(), 1),
     }
 }
 
 #[tokio::test]
 async fn idle_timeout_survives_cancelled_reads() {
-    for silent in [MockResponse::Hang, events(&[": open\n"], FeedEnding::StayOpen)] {
-        let nodes =
-            [MockNode::always(silent).await, MockNode::always(events(&[STATE], FeedEnding::StayOpen)).await];
+    for unresponsive in [MockResponse::Hang, events(&[": open\n"], FeedEnding::StayOpen)] {
+        let nodes = [
+            MockNode::always(unresponsive).await,
+            MockNode::always(events(&[STATE], FeedEnding::StayOpen)).await,
+        ];
         let mut feed = follow([nodes[0].url(), nodes[1].url()]).silence(Duration::from_millis(300));
-        let impatient = async {
+        let read_with_cancellation = async {
             loop {
                 if let Ok(update) = timeout(Duration::from_millis(1), feed.next()).await {
                     break update;
                 }
             }
         };
-        let update = timeout(WAIT_MAX, impatient).await.unwrap().unwrap();
+        let update = timeout(WAIT_MAX, read_with_cancellation).await.unwrap().unwrap();
         assert_eq!(update, Update::State { data: "s".into(), id: "1".into() });
-        until_closed(&nodes[0]).await;
+        wait_until_closed(&nodes[0]).await;
     }
 }
 
 #[tokio::test]
 async fn other_responses_are_permanent_errors() {
-    for (answer, code, executed) in [
+    for (response, code, executed) in [
         (problem(401, "unauthenticated", "no"), Some("unauthenticated"), Executed::No),
         (problem(504, "guest-timeout", "rolled-back"), Some("guest-timeout"), Executed::RolledBack),
         (problem(500, "internal", "unknown"), Some("internal"), Executed::No),
@@ -211,14 +217,14 @@ async fn other_responses_are_permanent_errors() {
         (html_response(200), None, Executed::No),
         (events(&["id: \0\n\n"], FeedEnding::StayOpen), None, Executed::No),
     ] {
-        let node = node(events(&[STATE], FeedEnding::End), answer.clone()).await;
+        let node = node(events(&[STATE], FeedEnding::End), response.clone()).await;
         let mut feed = follow([node.url()]);
         next(&mut feed).await;
         for _ in 0..2 {
             let error = timeout(WAIT_MAX, feed.next()).await.unwrap().unwrap_err();
-            assert_eq!((error.code(), error.executed), (code, executed), "{answer:?}");
+            assert_eq!((error.code(), error.executed), (code, executed), "{response:?}");
         }
-        assert_eq!((feed.last_id(), node.calls().len()), (Some("1"), 2), "{answer:?}");
+        assert_eq!((feed.last_id(), node.calls().len()), (Some("1"), 2), "{response:?}");
     }
     let node = MockNode::always(problem(400, "invalid", "rolled-back")).await;
     let error = timeout(WAIT_MAX, follow([node.url()]).next()).await.unwrap().unwrap_err();
@@ -233,5 +239,5 @@ async fn dropping_feed_closes_connection() {
     next(&mut feed).await;
     assert_eq!(node.closed(), 0);
     drop(feed);
-    until_closed(&node).await;
+    wait_until_closed(&node).await;
 }

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 #[derive(Debug, Clone)]
 pub(crate) enum MockResponse {
     /// Reports that `node` ran the call on `shard` in `epoch`.
-    Ran { node: u64, shard: u32, epoch: u64, http: Option<SocketAddr> },
+    Success { node: u64, shard: u32, epoch: u64, http: Option<SocketAddr> },
     /// Responds with a problem document.
     Problem { status: u16, code: &'static str, executed: &'static str, retryable: bool },
     /// Responds with this status and body, without any Shardloom headers.
@@ -70,8 +70,8 @@ pub(crate) type Script = Arc<dyn Fn(&str, usize) -> MockResponse + Send + Sync>;
 
 impl MockNode {
     /// Starts a node that gives the same response to every call.
-    pub(crate) async fn always(answer: MockResponse) -> MockNode {
-        MockNode::scripted(move |_, _| answer.clone()).await
+    pub(crate) async fn always(response: MockResponse) -> MockNode {
+        MockNode::scripted(move |_, _| response.clone()).await
     }
 
     /// Starts a node that responds according to `script`.
@@ -151,7 +151,7 @@ async fn respond(
     };
     let response = Response::builder();
     let response = match script(&path, earlier_calls) {
-        MockResponse::Ran { node, shard, epoch, http } => {
+        MockResponse::Success { node, shard, epoch, http } => {
             let mut response = response
                 .header("shardloom-node", format!("{node:016x}"))
                 .header("shardloom-shard", shard)
@@ -173,8 +173,8 @@ async fn respond(
         MockResponse::Raw(status, text) => response.status(status).body(Full::new(text.into())),
         MockResponse::HangUp => return Err(HangUp),
         MockResponse::Hang => std::future::pending().await,
-        MockResponse::Events(lines, then) => {
-            let body = Either::Right(FeedBody { lines: Some(lines.into()), is_flushed: false, then });
+        MockResponse::Events(lines, ending) => {
+            let body = Either::Right(FeedBody { lines: Some(lines.into()), is_flushed: false, ending });
             return Ok(response
                 .header("content-type", "text/event-stream")
                 .body(body)
@@ -187,7 +187,7 @@ async fn respond(
 struct FeedBody {
     lines: Option<Bytes>,
     is_flushed: bool,
-    then: FeedEnding,
+    ending: FeedEnding,
 }
 
 impl Body for FeedBody {
@@ -206,7 +206,7 @@ impl Body for FeedBody {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
-        match self.then {
+        match self.ending {
             FeedEnding::End => Poll::Ready(None),
             FeedEnding::Break => Poll::Ready(Some(Err(HangUp))),
             FeedEnding::StayOpen => Poll::Pending,

@@ -6,7 +6,7 @@ use shardloom_client::{Call, Client, Executed, Failure, Reason};
 
 use crate::node::{MockNode, MockResponse, UNREACHABLE_URL};
 
-const RAN: MockResponse = MockResponse::Ran { node: 1, shard: 0, epoch: 1, http: None };
+const SUCCESS: MockResponse = MockResponse::Success { node: 1, shard: 0, epoch: 1, http: None };
 const LOST: MockResponse =
     MockResponse::Problem { status: 502, code: "owner-lost", executed: "unknown", retryable: false };
 
@@ -26,7 +26,7 @@ fn call() -> Call {
 #[tokio::test]
 async fn ambiguous_call_is_not_retried() {
     for ambiguous in [MockResponse::HangUp, LOST, html_response(502), html_response(200)] {
-        let nodes = [MockNode::always(ambiguous.clone()).await, MockNode::always(RAN).await];
+        let nodes = [MockNode::always(ambiguous.clone()).await, MockNode::always(SUCCESS).await];
         let client = Client::open([nodes[0].url(), nodes[1].url()]).unwrap();
         let error = client.call(&call()).await.unwrap_err();
         assert_eq!(error.executed, Executed::Unknown, "{ambiguous:?}: {error}");
@@ -38,7 +38,7 @@ async fn ambiguous_call_is_not_retried() {
 #[tokio::test]
 async fn ambiguous_idempotent_call_is_retried() {
     for ambiguous in [MockResponse::HangUp, LOST, html_response(502)] {
-        let nodes = [MockNode::always(ambiguous.clone()).await, MockNode::always(RAN).await];
+        let nodes = [MockNode::always(ambiguous.clone()).await, MockNode::always(SUCCESS).await];
         let client = Client::open([nodes[0].url(), nodes[1].url()]).unwrap();
         let call = call().idempotent();
         let reply = client.call(&call).await.unwrap();
@@ -51,7 +51,7 @@ async fn ambiguous_idempotent_call_is_retried() {
 
 #[tokio::test]
 async fn idempotent_call_skips_hung_node() {
-    let nodes = [MockNode::always(MockResponse::Hang).await, MockNode::always(RAN).await];
+    let nodes = [MockNode::always(MockResponse::Hang).await, MockNode::always(SUCCESS).await];
     let builder = Client::builder().node(nodes[0].url()).node(nodes[1].url());
     let client = builder.attempt_time(Duration::from_millis(300)).build().unwrap();
     let reply = client.call(&call().idempotent()).await.unwrap();
@@ -71,16 +71,17 @@ async fn unanswered_call_times_out_as_unknown() {
 
 #[tokio::test]
 async fn rejection_tries_next_node() {
-    let nodes = [MockNode::always(rejected("no-leader")).await, MockNode::always(RAN).await];
+    let nodes = [MockNode::always(rejected("no-leader")).await, MockNode::always(SUCCESS).await];
     let client = Client::open([nodes[0].url(), nodes[1].url()]).unwrap();
     assert_eq!(client.call(&call()).await.unwrap().attempts, 2);
 }
 
 #[tokio::test]
 async fn overloaded_shard_is_retried_after_backoff() {
-    let first =
-        MockNode::scripted(|_, earlier_calls| if earlier_calls == 0 { rejected("overloaded") } else { RAN })
-            .await;
+    let first = MockNode::scripted(
+        |_, earlier_calls| if earlier_calls == 0 { rejected("overloaded") } else { SUCCESS },
+    )
+    .await;
     let client = Client::open([first.url()]).unwrap();
     assert_eq!(client.call(&call()).await.unwrap().attempts, 2);
     assert_eq!(first.calls().len(), 2);
@@ -138,7 +139,7 @@ async fn unreachable_cluster_reports_not_executed() {
 #[tokio::test]
 async fn cancelled_call_leaves_client_usable() {
     let node =
-        MockNode::scripted(|_, earlier_calls| if earlier_calls == 0 { MockResponse::Hang } else { RAN })
+        MockNode::scripted(|_, earlier_calls| if earlier_calls == 0 { MockResponse::Hang } else { SUCCESS })
             .await;
     let client = Client::open([node.url()]).unwrap();
     let dropped_call = call();

@@ -14,8 +14,8 @@ use crate::node::{MockNode, MockResponse, UNREACHABLE_URL};
 const SHARD_COUNT: u32 = 1024;
 
 /// Returns a reply for key `k`, as sent by the owner or a forwarding node.
-fn ran_by(node: u64, epoch: u64, http: Option<SocketAddr>) -> MockResponse {
-    MockResponse::Ran { node, shard: shard_of_str("k", SHARD_COUNT).0, epoch, http }
+fn success_from(node: u64, epoch: u64, http: Option<SocketAddr>) -> MockResponse {
+    MockResponse::Success { node, shard: shard_of_str("k", SHARD_COUNT).0, epoch, http }
 }
 
 fn call() -> Call {
@@ -24,7 +24,7 @@ fn call() -> Call {
 
 #[tokio::test]
 async fn request_matches_api_format() {
-    let node = MockNode::always(ran_by(1, 7, None)).await;
+    let node = MockNode::always(success_from(1, 7, None)).await;
     let client = Client::open([node.url()]).unwrap();
     let reply = client.call(&call().header("x-a", "b")).await.unwrap();
     assert_eq!((&reply.body[..], reply.attempts, reply.replayed), (&b"3"[..], 1, false));
@@ -37,7 +37,7 @@ async fn request_matches_api_format() {
 
 #[tokio::test]
 async fn reuses_connections() {
-    let node = MockNode::always(ran_by(1, 1, None)).await;
+    let node = MockNode::always(success_from(1, 1, None)).await;
     let client = Client::open([node.url()]).unwrap();
     for _ in 0..5 {
         client.call(&call()).await.unwrap();
@@ -47,7 +47,7 @@ async fn reuses_connections() {
 
 #[tokio::test]
 async fn unreachable_node_is_skipped_during_cooldown() {
-    let node = MockNode::always(ran_by(1, 1, None)).await;
+    let node = MockNode::always(success_from(1, 1, None)).await;
     let client = Client::open([UNREACHABLE_URL.to_owned(), node.url()]).unwrap();
     let started = Instant::now();
     assert_eq!(client.call(&call()).await.unwrap().attempts, 2);
@@ -60,9 +60,9 @@ async fn unreachable_node_is_skipped_during_cooldown() {
 
 #[tokio::test]
 async fn calls_owner_advertised_in_reply() {
-    let owner = MockNode::always(ran_by(2, 5, None)).await;
+    let owner = MockNode::always(success_from(2, 5, None)).await;
     let owner_address = owner.address;
-    let other = MockNode::scripted(move |_, _| ran_by(2, 5, Some(owner_address))).await;
+    let other = MockNode::scripted(move |_, _| success_from(2, 5, Some(owner_address))).await;
     let client = Client::open([other.url()]).unwrap();
     assert_eq!(client.owner("w", "k"), None);
     let replies = [client.call(&call()).await.unwrap(), client.call(&call()).await.unwrap()];
@@ -73,7 +73,8 @@ async fn calls_owner_advertised_in_reply() {
 
 #[tokio::test]
 async fn calls_named_owner_directly() {
-    let nodes = [MockNode::always(ran_by(2, 5, None)).await, MockNode::always(ran_by(2, 5, None)).await];
+    let nodes =
+        [MockNode::always(success_from(2, 5, None)).await, MockNode::always(success_from(2, 5, None)).await];
     let client = Client::builder()
         .named_node("0000000000000001", nodes[0].url())
         .named_node("0000000000000002", nodes[1].url())
@@ -87,8 +88,12 @@ async fn calls_named_owner_directly() {
 
 #[tokio::test]
 async fn routes_to_owner_with_newest_epoch() {
-    let reply_from =
-        |node, epoch| MockResponse::Ran { node, shard: shard_of_str("k", SHARD_COUNT).0, epoch, http: None };
+    let reply_from = |node, epoch| MockResponse::Success {
+        node,
+        shard: shard_of_str("k", SHARD_COUNT).0,
+        epoch,
+        http: None,
+    };
     // The first owner has lost the shard and forwards the second call. The reply to the third call is stale.
     let first = MockNode::scripted(
         move |_, earlier_calls| if earlier_calls == 0 { reply_from(1, 5) } else { reply_from(2, 6) },
@@ -114,8 +119,8 @@ async fn routes_to_owner_with_newest_epoch() {
 async fn falls_back_when_owner_dies() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let owner_address = listener.local_addr().unwrap();
-    let owner = MockNode::with_listener(listener, |_, _| ran_by(2, 5, None));
-    let other = MockNode::always(ran_by(2, 5, Some(owner_address))).await;
+    let owner = MockNode::with_listener(listener, |_, _| success_from(2, 5, None));
+    let other = MockNode::always(success_from(2, 5, Some(owner_address))).await;
     let client = Client::open([other.url()]).unwrap();
     client.call(&call()).await.unwrap();
     drop(owner);
@@ -134,14 +139,14 @@ async fn node_with_map(owner_address: SocketAddr) -> MockNode {
     MockNode::scripted(move |path, _| match path {
         "/v1/nodes" => MockResponse::Raw(200, nodes.clone()),
         "/v1/shards" => MockResponse::Raw(200, shards.clone()),
-        _ => ran_by(2, 5, None),
+        _ => success_from(2, 5, None),
     })
     .await
 }
 
 #[tokio::test]
 async fn fetched_map_routes_first_call_directly() {
-    let owner = MockNode::always(ran_by(2, 5, None)).await;
+    let owner = MockNode::always(success_from(2, 5, None)).await;
     let seed = node_with_map(owner.address).await;
     let client = Client::builder().node(seed.url()).token("secret").build().unwrap();
     client.read_map().await.unwrap();
@@ -153,16 +158,16 @@ async fn fetched_map_routes_first_call_directly() {
 
 #[tokio::test]
 async fn fetches_map_in_background() {
-    let owner = MockNode::always(ran_by(2, 5, None)).await;
+    let owner = MockNode::always(success_from(2, 5, None)).await;
     let seed = node_with_map(owner.address).await;
     let client = Client::builder().node(seed.url()).token("secret").build().unwrap();
     assert_eq!(client.call(&call()).await.unwrap().asked.to_string(), seed.url());
-    let known = async {
+    let owner_known = async {
         while client.owner("another", "key").is_none() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), known).await.expect("the map is read");
+    tokio::time::timeout(Duration::from_secs(30), owner_known).await.expect("the map is read");
     assert_eq!(client.call(&call()).await.unwrap().asked.to_string(), owner.url());
 }
 
@@ -179,9 +184,9 @@ async fn uses_custom_connector() {
 #[tokio::test]
 async fn map_error_names_tried_nodes() {
     let seed = MockNode::always(MockResponse::Raw(401, "no".to_owned())).await;
-    let without = Client::open([seed.url()]).unwrap();
-    assert_eq!(without.read_map().await, Err(MapError::NoToken));
-    let with = Client::builder().node(seed.url()).token("wrong").build().unwrap();
-    let error = with.read_map().await.unwrap_err().to_string();
+    let without_token = Client::open([seed.url()]).unwrap();
+    assert_eq!(without_token.read_map().await, Err(MapError::NoToken));
+    let with_token = Client::builder().node(seed.url()).token("wrong").build().unwrap();
+    let error = with_token.read_map().await.unwrap_err().to_string();
     assert!(error.contains(&seed.url()) && error.contains("401"), "{error}");
 }

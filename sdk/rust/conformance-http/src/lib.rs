@@ -40,14 +40,14 @@ wit_bindgen::generate!({
 const DIGITS_MAX: usize = 9;
 
 /// A buffered HTTP response.
-struct Answer {
+struct BufferedResponse {
     status: u16,
     headers: Vec<(String, Vec<u8>)>,
     body: Vec<u8>,
 }
 
 /// A buffered HTTP request.
-struct Asked {
+struct BufferedRequest {
     key: String,
     /// The key, percent-encoded as in the path.
     segment: String,
@@ -58,12 +58,12 @@ struct Asked {
 #[wstd::http_server]
 async fn main(request: Request<Body>) -> Result<Response<Body>, Error> {
     log_panics();
-    let answer = answer(request).await?.unwrap_or_else(|refusal| refusal);
-    let mut response = Response::builder().status(answer.status);
-    for (name, value) in answer.headers {
+    let buffered = handle(request).await?.unwrap_or_else(|error_response| error_response);
+    let mut response = Response::builder().status(buffered.status);
+    for (name, value) in buffered.headers {
         response = response.header(name, value);
     }
-    Ok(response.body(answer.body.into())?)
+    Ok(response.body(buffered.body.into())?)
 }
 
 /// Logs panic messages, because the standard library prints nothing on `wasm32-unknown-unknown`.
@@ -77,45 +77,46 @@ fn log_panics() {
 }
 
 /// Handles a request. The inner `Err` is also a response, used for early returns.
-async fn answer(request: Request<Body>) -> Result<Result<Answer, Answer>, Error> {
+async fn handle(request: Request<Body>) -> Result<Result<BufferedResponse, BufferedResponse>, Error> {
     let (head, mut body) = request.into_parts();
     let mut segments = head.uri.path().split('/').skip(1);
     let (key, method) = (segments.next().unwrap_or_default(), segments.next().unwrap_or_default());
     let segment = key.to_owned();
-    let (Some(key), Some(method)) = (decoded(key), decoded(method)) else {
+    let (Some(key), Some(method)) = (percent_decode(key), percent_decode(method)) else {
         return Ok(Err(text(400, "the path must be percent-encoded UTF-8")));
     };
     let headers = head.headers.iter().map(|(name, value)| (name.to_string(), value.as_bytes().to_vec()));
-    let asked = Asked { key, segment, headers: headers.collect(), body: body.contents().await?.to_vec() };
-    Ok(call(&method, asked))
+    let request =
+        BufferedRequest { key, segment, headers: headers.collect(), body: body.contents().await?.to_vec() };
+    Ok(call(&method, request))
 }
 
-fn call(method: &str, asked: Asked) -> Result<Answer, Answer> {
-    let kept = || store::open("kept").map_err(not_done);
+fn call(method: &str, request: BufferedRequest) -> Result<BufferedResponse, BufferedResponse> {
+    let bucket = || store::open("kept").map_err(store_error);
     match method {
         "echo" => {
-            let headers = asked.headers.into_iter().filter(|(name, _)| name.starts_with("x-"));
-            Ok(Answer { status: 200, headers: headers.collect(), body: asked.body })
+            let headers = request.headers.into_iter().filter(|(name, _)| name.starts_with("x-"));
+            Ok(BufferedResponse { status: 200, headers: headers.collect(), body: request.body })
         }
-        "put" => kept()?.set(&asked.key, &asked.body).map(|()| bytes(Vec::new())).map_err(not_done),
+        "put" => bucket()?.set(&request.key, &request.body).map(|()| bytes(Vec::new())).map_err(store_error),
         "get" => {
-            let value = kept()?.get(&asked.key).map_err(not_done)?;
+            let value = bucket()?.get(&request.key).map_err(store_error)?;
             value.map(bytes).ok_or_else(|| text(404, "nothing is kept under this key"))
         }
-        "delete" => kept()?.delete(&asked.key).map(|()| bytes(Vec::new())).map_err(not_done),
-        "scan" => Ok(json_of(&json!(keys(&kept()?, asked.text()?)?))),
+        "delete" => bucket()?.delete(&request.key).map(|()| bytes(Vec::new())).map_err(store_error),
+        "scan" => Ok(json_response(&json!(keys(&bucket()?, request.text()?)?))),
         "rollback" => {
-            kept()?.set(&asked.key, &asked.body).map_err(not_done)?;
+            bucket()?.set(&request.key, &request.body).map_err(store_error)?;
             Err(text(500, "rolled back"))
         }
-        "invalid" => Err(text(400, asked.text()?)),
-        "not-found" => Err(text(404, asked.text()?)),
-        "conflict" => Err(text(409, asked.text()?)),
-        "failed" => Err(text(422, asked.text()?)),
-        "large" => Ok(bytes(vec![b'x'; asked.decimal()?])),
+        "invalid" => Err(text(400, request.text()?)),
+        "not-found" => Err(text(404, request.text()?)),
+        "conflict" => Err(text(409, request.text()?)),
+        "failed" => Err(text(422, request.text()?)),
+        "large" => Ok(bytes(vec![b'x'; request.parse_decimal()?])),
         "place" => {
             let place = shard_info::current();
-            Ok(json_of(&json!({
+            Ok(json_response(&json!({
                 "shard": place.shard,
                 "shard_count": place.shard_count,
                 "epoch": place.epoch,
@@ -125,78 +126,83 @@ fn call(method: &str, asked: Asked) -> Result<Answer, Answer> {
             })))
         }
         "config" => {
-            let value = settings::get(asked.text()?).map_err(|error| text(500, &format!("{error:?}")))?;
+            let value = settings::get(request.text()?).map_err(|error| text(500, &format!("{error:?}")))?;
             value.map(|value| text(200, &value)).ok_or_else(|| text(404, "there is no such setting"))
         }
         "later" => {
-            let due = Due::After(asked.decimal()? as u64);
-            timers::set("later", due, &format!("/{}/put", asked.segment), b"fired").map_err(no_timer)?;
+            let due = Due::After(request.parse_decimal()? as u64);
+            timers::set("later", due, &format!("/{}/put", request.segment), b"fired").map_err(timer_error)?;
             Ok(bytes(Vec::new()))
         }
         "repeat" => {
-            let dates = Dates { every: "1 second".into(), first: "00:00".into(), zone: asked.text()?.into() };
-            calendar::repeat("later", &dates, &format!("/{}/put", asked.segment), b"fired")
-                .map_err(no_timer)?;
+            let dates =
+                Dates { every: "1 second".into(), first: "00:00".into(), zone: request.text()?.into() };
+            calendar::repeat("later", &dates, &format!("/{}/put", request.segment), b"fired")
+                .map_err(timer_error)?;
             Ok(bytes(Vec::new()))
         }
         "timers" => {
             let timers = timers::list(None, u32::MAX).into_iter().map(|timer| timer.name);
-            Ok(json_of(&json!(timers.collect::<Vec<String>>())))
+            Ok(json_response(&json!(timers.collect::<Vec<String>>())))
         }
-        "cancel" => Ok(text(200, &timers::cancel("later").map_err(no_timer)?.to_string())),
+        "cancel" => Ok(text(200, &timers::cancel("later").map_err(timer_error)?.to_string())),
         "erase" => {
             erasure::erase().map(|()| bytes(Vec::new())).map_err(|error| text(500, &format!("{error:?}")))
         }
         "send" => {
-            let (key, path) = (format!("{}-sent", asked.key), format!("/{}-sent/put", asked.segment));
-            let sent = messages::send(None, &key, &path, &asked.body);
+            let (key, path) = (format!("{}-sent", request.key), format!("/{}-sent/put", request.segment));
+            let sent = messages::send(None, &key, &path, &request.body);
             sent.map(|()| bytes(Vec::new())).map_err(|error| text(500, &format!("{error:?}")))
         }
-        "ask" => ask(asked.text()?),
+        "ask" => query(request.text()?),
         "view" => {
-            let body = kept()?.get(&asked.key).map_err(not_done)?.unwrap_or_default();
-            Ok(Answer { status: 200, headers: vec![("shardloom-feed".to_owned(), b"*".to_vec())], body })
+            let body = bucket()?.get(&request.key).map_err(store_error)?.unwrap_or_default();
+            Ok(BufferedResponse {
+                status: 200,
+                headers: vec![("shardloom-feed".to_owned(), b"*".to_vec())],
+                body,
+            })
         }
-        "publish" => publish(&kept()?, &asked.key, asked.text()?),
+        "publish" => publish(&bucket()?, &request.key, request.text()?),
         "log" => {
-            logging::log(Level::Info, "conformance", asked.text()?);
+            logging::log(Level::Info, "conformance", request.text()?);
             Ok(bytes(Vec::new()))
         }
         "trap" => panic!("as asked"),
         "spin" => loop {
             black_box(());
         },
-        "alloc" => allocate_without_end(asked.decimal()?),
+        "alloc" => allocate_forever(request.parse_decimal()?),
         _ => Err(text(400, &format!("there is no method {}", json!(method)))),
     }
 }
 
-fn ask(key: &str) -> Result<Answer, Answer> {
+fn query(key: &str) -> Result<BufferedResponse, BufferedResponse> {
     let path: String = key.bytes().map(|byte| format!("%{byte:02X}")).collect();
     questions::ask(None, key, &format!("/{path}/get"), &[]).map(bytes).map_err(|error| {
-        let (case, words) = match error {
-            AskError::Invalid(words) => ("invalid", words),
-            AskError::Refused(words) => ("refused", words),
-            AskError::Declined(words) => ("declined", words),
-            AskError::Failed(words) => ("failed", words),
+        let (kind, message) = match error {
+            AskError::Invalid(message) => ("invalid", message),
+            AskError::Refused(message) => ("refused", message),
+            AskError::Declined(message) => ("declined", message),
+            AskError::Failed(message) => ("failed", message),
         };
-        text(422, &format!("{case}: {words}"))
+        text(422, &format!("{kind}: {message}"))
     })
 }
 
-fn publish(kept: &Bucket, key: &str, data: &str) -> Result<Answer, Answer> {
-    feed::hint("soon", data).map_err(not_told)?;
-    kept.set(key, data.as_bytes()).map_err(not_done)?;
-    feed::publish("put", data).map_err(not_told)?;
-    feed::recheck("*").map_err(not_told)?;
+fn publish(bucket: &Bucket, key: &str, data: &str) -> Result<BufferedResponse, BufferedResponse> {
+    feed::hint("soon", data).map_err(feed_error)?;
+    bucket.set(key, data.as_bytes()).map_err(store_error)?;
+    feed::publish("put", data).map_err(feed_error)?;
+    feed::recheck("*").map_err(feed_error)?;
     Ok(bytes(Vec::new()))
 }
 
 /// Returns all keys that start with `prefix`, reading page by page.
-fn keys(kept: &Bucket, prefix: &str) -> Result<Vec<String>, Answer> {
+fn keys(bucket: &Bucket, prefix: &str) -> Result<Vec<String>, BufferedResponse> {
     let (mut keys, mut cursor) = (Vec::new(), None);
     loop {
-        let page = kept.list_keys(cursor.as_deref()).map_err(not_done)?;
+        let page = bucket.list_keys(cursor.as_deref()).map_err(store_error)?;
         keys.extend(page.keys.into_iter().filter(|key| key.starts_with(prefix)));
         cursor = page.cursor;
         if cursor.is_none() {
@@ -205,20 +211,20 @@ fn keys(kept: &Bucket, prefix: &str) -> Result<Vec<String>, Answer> {
     }
 }
 
-fn allocate_without_end(piece_bytes: usize) -> ! {
-    let mut pieces = Vec::new();
+fn allocate_forever(chunk_bytes: usize) -> ! {
+    let mut chunks = Vec::new();
     loop {
-        pieces.push(black_box(vec![1_u8; piece_bytes]));
+        chunks.push(black_box(vec![1_u8; chunk_bytes]));
     }
 }
 
-impl Asked {
-    fn text(&self) -> Result<&str, Answer> {
+impl BufferedRequest {
+    fn text(&self) -> Result<&str, BufferedResponse> {
         str::from_utf8(&self.body).map_err(|_| text(400, "the body must be UTF-8"))
     }
 
     /// Parses the body as a number. Unlike `parse`, it rejects a sign.
-    fn decimal(&self) -> Result<usize, Answer> {
+    fn parse_decimal(&self) -> Result<usize, BufferedResponse> {
         let body = self.text().unwrap_or_default();
         let digits = body.len() <= DIGITS_MAX && body.bytes().all(|byte| byte.is_ascii_digit());
         let number = body.parse().ok().filter(|_| digits);
@@ -227,11 +233,11 @@ impl Asked {
 }
 
 /// Percent-decodes `text`.
-fn decoded(text: &str) -> Option<String> {
+fn percent_decode(text: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
-    while let Some((&byte, behind)) = rest.split_first() {
-        rest = behind;
+    while let Some((&byte, tail)) = rest.split_first() {
+        rest = tail;
         if byte != b'%' {
             bytes.push(byte);
             continue;
@@ -244,37 +250,37 @@ fn decoded(text: &str) -> Option<String> {
 }
 
 /// Converts a store error to a 500 response with the host's message.
-fn not_done(error: store::Error) -> Answer {
+fn store_error(error: store::Error) -> BufferedResponse {
     match error {
-        store::Error::Other(words) => text(500, &words),
+        store::Error::Other(message) => text(500, &message),
         other => text(500, &format!("{other:?}")),
     }
 }
 
-fn not_told(error: feed::FeedError) -> Answer {
-    let (feed::FeedError::Invalid(words)
-    | feed::FeedError::TooLarge(words)
-    | feed::FeedError::Refused(words)) = error;
-    text(500, &words)
+fn feed_error(error: feed::FeedError) -> BufferedResponse {
+    let (feed::FeedError::Invalid(message)
+    | feed::FeedError::TooLarge(message)
+    | feed::FeedError::Refused(message)) = error;
+    text(500, &message)
 }
 
-fn no_timer(error: timers::TimerError) -> Answer {
+fn timer_error(error: timers::TimerError) -> BufferedResponse {
     text(500, &format!("{error:?}"))
 }
 
-fn bytes(body: Vec<u8>) -> Answer {
-    Answer { status: 200, headers: Vec::new(), body }
+fn bytes(body: Vec<u8>) -> BufferedResponse {
+    BufferedResponse { status: 200, headers: Vec::new(), body }
 }
 
-fn text(status: u16, body: &str) -> Answer {
-    named(status, "text/plain; charset=utf-8", body.to_owned())
+fn text(status: u16, body: &str) -> BufferedResponse {
+    response_with_type(status, "text/plain; charset=utf-8", body.to_owned())
 }
 
-fn json_of(value: &serde_json::Value) -> Answer {
-    named(200, "application/json", value.to_string())
+fn json_response(value: &serde_json::Value) -> BufferedResponse {
+    response_with_type(200, "application/json", value.to_string())
 }
 
-fn named(status: u16, kind: &str, body: String) -> Answer {
-    let headers = vec![("content-type".to_owned(), kind.as_bytes().to_vec())];
-    Answer { status, headers, body: body.into_bytes() }
+fn response_with_type(status: u16, content_type: &str, body: String) -> BufferedResponse {
+    let headers = vec![("content-type".to_owned(), content_type.as_bytes().to_vec())];
+    BufferedResponse { status, headers, body: body.into_bytes() }
 }

@@ -100,14 +100,14 @@ fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
         "not-found" => Err(Failure::NotFound(text()?)),
         "conflict" => Err(Failure::Conflict(text()?)),
         "failed" => Err(Failure::Failed(text()?)),
-        "large" => Ok(Reply::bytes(vec![b'x'; decimal(call)?])),
+        "large" => Ok(Reply::bytes(vec![b'x'; parse_decimal(call)?])),
         "place" => Reply::json(&call.place()),
         "config" => {
             let value = call.config(call.text()?);
             value.map(Reply::text).ok_or_else(|| Failure::not_found("there is no such setting"))
         }
         "later" => {
-            let after = Duration::from_millis(decimal(call)? as u64);
+            let after = Duration::from_millis(parse_decimal(call)? as u64);
             state.timers().set("later", Due::After(after), "put", "fired")?;
             Ok(Reply::empty())
         }
@@ -140,7 +140,7 @@ fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
         "spin" => loop {
             black_box(());
         },
-        "alloc" => allocate_without_end(decimal(call)?),
+        "alloc" => allocate_forever(parse_decimal(call)?),
         _ => Err(call.no_such_method(&METHODS)),
     }
 }
@@ -154,19 +154,19 @@ fn publish(call: &Call, state: &mut State) -> Result<Reply, Failure> {
     Ok(Reply::empty())
 }
 
-fn allocate_without_end(piece_bytes: usize) -> ! {
-    let mut pieces = Vec::new();
+fn allocate_forever(chunk_bytes: usize) -> ! {
+    let mut chunks = Vec::new();
     loop {
-        pieces.push(black_box(vec![1_u8; piece_bytes]));
+        chunks.push(black_box(vec![1_u8; chunk_bytes]));
     }
 }
 
 /// Parses the body as a number. Unlike `parse`, it rejects a sign.
-fn decimal(call: &Call) -> Result<usize, Failure> {
+fn parse_decimal(call: &Call) -> Result<usize, Failure> {
     let text = call.text().unwrap_or_default();
-    let digits = text.len() <= DIGITS_MAX && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_decimal = text.len() <= DIGITS_MAX && text.bytes().all(|byte| byte.is_ascii_digit());
     text.parse()
         .ok()
-        .filter(|_| digits)
+        .filter(|_| is_decimal)
         .ok_or_else(|| Failure::invalid("the body must be a decimal below 10^9"))
 }

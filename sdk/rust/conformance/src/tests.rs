@@ -100,9 +100,9 @@ fn failures_carry_kind_and_message() {
 fn large_returns_requested_size() {
     let mut shard = shard();
     assert_eq!(shard.call("k", "large", "70000").unwrap().body, vec![b'x'; 70_000]);
-    let words = Failure::invalid("the body must be a decimal below 10^9");
+    let expected = Failure::invalid("the body must be a decimal below 10^9");
     for body in ["", "+1", " 1", "1\n", "1.5", "1000000000", "x"] {
-        assert_eq!(shard.call("k", "large", body), Err(words.clone()), "{body:?}");
+        assert_eq!(shard.call("k", "large", body), Err(expected.clone()), "{body:?}");
     }
 }
 
@@ -135,8 +135,8 @@ fn oversized_reply_panics() {
 #[test]
 fn size_errors_match_node_messages() {
     let mut shard = shard();
-    let words = Failure::invalid("the key has 1100 bytes; key_bytes allows 1024");
-    assert_eq!(shard.call(&"k".repeat(1_100), "put", "x"), Err(words));
-    let words = Failure::invalid("the value has 8388609 bytes; value_bytes allows 8388608");
-    assert_eq!(shard.call("k", "put", vec![0; (8 << 20) + 1]), Err(words));
+    let expected = Failure::invalid("the key has 1100 bytes; key_bytes allows 1024");
+    assert_eq!(shard.call(&"k".repeat(1_100), "put", "x"), Err(expected));
+    let expected = Failure::invalid("the value has 8388609 bytes; value_bytes allows 8388608");
+    assert_eq!(shard.call("k", "put", vec![0; (8 << 20) + 1]), Err(expected));
 }

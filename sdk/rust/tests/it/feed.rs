@@ -4,7 +4,7 @@ use shardloom_guest::testing::{Shard, Told};
 use shardloom_guest::{Call, Failure, Reply, State, StateError};
 
 /// Calls `hint`, `publish` and `recheck` with the method as the topic. Then fails if the body is `fail`.
-fn tell(call: &Call, state: &mut State) -> Result<Reply, Failure> {
+fn notify(call: &Call, state: &mut State) -> Result<Reply, Failure> {
     state.feed().hint(call.method(), "soon")?;
     state.feed().publish(call.method(), call.text()?)?;
     state.feed().recheck(call.method())?;
@@ -12,39 +12,39 @@ fn tell(call: &Call, state: &mut State) -> Result<Reply, Failure> {
 }
 
 /// Replies with the outcomes of `hint`, `publish` and `recheck`.
-fn refusals(call: &Call, state: &mut State) -> Result<Reply, Failure> {
+fn report_outcomes(call: &Call, state: &mut State) -> Result<Reply, Failure> {
     let (mut feed, topic, data) = (state.feed(), call.method(), call.text()?);
-    let cases =
-        [feed.hint(topic, data), feed.publish(topic, data), feed.recheck(topic)].map(|told| match told {
+    let outcomes =
+        [feed.hint(topic, data), feed.publish(topic, data), feed.recheck(topic)].map(|result| match result {
             Ok(()) => "told",
             Err(StateError::Invalid(_)) => "invalid",
             Err(StateError::TooLarge(_)) => "too-large",
             Err(StateError::Refused(_)) => "refused",
             Err(other) => panic!("{other}"),
         });
-    Ok(Reply::text(cases.join(" ")))
+    Ok(Reply::text(outcomes.join(" ")))
 }
 
 #[test]
 fn notifications_are_read_once() {
-    let mut shard = Shard::new(tell);
+    let mut shard = Shard::new(notify);
     shard.call("b7", "moved", "grün").unwrap();
-    let told =
+    let expected =
         [Told::hint("b7", "moved", "soon"), Told::event("b7", "moved", "grün"), Told::recheck("b7", "moved")];
-    assert_eq!(shard.told(), told);
+    assert_eq!(shard.told(), expected);
     assert_eq!(shard.told(), []);
 }
 
 #[test]
 fn failed_call_sends_only_ephemeral_events() {
-    let mut shard = Shard::new(tell);
+    let mut shard = Shard::new(notify);
     assert_eq!(shard.call("b7", "moved", "fail"), Err(Failure::conflict("as asked")));
     assert_eq!(shard.told(), [Told::hint("b7", "moved", "soon")]);
 }
 
 #[test]
 fn feed_errors_report_their_cause() {
-    let mut shard = Shard::new(refusals);
+    let mut shard = Shard::new(report_outcomes);
     assert_eq!(shard.call("b7", "a,b", "").unwrap().body, b"invalid invalid invalid");
     assert_eq!(shard.ask("b7", "moved", "").unwrap().body, b"refused refused refused");
     assert_eq!(shard.told(), []);

@@ -1,4 +1,4 @@
 //! Tests of the SDK's public API, on `shardloom world`.
 
 mod feed;
-mod questions;
+mod queries;

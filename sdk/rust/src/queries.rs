@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use crate::ask_error::AskError;
 use crate::host::Host;
+use crate::query_error::AskError;
 
 /// Sends queries to other objects, in this workload or another.
 ///
@@ -22,7 +22,7 @@ use crate::host::Host;
 ///     match call.method() {
 ///         "price" => state.get(call.key()).map(Reply::bytes).ok_or_else(|| Failure::not_found("not sold")),
 ///         "quote" => match state.questions().ask(call.text()?, "price", "") {
-///             Err(AskError::Declined(words)) => Err(Failure::NotFound(words)),
+///             Err(AskError::Declined(message)) => Err(Failure::NotFound(message)),
 ///             price => Ok(Reply::bytes(price?)),
 ///         },
 ///         _ => Err(call.no_such_method(&["price", "quote"])),
@@ -48,7 +48,7 @@ impl<'a> Questions<'a> {
     /// # Errors
     /// Returns an [`AskError`] if the query gets no reply. The current call continues.
     pub fn ask(&self, key: &str, method: &str, body: impl AsRef<[u8]>) -> Result<Vec<u8>, AskError> {
-        self.put(None, key, method, body.as_ref())
+        self.query(None, key, method, body.as_ref())
     }
 
     /// Queries an object of another workload. Requires `--grant ask:WORKLOAD`.
@@ -63,13 +63,19 @@ impl<'a> Questions<'a> {
         method: &str,
         body: impl AsRef<[u8]>,
     ) -> Result<Vec<u8>, AskError> {
-        self.put(Some(workload), key, method, body.as_ref())
+        self.query(Some(workload), key, method, body.as_ref())
     }
 
-    fn put(&self, workload: Option<&str>, key: &str, method: &str, body: &[u8]) -> Result<Vec<u8>, AskError> {
+    fn query(
+        &self,
+        workload: Option<&str>,
+        key: &str,
+        method: &str,
+        body: &[u8],
+    ) -> Result<Vec<u8>, AskError> {
         #[cfg(target_arch = "wasm32")]
-        return crate::imports::ask(workload, key, method, body);
+        return crate::imports::query(workload, key, method, body);
         #[cfg(not(target_arch = "wasm32"))]
-        Rc::clone(self.host).question(workload, key, method, body)
+        Rc::clone(self.host).query(workload, key, method, body)
     }
 }

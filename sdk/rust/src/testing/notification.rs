@@ -45,7 +45,7 @@ impl Told {
     }
 
     /// Parses one row of four values from the response to the "told" command.
-    pub(super) fn of(row: &[Option<Vec<u8>>]) -> Told {
+    pub(super) fn from_row(row: &[Option<Vec<u8>>]) -> Told {
         let kind = match &*text(&row[1]) {
             "event" => ToldKind::Event,
             "hint" => ToldKind::Hint,

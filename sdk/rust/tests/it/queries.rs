@@ -10,18 +10,18 @@ fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
         "ask" => {
             let (workload, key, method): (Option<String>, String, String) = call.json()?;
             state.set(call.key(), "asking")?;
-            let heard = match workload {
+            let result = match workload {
                 Some(workload) => state.questions().ask_of(&workload, &key, &method, [0, 255]),
                 None => state.questions().ask(&key, &method, [0, 255]),
             };
             state.set("after", call.key())?;
-            Ok(heard.map_or_else(|error| Reply::text(error.to_string()), Reply::bytes))
+            Ok(result.map_or_else(|error| Reply::text(error.to_string()), Reply::bytes))
         }
         "get" => state.get(call.key()).map(Reply::bytes).ok_or_else(|| Failure::not_found("nothing")),
         "put" => Ok(state.set(call.key(), "written").map(|()| Reply::empty())?),
         "send" => Ok(state.messages().send("bob", "put", "").map(|()| Reply::empty())?),
         "who" => Ok(Reply::text(match call.origin() {
-            Origin::Question(Some(asker)) => format!("{} {} {:?}", asker.workload, asker.key, call.body()),
+            Origin::Question(Some(sender)) => format!("{} {} {:?}", sender.workload, sender.key, call.body()),
             other => format!("{other:?} {:?}", call.header("x-a")),
         })),
         "further" => Ok(Reply::bytes(state.questions().ask("bob", "get", "")?)),
@@ -36,7 +36,7 @@ fn shard() -> Shard {
 }
 
 /// Returns the result of a query sent by `ada`.
-fn heard(shard: &mut Shard, workload: Option<&str>, key: &str, method: &str) -> String {
+fn query_result(shard: &mut Shard, workload: Option<&str>, key: &str, method: &str) -> String {
     let body = serde_json::json!([workload, key, method]).to_string();
     String::from_utf8(shard.call("ada", "ask", body).expect("a reply").body).expect("a text")
 }
@@ -44,14 +44,14 @@ fn heard(shard: &mut Shard, workload: Option<&str>, key: &str, method: &str) -> 
 #[test]
 fn handler_serves_own_workload_queries() {
     let mut shard = shard();
-    assert_eq!(heard(&mut shard, None, "bob", "get"), "kept");
+    assert_eq!(query_result(&mut shard, None, "bob", "get"), "kept");
     assert_eq!([shard.value("ada"), shard.value("after")], [Some("asking".into()), Some("ada".into())]);
-    assert_eq!(heard(&mut shard, Some("test"), "bob", "get"), "kept");
+    assert_eq!(query_result(&mut shard, Some("test"), "bob", "get"), "kept");
 }
 
 #[test]
 fn self_query_sees_state_before_call() {
-    assert_eq!(heard(&mut shard(), None, "ada", "get"), "before");
+    assert_eq!(query_result(&mut shard(), None, "ada", "get"), "before");
 }
 
 #[test]
@@ -62,33 +62,34 @@ fn query_carries_origin_and_body() {
 
 #[test]
 fn failure_becomes_declined_with_message() {
-    assert_eq!(heard(&mut shard(), None, "eve", "get"), "declined: nothing");
+    assert_eq!(query_result(&mut shard(), None, "eve", "get"), "declined: nothing");
 }
 
 #[test]
 fn writing_or_panicking_query_rolls_back() {
     let mut shard = shard();
     for method in ["put", "send"] {
-        assert!(heard(&mut shard, None, "bob", method).starts_with("failed: "), "{method}");
+        assert!(query_result(&mut shard, None, "bob", method).starts_with("failed: "), "{method}");
     }
-    assert_eq!(heard(&mut shard, None, "bob", "panic"), "failed: the handler trapped: as asked");
+    assert_eq!(query_result(&mut shard, None, "bob", "panic"), "failed: the handler trapped: as asked");
     assert_eq!((shard.value("bob"), shard.messages()), (Some("kept".into()), Vec::new()));
 }
 
 #[test]
 fn nested_query_is_rejected() {
-    assert!(heard(&mut shard(), None, "bob", "further").starts_with("declined: refused: "));
+    assert!(query_result(&mut shard(), None, "bob", "further").starts_with("declined: refused: "));
 }
 
 #[test]
 fn query_body_and_reply_are_limited() {
     let mut shard = shard();
     assert!(
-        matches!(shard.call("ada", "long", ""), Err(Failure::Failed(words)) if words.starts_with("invalid: "))
+        matches!(shard.call("ada", "long", ""), Err(Failure::Failed(message)) if message.starts_with("invalid: "))
     );
-    assert_eq!(heard(&mut shard, None, "1048576", "large").len(), 1 << 20);
+    assert_eq!(query_result(&mut shard, None, "1048576", "large").len(), 1 << 20);
     assert!(
-        heard(&mut shard, None, "1048577", "large").starts_with("failed: the query reply is 1048577 bytes")
+        query_result(&mut shard, None, "1048577", "large")
+            .starts_with("failed: the query reply is 1048577 bytes")
     );
 }
 
@@ -98,15 +99,15 @@ fn mock_serves_other_workloads() {
         "tea" => Ok(format!("{method} {body:?}").into()),
         _ => Err(AskError::Declined(format!("no {key}"))),
     });
-    assert_eq!(heard(&mut shard, Some("catalog"), "tea", "price"), "price [0, 255]");
-    assert_eq!(heard(&mut shard, Some("catalog"), "gold", "price"), "declined: no gold");
+    assert_eq!(query_result(&mut shard, Some("catalog"), "tea", "price"), "price [0, 255]");
+    assert_eq!(query_result(&mut shard, Some("catalog"), "gold", "price"), "declined: no gold");
 }
 
 #[test]
 #[should_panic(expected = r#"query to key "tea" of stock, method "count": add Shard::with_answers("stock""#)]
 fn query_without_mock_panics() {
     let mut shard = shard().with_answers("catalog", |_, _, _| Ok(Vec::new()));
-    heard(&mut shard, Some("stock"), "tea", "count");
+    query_result(&mut shard, Some("stock"), "tea", "count");
 }
 
 #[test]

@@ -23,23 +23,23 @@ impl AskError {
     /// Returns the message without the kind.
     pub fn words(&self) -> &str {
         match self {
-            AskError::Invalid(words)
-            | AskError::Refused(words)
-            | AskError::Declined(words)
-            | AskError::Failed(words) => words,
+            AskError::Invalid(message)
+            | AskError::Refused(message)
+            | AskError::Declined(message)
+            | AskError::Failed(message) => message,
         }
     }
 }
 
 impl fmt::Display for AskError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let case = match self {
+        let kind = match self {
             AskError::Invalid(_) => "invalid",
             AskError::Refused(_) => "refused",
             AskError::Declined(_) => "declined",
             AskError::Failed(_) => "failed",
         };
-        write!(f, "{case}: {}", self.words())
+        write!(f, "{kind}: {}", self.words())
     }
 }
 
