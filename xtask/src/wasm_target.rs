@@ -19,7 +19,7 @@ pub(crate) const TARGET: &str = "wasm32-unknown-unknown";
 const NO_RUSTUP: &str = "SHARDLOOM_NO_RUSTUP";
 
 /// How long rustup may try to download the target.
-const RUSTUP_TIME_MAX: Duration = Duration::from_secs(120);
+const RUSTUP_TIMEOUT: Duration = Duration::from_secs(120);
 
 const DEBIAN_PACKAGES: [&str; 3] = ["rustc-web", "cargo-web", "rust-web-src"];
 
@@ -105,7 +105,7 @@ fn rustup_adds_target() -> bool {
     eprintln!("adding {TARGET} by rustup");
     let child = Command::new("rustup").args(["target", "add", TARGET]).stdin(Stdio::null()).spawn();
     let Ok(mut child) = child else { return false };
-    let deadline = Instant::now() + RUSTUP_TIME_MAX;
+    let deadline = Instant::now() + RUSTUP_TIMEOUT;
     while Instant::now() < deadline {
         match child.try_wait() {
             Ok(Some(status)) => return status.success(),
@@ -113,7 +113,7 @@ fn rustup_adds_target() -> bool {
             Err(_) => return false,
         }
     }
-    eprintln!("rustup took more than {} s", RUSTUP_TIME_MAX.as_secs());
+    eprintln!("rustup took more than {} s", RUSTUP_TIMEOUT.as_secs());
     // rustup has timed out, so its exit status no longer matters.
     let _ = child.kill();
     let _ = child.wait();

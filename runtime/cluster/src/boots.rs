@@ -12,7 +12,7 @@ use crate::clock;
 /// Upper limit on how long a boot counts as alive after a renewal. Leases may be longer, but are renewed
 /// every second. A node that restarts at another address waits slightly longer than this for its previous
 /// process to disappear, and then treats it as a duplicate.
-const ALIVE_MAX: Duration = Duration::from_secs(3);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Tracks each node's last lease renewal and shutdown announcement.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl BootTracker {
     /// Creates a tracker in which a boot counts as alive for `lease` after its last renewal, capped at a few
     /// renewal intervals.
     pub fn new(lease: Duration) -> BootTracker {
-        BootTracker { lease: lease.min(ALIVE_MAX), nodes: Mutex::default() }
+        BootTracker { lease: lease.min(LIVENESS_TIMEOUT), nodes: Mutex::default() }
     }
 
     fn lock_nodes(&self) -> MutexGuard<'_, BTreeMap<NodeId, BootRecord>> {

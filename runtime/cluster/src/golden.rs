@@ -53,7 +53,7 @@ use shardloom_control::{
 /// Output of the first level 1 build. One name and its bytes per line.
 const LEVEL_1: &str = include_str!("level-1.golden");
 /// The number of commands in level 1.
-const COMMANDS: u8 = 22;
+const LEVEL_1_COMMAND_COUNT: u8 = 22;
 
 fn member(number: u64) -> Member {
     let address = |port: u64| format!("127.0.0.{number}:{port}");
@@ -196,14 +196,14 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
     ]
 }
 
-fn at(index: u64) -> LogId {
+fn log_id_at(index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(1, NodeId(1)), index)
 }
 
 fn entries() -> Vec<(&'static str, Entry)> {
     let entry = |(position, (name, command))| {
         let index = position as u64 + 1;
-        (name, Entry { log_id: at(index), payload: EntryPayload::Normal(command) })
+        (name, Entry { log_id: log_id_at(index), payload: EntryPayload::Normal(command) })
     };
     commands().into_iter().enumerate().map(entry).collect()
 }
@@ -215,8 +215,10 @@ fn membership() -> Membership<NodeId, EmptyNode> {
 
 /// Returns the state after applying all examples.
 fn applied() -> AppliedState {
-    let mut state =
-        AppliedState { membership: StoredMembership::new(Some(at(0)), membership()), ..Default::default() };
+    let mut state = AppliedState {
+        membership: StoredMembership::new(Some(log_id_at(0)), membership()),
+        ..Default::default()
+    };
     for (name, entry) in entries() {
         let reply = StateMachine::apply_entry(&mut state, entry, &mut Vec::new());
         assert_eq!(reply.outcome.is_ok(), name != "note", "{name}: {reply:?}");
@@ -235,24 +237,31 @@ fn encodings() -> Vec<(String, Vec<u8>)> {
     for (name, entry) in entries() {
         add(&format!("entry-{name}"), encode_entry(&entry).unwrap().to_vec());
     }
-    let blank = Entry { log_id: at(40), payload: EntryPayload::Blank };
-    let members = Entry { log_id: at(41), payload: EntryPayload::Membership(membership()) };
+    let blank = Entry { log_id: log_id_at(40), payload: EntryPayload::Blank };
+    let members = Entry { log_id: log_id_at(41), payload: EntryPayload::Membership(membership()) };
     add("entry-blank", encode_entry(&blank).unwrap().to_vec());
     add("entry-membership", encode_entry(&members).unwrap().to_vec());
     let vote = Vote::new_committed(7, NodeId(1));
     add("register-vote", encode_register(&vote).unwrap().to_vec());
-    add("register-committed", encode_register(&Some(at(9))).unwrap().to_vec());
+    add("register-committed", encode_register(&Some(log_id_at(9))).unwrap().to_vec());
     let state = applied();
     add("snapshot", SnapshotStore::encode(&state).unwrap());
     add("snapshot-empty", SnapshotStore::encode(&AppliedState::default()).unwrap());
 
     let drop_token = ControlCommand::DropToken(DropToken { token: Digest([2; 32]) });
-    let entries =
-        vec![blank, members, Entry { log_id: at(42), payload: EntryPayload::Normal(drop_token.clone()) }];
-    let append =
-        AppendEntriesRequest { vote, prev_log_id: Some(at(39)), entries, leader_commit: Some(at(38)) };
+    let entries = vec![
+        blank,
+        members,
+        Entry { log_id: log_id_at(42), payload: EntryPayload::Normal(drop_token.clone()) },
+    ];
+    let append = AppendEntriesRequest {
+        vote,
+        prev_log_id: Some(log_id_at(39)),
+        entries,
+        leader_commit: Some(log_id_at(38)),
+    };
     add("raft-append", message(MessageKind::Raft, &RaftRpc::Append(append)));
-    let request = VoteRequest::new(Vote::new(8, NodeId(2)), Some(at(42)));
+    let request = VoteRequest::new(Vote::new(8, NodeId(2)), Some(log_id_at(42)));
     add("raft-vote", message(MessageKind::Raft, &RaftRpc::Vote(request)));
     let meta = SnapshotMeta {
         last_log_id: state.last,
@@ -394,5 +403,5 @@ fn level_1_examples_cover_commands() {
     tags.extend(commands().into_iter().map(|(_, command)| first(&inner(command))));
     tags.sort_unstable();
     tags.dedup();
-    assert_eq!(tags, (0..COMMANDS).collect::<Vec<u8>>());
+    assert_eq!(tags, (0..LEVEL_1_COMMAND_COUNT).collect::<Vec<u8>>());
 }

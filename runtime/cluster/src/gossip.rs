@@ -60,7 +60,7 @@ const KEY_GOSSIP: &str = "gossip";
 const PHI_THRESHOLD: f64 = 8.0;
 const PHI_SAMPLES: usize = 100;
 /// Timeout for a DNS lookup.
-const LOOKUP_MAX: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between probes of members that are missing from gossip.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long chitchat remembers a deleted key.
@@ -123,10 +123,10 @@ impl Gossip {
 
     /// Stops gossiping, and waits briefly for the shutdown.
     pub async fn close(self) {
-        const CLOSE_MAX: Duration = Duration::from_secs(1);
+        const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
         // After an error or timeout the task runs until the process exits, which is harmless.
         let _ = self.handle.initiate_shutdown();
-        let _ = tokio::time::timeout(CLOSE_MAX, self.handle.termination_watcher()).await;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.handle.termination_watcher()).await;
     }
 }
 
@@ -167,7 +167,7 @@ fn parse_node_state(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, Addre
 /// Resolves `host:port` to the addresses that a socket bound to `listen` can reach. A name may have both IPv4
 /// and IPv6 addresses.
 async fn resolve(address: &str, listen: SocketAddr) -> impl Iterator<Item = SocketAddr> + use<> {
-    let found = tokio::time::timeout(LOOKUP_MAX, tokio::net::lookup_host(address)).await;
+    let found = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(address)).await;
     let found: Vec<SocketAddr> = found.into_iter().flatten().flatten().collect();
     let any = listen.ip() == IpAddr::from(Ipv6Addr::UNSPECIFIED);
     found.into_iter().filter(move |candidate| any || candidate.is_ipv4() == listen.is_ipv4())

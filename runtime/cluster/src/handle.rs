@@ -121,7 +121,8 @@ impl ClusterHandle {
         &self.states
     }
 
-    /// Returns the end positions of the shard logs on this node's disk.
+    /// Returns a handle to the shard logs on this node's disk, which reports their end positions and the
+    /// damaged shards.
     pub fn log_ends(&self) -> &LogEnds {
         &self.log_ends
     }

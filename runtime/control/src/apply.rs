@@ -24,12 +24,12 @@ impl ControlState {
             ControlCommand::Audited(audited) => (Some((audited.by, audited.at_unix_ms)), audited.command),
             command => (None, command),
         };
-        let mut entry = ApplyContext {
+        let mut context = ApplyContext {
             index,
             term,
             changed: ChangedShards::new(),
             movable_since: None,
-            since: None,
+            last_seen_index: None,
             invocation: Invocation::default(),
         };
         let outcome = match (&mut *state, &command) {
@@ -39,20 +39,20 @@ impl ControlState {
                 Ok(ControlOutcome::Done)
             }
             (None, _) => Err(ControlRejection::NotFounded),
-            (Some(state), command) => state.execute(command, &mut entry),
+            (Some(state), command) => state.execute(command, &mut context),
         };
         if let (Some(state), Some((by, at_unix_ms)), Some((what, digest))) =
             (state, by, command.operation().audit_summary())
         {
             state.audit.add(AuditEntry::new(index, by, at_unix_ms, what, digest, &outcome));
         }
-        (outcome, entry.changed)
+        (outcome, context.changed)
     }
 
     fn execute(
         &mut self,
         command: &ControlCommand,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let (needs, active) = (command.level(), self.level());
         // Writers never propose such a command. `RaiseLevel` does its own check.
@@ -62,9 +62,9 @@ impl ControlState {
         if let Some(name) = command.operation().workload() {
             self.admin_operations.check_unlocked(name)?;
         }
-        let outcome = command.operation().apply(self, entry)?;
+        let outcome = command.operation().apply(self, context)?;
         if active >= features::ACCESS_IN_LEASES && command.operation().changes_access() {
-            self.shards.gate_leases_on(entry.index);
+            self.shards.gate_leases_on(context.index);
         }
         Ok(outcome)
     }

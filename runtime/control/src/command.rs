@@ -193,7 +193,7 @@ impl Operation for AuditedCommand {
     fn apply(
         &self,
         _state: &mut ControlState,
-        _entry: &mut ApplyContext,
+        _context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         Err(ControlRejection::Malformed { reason: "nested audit entry".into() })
     }
@@ -221,13 +221,13 @@ impl Operation for MoveKeys {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         if matches!(self.change, ControlCommand::MoveKeys(_) | ControlCommand::Audited(_)) {
             return Err(ControlRejection::Malformed { reason: "invalid nested entry in a key move".into() });
         }
-        entry.movable_since = Some(self.movable_since);
-        self.change.operation().apply(state, entry)
+        context.movable_since = Some(self.movable_since);
+        self.change.operation().apply(state, context)
     }
 
     fn workload(&self) -> Option<&str> {

@@ -7,7 +7,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::key_from::KeyFrom;
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::workload::WorkloadSpec;
 
 /// A format level. A cluster is at [`LEVEL_MIN`] until its level is raised.
@@ -103,13 +103,13 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
 }
 
 /// Returns the level that is required to restore a workload from a backup.
-pub fn required_by_saved(kept: &SavedName) -> FormatLevel {
+pub fn required_by_saved(kept: &SavedWorkloadState) -> FormatLevel {
     match kept {
-        SavedName::Deployed(workload) => {
+        SavedWorkloadState::Deployed(workload) => {
             workload.versions.iter().map(|kept| required_by_spec(&kept.spec)).max().unwrap_or(LEVEL_MIN)
         }
-        SavedName::ObjectsLeft(_) => FormatLevel(5),
-        SavedName::Undeployed(_) | SavedName::Rows => LEVEL_MIN,
+        SavedWorkloadState::ObjectsLeft(_) => FormatLevel(5),
+        SavedWorkloadState::Undeployed(_) | SavedWorkloadState::Rows => LEVEL_MIN,
     }
 }
 

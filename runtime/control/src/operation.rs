@@ -22,7 +22,7 @@ pub(crate) struct ApplyContext {
     /// If the entry moves a workload's keys: the index of the entry that marked the workload as movable.
     pub(crate) movable_since: Option<u64>,
     /// If the entry starts an admin operation: the last index that its client had seen.
-    pub(crate) since: Option<u64>,
+    pub(crate) last_seen_index: Option<u64>,
     /// If the entry starts an admin operation: its client's command line.
     pub(crate) invocation: Invocation,
 }
@@ -38,7 +38,7 @@ pub(crate) trait Operation {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection>;
 
     /// Returns the workload whose versions or state the operation changes. The operation is rejected while an

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 
 /// A step of a restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +16,7 @@ pub enum RestoreChange {
         backup: Digest,
     },
     /// Records the backup's metadata for one workload.
-    Name { restore: u64, name: String, kept: SavedName },
+    Name { restore: u64, name: String, kept: SavedWorkloadState },
     /// Ends the restore after all rows are written. The saved workloads run from this entry on.
     End { restore: u64 },
     /// Aborts the restore.
@@ -26,7 +26,7 @@ pub enum RestoreChange {
     BeginPartial {
         backup: Digest,
         /// The backup's metadata for the selected workloads.
-        names: BTreeMap<String, SavedName>,
+        names: BTreeMap<String, SavedWorkloadState>,
         /// If set, the workloads must be undeployed, and this must be their last version.
         undeployed_after: Option<u64>,
     },
@@ -39,7 +39,7 @@ pub struct Restore {
     pub number: u64,
     pub backup: Digest,
     /// The backup's metadata for each workload.
-    pub names: BTreeMap<String, SavedName>,
+    pub names: BTreeMap<String, SavedWorkloadState>,
 }
 
 /// The running and completed restores of a cluster.

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shardloom_protocol::saved::{SavedCanary, SavedName, SavedVersion, SavedWorkload, UndeployedWorkload};
+use shardloom_protocol::saved::{
+    SavedCanary, SavedVersion, SavedWorkload, SavedWorkloadState, UndeployedWorkload,
+};
 
 use crate::exclusions::Labels;
 use crate::state::ControlState;
@@ -11,21 +13,20 @@ use crate::versions::{Workload, WorkloadVersion};
 
 impl ControlState {
     /// Returns the metadata that a backup saves for each workload name.
-    pub fn saved_names(&self) -> BTreeMap<String, SavedName> {
+    pub fn saved_names(&self) -> BTreeMap<String, SavedWorkloadState> {
         let labels = |name: &String| self.exclusions.required_by(name).cloned().unwrap_or_default();
-        let deployed = self
-            .workloads
-            .iter()
-            .map(|(name, workload)| (name.clone(), SavedName::Deployed(workload.to_saved(labels(name)))));
+        let deployed = self.workloads.iter().map(|(name, workload)| {
+            (name.clone(), SavedWorkloadState::Deployed(workload.to_saved(labels(name))))
+        });
         let undeployed = self.left_by.iter().map(|(name, function)| {
             let newest = self.retired.get(name).copied().unwrap_or(0);
             let key_from = self.keys_left_by.get(name).cloned();
             let undeployed = UndeployedWorkload { newest, shard_function: *function, key_from };
-            (name.clone(), SavedName::undeployed(undeployed, self.undeployed_scope(name)))
+            (name.clone(), SavedWorkloadState::undeployed(undeployed, self.undeployed_scope(name)))
         });
         let converting = self.admin_operations.converting();
         let converting =
-            converting.map(|(name, original)| (name.clone(), SavedName::Deployed(original.clone())));
+            converting.map(|(name, original)| (name.clone(), SavedWorkloadState::Deployed(original.clone())));
         undeployed.chain(converting).chain(deployed).collect()
     }
 }

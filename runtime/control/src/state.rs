@@ -91,7 +91,7 @@ pub struct ControlState {
     pub weights: Vec<u32>,
     /// The committed and pending shard maps.
     pub shards: ShardControl,
-    /// The members that must not own shards.
+    /// Placement constraints: quarantined members, and the labels that workloads require of shard owners.
     #[serde(skip)]
     pub exclusions: Exclusions,
     /// The maximum lease duration.

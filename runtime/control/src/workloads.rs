@@ -1,7 +1,7 @@
 //! Deploys and undeploys workloads.
 
 use shardloom_protocol::placement::KeyPlacement;
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use crate::events::Event;
@@ -16,7 +16,7 @@ use crate::versions::Workload;
 impl ControlState {
     pub(crate) fn deploy(
         &mut self,
-        entry: &ApplyContext,
+        context: &ApplyContext,
         name: &str,
         spec: &WorkloadSpec,
         replaces: u64,
@@ -27,14 +27,14 @@ impl ControlState {
         if !labels.is_empty() {
             self.exclusions.check_required_labels(name, &labels, &self.members)?;
         }
-        let index = entry.index;
+        let index = context.index;
         let existing = self.workloads.get(name);
         let activation = existing.as_ref().map_or(0, |workload| workload.activation);
         if activation != replaces {
             let version = existing.map_or(0, |workload| workload.current.version);
             return Err(ControlRejection::DeployConflict { name: name.to_owned(), version });
         }
-        self.check_key_placement(name, spec, entry.movable_since)?;
+        self.check_key_placement(name, spec, context.movable_since)?;
         self.check_hosts_available(name, spec)?;
         let version = match self.workloads.get_mut(name) {
             Some(workload) => {
@@ -102,7 +102,7 @@ impl ControlState {
             // An operation deploys these when it ends, and must not fail at that point.
             let restores = self.restores.under_way.iter().flat_map(|restore| &restore.names);
             let restored = restores.filter_map(|(other, saved)| match saved {
-                SavedName::Deployed(workload) => Some((other, workload)),
+                SavedWorkloadState::Deployed(workload) => Some((other, workload)),
                 _ => None,
             });
             for (other, workload) in restored.chain(self.admin_operations.converting()) {

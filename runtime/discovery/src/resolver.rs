@@ -16,7 +16,7 @@ use crate::seed_source::SeedSource;
 const LOG_TARGET: &str = "shardloom_discovery::places";
 
 /// Timeout for looking up one source. The lookup is repeated later.
-const LOOKUP_MAX: Duration = Duration::from_secs(3);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a node that has joined a cluster drains the announcements from the local network.
 const LAN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -53,7 +53,7 @@ impl SeedResolver {
     pub async fn resolve(&self) -> ResolvedSeeds {
         let mut resolved = ResolvedSeeds::default();
         // Look up concurrently, because a restarting node waits for this.
-        let lookups = self.sources.iter().map(|source| timeout(LOOKUP_MAX, self.resolve_source(source)));
+        let lookups = self.sources.iter().map(|source| timeout(LOOKUP_TIMEOUT, self.resolve_source(source)));
         for (source, result) in self.sources.iter().zip(join_all(lookups).await) {
             match result.unwrap_or_else(|_| Err("timed out".to_owned())) {
                 Ok(addresses) => resolved.addresses.extend(addresses),

@@ -45,7 +45,7 @@ const HOSTCALL_SLACK_BYTES: u64 = 64 << 10;
 
 /// The timeout for a guest's start code, including time spent waiting. Start code has nothing useful to wait
 /// for.
-const START_MAX: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A workload's component that is compiled, checked and linked. Cheap to clone.
 #[derive(Clone)]
@@ -206,7 +206,7 @@ impl HandlerInstance {
                 HandlerPre::Http(pre) => pre.instantiate(&mut store).await.map(HandlerExports::Http),
             }
         };
-        let Ok(instantiated) = tokio::time::timeout(START_MAX, clock.measure(instantiated)).await else {
+        let Ok(instantiated) = tokio::time::timeout(START_TIMEOUT, clock.measure(instantiated)).await else {
             return Err(InstantiateError::Timeout(TimeoutKind::Deadline));
         };
         match instantiated {

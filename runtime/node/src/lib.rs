@@ -25,7 +25,7 @@
 //! | [`config`] | node configuration and limits |
 //! | [`log`] | the node's own log |
 
-// These macros panic if the reader has closed the pipe.
+// `println!` and `eprintln!` panic on a closed pipe.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 pub mod access;

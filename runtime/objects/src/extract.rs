@@ -126,7 +126,7 @@ pub fn is_valid_row(key: &str, row: &Bytes, value: &[u8]) -> bool {
 }
 
 /// Whether a row of an extract is for [`replace_shared`] rather than [`replace_state`].
-pub fn is_shared(row: &[u8]) -> bool {
+pub fn is_shared_row(row: &[u8]) -> bool {
     matches!(
         RowKind::from_row(row),
         Some(

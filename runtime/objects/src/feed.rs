@@ -102,7 +102,7 @@ fn check_topic(topic: &str) -> Result<(), Rejection> {
 }
 
 /// Returns the staged row that removes the feed, so that its subscribers get the state again.
-pub fn staged_removal() -> Write {
+pub fn staged_feed_removal() -> Write {
     Write { key: Bytes::from_static(&EVENTS), value: None }
 }
 
@@ -256,7 +256,7 @@ pub fn handle_cleanup_timer(
 ) -> Result<Write, StateError> {
     let method = match subscribers {
         SubscriberPresence::Some => "",
-        SubscriberPresence::None if timer.method == IDLE_METHOD => return Ok(staged_removal()),
+        SubscriberPresence::None if timer.method == IDLE_METHOD => return Ok(staged_feed_removal()),
         SubscriberPresence::None => IDLE_METHOD,
     };
     let mut next = Timer::internal(now + IDLE_CHECK_INTERVAL_MS);

@@ -100,7 +100,7 @@ pub fn join(bucket: Option<&str>, key: &[u8]) -> Option<Bytes> {
 
 /// Splits a state key into its optional bucket name and the guest's key. Returns `None` if it is not a
 /// guest's key.
-pub fn split(key: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
+pub fn split_bucket_and_key(key: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
     let (first, rest) = key.split_first()?;
     match *first {
         PLAIN => Some((None, rest)),
@@ -141,9 +141,12 @@ mod tests {
     #[test]
     fn key_format_is_stable() {
         assert_eq!(KeySpace::plain().key(b"k"), &b"\0k"[..]);
-        assert_eq!(split(b"\0k"), Some((None, &b"k"[..])));
-        assert_eq!(split(b"\x01\x02abk"), Some((Some(&b"ab"[..]), &b"k"[..])));
-        assert_eq!([split(b""), split(b"\x01\x02a"), split(b"\x02k")], [None; 3]);
+        assert_eq!(split_bucket_and_key(b"\0k"), Some((None, &b"k"[..])));
+        assert_eq!(split_bucket_and_key(b"\x01\x02abk"), Some((Some(&b"ab"[..]), &b"k"[..])));
+        assert_eq!(
+            [split_bucket_and_key(b""), split_bucket_and_key(b"\x01\x02a"), split_bucket_and_key(b"\x02k")],
+            [None; 3]
+        );
         assert_eq!(KeySpace::bucket("ab").unwrap().key(b"k"), &b"\x01\x02abk"[..]);
         assert_eq!(KeySpace::bucket("ab").unwrap().end(), &b"\x01\x02ac"[..]);
         // UTF-8 never contains 0xff, but the length byte can be 0xff.

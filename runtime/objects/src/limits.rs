@@ -55,7 +55,7 @@ impl Default for WriteLimits {
         WriteLimits {
             key_bytes: KEY_BYTES_MAX,
             value_bytes: VALUE_BYTES_MAX,
-            // A replica applies this many in one step, before the next call's batch.
+            // Kept small because a replica applies a whole batch in one step, before the next call's.
             changes: 1_000,
             batch_bytes: BATCH_BYTES_MAX,
             // Small enough to move to another node within seconds, along with the shard.

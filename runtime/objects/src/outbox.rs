@@ -29,7 +29,7 @@ use crate::timer_scheduler::WorkloadShard;
 /// The placeholder shard of messages that have no receiving shard.
 pub const UNROUTABLE: ShardId = ShardId(u32::MAX);
 /// Maximum messages, and approximate bytes, per delivery.
-pub const DELIVERY_MAX: (usize, usize) = (256, 48 << 10);
+pub const DELIVERY_TIMEOUT: (usize, usize) = (256, 48 << 10);
 /// Maximum number of retained messages to remove at once after a backup.
 const RELEASED_MAX: usize = 1_000;
 
@@ -144,7 +144,8 @@ impl DeliveryBatch {
             [all.start..own.start, own.end..all.end]
         });
         for range in before_restore.chain([channel.rows(OUTBOX)]) {
-            let mut rows = view.scan(&range.start, Some(&range.end), DELIVERY_MAX.0, DELIVERY_MAX.1)?;
+            let mut rows =
+                view.scan(&range.start, Some(&range.end), DELIVERY_TIMEOUT.0, DELIVERY_TIMEOUT.1)?;
             if !rules.holds(Rule::MessagesFromOldest) {
                 rows.drain(..rows.len() / 2);
             }
@@ -163,7 +164,7 @@ impl DeliveryBatch {
         let end = channel.rows_of_all_origins(OUTBOX).end;
         Ok(DeliveryBatch::from_rows(
             &self.channel_id,
-            view.scan(&next_key(&last.row), Some(&end), DELIVERY_MAX.0, DELIVERY_MAX.1)?,
+            view.scan(&next_key(&last.row), Some(&end), DELIVERY_TIMEOUT.0, DELIVERY_TIMEOUT.1)?,
         ))
     }
 

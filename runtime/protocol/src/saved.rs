@@ -14,10 +14,10 @@ use crate::digest::Digest;
 use crate::key_from::KeyFrom;
 use crate::workload::{StateScope, WorkloadSpec};
 
-/// The saved metadata of a workload name.
+/// The deployment state and metadata that a backup saves for a workload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum SavedName {
+pub enum SavedWorkloadState {
     /// The workload is deployed.
     Deployed(SavedWorkload),
     /// The workload was undeployed, and its shard-scoped state may remain.
@@ -74,25 +74,31 @@ pub struct UndeployedWorkload {
     pub key_from: Option<KeyFrom>,
 }
 
-impl SavedName {
+impl SavedWorkloadState {
     /// Returns the variant for an undeployed workload whose state has this scope.
-    pub fn undeployed(remains: UndeployedWorkload, scope: StateScope) -> SavedName {
+    pub fn undeployed(remains: UndeployedWorkload, scope: StateScope) -> SavedWorkloadState {
         match scope {
-            StateScope::Shard => SavedName::Undeployed(remains),
-            StateScope::Object => SavedName::ObjectsLeft(remains),
+            StateScope::Shard => SavedWorkloadState::Undeployed(remains),
+            StateScope::Object => SavedWorkloadState::ObjectsLeft(remains),
         }
     }
 
     /// Returns the scope of an undeployed workload's remaining state.
     pub fn remaining_scope(&self) -> StateScope {
-        if matches!(self, SavedName::ObjectsLeft(_)) { StateScope::Object } else { StateScope::Shard }
+        if matches!(self, SavedWorkloadState::ObjectsLeft(_)) {
+            StateScope::Object
+        } else {
+            StateScope::Shard
+        }
     }
 
     /// Returns the components of all versions, possibly with duplicates.
     pub fn components(&self) -> impl Iterator<Item = Digest> {
         let versions = match self {
-            SavedName::Deployed(workload) => &workload.versions[..],
-            SavedName::Undeployed(_) | SavedName::ObjectsLeft(_) | SavedName::Rows => &[],
+            SavedWorkloadState::Deployed(workload) => &workload.versions[..],
+            SavedWorkloadState::Undeployed(_)
+            | SavedWorkloadState::ObjectsLeft(_)
+            | SavedWorkloadState::Rows => &[],
         };
         versions.iter().flat_map(|saved| iter::once(saved.spec.component).chain(saved.spec.shard_function))
     }
@@ -113,13 +119,13 @@ impl SavedWorkload {
     }
 
     /// Returns the metadata that remains after the workload is undeployed.
-    pub fn undeployed(&self) -> SavedName {
+    pub fn undeployed(&self) -> SavedWorkloadState {
         let spec = self.version(self.current).map(|current| &current.spec);
         let remains = UndeployedWorkload {
             newest: self.newest,
             shard_function: spec.and_then(|spec| spec.shard_function),
             key_from: spec.and_then(|spec| Some(spec.http.as_ref()?.key_from.clone())),
         };
-        SavedName::undeployed(remains, spec.map_or(StateScope::Shard, |spec| spec.state_scope))
+        SavedWorkloadState::undeployed(remains, spec.map_or(StateScope::Shard, |spec| spec.state_scope))
     }
 }

@@ -27,8 +27,8 @@ pub struct InstanceMemory {
 
 impl InstanceMemory {
     /// Decides whether the instance may run on `target`. On the same shard and epoch, a reply waits for
-    /// everything that the instance has seen. Elsewhere it would not, so uncommitted state must not be
-    /// carried there (rule 29).
+    /// everything that the instance has seen. On another shard or epoch, replies do not wait for that state
+    /// to commit, so the instance must hold no uncommitted state ([`Rule::MemoryOfCommitted`]).
     pub fn reusability(self, rules: impl Rules, target: ShardEpoch) -> Reusability {
         if self.source == target || self.is_committed || !rules.holds(Rule::MemoryOfCommitted) {
             Reusability::Yes

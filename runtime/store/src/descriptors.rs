@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::io::Errno;
 
 /// How long to retry. Connections use most descriptors, and some will have closed by then.
-const WAIT_MAX: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Calls `open`, and retries while no file descriptor is available. Blocks between attempts.
@@ -15,7 +15,7 @@ pub(crate) fn open_with_retry<T>(mut open: impl FnMut() -> io::Result<T>) -> io:
     let started = Instant::now();
     loop {
         match open() {
-            Err(error) if is_out_of_files(&error) && started.elapsed() < WAIT_MAX => {
+            Err(error) if is_out_of_files(&error) && started.elapsed() < WAIT_TIMEOUT => {
                 thread::sleep(RETRY_INTERVAL)
             }
             opened => return opened,

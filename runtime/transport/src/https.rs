@@ -20,7 +20,7 @@ use crate::pem::{missing_block_message, normalize};
 pub type ServerTlsStream = tokio_rustls::server::TlsStream<MigratingSocket>;
 
 /// The timeout for a client's handshake.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An error from loading the HTTPS certificate or key. It always names the file.
 #[derive(Debug, thiserror::Error)]
@@ -112,7 +112,7 @@ impl HttpsAcceptor {
     /// # Cancel safety
     /// Dropping the future closes the connection.
     pub async fn accept(&self, stream: MigratingSocket) -> io::Result<ServerTlsStream> {
-        match timeout(HANDSHAKE_MAX, self.acceptor.accept(stream)).await {
+        match timeout(HANDSHAKE_TIMEOUT, self.acceptor.accept(stream)).await {
             Ok(accepted) => accepted,
             Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out")),
         }

@@ -24,7 +24,7 @@ use crate::tunnel::Tunnel;
 /// with spoofed senders cost only a reply.
 const UNVALIDATED_HANDSHAKES_MAX: usize = 64;
 /// The timeout for a handshake or a stream header.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(8);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The number of streams that a joining node may have open.
 const JOIN_STREAMS_MAX: u32 = 2;
 /// The number of bytes that a joining node may have in flight.
@@ -63,7 +63,7 @@ fn admit(server: &Arc<ServerState>, incoming: Incoming, connections: &mut JoinSe
             connections.spawn(async move {
                 let address = incoming.remote_address();
                 let Ok(connecting) = incoming.accept() else { return };
-                match timeout(HANDSHAKE_MAX, connecting).await {
+                match timeout(HANDSHAKE_TIMEOUT, connecting).await {
                     Ok(Ok(connection)) => {
                         drop(permit);
                         serve(&server, connection).await;
@@ -144,7 +144,7 @@ async fn serve_stream(
     send: SendStream,
     mut receive: RecvStream,
 ) {
-    let served = match timeout(HANDSHAKE_MAX, read_stream_header(&mut receive)).await {
+    let served = match timeout(HANDSHAKE_TIMEOUT, read_stream_header(&mut receive)).await {
         Ok(Ok((class, _))) if caller.from.is_none() && class != TrafficClass::Join => {
             let reason = "a node without a certificate may only join";
             server.log_rejection(caller.address, reason);

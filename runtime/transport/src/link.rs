@@ -32,7 +32,7 @@ const FRAMES_PER_WRITE_MAX: usize = 256;
 /// many round trips.
 const LINGER: Duration = Duration::from_secs(1);
 /// How long a replaced connection then waits for replies. This is the longest that a forwarded call may take.
-const RETIRED_MAX: Duration = Duration::from_secs(300);
+const RETIRED_REPLY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// An outgoing connection and its streams.
 pub(crate) struct PeerLink {
@@ -85,7 +85,7 @@ const NOT_SENT: u64 = u64::MAX;
 
 /// The caller's side of a request.
 struct PendingRequest<'a> {
-    replied: oneshot::Receiver<Result<Bytes, TransportError>>,
+    reply_rx: oneshot::Receiver<Result<Bytes, TransportError>>,
     frame_id: Arc<AtomicU64>,
     /// The queue for a cancel frame, if the peer supports cancellation.
     queue: Option<&'a mpsc::Sender<OutgoingFrame>>,
@@ -97,7 +97,7 @@ impl PendingRequest<'_> {
     fn stop_waiting(&mut self) -> Option<u64> {
         // Either the writer sees that the caller has disconnected and does not send the request, or we see
         // that it was sent.
-        self.replied.close();
+        self.reply_rx.close();
         fence(Ordering::SeqCst);
         Some(self.frame_id.load(Ordering::SeqCst)).filter(|id| *id != NOT_SENT)
     }
@@ -155,16 +155,16 @@ impl PeerLink {
             return Box::pin(request_on_dedicated_stream(&self.conn, &self.options, class, body, deadline))
                 .await;
         }
-        let (reply, replied) = oneshot::channel();
+        let (reply, reply_rx) = oneshot::channel();
         let frame_id = Arc::new(AtomicU64::new(NOT_SENT));
         let waiter = ReplyWaiter { reply, frame_id: Arc::clone(&frame_id), _permit: permit };
         self.enqueue(class, OutgoingFrame { body, deadline, kind: OutgoingKind::Request(waiter) }).await?;
         let queue = (class == TrafficClass::Requests && self.can_cancel).then(|| &self.queue(class).frames);
-        let mut pending = PendingRequest { replied, frame_id, queue, deadline };
-        let replied = timeout_at(deadline.into(), &mut pending.replied).await;
+        let mut pending = PendingRequest { reply_rx, frame_id, queue, deadline };
+        let result = timeout_at(deadline.into(), &mut pending.reply_rx).await;
         // The peer cancels the request itself at the deadline.
         pending.queue = None;
-        match replied {
+        match result {
             Ok(Ok(result)) => result,
             // The stream's task dropped the message without sending it.
             Ok(Err(_)) => Err(self.conn.closed_error(Delivery::NotSent)),
@@ -246,7 +246,7 @@ pub(crate) async fn retire(link: Arc<PeerLink>) {
     // The connection closes when its last user drops the link.
     if timeout_at((Instant::now() + LINGER).into(), connection.closed()).await.is_err() {
         drop(link);
-        if timeout_at((Instant::now() + RETIRED_MAX).into(), connection.closed()).await.is_err() {
+        if timeout_at((Instant::now() + RETIRED_REPLY_TIMEOUT).into(), connection.closed()).await.is_err() {
             connection.close(close_code::NORMAL, b"replaced by another connection");
         }
     }

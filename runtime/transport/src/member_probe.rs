@@ -23,7 +23,7 @@ use crate::socket::InstrumentedSocket;
 use crate::tls::member_server;
 
 /// How long to keep notifying nodes that have dialled that the endpoint is closed.
-const CLOSE_MAX: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Listens on `address` for up to `wait`, and rejects all connections. Returns the first node that a peer
 /// tries to reach there. Joining nodes name no node, and retry later.
@@ -47,7 +47,7 @@ pub async fn detect_expected_member(
         inner,
         partitions: Arc::default(),
         counters: Arc::default(),
-        _open: open,
+        _close_signal: open,
     });
     let server = Some(server_config(crypto, &PeerOptions::default()));
     let endpoint = Endpoint::new_with_abstract_socket(EndpointConfig::default(), server, socket, runtime);
@@ -69,7 +69,7 @@ pub async fn detect_expected_member(
         let _ = port_freed.await;
     };
     // The caller rebinds the port, and reports an error if it is still in use.
-    let _ = timeout(CLOSE_MAX, closed).await;
+    let _ = timeout(CLOSE_TIMEOUT, closed).await;
     Ok(expected)
 }
 

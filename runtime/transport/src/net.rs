@@ -41,7 +41,7 @@ use crate::tunnel::Tunnel;
 use crate::udp::MigratingUdpSocket;
 
 /// How long `close` waits for peers to be notified.
-const CLOSE_MAX: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The fingerprint used by a joining node, which has no certificate.
 const NO_FINGERPRINT: [u8; 32] = [0; 32];
 
@@ -116,7 +116,7 @@ impl PeerNet {
             #[cfg(feature = "failpoints")]
             partitions: Arc::clone(&partitions),
             counters: Arc::clone(&counters),
-            _open: open,
+            _close_signal: open,
         });
         let mut options = options;
         for limits in &mut options.classes {
@@ -351,7 +351,7 @@ impl PeerNet {
             }
         };
         // Peers that cannot be notified will hit their idle timeout.
-        let _ = timeout(CLOSE_MAX, closed).await;
+        let _ = timeout(CLOSE_TIMEOUT, closed).await;
     }
 
     fn member(&self) -> Result<Arc<MemberConfig>, TransportError> {

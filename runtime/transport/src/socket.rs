@@ -41,7 +41,7 @@ pub(crate) struct InstrumentedSocket {
     pub(crate) partitions: Arc<crate::partitions::Partitions>,
     pub(crate) counters: Arc<TrafficCounters>,
     /// Dropped with the socket, so that closing can wait until the port is free.
-    pub(crate) _open: oneshot::Sender<()>,
+    pub(crate) _close_signal: oneshot::Sender<()>,
 }
 
 impl AsyncUdpSocket for InstrumentedSocket {

@@ -134,11 +134,11 @@ fn compare(
             }
             for (position, before) in before.iter().enumerate() {
                 // An element with a name or a log index may have moved.
-                let same = |field| {
+                let find_by_field = |field| {
                     let known = before.get(field).filter(|value| !value.is_null())?;
                     now.iter().find(|now| now.get(field) == Some(known))
                 };
-                let found = same("name").or_else(|| same("index"));
+                let found = find_by_field("name").or_else(|| find_by_field("index"));
                 // Newer log entries replace older ones, and have the same fields.
                 let replaced = found.is_none() && before.get("index").is_some();
                 if let Some(now) = found.or(now.get(position)) {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use shardloom_harness::cluster::{Cluster, READY_MAX};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::http::call_path;
 use shardloom_harness::live::feed::{EventBlock, Feed};
@@ -32,7 +32,7 @@ pub fn record_features(into: &Path) -> Result<()> {
     fs::create_dir_all(into)?;
     let mut cluster = Cluster::start_with(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     let object_scope = ["--state-scope", "object"];
-    cluster.wait("format level 9", READY_MAX, |cluster| {
+    cluster.wait("format level 9", READY_TIMEOUT, |cluster| {
         cluster.deploy("conformance-rust", "calendar", &["--state-scope", "object", "--host-only", "trap"])
     })?;
     cluster.deploy("kv", "large", &[])?;
@@ -87,7 +87,7 @@ pub fn verify_features(node: SocketAddr, cli: &CommandLine) -> Result<()> {
         // The second run shows that the schedule survived, and not only the next due time.
         for _ in 0..2 {
             expect(node, "calendar", zone, "get", "", "fired")?;
-            until("a write", READY_MAX, || call(node, "calendar", zone, "put", "waiting"))?;
+            until("a write", READY_TIMEOUT, || call(node, "calendar", zone, "put", "waiting"))?;
         }
     }
     expect(node, live::WORKLOAD, ROOM, "get", "", &MISSED_EVENTS.to_string())
@@ -98,7 +98,7 @@ pub fn verify_features(node: SocketAddr, cli: &CommandLine) -> Result<()> {
 pub fn verify_feed_resumes(node: SocketAddr, recording: &Path) -> Result<()> {
     let cursor = fs::read_to_string(recording.join(CURSOR_FILE))?;
     // A feed that opens while its shard moves may be told to reconnect.
-    until("the missed events", READY_MAX, || {
+    until("the missed events", READY_TIMEOUT, || {
         let mut feed = Feed::open(node, ROOM, Some(cursor.trim()))?;
         for count in 1..=MISSED_EVENTS {
             let block = next_event(&mut feed)?;
@@ -109,7 +109,7 @@ pub fn verify_feed_resumes(node: SocketAddr, recording: &Path) -> Result<()> {
 }
 
 fn next_event(feed: &mut Feed) -> Result<EventBlock> {
-    let deadline = std::time::Instant::now() + READY_MAX;
+    let deadline = std::time::Instant::now() + READY_TIMEOUT;
     loop {
         if let Some(block) = feed.read()?.filter(|block| !block.event.is_empty()) {
             return Ok(block);
@@ -143,7 +143,7 @@ pub(crate) fn expect(
     body: &str,
     expected: &str,
 ) -> Result<()> {
-    until(&format!("{method} {body} of {workload}/{key}"), READY_MAX, || {
+    until(&format!("{method} {body} of {workload}/{key}"), READY_TIMEOUT, || {
         let reply = call(node, workload, key, method, body)?;
         ensure!(reply == expected, "got {} bytes, {reply:.40}; expected {}", reply.len(), expected.len());
         Ok(())

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use shardloom_harness::cluster::{Cluster, READY_MAX};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
@@ -24,7 +24,7 @@ pub fn record_pending_work(into: &Path) -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     // This limit leaves space for one message per shard, so the others wait at their senders.
     let tiny_state = [&OBJECT_SCOPE[..], &["--limit", "state_bytes=1"]].concat();
-    cluster.wait("the formats of messages", READY_MAX, |cluster| {
+    cluster.wait("the formats of messages", READY_TIMEOUT, |cluster| {
         cluster.deploy("posted", "billing", &tiny_state)
     })?;
     cluster.deploy("posted", "shop", &[&OBJECT_SCOPE[..], &["--grant", "call:billing"]].concat())?;
@@ -59,7 +59,7 @@ pub fn record_pending_work(into: &Path) -> Result<()> {
 pub fn verify_pending_work(line: &CommandLine) -> Result<()> {
     let run = |args: &[&str]| line.run(args);
     let posted = artefacts::guest("posted")?.display().to_string();
-    until("room for messages", READY_MAX, || {
+    until("room for messages", READY_TIMEOUT, || {
         run(&[&["deploy", &posted, "--name", "billing"], &OBJECT_SCOPE[..]].concat())
     })?;
     WORKLOADS.iter().try_for_each(|workload| run(&["resume", workload]).map(drop))?;
@@ -75,7 +75,7 @@ pub fn verify_pending_work(line: &CommandLine) -> Result<()> {
     ];
     for key in (0..KEYS).map(|number| format!("key-{number}")) {
         for (workload, method, body, expected_reply) in expected {
-            until("all to be carried out", READY_MAX, || {
+            until("all to be carried out", READY_TIMEOUT, || {
                 let reply = run(&["call", workload, &key, "--method", method, "--body", body])?;
                 ensure!(
                     reply.trim() == expected_reply,
@@ -86,7 +86,7 @@ pub fn verify_pending_work(line: &CommandLine) -> Result<()> {
         }
     }
     // The leader may still be rebalancing, and a listing omits the shards that are moving.
-    until("the lists of all shards", READY_MAX, || {
+    until("the lists of all shards", READY_TIMEOUT, || {
         for workload in ["shop", "billing"] {
             let left = run(&["messages", workload])?;
             ensure!(left.trim() == "no messages", "{left}");

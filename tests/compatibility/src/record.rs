@@ -38,7 +38,7 @@ pub fn record(into: &Path) -> Result<()> {
     cluster.cli(&["undeploy", "gone"])?;
     cluster.cli(&["settings", "set", "move_rate=16MiB/s"])?;
     cluster.cli(&["token", "create", "--role", "reader", "--name", "dashboard"])?;
-    cluster.wait_until_settled(shardloom_harness::cluster::READY_MAX)?;
+    cluster.wait_until_settled(shardloom_harness::cluster::READY_TIMEOUT)?;
     pack_backup(&cluster, into)?;
     let recorded = collect_exchanges(&cluster.url(0, ""), cluster.token())?;
     fs::write(into.join("exchanges.json"), serde_json::to_string_pretty(&recorded)? + "\n")?;

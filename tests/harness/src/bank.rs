@@ -29,7 +29,7 @@ const AMOUNT_MAX: usize = 1_000;
 /// The timeout of one attempt, after which the next node is tried.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a call is retried.
-const RETRY_MAX: Duration = Duration::from_secs(120);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The configuration of the bank load.
@@ -227,8 +227,10 @@ impl<'a> BankClient<'a> {
                 AttemptOutcome::NotExecuted(error) | AttemptOutcome::Unknown(error) => error,
             };
             self.ledger.retries += 1;
-            if started.elapsed() > RETRY_MAX {
-                bail!("{method} for tenant {tenant} got no reply within {RETRY_MAX:?}; last error: {error}");
+            if started.elapsed() > RETRY_TIMEOUT {
+                bail!(
+                    "{method} for tenant {tenant} got no reply within {RETRY_TIMEOUT:?}; last error: {error}"
+                );
             }
             thread::sleep(RETRY_DELAY);
         }

@@ -19,14 +19,14 @@ use crate::process::NodeProcess;
 use crate::wait::until;
 
 /// The time allowed for a cluster to start serving on a busy machine.
-pub const READY_MAX: Duration = Duration::from_secs(60);
+pub const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the shard map must stay unchanged to count as settled. This is longer than the planner's
 /// interval.
 pub const SETTLED: Duration = Duration::from_millis(1500);
 /// The time allowed for a process to exit.
-pub const EXIT_MAX: Duration = Duration::from_secs(30);
+pub const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time allowed for a deploy. Debug builds compile guests slowly.
-pub const DEPLOY_MAX: Duration = Duration::from_secs(180);
+pub const DEPLOY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A running cluster. Dropping it kills its processes and deletes its data.
 pub struct Cluster {
@@ -83,14 +83,14 @@ impl Cluster {
     fn start_nodes(&mut self, nodes: usize, first_flags: &[String], progress: &dyn Fn(&str)) -> Result<()> {
         progress("the first node makes the cluster");
         let first = self.add(first_flags)?;
-        self.token = until("the admin token", READY_MAX, || {
+        self.token = until("the admin token", READY_TIMEOUT, || {
             self.nodes[first].check_alive()?;
             let text = std::fs::read_to_string(self.nodes[first].data_directory().join("admin.token"))?;
             ensure!(!text.trim().is_empty(), "the token file is empty");
             Ok(text.trim().to_owned())
         })?;
-        self.wait_until_served(READY_MAX)?;
-        until("the first node to be ready", READY_MAX, || {
+        self.wait_until_served(READY_TIMEOUT)?;
+        until("the first node to be ready", READY_TIMEOUT, || {
             self.request(first, "GET", "/readyz").send()?.ensure_ok()
         })?;
         let tokens: Vec<String> = (1..nodes).map(|_| self.create_token()).collect::<Result<_>>()?;
@@ -100,8 +100,8 @@ impl Cluster {
             self.add(&flags)?;
         }
         progress("the nodes agree on who owns what");
-        self.wait_for_members(nodes, READY_MAX)?;
-        self.wait_until_settled(READY_MAX)
+        self.wait_for_members(nodes, READY_TIMEOUT)?;
+        self.wait_until_settled(READY_TIMEOUT)
     }
 
     /// Waits until all shards are served, enough nodes vote, and the shard map is stable. Guests lose their
@@ -173,7 +173,7 @@ impl Cluster {
 
     /// Creates a join token.
     pub fn create_token(&self) -> Result<String> {
-        until("a join token", READY_MAX, || {
+        until("a join token", READY_TIMEOUT, || {
             let reply = self.admin(self.first_running()?, "POST", "/v1/admin/tokens").send()?.ensure_ok()?;
             let token = reply.json::<Value>()?["token"].as_str().map(str::to_owned);
             token.context("no token in the reply")
@@ -232,7 +232,7 @@ impl Cluster {
 
     /// Shuts a node down gracefully, which hands over its shards. Fails unless it exits successfully.
     pub fn terminate(&mut self, index: usize) -> Result<()> {
-        let status = self.nodes[index].terminate(EXIT_MAX)?;
+        let status = self.nodes[index].terminate(EXIT_TIMEOUT)?;
         ensure!(status.success(), "node {index} exited with {status}\n{}", self.nodes[index].log_tail());
         Ok(())
     }
@@ -281,7 +281,7 @@ impl Cluster {
 
     /// Waits for a leader and returns its index.
     pub fn leader(&self) -> Result<usize> {
-        until("a leader", READY_MAX, || {
+        until("a leader", READY_TIMEOUT, || {
             let id = self.status(self.first_running()?)?.leader.context("there is no leader")?;
             self.index_of(&id)
         })
@@ -353,7 +353,7 @@ impl Cluster {
     /// Puts a workload's manifest through the HTTP API, bypassing the CLI.
     pub fn put_workload(&self, index: usize, name: &str, digest: &str) -> Result<Reply> {
         let path = format!("/v1/workloads/{}", encode_segment(name));
-        self.admin(index, "PUT", &path).json(&json!({ "component": digest })).timeout(DEPLOY_MAX).send()
+        self.admin(index, "PUT", &path).json(&json!({ "component": digest })).timeout(DEPLOY_TIMEOUT).send()
     }
 }
 
@@ -371,7 +371,7 @@ impl Drop for Cluster {
 ///
 /// # Panics
 /// If the cluster does not start, or the test fails.
-pub fn check(options: Result<ClusterOptions>, test: impl FnOnce(&mut Cluster) -> Result<()>) {
+pub fn with_cluster(options: Result<ClusterOptions>, test: impl FnOnce(&mut Cluster) -> Result<()>) {
     let mut cluster = match options.and_then(Cluster::start_with) {
         Ok(cluster) => cluster,
         Err(error) => panic!("the cluster did not start: {error:#}"),

@@ -31,7 +31,7 @@ const LINES_PER_CHAIN: u64 = 10;
 /// The timeout of one attempt, after which the next node is tried.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a call is retried, and the time allowed for all messages and timers to finish.
-const RETRY_MAX: Duration = Duration::from_secs(120);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 /// The pause between a client's calls. The load on shared objects provides the throughput.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -79,7 +79,9 @@ impl DurableCallLoad {
         let (lines, mut ranges): (Vec<u64>, _) =
             (sent.iter().map(|(lines, _)| *lines).collect(), BalanceRanges::default());
         sent.iter().for_each(|(_, client_ranges)| ranges.merge(client_ranges));
-        until("all messages and timers to be processed", RETRY_MAX, || self.check_state(&lines, &ranges))?;
+        until("all messages and timers to be processed", RETRY_TIMEOUT, || {
+            self.check_state(&lines, &ranges)
+        })?;
         let runs = |lines: &u64| u64::from(RUNS) + lines / LINES_PER_CHAIN * u64::from(IMMEDIATE_RUNS);
         let runs = lines.iter().map(runs).sum();
         Ok((result, DurableCallStats { payments: ranges.acknowledged, lines: lines.iter().sum(), runs }))
@@ -225,8 +227,8 @@ impl<'a> DurableCallClient<'a> {
                 AttemptOutcome::Answered(reply) => return reply.ensure_ok(),
                 AttemptOutcome::NotExecuted(error_text) | AttemptOutcome::Unknown(error_text) => error_text,
             };
-            if started.elapsed() > RETRY_MAX {
-                bail!("{method} for {key} got no reply within {RETRY_MAX:?}; last error: {error_text}");
+            if started.elapsed() > RETRY_TIMEOUT {
+                bail!("{method} for {key} got no reply within {RETRY_TIMEOUT:?}; last error: {error_text}");
             }
             thread::sleep(PAUSE);
         }

@@ -17,7 +17,7 @@ const MESSAGE_BYTES_MAX: usize = 512;
 /// How often a server checks for shutdown.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The read timeout for a web client.
-const CLIENT_MAX: Duration = Duration::from_secs(10);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A DNS server and a web server on one address, which stop on drop. The web server responds as follows:
 ///
@@ -113,7 +113,7 @@ fn serve_web(listener: &TcpListener, stop: &AtomicBool) {
 }
 
 fn respond(mut stream: TcpStream) -> Result<()> {
-    stream.set_read_timeout(Some(CLIENT_MAX))?;
+    stream.set_read_timeout(Some(CLIENT_TIMEOUT))?;
     let mut lines = BufReader::new(stream.try_clone()?).lines();
     let request = lines.next().context("no request")??;
     let path = request.split(' ').nth(1).unwrap_or("/").to_owned();

@@ -10,7 +10,7 @@ use anyhow::{Result, bail, ensure};
 use shardloom_api::shards::ShardState;
 
 use crate::capability::Capability;
-use crate::cluster::{Cluster, EXIT_MAX};
+use crate::cluster::{Cluster, EXIT_TIMEOUT};
 use crate::damage::Damage;
 use crate::disk_filler;
 use crate::failing_sync::FailingSync;
@@ -30,7 +30,7 @@ const DISK_BYTES: u64 = 256 << 20;
 /// The free-space watermarks for a disk of that size.
 const DISK_WATERMARKS: &str = "limits.disk_low_bytes=67108864,limits.disk_high_bytes=100663296";
 /// The time allowed for a failover on a busy machine.
-const FAILOVER_MAX: Duration = Duration::from_secs(40);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(40);
 /// The successive clock offsets in seconds, and the duration of each.
 const CLOCK_STEPS: [i64; 4] = [3, -7_200, -3, 7_200];
 const CLOCK_STEP_DURATION: Duration = Duration::from_secs(2);
@@ -97,7 +97,7 @@ impl Fault {
                 ClusterOptions { network: Network::namespaces()?, ..options }
             }
             Self::FullDisk => on_small_disks(options, DiskKind::Tmpfs { bytes: DISK_BYTES }),
-            Self::PowerCut => on_small_disks(options, DiskKind::Images { bytes: DISK_BYTES }),
+            Self::PowerCut => on_small_disks(options, DiskKind::Ext4Image { bytes: DISK_BYTES }),
             Self::FailedSync | Self::ClockSteps | Self::Damaged(_) => options,
         })
     }
@@ -160,7 +160,7 @@ impl Fault {
             Self::Loss => (0..cluster.size()).map(|to| Cut::Loss { to, percent: LOSS_PERCENT }).collect(),
             Self::FailedSync => {
                 FailingSync::in_directory(cluster.directory()).fail()?;
-                let status = cluster.node_mut(victim).wait_for_exit(EXIT_MAX)?;
+                let status = cluster.node_mut(victim).wait_for_exit(EXIT_TIMEOUT)?;
                 ensure!(status.code() == Some(EXIT_DISK_FAILED), "the node exited with {status}");
                 Vec::new()
             }
@@ -235,7 +235,7 @@ fn on_small_disks(mut options: ClusterOptions, disks: DiskKind) -> ClusterOption
 
 /// Waits until node `observer` reports that the victim's shards are served by other nodes.
 fn wait_for_failover(cluster: &Cluster, observer: usize, victim: &str) -> Result<()> {
-    until("new owners", FAILOVER_MAX, || {
+    until("new owners", FAILOVER_TIMEOUT, || {
         for shard in cluster.shards(observer)? {
             let moved = shard.owner.as_deref().is_some_and(|owner| owner != victim);
             ensure!(moved && shard.state == ShardState::Served, "{shard:?}");

@@ -12,7 +12,7 @@ use ureq::RequestExt;
 use ureq::http::{HeaderMap, Request};
 
 /// The default request timeout.
-pub const REPLY_MAX: Duration = Duration::from_secs(15);
+pub const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// An HTTP client for nodes.
 #[derive(Clone)]
@@ -137,7 +137,7 @@ impl HttpClient {
             url: url.into(),
             headers: Vec::new(),
             body: Vec::new(),
-            timeout: REPLY_MAX,
+            timeout: REPLY_TIMEOUT,
         }
     }
 }

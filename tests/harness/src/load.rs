@@ -18,11 +18,11 @@ use crate::wait::until;
 /// Counters per client. They are spread over the shards, so that every node owns some.
 const KEYS: usize = 8;
 /// The call timeout. A node holds a call until this deadline, whatever happens to the owner.
-const CALL_MAX: Duration = Duration::from_secs(20);
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The extra time that the client waits beyond the call timeout.
 const SLACK: Duration = Duration::from_secs(5);
 /// The pause after a failed call. Without it, a client would spin while no node is running.
-const FAILED_WAIT: Duration = Duration::from_millis(50);
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(50);
 
 /// The configuration of the counter load.
 pub struct CounterLoad<'a> {
@@ -161,20 +161,20 @@ impl<'a> CounterLoad<'a> {
         let path = call_path(self.workload, &counter.key, method);
         let started = Instant::now();
         let request = http.request("POST", format!("{node}{path}")).body(body.as_bytes());
-        let request = request.header("shardloom-timeout-ms", &CALL_MAX.as_millis().to_string());
-        let reply = request.timeout(CALL_MAX + SLACK).send();
+        let request = request.header("shardloom-timeout-ms", &CALL_TIMEOUT.as_millis().to_string());
+        let reply = request.timeout(CALL_TIMEOUT + SLACK).send();
         report.slowest = report.slowest.max(started.elapsed());
         let reply = match reply {
             Ok(reply) if reply.status == 200 => reply,
             Ok(reply) => {
-                thread::sleep(FAILED_WAIT);
+                thread::sleep(PAUSE_AFTER_FAILURE);
                 let is_unknown = reply.text().contains("\"unknown\"");
                 counter.unknown += u64::from(writes && is_unknown);
                 report.failures.push(format!("{method} through {node}: {} {}", reply.status, reply.text()));
                 return Ok(());
             }
             Err(error) => {
-                thread::sleep(FAILED_WAIT);
+                thread::sleep(PAUSE_AFTER_FAILURE);
                 counter.unknown += u64::from(writes);
                 report.failures.push(format!("{method} through {node}: {error:#}"));
                 return Ok(());
@@ -191,10 +191,10 @@ impl<'a> CounterLoad<'a> {
                 report.writes += u64::from(writes);
             }
             _ => {
-                let stamp = reply.owner_stamp();
+                let owner_stamp = reply.owner_stamp();
                 let expected = format!("{least}, or up to {} more", counter.unknown);
                 report.violations.push(format!(
-                    "{method} {} returned {:?}, expected {expected} ({stamp:?})",
+                    "{method} {} returned {:?}, expected {expected} ({owner_stamp:?})",
                     counter.key,
                     reply.text()
                 ));

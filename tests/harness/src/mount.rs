@@ -12,9 +12,9 @@ use crate::wait::until;
 
 /// The journal commit interval in seconds. It is longer than any test, so that only an fsync writes data to
 /// the image.
-const COMMIT_S: u32 = 3600;
+const JOURNAL_COMMIT_INTERVAL_SECS: u32 = 3600;
 /// How long a file system may stay busy after its node has exited.
-const UNMOUNT_MAX: Duration = Duration::from_secs(10);
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The storage for a node's data directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub enum DiskKind {
         bytes: u64,
     },
     /// A dedicated ext4 file system in an image file next to the data directory.
-    Images {
+    Ext4Image {
         /// The size of the file system.
         bytes: u64,
     },
@@ -43,7 +43,7 @@ impl DiskKind {
         match self {
             DiskKind::Directory => Ok(None),
             DiskKind::Tmpfs { bytes } => Mount::tmpfs(data, bytes).map(Some),
-            DiskKind::Images { bytes } => Mount::new_image(&image_path(data), data, bytes).map(Some),
+            DiskKind::Ext4Image { bytes } => Mount::new_image(&image_path(data), data, bytes).map(Some),
         }
     }
 }
@@ -79,7 +79,7 @@ impl Mount {
 
     /// Mounts an existing image.
     pub fn image(image: &Path, path: &Path) -> Result<Self> {
-        let options = format!("loop,commit={COMMIT_S}");
+        let options = format!("loop,commit={JOURNAL_COMMIT_INTERVAL_SECS}");
         let mount = Self::from_args(path, &["-t", "ext4", "-o", &options, &image.to_string_lossy()])?;
         // Every ext4 root has this directory, but a data directory does not.
         let _ = fs::remove_dir(path.join("lost+found"));
@@ -97,7 +97,7 @@ impl Mount {
     pub fn unmount(self) -> Result<()> {
         let path = self.path.clone();
         // The drop that follows finds nothing mounted, which is harmless.
-        until("the file system to be unmounted", UNMOUNT_MAX, || {
+        until("the file system to be unmounted", UNMOUNT_TIMEOUT, || {
             run("umount", &[&path.to_string_lossy()]).map(drop)
         })
     }

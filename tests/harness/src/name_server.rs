@@ -11,7 +11,7 @@ use crate::wait::until;
 
 const DNS_PORT: u16 = 53;
 /// The time allowed for startup.
-const READY_MAX: Duration = Duration::from_secs(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A `dnsmasq` process on one address, which is killed on drop.
 pub struct NameServer(Child);
@@ -32,7 +32,7 @@ impl NameServer {
             .args(records);
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         let mut server = NameServer(child.context("cannot start `dnsmasq`")?);
-        until("cannot bind the name server", READY_MAX, || {
+        until("cannot bind the name server", READY_TIMEOUT, || {
             ensure!(server.0.try_wait()?.is_none(), "dnsmasq exited");
             // If the port can still be bound, `dnsmasq` is not listening yet.
             ensure!(UdpSocket::bind((address, DNS_PORT)).is_err(), "dnsmasq is not listening yet");

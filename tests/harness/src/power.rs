@@ -17,7 +17,7 @@ use crate::tool::run;
 use crate::wait::until;
 
 /// The time allowed for all threads of a process to stop. An fdatasync in progress must finish first.
-const HALT_MAX: Duration = Duration::from_secs(30);
+const HALT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of attempts to copy an image that keeps changing.
 const COPIES_MAX: usize = 10;
 /// A marker file that is never synced.
@@ -26,8 +26,8 @@ const UNSYNCED_CONTENTS: &str = "Who reads this after the cut has read what no d
 
 /// Cuts the power of all nodes. [`Cluster::restart`] then starts each from the data that its disk retained.
 ///
-/// The nodes must use [`DiskKind::Images`](crate::mount::DiskKind::Images). Fails if the unsynced marker file
-/// survives, because the cut then had no effect.
+/// The nodes must use [`DiskKind::Ext4Image`](crate::mount::DiskKind::Ext4Image). Fails if the unsynced
+/// marker file survives, because the cut then had no effect.
 pub fn cut(cluster: &mut Cluster) -> Result<()> {
     let nodes: Vec<usize> = (0..cluster.size()).collect();
     nodes.iter().try_for_each(|index| {
@@ -39,7 +39,7 @@ pub fn cut(cluster: &mut Cluster) -> Result<()> {
     let frozen: Vec<FrozenImage> = images.into_iter().map(FrozenImage::new).collect::<Result<_>>()?;
     for index in &nodes {
         let pid = cluster.node(*index).pid().context("the node is not running")?;
-        until("every thread to stop", HALT_MAX, || check_stopped(pid))?;
+        until("every thread to stop", HALT_TIMEOUT, || check_stopped(pid))?;
     }
     for index in &nodes {
         let image = image_path(&cluster.node(*index).data_directory());

@@ -12,7 +12,7 @@ use crate::tool::run;
 use crate::wait::until;
 
 /// The time allowed for a proxy to start listening.
-const READY_MAX: Duration = Duration::from_secs(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A proxy process, which is killed on drop.
 pub struct Proxy(Child);
@@ -65,7 +65,7 @@ impl Proxy {
         let program = command.get_program().to_string_lossy().into_owned();
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn();
         let mut proxy = Proxy(child.with_context(|| format!("cannot start `{program}`"))?);
-        until(&format!("{program} to listen"), READY_MAX, || {
+        until(&format!("{program} to listen"), READY_TIMEOUT, || {
             ensure!(proxy.0.try_wait()?.is_none(), "dnsmasq exited");
             TcpStream::connect(address).map(drop).context("the proxy is not listening yet")
         })?;

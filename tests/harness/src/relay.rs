@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::cluster::{Cluster, EXIT_MAX};
+use crate::cluster::{Cluster, EXIT_TIMEOUT};
 
 const DATAGRAM_BYTES_MAX: usize = 64 << 10;
 /// How often a thread checks for shutdown.
@@ -75,7 +75,7 @@ struct RelayState {
 impl Relay {
     /// Restarts a node behind a relay that listens on the node's advertised address.
     pub fn install(cluster: &mut Cluster, node: usize) -> Result<Relay> {
-        cluster.node_mut(node).terminate(EXIT_MAX)?;
+        cluster.node_mut(node).terminate(EXIT_TIMEOUT)?;
         let process = cluster.node_mut(node);
         let advertised = process.addresses.peer;
         process.addresses.peer.set_port(advertised.port() + PORT_OFFSET);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use shardloom_api::nodes::NodeRole;
 
-use crate::cluster::{Cluster, READY_MAX};
+use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::namespaces::Cut;
 use crate::wait::until;
 
@@ -32,7 +32,7 @@ impl Sites {
     /// Waits until the voters are stable, and then assigns the nodes to sites.
     pub fn split(cluster: &Cluster) -> Result<Sites> {
         let mut before: Option<(Instant, Vec<String>)> = None;
-        until("a stable set of five voters", READY_MAX, || {
+        until("a stable set of five voters", READY_TIMEOUT, || {
             let status = cluster.status(cluster.first_running()?)?;
             let leader = status.leader.context("there is no leader")?;
             let voters =

@@ -19,7 +19,7 @@ pub const GUEST: &str = "scripted";
 pub const KEYS: [&str; 3] = ["a", "b", "c"];
 /// The millions of steps that a call computes, which take about 20 ms.
 const CALL_MILLIONS: usize = 16;
-const CALL_MAX: Duration = Duration::from_secs(20);
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The extra time that the client waits beyond the call timeout.
 const SLACK: Duration = Duration::from_secs(5);
 /// The time after which an impatient client disconnects. Its call may then be queued, running or finished.
@@ -27,7 +27,7 @@ const DISCONNECT_AFTER: Duration = Duration::from_millis(10);
 /// The pause after a rejected call. Without it, a client would spin between an undeploy and the next deploy.
 const REJECTED_PAUSE: Duration = Duration::from_millis(5);
 /// The time allowed for reading a sum on a busy machine.
-const READ_MAX: Duration = Duration::from_secs(120);
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The configuration of the load of additions.
 #[derive(Clone, Debug)]
@@ -108,10 +108,11 @@ impl SumLoad {
             let script = format!("add sum-{key} 1\nbusy {CALL_MILLIONS}\n{row_command}");
             let url =
                 format!("{}{}", self.urls[sequence % self.urls.len()], call_path(&self.workload, key, ""));
-            let request =
-                http.request("POST", url).header("shardloom-timeout-ms", &CALL_MAX.as_millis().to_string());
+            let request = http
+                .request("POST", url)
+                .header("shardloom-timeout-ms", &CALL_TIMEOUT.as_millis().to_string());
             let disconnects = self.disconnect_every > 0 && sequence % self.disconnect_every == 0;
-            let timeout = if disconnects { DISCONNECT_AFTER } else { CALL_MAX + SLACK };
+            let timeout = if disconnects { DISCONNECT_AFTER } else { CALL_TIMEOUT + SLACK };
             let counts = report.0.entry(key).or_default();
             match request.body(script).timeout(timeout).send() {
                 Ok(reply) if reply.status == 200 => counts.acknowledged += 1,
@@ -131,7 +132,7 @@ impl SumLoad {
     pub fn read_sum(&self, key: &str) -> Result<u64> {
         let http = HttpClient::new();
         let mut sequence = 0;
-        until("a sum", READ_MAX, || {
+        until("a sum", READ_TIMEOUT, || {
             sequence += 1;
             let url =
                 format!("{}{}", self.urls[sequence % self.urls.len()], call_path(&self.workload, key, ""));

@@ -22,7 +22,7 @@ pub use simulation::ClusterSimulation;
 pub use tolerance::{Coverage, run_failures};
 
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 
 /// What goes wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -55,7 +55,7 @@ pub enum Mix {
 #[derive(Clone, Copy, Debug)]
 pub struct SimulationConfig {
     /// The rules in force.
-    pub rules: WithoutRule,
+    pub rules: RuleSet,
     /// The kinds of fault to inject.
     pub mix: Mix,
     /// The initial number of nodes.
@@ -79,7 +79,7 @@ pub struct SimulationConfig {
 
 impl SimulationConfig {
     /// Derives the parameters from a seed.
-    pub fn from_seed(rules: WithoutRule, seed: u64) -> SimulationConfig {
+    pub fn from_seed(rules: RuleSet, seed: u64) -> SimulationConfig {
         let mut random = Random::new(seed.wrapping_mul(0x9E37_79B9) ^ 0x5E7);
         let nodes = random.range(3, 5);
         SimulationConfig {
@@ -110,7 +110,7 @@ pub struct RunStats {
 }
 
 /// Runs one seed with the given fault mix.
-pub fn run_mix(rules: WithoutRule, mix: Mix, seed: u64, trace: bool) -> Result<RunStats, Violation> {
+pub fn run_mix(rules: RuleSet, mix: Mix, seed: u64, trace: bool) -> Result<RunStats, Violation> {
     let setup = SimulationConfig {
         mix,
         fault_every_ms: 150,
@@ -129,6 +129,6 @@ pub fn run_mix(rules: WithoutRule, mix: Mix, seed: u64, trace: bool) -> Result<R
 }
 
 /// Runs one seed with all kinds of fault.
-pub fn run(rules: WithoutRule, seed: u64, trace: bool) -> Result<RunStats, Violation> {
+pub fn run(rules: RuleSet, seed: u64, trace: bool) -> Result<RunStats, Violation> {
     ClusterSimulation::new(SimulationConfig::from_seed(rules, seed), seed, trace).run()
 }

@@ -12,7 +12,7 @@ use shardloom_sharding::requests::attempts::{Attempts, ClockReading, Fences, Pee
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 
 const OWNERS: u64 = 2;
 const TICK: Duration = Duration::from_millis(20);
@@ -84,7 +84,7 @@ enum AttemptEvent {
 }
 
 struct DeadlineSimulation {
-    rules: WithoutRule,
+    rules: RuleSet,
     random: Random,
     tick: u64,
     nodes: Vec<OwnerNode>,
@@ -102,7 +102,7 @@ struct DeadlineSimulation {
 /// Each execution is an atomic step of the register. So the history is linearizable if every execution lies
 /// between its call's start and reply, and every reply matches the log. Fails if an attempt starts too late,
 /// a call writes twice, or a reply is wrong.
-pub fn run(rules: WithoutRule, seed: u64) -> Result<usize, Violation> {
+pub fn run(rules: RuleSet, seed: u64) -> Result<usize, Violation> {
     let mut random = Random::new(seed);
     let nodes: Vec<OwnerNode> = (0..OWNERS).map(|_| OwnerNode::start(&mut random)).collect();
     let clocks = nodes.iter().map(|node| PeerClock::new(node.clock(0), time(0))).collect();

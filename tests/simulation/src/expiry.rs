@@ -18,7 +18,7 @@ use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 use crate::shard_log::ShardLog;
 
 /// The number of cluster members. Each has its own estimate of cluster time.
@@ -32,7 +32,7 @@ const KEYS: u8 = 8;
 const SWEEP_BATCH_SIZE: usize = 2;
 
 struct ExpirySimulation {
-    rules: WithoutRule,
+    rules: RuleSet,
     scope: StateScope,
     log: ShardLog,
     /// The true time, and the amount by which the owner's time is ahead of it.
@@ -45,7 +45,7 @@ struct ExpirySimulation {
 }
 
 /// Runs one seed.
-pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
+pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
     let clocks: Vec<u64> = (0..MEMBERS).map(|_| random.range(0, SKEW_MS)).collect();
     let scope = if seed.is_multiple_of(2) { StateScope::Object } else { StateScope::Shard };

@@ -16,7 +16,7 @@ use shardloom_protocol::live::{EventId, FeedBacklog, FeedNotification};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 use crate::shard_log::read_list;
 use owner::{BALANCE, BANS, FeedCall, FeedOwner, NUMBERS};
 
@@ -51,7 +51,7 @@ struct FeedClient {
 }
 
 struct FeedSimulation {
-    rules: WithoutRule,
+    rules: RuleSet,
     owner: FeedOwner,
     chains: [FeedCache; NODES],
     clients: [FeedClient; CLIENTS],
@@ -62,7 +62,7 @@ struct FeedSimulation {
 }
 
 /// Runs one seed.
-pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
+pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     let (mut random, (chains, clients, network, seen_balances)) = (Random::new(seed), Default::default());
     let mut sim = FeedSimulation {
         rules,

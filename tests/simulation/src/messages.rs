@@ -22,7 +22,7 @@ use shardloom_sharding::timers::RunOutcome;
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 use operator::{Backup, ControlState};
 use sender::{DELIVERIES_MAX, SenderOperation};
 use shards::{ShardState, StateLog, TrackedMessage};
@@ -35,7 +35,7 @@ const STEPS_MAX: u64 = 900;
 const OWN_ROWS: &str = "the simulation has written it";
 
 struct MessageSimulation {
-    rules: WithoutRule,
+    rules: RuleSet,
     random: Random,
     now: u64,
     control: ControlState,
@@ -60,7 +60,7 @@ struct MessageSimulation {
 }
 
 impl MessageSimulation {
-    fn new(rules: WithoutRule, seed: u64) -> MessageSimulation {
+    fn new(rules: RuleSet, seed: u64) -> MessageSimulation {
         MessageSimulation {
             rules,
             random: Random::new(seed),
@@ -230,6 +230,6 @@ impl MessageSimulation {
 }
 
 /// Runs one seed. Fails if a message is lost, stalls, is processed twice or out of order, or was never sent.
-pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
+pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     MessageSimulation::new(rules, seed).run().map_err(|error| Violation(format!("{error:#}")))
 }

@@ -15,7 +15,7 @@ use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 
 /// The number of objects that are called concurrently.
 const OBJECTS: u64 = 3;
@@ -27,7 +27,7 @@ const WRITE_SHARD: ShardId = ShardId(1);
 const OTHER_SHARD: ShardEpoch = ShardEpoch { shard: ShardId(2), epoch: Epoch(1) };
 
 /// Runs one seed. Fails if a message is overwritten, or a caller observes a write that is later lost.
-pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
+pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
     // The log entries, each with a unique number and the rows after it.
     let (mut log, mut committed, mut epoch) = (vec![(0, MemoryState::default())], 0, Epoch(1));

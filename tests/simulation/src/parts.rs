@@ -11,7 +11,7 @@ use shardloom_objects::{StateView, Write};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 use crate::shard_log::ShardLog;
 
 /// The number of steps in a run.
@@ -24,7 +24,7 @@ const SIZES: [usize; 3] = [10, PART_BYTES + 1, 2 * PART_BYTES + 1];
 const REFERENCE_BYTES_MAX: u64 = 200;
 
 /// Runs one seed. Fails if a value lacks a part or orphaned parts remain.
-pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
+pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
     let values = SIZES.map(|bytes| Bytes::from(vec![bytes as u8; bytes]));
     let (mut log, mut writing) = (ShardLog::new(), VecDeque::new());
@@ -52,7 +52,7 @@ pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
 
 /// Returns the batches of a write, in order.
 fn batches(
-    rules: WithoutRule,
+    rules: RuleSet,
     rows: &MemoryState,
     value: &Bytes,
     step: usize,

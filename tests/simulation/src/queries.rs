@@ -11,7 +11,7 @@ use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 use crate::shard_log::{ShardLog, append_number, read_list};
 
 /// The number of steps in a run.
@@ -35,7 +35,7 @@ enum CallPhase {
 }
 
 struct QuerySimulation {
-    rules: WithoutRule,
+    rules: RuleSet,
     logs: [ShardLog; 2],
     calls: [CallPhase; 2],
     /// The last reply from each object.
@@ -44,7 +44,7 @@ struct QuerySimulation {
 }
 
 /// Runs one seed.
-pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
+pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     let (mut random, (calls, replies)) = (Random::new(seed), Default::default());
     let mut sim =
         QuerySimulation { rules, logs: [ShardLog::new(), ShardLog::new()], calls, replies, last_number: 0 };

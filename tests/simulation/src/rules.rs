@@ -4,9 +4,9 @@ use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 /// All rules except at most one. Tests use it to show that each rule is necessary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct WithoutRule(pub Option<Rule>);
+pub struct RuleSet(pub Option<Rule>);
 
-impl Rules for WithoutRule {
+impl Rules for RuleSet {
     fn holds(self, rule: Rule) -> bool {
         self.0 != Some(rule)
     }

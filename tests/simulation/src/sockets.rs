@@ -12,7 +12,7 @@ use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 use crate::shard_log::{ShardLog, append_number, read_list};
 
 const KEY: &str = "lobby";
@@ -38,14 +38,14 @@ struct Socket {
 }
 
 struct SocketSimulation {
-    rules: WithoutRule,
+    rules: RuleSet,
     log: ShardLog,
     sockets: [Socket; SOCKETS_MAX as usize],
     network: Vec<SocketPacket>,
 }
 
 /// Runs one seed.
-pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
+pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
     let mut sim =
         SocketSimulation { rules, log: ShardLog::new(), sockets: Default::default(), network: Vec::new() };

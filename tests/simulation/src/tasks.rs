@@ -12,7 +12,7 @@ use shardloom_sharding::tasks::{ShardTasks, TaskName, TaskQueue};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 
 /// The holders of separate state: one workload, and two objects of another.
 const OWNERS: [(&str, Option<&str>); 3] = [("a", None), ("b", Some("x")), ("b", Some("y"))];
@@ -57,9 +57,9 @@ struct StartedTask {
 }
 
 /// Runs one seed. Fails if an acknowledged call is not counted.
-pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
+pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
-    let mut tasks: ShardTasks<SharedTaskQueue, WithoutRule> = ShardTasks::with_rules(rules);
+    let mut tasks: ShardTasks<SharedTaskQueue, RuleSet> = ShardTasks::with_rules(rules);
     // Every task ever started, with its index in `OWNERS`. A task that has been removed from `tasks` still
     // runs its queued calls.
     let mut started: Vec<(usize, StartedTask)> = Vec::new();

@@ -21,7 +21,7 @@ use shardloom_sharding::timers::{RunOutcome, Schedule, order_writes};
 
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 
 const KEYS: [&str; 4] = ["a", "ab", "b", "c"];
 /// The timer names of each key.
@@ -46,7 +46,7 @@ enum TimerOperation {
 }
 
 struct TimerSimulation {
-    rules: WithoutRule,
+    rules: RuleSet,
     random: Random,
     location: WorkloadShard,
     /// The true time, and the offset of each member's clock from it.
@@ -66,7 +66,7 @@ struct TimerSimulation {
 }
 
 impl TimerSimulation {
-    fn new(rules: WithoutRule, seed: u64) -> TimerSimulation {
+    fn new(rules: RuleSet, seed: u64) -> TimerSimulation {
         let mut random = Random::new(seed);
         let mut clock_offsets =
             [0; MEMBERS].map(|_: i64| random.range(0, 2 * SKEW_MS) as i64 - SKEW_MS as i64);
@@ -170,7 +170,7 @@ impl TimerSimulation {
         self.write(order_writes(rules, name.write(next.as_ref())?, by_guest))?;
         let stored = name.read(self.rows())?;
         ensure!(rescheduled.is_none() || stored == rescheduled, "{name:?} was set again, and is lost");
-        let fires_again = stored.is_some_and(|timer| timer.fires(WithoutRule(None), name.name, time));
+        let fires_again = stored.is_some_and(|timer| timer.fires(RuleSet(None), name.name, time));
         ensure!(rescheduled.is_some() || !fires_again, "{name:?} fires twice");
         Ok(())
     }
@@ -272,10 +272,7 @@ impl TimerSimulation {
         }
         for (_, name) in self.rows().0.keys().filter_map(|row| parse_due_row(row)) {
             let timer = name.read(self.rows())?.context("a date without its timer")?;
-            ensure!(
-                !timer.fires(WithoutRule(None), name.name, self.time()),
-                "{name:?} stands still: {timer:?}"
-            );
+            ensure!(!timer.fires(RuleSet(None), name.name, self.time()), "{name:?} stands still: {timer:?}");
         }
         for key in KEYS {
             let is_scheduled = TimerName { key, name: MESSAGES }.read(self.rows())?.is_some();
@@ -297,6 +294,6 @@ impl TimerSimulation {
 }
 
 /// Runs one seed. Fails if a timer fires twice or too early, is lost, or stalls.
-pub fn run(rules: WithoutRule, seed: u64) -> Result<(), Violation> {
+pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     TimerSimulation::new(rules, seed).run().map_err(|error| Violation(format!("{error:#}")))
 }

@@ -21,7 +21,7 @@ const AFTER: Duration = Duration::from_secs(6);
 /// How long an owner stays paused.
 const PAUSE_DURATION: Duration = Duration::from_secs(10);
 /// The time that the cluster may take to recover between runs.
-const RECOVERY_MAX: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Kill or halt nodes under load, and measure how long keys go unanswered.
 #[derive(Args)]
@@ -161,14 +161,14 @@ fn probe_victim(node: &str, keys: &[String]) -> Result<EpochChecker> {
 
 /// Waits until all nodes are live, all shards are served, and every node owns enough shards to be a victim.
 fn wait_until_healthy(cluster: &mut Cluster) -> Result<()> {
-    cluster.wait_for_members(cluster.size(), RECOVERY_MAX)?;
-    until("shards on every node", RECOVERY_MAX, || {
+    cluster.wait_for_members(cluster.size(), RECOVERY_TIMEOUT)?;
+    until("shards on every node", RECOVERY_TIMEOUT, || {
         let nodes = cluster.status(cluster.first_running()?)?.nodes;
         ensure!(nodes.iter().all(|node| node.shards_owned as usize >= 2 * KEYS), "{nodes:?}");
         Ok(())
     })?;
     // A planned move that is in flight when its node dies would distort the measurement.
-    cluster.wait_until_settled(RECOVERY_MAX)
+    cluster.wait_until_settled(RECOVERY_TIMEOUT)
 }
 
 fn format_lines(case: FailoverCase, outcome: &FailoverStats) -> String {

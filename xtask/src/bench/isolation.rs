@@ -38,7 +38,7 @@ const METHODS: [&str; 17] = [
     "log-flood",
 ];
 /// The number of well-behaved callers, each with its own key.
-pub(super) const NEIGHBOURS: usize = 16;
+pub(super) const SMALL_CALL_CLIENTS: usize = 16;
 /// The interval between each neighbour's calls.
 const CALL_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of callers of the faulty method, each with one call in flight.
@@ -88,10 +88,10 @@ impl IsolationBench {
         let (done, faults) = (AtomicBool::new(false), AtomicU64::new(0));
         let nodes = cluster.urls();
         let results: Result<Vec<Vec<Duration>>> = thread::scope(|scope| {
-            let neighbours: Vec<_> = (0..NEIGHBOURS)
+            let neighbours: Vec<_> = (0..SMALL_CALL_CLIENTS)
                 .map(|number| {
                     let (nodes, done) = (&nodes, &done);
-                    scope.spawn(move || run_neighbour(nodes, "get", number, done))
+                    scope.spawn(move || run_small_call_client(nodes, "get", number, done))
                 })
                 .collect();
             for caller in 0..if METHODS.contains(&method) { CALLERS } else { 0 } {
@@ -108,7 +108,7 @@ impl IsolationBench {
 }
 
 /// Calls one key of a well-behaved guest and returns the latencies. Every call must succeed.
-pub(super) fn run_neighbour(
+pub(super) fn run_small_call_client(
     nodes: &[String],
     method: &str,
     number: usize,

@@ -20,7 +20,7 @@ const WORKLOAD: &str = "posted";
 /// The interval between checks of whether all messages have arrived.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The time that all messages may take to arrive.
-const DONE_MAX: Duration = Duration::from_secs(300);
+const DONE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Measure messages between keys.
 #[derive(Args)]
@@ -43,7 +43,7 @@ impl MessagesBench {
     pub(crate) fn run(self) -> Result<()> {
         prepare()?;
         let cluster = Cluster::start_with(ClusterOptions { shards: self.shards, ..ClusterOptions::new(3)? })?;
-        cluster.wait("the workload to be deployed", DONE_MAX, |cluster| {
+        cluster.wait("the workload to be deployed", DONE_TIMEOUT, |cluster| {
             cluster.deploy(WORKLOAD, WORKLOAD, &["--state-scope", "object"])
         })?;
         // Warm up, because the first calls also create instances.
@@ -86,7 +86,10 @@ impl MessagesBench {
                 reply.text().parse().context("invalid balance")
             };
             while count("a")? + count("b")? < self.messages + 1 {
-                anyhow::ensure!(started.elapsed() < DONE_MAX, "the messages of pair {pair} did not arrive");
+                anyhow::ensure!(
+                    started.elapsed() < DONE_TIMEOUT,
+                    "the messages of pair {pair} did not arrive"
+                );
                 thread::sleep(POLL_INTERVAL);
             }
         }

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time without moves after which the cluster counts as settled: slightly more than two weigher runs.
 const QUIET: Duration = Duration::from_secs(70);
 /// The time that the cluster may take to settle.
-const SETTLED_MAX: Duration = Duration::from_secs(900);
+const SETTLED_TIMEOUT: Duration = Duration::from_secs(900);
 /// The imbalance that the planner tolerates, as in the setting `balance_threshold`.
 const THRESHOLD: f64 = 0.1;
 
@@ -94,7 +94,7 @@ impl PlacementBench {
         for _ in 0..JOINING_NODES {
             cluster.join()?;
         }
-        cluster.wait_for_members(3 + JOINING_NODES, SETTLED_MAX)?;
+        cluster.wait_for_members(3 + JOINING_NODES, SETTLED_TIMEOUT)?;
         let grown = watch.settle(&cluster)?;
         drop(load);
         let five = self.busiest_share(&cluster)?;
@@ -175,7 +175,7 @@ impl PlacementBench {
     /// Starts the same load in the background. It runs until it is dropped, or for the longest that a phase
     /// may take.
     fn load(&self, cluster: &Cluster) -> Result<LoadProcess> {
-        let longest = SETTLED_MAX.as_secs().max(self.watch) as u32 + 60;
+        let longest = SETTLED_TIMEOUT.as_secs().max(self.watch) as u32 + 60;
         let mut command = self.bench(cluster, longest, 2)?;
         Ok(LoadProcess(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?))
     }
@@ -224,7 +224,10 @@ impl ShardMapWatcher {
     /// Waits until nothing has moved for a while. The reported time ends at the last change.
     fn settle(mut self, cluster: &Cluster) -> Result<PhaseStats> {
         while self.last_change.elapsed() < QUIET {
-            ensure!(self.started.elapsed() < SETTLED_MAX, "shards are still moving after {SETTLED_MAX:?}");
+            ensure!(
+                self.started.elapsed() < SETTLED_TIMEOUT,
+                "shards are still moving after {SETTLED_TIMEOUT:?}"
+            );
             thread::sleep(POLL_INTERVAL);
             self.poll(cluster)?;
         }

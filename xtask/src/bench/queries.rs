@@ -20,7 +20,7 @@ const CLIENTS: usize = 64;
 /// The duration of the baseline measurement.
 const BASELINE: Duration = Duration::from_secs(5);
 /// The timeout for the deploy and for the query.
-const WAIT_MAX: Duration = Duration::from_secs(600);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Measure a question to all objects.
 #[derive(Args)]
@@ -37,7 +37,7 @@ impl QueriesBench {
     pub(crate) fn run(self) -> Result<()> {
         prepare()?;
         let cluster = Cluster::start_with(ClusterOptions { shards: self.shards, ..ClusterOptions::new(3)? })?;
-        cluster.wait("the workload to be deployed", WAIT_MAX, |cluster| {
+        cluster.wait("the workload to be deployed", WAIT_TIMEOUT, |cluster| {
             cluster.deploy(WORKLOAD, WORKLOAD, &["--state-scope", "object"])
         })?;
         self.fill(&cluster)?;
@@ -70,7 +70,7 @@ impl QueriesBench {
     fn query_all(&self, cluster: &Cluster) -> Result<Duration> {
         let (started, path) =
             (Instant::now(), format!("/v1/workloads/{WORKLOAD}/ask?method=get&prefix=object-"));
-        let reply = cluster.admin(0, "POST", &path).timeout(WAIT_MAX).send()?.ensure_ok()?;
+        let reply = cluster.admin(0, "POST", &path).timeout(WAIT_TIMEOUT).send()?.ensure_ok()?;
         let answers = reply.text().lines().filter(|line| line.ends_with(r#""answer":"1"}"#)).count();
         ensure!(answers == self.objects, "{answers} of {} objects have answered", self.objects);
         Ok(started.elapsed())

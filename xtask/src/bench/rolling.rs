@@ -20,7 +20,7 @@ const KEYS: usize = 64;
 /// The interval between calls to a key.
 const CALL_INTERVAL: Duration = Duration::from_millis(20);
 /// The time that a node may take to restart.
-const RESTART_MAX: Duration = Duration::from_secs(60);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time that calls continue after each restart, to catch late effects.
 const AFTER: Duration = Duration::from_secs(2);
 
@@ -109,8 +109,8 @@ fn roll(cluster: &mut Cluster) -> Result<Vec<Restart>> {
         let started = Instant::now();
         cluster.terminate(index)?;
         cluster.restart(index)?;
-        cluster.wait_for_members(cluster.size(), RESTART_MAX)?;
-        cluster.wait_until_served(RESTART_MAX)?;
+        cluster.wait_for_members(cluster.size(), RESTART_TIMEOUT)?;
+        cluster.wait_until_served(RESTART_TIMEOUT)?;
         thread::sleep(AFTER);
         restarts.push(Restart { was_leader, started, end: Instant::now() });
         eprintln!("node {} of {} is back", index + 1, cluster.size());

@@ -26,7 +26,7 @@ const VALUE_BYTES: usize = 128;
 /// The idle time before memory is measured.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 /// The timeout for all shards to be served.
-const SERVED_MAX: Duration = Duration::from_secs(120);
+const SERVED_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Measure ten thousand shards on three nodes.
 #[derive(Args)]
@@ -57,13 +57,13 @@ impl ScaleBench {
             cluster.kill(victim)?;
             death.add(time_until_served(&mut cluster)?);
             cluster.restart(victim)?;
-            cluster.wait_for_members(cluster.size(), SERVED_MAX)?;
-            cluster.wait_until_settled(SERVED_MAX)?;
+            cluster.wait_for_members(cluster.size(), SERVED_TIMEOUT)?;
+            cluster.wait_until_settled(SERVED_TIMEOUT)?;
             (0..cluster.size()).try_for_each(|index| cluster.kill(index))?;
             (0..cluster.size()).try_for_each(|index| cluster.restart(index))?;
             restart.add(time_until_served(&mut cluster)?);
-            cluster.wait_for_members(cluster.size(), SERVED_MAX)?;
-            cluster.wait_until_settled(SERVED_MAX)?;
+            cluster.wait_for_members(cluster.size(), SERVED_TIMEOUT)?;
+            cluster.wait_until_settled(SERVED_TIMEOUT)?;
             eprintln!("run {} of {} done", run + 1, self.runs);
         }
         if self.json {
@@ -86,7 +86,7 @@ impl ScaleBench {
 fn time_until_served(cluster: &mut Cluster) -> Result<Duration> {
     let started = Instant::now();
     // The survivors list the dead node as the owner of its shards until they consider it unreachable.
-    cluster.wait("the failure to be detected", SERVED_MAX, |cluster| {
+    cluster.wait("the failure to be detected", SERVED_TIMEOUT, |cluster| {
         let any = cluster.first_running()?;
         let nodes = cluster.status(any)?.nodes;
         let running = cluster.running().count();
@@ -94,7 +94,7 @@ fn time_until_served(cluster: &mut Cluster) -> Result<Duration> {
         anyhow::ensure!(live == running, "{live} of {running} nodes are live");
         Ok(())
     })?;
-    cluster.wait_until_served(SERVED_MAX)?;
+    cluster.wait_until_served(SERVED_TIMEOUT)?;
     Ok(started.elapsed())
 }
 

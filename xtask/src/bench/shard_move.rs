@@ -24,7 +24,7 @@ const FILLERS: usize = 8;
 const SHARDS: u32 = 16;
 const NODES: usize = 4;
 /// The time that one move and its follow-up work may take.
-const MOVED_MAX: Duration = Duration::from_secs(600);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The duration of the baseline measurement, without moves.
 const BASELINE: Duration = Duration::from_secs(10);
 
@@ -210,8 +210,8 @@ fn moves(cluster: &Cluster) -> Result<Value> {
 
 /// Waits until no move is in flight or queued.
 fn wait_until_idle(cluster: &mut Cluster) -> Result<()> {
-    cluster.wait_until_settled(MOVED_MAX)?;
-    until("no moves", MOVED_MAX, || {
+    cluster.wait_until_settled(MOVE_TIMEOUT)?;
+    until("no moves", MOVE_TIMEOUT, || {
         let moves = moves(cluster)?;
         ensure!(moves["in_flight"] == 0 && moves["waiting"] == 0, "{moves}");
         Ok(())
@@ -228,7 +228,7 @@ fn move_once(cluster: &mut Cluster, shard: u32) -> Result<MoveStats> {
     let started = Instant::now();
     cluster.cli(&["node", "drain", &owner, "--wait", "0"])?;
     let (mut bytes, mut resident_bytes_max) = (0, 0);
-    until("the large shard to move", MOVED_MAX, || {
+    until("the large shard to move", MOVE_TIMEOUT, || {
         let moves = moves(cluster)?;
         let list = moves["list"].as_array().cloned().unwrap_or_default();
         let total_bytes =
@@ -271,7 +271,7 @@ fn crash(
         (0..NODES).filter(|index| *index != victim).map(|index| cluster.url(index, "")).collect();
     shard_move_load::during(&survivors, shard, scratch, || {
         cluster.cli(&["node", "drain", &owner, "--wait", "0"])?;
-        until("a move to be partly done", MOVED_MAX, || {
+        until("a move to be partly done", MOVE_TIMEOUT, || {
             let moves = moves(cluster)?;
             let list = moves["list"].as_array().cloned().unwrap_or_default();
             let entry =
@@ -281,9 +281,9 @@ fn crash(
             Ok(())
         })?;
         cluster.kill(victim)?;
-        cluster.wait_until_served(MOVED_MAX)?;
+        cluster.wait_until_served(MOVE_TIMEOUT)?;
         cluster.restart(victim)?;
-        until("the drained node to hold no replicas", MOVED_MAX, || {
+        until("the drained node to hold no replicas", MOVE_TIMEOUT, || {
             let shards = cluster.shards(cluster.first_running()?)?;
             ensure!(
                 !shards.iter().any(|shard| shard.replicas.contains(&owner)),

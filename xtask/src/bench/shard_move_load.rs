@@ -25,7 +25,7 @@ const WRITERS: usize = 4;
 /// The interval between a writer's calls, which keeps the disk busy but not saturated.
 const WRITE_INTERVAL: Duration = Duration::from_millis(5);
 /// The call timeout. A node holds a call this long, whatever happens to the owner.
-const CALL_MAX: Duration = Duration::from_secs(30);
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval and the write size of the disk probe.
 const FDATASYNC_INTERVAL: Duration = Duration::from_millis(25);
 const FDATASYNC_BYTES: usize = 4 << 10;
@@ -65,7 +65,7 @@ impl MoveLoadResults {
     pub(super) fn longest_pause(&self, from: Instant, to: Instant) -> Duration {
         let mut ends: Vec<Instant> =
             self.calls.iter().filter(|call| call.large).map(|call| call.end).collect();
-        ends.retain(|end| (from..=to + CALL_MAX).contains(end));
+        ends.retain(|end| (from..=to + CALL_TIMEOUT).contains(end));
         ends.sort();
         let within = ends.windows(2).filter(|pair| pair[0] <= to);
         within.map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
@@ -145,9 +145,9 @@ fn write(nodes: &[String], tenant: &str, number: usize, done: &AtomicBool) -> Re
         let started = Instant::now();
         let node = &nodes[(number + total as usize) % nodes.len()];
         let request = http.request("POST", format!("{node}{path}")).body(b"1");
-        let request = request.header("shardloom-timeout-ms", &CALL_MAX.as_millis().to_string());
+        let request = request.header("shardloom-timeout-ms", &CALL_TIMEOUT.as_millis().to_string());
         total += 1;
-        match request.timeout(CALL_MAX * 2).send()?.ensure_ok() {
+        match request.timeout(CALL_TIMEOUT * 2).send()?.ensure_ok() {
             Ok(reply) if reply.text().trim() == total.to_string() => {
                 results.calls.push(CompletedCall { started, end: Instant::now(), large: tenant == LARGE });
             }

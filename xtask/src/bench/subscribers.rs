@@ -34,7 +34,7 @@ const EVENT: &str = "somebody has moved from here to there #";
 /// The interval between an object's events.
 const EVENT_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for any step.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Measure feeds.
 #[derive(Args)]
@@ -74,7 +74,7 @@ impl SubscribersBench {
 
     fn run_shardloom(&self) -> Result<()> {
         let cluster = Cluster::start_with(ClusterOptions::new(3)?)?;
-        cluster.wait("the workload to be deployed", WAIT_MAX, |cluster| {
+        cluster.wait("the workload to be deployed", WAIT_TIMEOUT, |cluster| {
             cluster.deploy(WORKLOAD, WORKLOAD, &["--state-scope", "object"])
         })?;
         let ((), alone) = measure_calls_during(&cluster, WORKLOAD, || {
@@ -166,8 +166,9 @@ impl SubscribersBench {
         for number in 0..self.seconds * objects {
             let sent = Instant::now();
             publish((number % objects) as usize)?;
-            samples
-                .add(pool.delivered.recv_timeout(WAIT_MAX).context("a subscriber missed an event")? - sent);
+            samples.add(
+                pool.delivered.recv_timeout(WAIT_TIMEOUT).context("a subscriber missed an event")? - sent,
+            );
             thread::sleep((EVENT_INTERVAL * (number + 1) / objects).saturating_sub(started.elapsed()));
         }
         Ok(samples)
@@ -187,7 +188,7 @@ async fn connect_and_subscribe(address: SocketAddr, hello: &str, ready_marker: &
     let (mut stream, mut read) = (TcpStream::connect(address).await?, Vec::new());
     stream.write_all(hello.as_bytes()).await?;
     while !String::from_utf8_lossy(&read).contains(ready_marker) {
-        let count = tokio::time::timeout(WAIT_MAX, stream.read_buf(&mut read)).await??;
+        let count = tokio::time::timeout(WAIT_TIMEOUT, stream.read_buf(&mut read)).await??;
         ensure!(count > 0, "a subscriber was rejected: {}", String::from_utf8_lossy(&read));
     }
     Ok(stream)

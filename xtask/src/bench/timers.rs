@@ -27,7 +27,7 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 /// The prefix of the lateness histogram's bucket lines.
 const LATENESS: &str = "shardloom_timer_lateness_seconds_bucket{le=\"";
 /// The time that the remaining timers may take to fire at the end.
-const DONE_MAX: Duration = Duration::from_secs(60);
+const DONE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Measure how late timers fire.
 #[derive(Args)]
@@ -78,7 +78,7 @@ impl TimersBench {
         cluster.kill(victim)?;
         let killed = lateness(&cluster)?;
         thread::sleep(Duration::from_secs(self.seconds));
-        cluster.wait("all timers to fire", DONE_MAX, |cluster| {
+        cluster.wait("all timers to fire", DONE_TIMEOUT, |cluster| {
             let total = total(cluster, self.rate)?;
             ensure!(total == per_key * self.rate, "{total} of {} timers have fired", per_key * self.rate);
             Ok(())

@@ -12,7 +12,7 @@ use shardloom_harness::clients::join_client;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::{HttpClient, call_path};
 
-use super::isolation::{NEIGHBOURS, run_neighbour};
+use super::isolation::{SMALL_CALL_CLIENTS, run_small_call_client};
 use super::samples::Samples;
 use super::start_cluster;
 
@@ -25,10 +25,10 @@ pub(crate) struct ValuesBench {
     /// Bytes of each large value.
     #[arg(long, default_value_t = 8 << 20)]
     bytes: usize,
-    /// Clients that write and read one in turn, each of a key of its own.
+    /// Number of clients that alternately write and read a large value, each under its own key.
     #[arg(long, default_value_t = 2)]
     clients: usize,
-    /// How many seconds are measured, without them and with them.
+    /// Duration of each phase in seconds, without and with the large-value clients.
     #[arg(long, default_value_t = 20)]
     seconds: u64,
     /// Print one JSON value.
@@ -72,12 +72,12 @@ impl ValuesBench {
         let nodes = cluster.urls();
         let mut samples = (Samples::default(), Samples::default(), Samples::default());
         thread::scope(|scope| {
-            let small: Vec<_> = (0..NEIGHBOURS)
+            let small: Vec<_> = (0..SMALL_CALL_CLIENTS)
                 .map(|number| {
                     let (nodes, done) = (&nodes, &done);
                     // Half of them write.
                     let method = if number % 2 == 0 { "add" } else { "get" };
-                    scope.spawn(move || run_neighbour(nodes, method, number, done))
+                    scope.spawn(move || run_small_call_client(nodes, method, number, done))
                 })
                 .collect();
             let large: Vec<_> = (0..clients)

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::client::HandlerClient;
 use super::style::Rejection;
-use super::{LOG_MAX, live};
+use super::{LOG_TIMEOUT, live};
 
 /// A conformance test.
 pub(super) struct ConformanceCase {
@@ -262,7 +262,7 @@ fn config(client: &HandlerClient<'_>) -> Result<()> {
 fn log(client: &HandlerClient<'_>) -> Result<()> {
     let line = format!("a line of {}", client.workload);
     client.expect_reply("k", "log", &line, "")?;
-    client.cluster.wait("the log line", LOG_MAX, |cluster| {
+    client.cluster.wait("the log line", LOG_TIMEOUT, |cluster| {
         let logs = cluster.cli(&["logs", &client.workload])?;
         ensure!(logs.contains(&format!("info  conformance: {line}")), "{logs}");
         Ok(())
@@ -289,7 +289,7 @@ fn trap(client: &HandlerClient<'_>) -> Result<()> {
     if client.workload.ends_with("-c") {
         return Ok(());
     }
-    client.cluster.wait("the exception in the logs", LOG_MAX, |cluster| {
+    client.cluster.wait("the exception in the logs", LOG_TIMEOUT, |cluster| {
         let logs = cluster.cli(&["logs", &client.workload])?;
         let has_location = [".rs:", ".ts:", ".py:", ".go:"].iter().any(|end| logs.contains(end));
         let times = logs.matches("as asked").count();

@@ -142,4 +142,4 @@ fn print_results(built: &[ConformanceGuest], columns: &[[Result<()>; CASES.len()
 }
 
 /// The time that a guest's log line may take to reach a reader.
-const LOG_MAX: std::time::Duration = cluster::READY_MAX;
+const LOG_TIMEOUT: std::time::Duration = cluster::READY_TIMEOUT;

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use shardloom_harness::http::REPLY_MAX;
+use shardloom_harness::http::REPLY_TIMEOUT;
 
 /// An open feed.
 pub(super) struct FeedSubscriber {
@@ -26,8 +26,8 @@ pub(super) struct FeedEvent {
 impl FeedSubscriber {
     /// Opens the feed at `path` on a node.
     pub(super) fn open(node: SocketAddr, path: &str) -> Result<Self> {
-        let mut stream = TcpStream::connect_timeout(&node, REPLY_MAX)?;
-        stream.set_read_timeout(Some(REPLY_MAX))?;
+        let mut stream = TcpStream::connect_timeout(&node, REPLY_TIMEOUT)?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         let request = format!("GET {path} HTTP/1.1\r\nhost: {node}\r\naccept: text/event-stream\r\n\r\n");
         stream.write_all(request.as_bytes())?;
         let (mut stream, mut head) = (BufReader::new(stream), String::new());
@@ -45,7 +45,7 @@ impl FeedSubscriber {
 
     /// Waits for the next event that has a topic. The others are keep-alives.
     pub(super) fn next_event(&mut self) -> Result<FeedEvent> {
-        let deadline = Instant::now() + REPLY_MAX;
+        let deadline = Instant::now() + REPLY_TIMEOUT;
         loop {
             let Some(end) = self.unread.windows(2).position(|pair| pair == b"\n\n") else {
                 ensure!(Instant::now() < deadline, "no event arrived");

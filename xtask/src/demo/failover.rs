@@ -9,7 +9,7 @@ use shardloom_api::shards::{Shard, ShardState};
 use shardloom_harness::cluster::Cluster;
 
 /// The failover timeout, which is far longer than a failover should take.
-const FAILOVER_MAX: Duration = Duration::from_secs(30);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which the survivors are polled.
 const POLL: Duration = Duration::from_millis(10);
 
@@ -54,8 +54,8 @@ fn wait_for_failover(
             spinner.set_message(format!("{left} shards are waiting for a new owner"));
         }
         spinner.tick();
-        if started.elapsed() > FAILOVER_MAX {
-            bail!("some shards are still unavailable after {FAILOVER_MAX:?}");
+        if started.elapsed() > FAILOVER_TIMEOUT {
+            bail!("some shards are still unavailable after {FAILOVER_TIMEOUT:?}");
         }
         thread::sleep(POLL);
     }

@@ -23,7 +23,7 @@ const IN_FLIGHT: usize = 12;
 /// The number of calls that are queued ahead.
 const QUEUE_LENGTH: usize = 64;
 /// The time for which a call is retried.
-const RETRY_MAX: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The delay before retrying on the next node.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -171,7 +171,7 @@ pub(crate) fn call(
 ) -> Result<WordCount> {
     let path = call_path(WORKLOAD, word, method);
     let key = format!("{method}-{sequence}");
-    let end = Instant::now() + RETRY_MAX;
+    let end = Instant::now() + RETRY_TIMEOUT;
     let mut sequence = sequence;
     loop {
         let request = http.request("POST", format!("{}{path}", nodes[sequence % nodes.len()]));

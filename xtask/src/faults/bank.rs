@@ -27,7 +27,7 @@ const KINDS: [FaultKind; 5] = [
     FaultKind::Terminate,
 ];
 /// The timeout for all shards to be served after a fault.
-const SERVED_MAX: Duration = Duration::from_secs(90);
+const SERVED_TIMEOUT: Duration = Duration::from_secs(90);
 /// The random stream for faults. Clients use the streams from 0, and the operator uses the one after this.
 const FAULT_STREAM: u64 = 1_000;
 
@@ -36,7 +36,7 @@ pub(super) fn run(mut cluster: Cluster, faults: usize, clients: usize, seed: u64
     // This many outages within a few minutes would quarantine every node.
     cluster.cli(&["settings", "set", "flap_limit=0"])?;
     cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
-    cluster.wait("the feed workload to deploy", SERVED_MAX, LiveLoad::deploy)?;
+    cluster.wait("the feed workload to deploy", SERVED_TIMEOUT, LiveLoad::deploy)?;
     let results = run_with_load(&mut cluster, faults, clients, seed);
     results.map_err(|error| {
         eprintln!("{}", cluster.logs());
@@ -87,8 +87,10 @@ fn inject_faults(cluster: &mut Cluster, faults: usize, load: &BankLoad, seed: u6
         let before = load.completed.load(Ordering::Relaxed);
         eprintln!("bank, fault {fault} of {faults}: {kind:?} of node {}, {before} calls so far", victims[0]);
         kind.signal(cluster, &victims).with_context(|| format!("fault {fault}, {kind:?}"))?;
-        cluster.wait_until_served(SERVED_MAX).with_context(|| format!("after fault {fault}, {kind:?}"))?;
-        until("calls to be answered", SERVED_MAX, || {
+        cluster
+            .wait_until_served(SERVED_TIMEOUT)
+            .with_context(|| format!("after fault {fault}, {kind:?}"))?;
+        until("calls to be answered", SERVED_TIMEOUT, || {
             ensure!(load.completed.load(Ordering::Relaxed) > before, "no call has completed");
             Ok(())
         })?;

@@ -20,7 +20,7 @@ const AFTER: Duration = Duration::from_secs(6);
 /// How long a node stays paused.
 const PAUSE_DURATION: Duration = Duration::from_secs(10);
 /// The time that the cluster may take to recover.
-const RECOVERY_MAX: Duration = Duration::from_secs(90);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum FaultKind {
@@ -206,11 +206,11 @@ fn terminate(cluster: &mut Cluster, victims: &[usize]) -> Result<()> {
 
 /// Waits until all nodes are live and own shards, and no shard is moving.
 pub(super) fn wait_until_healthy(cluster: &mut Cluster) -> Result<()> {
-    cluster.wait_for_members(cluster.size(), RECOVERY_MAX)?;
-    until("shards on every node", RECOVERY_MAX, || {
+    cluster.wait_for_members(cluster.size(), RECOVERY_TIMEOUT)?;
+    until("shards on every node", RECOVERY_TIMEOUT, || {
         let nodes = cluster.status(cluster.first_running()?)?.nodes;
         ensure!(nodes.iter().all(|node| node.shards_owned > 0), "{nodes:?}");
         Ok(())
     })?;
-    cluster.wait_until_settled(RECOVERY_MAX)
+    cluster.wait_until_settled(RECOVERY_TIMEOUT)
 }

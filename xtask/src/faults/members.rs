@@ -10,7 +10,7 @@ use shardloom_harness::cluster::Cluster;
 use shardloom_harness::wait::FatalError;
 
 /// The timeout for a step, which allows for concurrent admin operations.
-const STEP_MAX: Duration = Duration::from_secs(120);
+const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Applies one of the changes to a node, or none, depending on the seed.
 pub(super) fn change(cluster: &mut Cluster, node: usize, seed: u64) -> Result<String> {
@@ -34,20 +34,22 @@ fn remove_and_rejoin(cluster: &mut Cluster, node: usize) -> Result<()> {
     let id = cluster.id_of(node)?;
     for args in [&["node", "drain", &id, "--wait", "60"][..], &["node", "remove", &id]] {
         // The operator also drains nodes and adds them back.
-        cluster.wait("a node to be drained and removed", STEP_MAX, |cluster| match cluster.cli(args) {
-            Err(error) if error.to_string().contains("no node") => Ok(()),
-            result => result.map(drop),
+        cluster.wait("a node to be drained and removed", STEP_TIMEOUT, |cluster| {
+            match cluster.cli(args) {
+                Err(error) if error.to_string().contains("no node") => Ok(()),
+                result => result.map(drop),
+            }
         })?;
     }
-    let status = cluster.node_mut(node).wait_for_exit(STEP_MAX)?;
+    let status = cluster.node_mut(node).wait_for_exit(STEP_TIMEOUT)?;
     ensure!(status.code() == Some(1), "a removed node exited with {status}");
     clear(&cluster.node(node).data_directory())?;
-    let end = Instant::now() + STEP_MAX;
+    let end = Instant::now() + STEP_TIMEOUT;
     loop {
         let token = cluster.create_token()?;
         let flags = cluster.join_flags(&token)?;
         cluster.restart_with(node, &flags)?;
-        let joined = cluster.wait("the node to be admitted", STEP_MAX, |cluster| {
+        let joined = cluster.wait("the node to be admitted", STEP_TIMEOUT, |cluster| {
             match cluster.node(node).is_running() {
                 true => cluster.status(node).map(drop),
                 false => Err(FatalError("it has ended".into()).into()),
@@ -59,7 +61,7 @@ fn remove_and_rejoin(cluster: &mut Cluster, node: usize) -> Result<()> {
             return joined;
         }
         // Wait for the exit, so that the node can be restarted.
-        cluster.node_mut(node).wait_for_exit(STEP_MAX)?;
+        cluster.node_mut(node).wait_for_exit(STEP_TIMEOUT)?;
     }
 }
 

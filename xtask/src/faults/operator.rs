@@ -15,12 +15,13 @@ use shardloom_harness::random::Random;
 use shardloom_harness::until;
 
 /// The time that a drained node gets to hand over its shards.
-const DRAINED_MAX: Duration = Duration::from_secs(20);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The deploy timeout. Every live node compiles, and a node that has just died counts as live for a second.
-const DEPLOY_MAX: Duration = Duration::from_secs(15);
+/// The deploy timeout. A deploy waits for every live node to compile the component, and a node that has just
+/// died counts as live for a second.
+const DEPLOY_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time for which a membership change is retried. A drained node must always be added back.
-const RETRY_MAX: Duration = Duration::from_secs(90);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(90);
 /// The operator's random stream. Clients use the streams from 0.
 const OPERATOR_STREAM: u64 = 1_001;
 
@@ -97,9 +98,9 @@ impl Operator {
             };
             self.stats.rejected += usize::from(outcome.is_err());
         }
-        // Remove the weigher. By load, a few hot shards can outweigh all others and leave some nodes without
-        // shards.
-        until("the weigher to be unset", RETRY_MAX, || {
+        // Remove the weigher. With `by-load`, a few hot shards can outweigh all others and leave some nodes
+        // without shards.
+        until("the weigher to be unset", RETRY_TIMEOUT, || {
             self.request("DELETE", "/v1/admin/weigher", None, REPLY_TIMEOUT).map(drop)
         })?;
         Ok(self.stats)
@@ -107,7 +108,7 @@ impl Operator {
 
     fn drain(&mut self, end: &AtomicBool) -> Result<()> {
         // A node that is removed in the meantime rejoins with a different ID.
-        let ids: Vec<String> = match self.states() {
+        let ids: Vec<String> = match self.list_nodes() {
             Ok(nodes) => {
                 nodes.into_iter().filter(|node| node.state == NodeState::Live).map(|node| node.id).collect()
             }
@@ -118,8 +119,8 @@ impl Operator {
         }
         let id = self.random.pick(&ids).clone();
         self.change_member(&id, "drain")?;
-        let drained = until("the node to be drained", DRAINED_MAX, || {
-            let nodes = self.states()?;
+        let drained = until("the node to be drained", DRAIN_TIMEOUT, || {
+            let nodes = self.list_nodes()?;
             let Some(node) = nodes.iter().find(|node| node.id == id) else { return Ok(false) };
             ensure!(node.shards_owned == 0 || end.load(Ordering::Relaxed), "{node:?}");
             Ok(node.shards_owned == 0)
@@ -138,7 +139,7 @@ impl Operator {
             "state_scope": current["state_scope"],
             "read_only": current["read_only"],
         });
-        self.request("PUT", &format!("/v1/workloads/{workload}"), Some(&manifest), DEPLOY_MAX)?;
+        self.request("PUT", &format!("/v1/workloads/{workload}"), Some(&manifest), DEPLOY_TIMEOUT)?;
         self.stats.deploys += 1;
         Ok(())
     }
@@ -177,7 +178,7 @@ impl Operator {
     }
 
     fn change_member(&self, id: &str, action: &str) -> Result<()> {
-        until("a membership change", RETRY_MAX, || {
+        until("a membership change", RETRY_TIMEOUT, || {
             match self.request("POST", &format!("/v1/admin/nodes/{id}/{action}"), None, REPLY_TIMEOUT) {
                 Err(error) if error.to_string().contains("no node") => Ok(()),
                 result => result.map(drop),
@@ -185,7 +186,7 @@ impl Operator {
         })
     }
 
-    fn states(&self) -> Result<Vec<Node>> {
+    fn list_nodes(&self) -> Result<Vec<Node>> {
         Ok(serde_json::from_value(self.request("GET", "/v1/nodes", None, REPLY_TIMEOUT)?)?)
     }
 

@@ -31,7 +31,7 @@ const STORED_CLIENTS: usize = 4;
 const BEFORE: Duration = Duration::from_secs(2);
 const AFTER: Duration = Duration::from_secs(6);
 /// The time that a node may take to restart on another build.
-const RESTART_MAX: Duration = Duration::from_secs(90);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The parameters of one run.
 pub(super) struct FaultRun<'a> {
@@ -71,23 +71,23 @@ pub(super) fn deploy(cluster: &Cluster, is_older: bool) -> Result<()> {
         return SharedLoad::WORKLOADS.iter().try_for_each(|guest| cluster.deploy(guest, guest, &[]));
     }
     // Deploys are rejected until the leader raises the format level, a few seconds after startup.
-    cluster.wait("the workloads to deploy", RESTART_MAX, SharedLoad::deploy)?;
-    cluster.wait("the message and timer workloads to deploy", RESTART_MAX, DurableCallLoad::deploy)?;
-    cluster.wait("the feed workload to deploy", RESTART_MAX, LiveLoad::deploy)
+    cluster.wait("the workloads to deploy", RESTART_TIMEOUT, SharedLoad::deploy)?;
+    cluster.wait("the message and timer workloads to deploy", RESTART_TIMEOUT, DurableCallLoad::deploy)?;
+    cluster.wait("the feed workload to deploy", RESTART_TIMEOUT, LiveLoad::deploy)
 }
 
 /// Deploys the deadline probes and routes all peer traffic through relays.
 pub(super) fn prepare_delay(cluster: &mut Cluster) -> Result<Links> {
     // Start limits (rule 44) depend on the format level.
     wait_for_format_level(cluster)?;
-    cluster.wait("the deadline probes to deploy", RESTART_MAX, delay::deploy)?;
+    cluster.wait("the deadline probes to deploy", RESTART_TIMEOUT, delay::deploy)?;
     Links::install(cluster)
 }
 
 /// Disables quarantine, which repeated faults would trigger, and the cooldown after a weigher moves a shard.
 pub(super) fn disable_flap_protection(cluster: &Cluster) -> Result<()> {
     // The change is rejected until the leader raises the format level, a few seconds after startup.
-    cluster.wait("the quarantine to end", RESTART_MAX, |cluster| {
+    cluster.wait("the quarantine to end", RESTART_TIMEOUT, |cluster| {
         cluster.cli(&["settings", "set", "flap_limit=0", "cool_down=0s"]).map(drop)
     })
 }
@@ -201,14 +201,14 @@ fn upgrade(cluster: &mut Cluster, nodes: impl Iterator<Item = usize>) -> Result<
         cluster.node_mut(node).binary = None;
         cluster.terminate(node)?;
         cluster.restart(node)?;
-        cluster.wait_for_members(cluster.size(), RESTART_MAX)?;
+        cluster.wait_for_members(cluster.size(), RESTART_TIMEOUT)?;
     }
     Ok(())
 }
 
 /// Waits until the cluster writes the formats of this build.
 fn wait_for_format_level(cluster: &Cluster) -> Result<()> {
-    cluster.wait("the format level of this build", RESTART_MAX, |cluster| {
+    cluster.wait("the format level of this build", RESTART_TIMEOUT, |cluster| {
         let status: Value =
             cluster.admin(cluster.first_running()?, "GET", "/v1/status").send()?.ensure_ok()?.json()?;
         let formats = &status["formats"];

@@ -29,8 +29,8 @@ const COMMANDS: usize = 3;
 const INTERRUPTED_PERCENT: usize = 25;
 const INTERRUPTED_MS_MAX: usize = 400;
 /// The timeout for a command during a fault, and the time for which a required command is retried.
-const COMMAND_MAX: Duration = Duration::from_secs(60);
-const RETRY_MAX: Duration = Duration::from_secs(120);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 /// The interval at which a running command is polled.
 const POLL: Duration = Duration::from_millis(5);
 /// The replica counts between which one terminal switches. A cluster starts with the first.
@@ -180,7 +180,7 @@ impl Terminal {
 
     /// Retries a command until it succeeds.
     fn retry(&mut self, mut attempt: impl FnMut(&mut Self) -> Result<CommandOutcome>) -> Result<()> {
-        until("a required command to succeed", RETRY_MAX, || match attempt(self)? {
+        until("a required command to succeed", RETRY_TIMEOUT, || match attempt(self)? {
             CommandOutcome::Succeeded(_) => Ok(()),
             CommandOutcome::Rejected(reason) => bail!("{reason}"),
             CommandOutcome::Interrupted => bail!("the command timed out"),
@@ -192,7 +192,7 @@ impl Terminal {
         let interrupt = may_interrupt && self.random.percent(INTERRUPTED_PERCENT);
         let timeout = match interrupt {
             true => Duration::from_millis(self.random.below(INTERRUPTED_MS_MAX) as u64),
-            false => COMMAND_MAX,
+            false => COMMAND_TIMEOUT,
         };
         self.stats.commands += 1;
         let outcome = run_for(self.cli.command(args)?, timeout).with_context(|| format!("{args:?}"))?;

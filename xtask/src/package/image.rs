@@ -24,13 +24,13 @@ const DATA: &str = "var/lib/shardloom";
 const CA_CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 const HEALTH_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout of a health check.
-const HEALTH_WAIT_MAX: Duration = Duration::from_secs(5);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of consecutive failures after which the container is unhealthy. An election finishes within
 /// that time.
 const HEALTH_FAILURES_MAX: u32 = 3;
 /// The startup period in which failures are ignored until a check passes. A new build must recompile the
 /// deployed components.
-const HEALTH_START_MAX: Duration = Duration::from_secs(300);
+const HEALTH_START_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Builds the image, and returns its file name and contents.
 pub(super) fn build(input: &PackageInput) -> Result<(String, Vec<u8>)> {
@@ -59,9 +59,9 @@ pub(super) fn build(input: &PackageInput) -> Result<(String, Vec<u8>)> {
             "Healthcheck": {
                 "Test": ["CMD", "/usr/bin/shardloom", "health"],
                 "Interval": nanoseconds(HEALTH_INTERVAL),
-                "Timeout": nanoseconds(HEALTH_WAIT_MAX),
+                "Timeout": nanoseconds(HEALTH_TIMEOUT),
                 "Retries": HEALTH_FAILURES_MAX,
-                "StartPeriod": nanoseconds(HEALTH_START_MAX),
+                "StartPeriod": nanoseconds(HEALTH_START_TIMEOUT),
             },
             "Labels": {
                 "org.opencontainers.image.title": "shardloom",

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use http::Request;
-use shardloom_harness::cluster::{Cluster, READY_MAX};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT};
 use shardloom_harness::durable_calls::DurableCallLoad;
 use shardloom_harness::http::call_path;
 use shardloom_harness::{ClusterOptions, artefacts};
@@ -42,7 +42,7 @@ const LARGE_BYTES: usize = 256 << 10;
 const STREAMS: usize = 32;
 const STREAM_ROUNDS: usize = 200;
 /// The timeout for all those requests. They normally take seconds, but an instrumented binary is slow.
-const STREAMS_TIME_MAX: Duration = Duration::from_secs(300);
+const STREAMS_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Runs the workload on a cluster of this binary, then shuts it down gracefully, because a process writes its
 /// profile on exit.
@@ -73,15 +73,15 @@ pub(super) fn run(binary: &Path) -> Result<()> {
     DurableCallLoad { nodes, clients: 8, name: "stored".to_owned() }.run_during(|| bench(LOADS[0]))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let calls = call_by_http2(cluster.node(0).addresses.http);
-    let called = runtime.block_on(async { timeout(STREAMS_TIME_MAX, calls).await });
+    let called = runtime.block_on(async { timeout(STREAMS_TIMEOUT, calls).await });
     called.context("the calls by HTTP/2 were not answered in time")??;
 
     // Exercise handovers, a start from disk, and shard copies.
     cluster.terminate(1)?;
     cluster.restart(1)?;
     cluster.join()?;
-    cluster.wait_for_members(cluster.size(), READY_MAX)?;
-    cluster.wait_until_settled(READY_MAX)?;
+    cluster.wait_for_members(cluster.size(), READY_TIMEOUT)?;
+    cluster.wait_until_settled(READY_TIMEOUT)?;
     (0..cluster.size()).try_for_each(|index| cluster.terminate(index))
 }
 

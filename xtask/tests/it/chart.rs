@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::check;
+use shardloom_harness::cluster::with_cluster;
 
 use crate::packages::{package, stdout_of, tool};
 
@@ -23,7 +23,7 @@ const VALUE_SETS: [&str; 2] = [
      tolerations[0].operator=Exists,admissionPolicy=false",
 ];
 /// The time that a node may take to exit after it is removed.
-const EXIT_MAX: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The length of the log tail that Kubernetes keeps in a pod's status.
 const TERMINATION_MESSAGE_BYTES_MAX: usize = 2048;
 
@@ -234,14 +234,14 @@ fn reused_null_values_are_accepted() -> Result<()> {
 fn scale_down_requires_node_removal() -> Result<()> {
     let Some(mut release) = Release::with_five_nodes("chart-fewer")? else { return Ok(()) };
     let mut log = String::new();
-    check(ClusterOptions::new(4), |cluster| {
+    with_cluster(ClusterOptions::new(4), |cluster| {
         let id = cluster.id_of(3)?;
         cluster.cli(&["node", "drain", &id, "--wait", "60"])?;
         cluster.cli(&["node", "remove", &id])?;
-        cluster.node_mut(3).wait_for_exit(EXIT_MAX)?;
+        cluster.node_mut(3).wait_for_exit(EXIT_TIMEOUT)?;
         // Kubernetes would also restart the node.
         cluster.restart(3)?;
-        cluster.node_mut(3).wait_for_exit(EXIT_MAX)?;
+        cluster.node_mut(3).wait_for_exit(EXIT_TIMEOUT)?;
         let all = fs::read(cluster.node(3).log_path())?;
         log = String::from_utf8_lossy(&all[all.len().saturating_sub(TERMINATION_MESSAGE_BYTES_MAX)..])
             .into_owned();

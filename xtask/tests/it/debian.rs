@@ -13,7 +13,7 @@ use crate::packages::{package, stdout_of, tool};
 /// A timeout that allows for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The boot timeout. If it expires, this machine is assumed to be unable to run the system.
-const BOOT_MAX: Duration = Duration::from_secs(60);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A containerised Debian system that is killed on drop.
 struct DebianSystem {
@@ -33,7 +33,7 @@ impl DebianSystem {
         container.args(["--machine=shardloom-test", "--console=pipe", "--directory"]).arg(&root);
         let container = container.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let system = Self { container, _directory: directory };
-        until("the system to boot", BOOT_MAX, || {
+        until("the system to boot", BOOT_TIMEOUT, || {
             let state = system.run("systemctl is-system-running || true")?;
             ensure!(matches!(state.trim(), "running" | "degraded"), "the victim is {state}");
             Ok(())

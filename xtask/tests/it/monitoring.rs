@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use shardloom_harness::cluster::check;
+use shardloom_harness::cluster::with_cluster;
 use shardloom_harness::{ClusterOptions, artefacts, tool};
 
 use crate::packages::{package, stdout_of};
@@ -18,7 +18,7 @@ fn metric_names(text: &str) -> BTreeSet<String> {
 
 #[test]
 fn referenced_metrics_exist() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         cluster.deploy("counter", "c", &[])?;
         cluster.call(0, "c", "key", "add", b"1")?.ensure_ok()?;
         let metrics = cluster.admin(0, "GET", "/metrics").send()?.ensure_ok()?.text();

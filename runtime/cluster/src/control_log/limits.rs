@@ -107,7 +107,7 @@ impl ControlLimits {
 }
 
 /// Replaces a command that is too large for the log with its rejection.
-pub(crate) fn limit_entry(command: ControlCommand) -> ControlCommand {
+pub(crate) fn reject_if_oversized(command: ControlCommand) -> ControlCommand {
     match encoded_bytes(&command) {
         bytes if bytes > ENTRY_BYTES_MAX => command.rejected(LimitError::Entry(bytes).to_string()),
         _ => command,
@@ -166,7 +166,7 @@ impl Quota {
         &self,
         command: ControlCommand,
     ) -> (ControlCommand, Option<MutexGuard<'_, ()>>) {
-        let command = limit_entry(command);
+        let command = reject_if_oversized(command);
         if self.dry_run(&command, |_, _| ()).await.is_none() {
             return (command, None);
         }

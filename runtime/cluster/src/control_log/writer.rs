@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::control_log::builds::{self, BuildFetcher};
-use crate::control_log::limits::{Quota, limit_entry};
+use crate::control_log::limits::{Quota, reject_if_oversized};
 use crate::nodes::peers::Peers;
 use crate::raft::{HeartbeatLedger, Raft, SharedAppliedState, WritePause};
 use shardloom_control::level::FormatLevel;
@@ -26,7 +26,7 @@ pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const HEARTBEATS_MISSED_MAX: u32 = 20;
 /// The maximum time for the format level to rise once all nodes support a higher one. The leader checks every
 /// second.
-pub const LEVEL_RAISE_MAX: Duration = Duration::from_secs(5);
+pub const LEVEL_RAISE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between checks for a leader.
 const LEADER_POLL: Duration = Duration::from_millis(50);
 
@@ -114,7 +114,7 @@ impl ControlWriter {
         let deadline = Instant::now() + WRITE_TIMEOUT;
         // Check before forwarding, because a leader with an older build could not decode the command.
         self.check_level(&command).await?;
-        let command = limit_entry(command);
+        let command = reject_if_oversized(command);
         loop {
             let result = match self.leader() {
                 Some(leader) if leader == self.peers.me() => self.write_as_leader(command.clone()).await,
@@ -141,7 +141,7 @@ impl ControlWriter {
     /// Fails like [`ControlWriter::write`], or with [`WriteError::NotLeader`] if another node is the leader.
     pub async fn write_as_leader(&self, command: ControlCommand) -> Result<ControlReply, WriteError> {
         self.check_level(&command).await?;
-        // The wait is for earlier writes, which take this long only if the leader has lost its quorum.
+        // `admit` waits for earlier writes. It times out only if the leader has lost its quorum.
         let admitted = tokio::time::timeout(WRITE_TIMEOUT, self.quota.admit(command)).await;
         let (command, _guard) = admitted.map_err(|_| WriteError::NoLeader)?;
         self.pause.wait_until_resumed().await;
@@ -174,7 +174,7 @@ impl ControlWriter {
     /// Rejects a command that some node cannot read yet. The local state may be stale, but the level only
     /// rises, so this waits for the level if no node blocks it, as in a newly bootstrapped cluster.
     async fn check_level(&self, command: &ControlCommand) -> Result<(), WriteError> {
-        let (needs, until) = (command.level(), Instant::now() + LEVEL_RAISE_MAX);
+        let (needs, until) = (command.level(), Instant::now() + LEVEL_RAISE_TIMEOUT);
         loop {
             let active = self.applied.read().level();
             if needs <= active {

@@ -25,7 +25,7 @@ const QUEUED_REQUESTS_MAX: usize = 64;
 const UNJOINED_MAX: usize = 100;
 
 /// How long the port may remain bound after its connections are closed.
-const PORT_FREE_MAX: Duration = Duration::from_secs(10);
+const PORT_FREE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between checks of the port.
 const PORT_POLL: Duration = Duration::from_millis(50);
 
@@ -83,7 +83,7 @@ pub(crate) async fn discover(
 /// Waits until the port can be bound again, which can take a while under load. If another process has taken
 /// the port, the next bind reports it.
 async fn wait_until_free(port: SocketAddr) {
-    let deadline = Instant::now() + PORT_FREE_MAX;
+    let deadline = Instant::now() + PORT_FREE_TIMEOUT;
     while UdpSocket::bind(port).is_err() && Instant::now() < deadline {
         tokio::time::sleep(PORT_POLL).await;
     }

@@ -5,7 +5,7 @@ use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{AdminStep, FirstStep, RaiseLevel, RetainForBackup, StartConversion};
 use shardloom_control::{ControlCommand, RestoreChange};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_sharding::ids::NodeId;
 
 use super::{assert_golden, level_2, level_9};
@@ -24,7 +24,7 @@ fn commands(restore: u64) -> Vec<(&'static str, ControlCommand)> {
     };
     let backup = |token| FirstStep::Backup(RetainForBackup { backup: token, until: Some(900) });
     let convert = |token| FirstStep::ToObjects(StartConversion { name: "v".into(), token });
-    let names = |name: &str| [(name.to_owned(), SavedName::Rows)].into();
+    let names = |name: &str| [(name.to_owned(), SavedWorkloadState::Rows)].into();
     let digest = Digest([10; 32]);
     let partial = RestoreChange::BeginPartial { backup: digest, names: names("u"), undeployed_after: None };
     vec![

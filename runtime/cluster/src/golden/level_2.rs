@@ -6,7 +6,7 @@ use openraft::EntryPayload;
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::NodeId;
 
-use super::{assert_golden, at, member, spec};
+use super::{assert_golden, log_id_at, member, spec};
 use crate::raft::{AppliedState, Entry, SnapshotStore, StateMachine, encode_entry};
 use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{
@@ -17,7 +17,7 @@ use shardloom_control::{CertificateAuthority, CertificateChange, ControlCommand,
 /// Output of the first released level 2 build. One name and its bytes per line.
 const LEVEL_2: &str = include_str!("../level-2.golden");
 /// The wire tags of the commands added in level 2.
-const COMMANDS: std::ops::Range<u8> = super::COMMANDS..super::COMMANDS + 5;
+const COMMAND_TAGS: std::ops::Range<u8> = super::LEVEL_1_COMMAND_COUNT..super::LEVEL_1_COMMAND_COUNT + 5;
 
 /// Returns examples of all level 2 commands, which follow the level 1 entries. The last three are rejected,
 /// but still appear in the log.
@@ -87,7 +87,7 @@ pub(super) fn apply_and_encode(
     let before = state.last.map_or(0, |last| last.index);
     for (position, (name, command)) in commands.into_iter().enumerate() {
         let entry =
-            Entry { log_id: at(before + 1 + position as u64), payload: EntryPayload::Normal(command) };
+            Entry { log_id: log_id_at(before + 1 + position as u64), payload: EntryPayload::Normal(command) };
         written.push((format!("entry-{name}"), encode_entry(&entry).unwrap().to_vec()));
         StateMachine::apply_entry(state, entry, &mut Vec::new());
     }
@@ -104,8 +104,9 @@ fn level_2_encoding_is_stable() {
 #[test]
 fn level_2_examples_cover_commands() {
     let tag = |(_, command): (_, ControlCommand)| postcard::to_stdvec(&command).unwrap()[0];
-    let mut tags: Vec<u8> = commands().into_iter().map(tag).filter(|tag| COMMANDS.contains(tag)).collect();
+    let mut tags: Vec<u8> =
+        commands().into_iter().map(tag).filter(|tag| COMMAND_TAGS.contains(tag)).collect();
     tags.sort_unstable();
     tags.dedup();
-    assert_eq!(tags, COMMANDS.collect::<Vec<u8>>());
+    assert_eq!(tags, COMMAND_TAGS.collect::<Vec<u8>>());
 }

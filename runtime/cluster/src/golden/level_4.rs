@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::{SavedName, SavedVersion, SavedWorkload, UndeployedWorkload};
+use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState, UndeployedWorkload};
 use shardloom_sharding::ids::{NodeId, Term};
 
 use super::{assert_golden, level_2, level_3, member, spec};
@@ -18,7 +18,7 @@ use shardloom_control::{
 /// Output of the first released level 4 build. One name and its bytes per line.
 const LEVEL_4: &str = include_str!("../level-4.golden");
 /// The wire tags of the commands added in levels 3 and 4.
-const COMMANDS: std::ops::Range<u8> = 27..31;
+const COMMAND_TAGS: std::ops::Range<u8> = 27..31;
 
 /// Returns examples of the level 4 additions, and of commands that earlier levels rejected. They follow the
 /// level 3 entries.
@@ -73,8 +73,8 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
         ("remove-workload", remove("w")),
         ("remove-other-workload", remove("y")),
         ("restore-begin", restore(RestoreChange::Begin { backup })),
-        ("restore-name", restore(name("w", SavedName::Deployed(saved)))),
-        ("restore-left-name", restore(name("left", SavedName::Undeployed(left)))),
+        ("restore-name", restore(name("w", SavedWorkloadState::Deployed(saved)))),
+        ("restore-left-name", restore(name("left", SavedWorkloadState::Undeployed(left)))),
         ("restore-end", restore(RestoreChange::End { restore: FIRST_RESTORE })),
         ("delete-state", ControlCommand::DeleteState(DeleteState { name: "w".into() })),
         ("restore-begin-again", restore(RestoreChange::Begin { backup })),
@@ -111,8 +111,9 @@ fn level_4_encoding_is_stable() {
 #[test]
 fn examples_cover_levels_3_and_4() {
     let tag = |(_, command): (_, ControlCommand)| postcard::to_stdvec(&command).unwrap()[0];
-    let mut tags: Vec<u8> = commands().into_iter().map(tag).filter(|tag| COMMANDS.contains(tag)).collect();
+    let mut tags: Vec<u8> =
+        commands().into_iter().map(tag).filter(|tag| COMMAND_TAGS.contains(tag)).collect();
     tags.sort_unstable();
     tags.dedup();
-    assert_eq!(tags, COMMANDS.collect::<Vec<u8>>());
+    assert_eq!(tags, COMMAND_TAGS.collect::<Vec<u8>>());
 }

@@ -6,7 +6,7 @@ use shardloom_control::operations::{
 };
 use shardloom_control::{ControlCommand, RestoreChange, TokenLimits, TokenRole};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_sharding::ids::NodeId;
 
 use super::{assert_golden, level_2, level_8, spec};
@@ -30,7 +30,7 @@ fn commands(before: u64) -> Vec<(&'static str, ControlCommand)> {
         },
     };
     let create = |name| ControlCommand::CreateLimitedToken(Box::new(limited(name)));
-    let names = [("v".to_owned(), SavedName::Rows)].into();
+    let names = [("v".to_owned(), SavedWorkloadState::Rows)].into();
     let partial = RestoreChange::BeginPartial { backup: Digest([9; 32]), names, undeployed_after: None };
     vec![
         ("raise-level", ControlCommand::RaiseLevel(raise)),

@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use crate::ports::next_address;
 
 /// The timeout for anything that should happen on its own, allowing for a busy machine.
-pub(crate) const HEAL_MAX: Duration = Duration::from_secs(60);
+pub(crate) const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The polling interval. With many nodes and shards, polling costs as much as the work that it observes.
 const POLL: Duration = Duration::from_millis(20);
 /// The lifetime of a join token.
@@ -143,7 +143,7 @@ impl SharedRuntimeCluster {
     /// Waits until a node fails, and returns the error.
     pub(crate) async fn failed(&mut self, index: usize) -> ClusterError {
         let cluster = self.nodes[index].cluster.as_mut().expect("the node runs");
-        tokio::time::timeout(HEAL_MAX, cluster.failed()).await.expect("the node goes on")
+        tokio::time::timeout(HEAL_TIMEOUT, cluster.failed()).await.expect("the node goes on")
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -221,7 +221,7 @@ impl SharedRuntimeCluster {
             match check() {
                 Ok(()) => return started.elapsed(),
                 Err(state) => {
-                    assert!(started.elapsed() < HEAL_MAX, "{what}: not after {HEAL_MAX:?}: {state}")
+                    assert!(started.elapsed() < HEAL_TIMEOUT, "{what}: not after {HEAL_TIMEOUT:?}: {state}")
                 }
             }
             tokio::time::sleep(POLL).await;

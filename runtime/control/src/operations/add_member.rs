@@ -26,10 +26,10 @@ impl Operation for AddMember {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         state.add_member(self.member.clone(), self.token)?;
-        state.record_event(entry.index, join_event(&self.member));
+        state.record_event(context.index, join_event(&self.member));
         Ok(ControlOutcome::Done)
     }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 
 use super::restore::workload_from_saved;
 use super::{DeleteState, RetainForBackup};
@@ -35,8 +35,9 @@ use crate::state::ControlState;
 pub enum AdminStep {
     /// Starts an operation, or joins the same one if it is running.
     Begin {
-        /// The last index that the client had seen when it started. The entry is rejected if a workload that
-        /// it locks has changed since, so a client needs no lock while it validates input or prompts.
+        /// The last control log index that the client had seen when it started. The entry is rejected if a
+        /// workload that it locks has changed since, so a client needs no lock while it validates input or
+        /// prompts.
         since: u64,
         /// The client's command line.
         invocation: Invocation,
@@ -45,28 +46,28 @@ pub enum AdminStep {
     },
     /// Deletes the state of a workload that is being converted, and begins the restore of its converted rows.
     RestoreConverted {
-        /// The conversion.
+        /// The ID of the conversion operation.
         operation: u64,
         /// The backup that has the original rows.
         backup: Digest,
-        /// The converted workload, by its name.
-        names: BTreeMap<String, SavedName>,
+        /// The metadata of the converted workload, keyed by workload name.
+        names: BTreeMap<String, SavedWorkloadState>,
     },
     /// Completes a backup. Success proves that no state was deleted or restored since it began.
     Complete {
-        /// The backup.
+        /// The ID of the backup operation.
         operation: u64,
     },
     /// Aborts an operation, and undoes it as far as possible.
     Abort { operation: u64 },
     /// Ends a backup that was not renewed in time.
     Expire {
-        /// The backup.
+        /// The ID of the backup operation.
         operation: u64,
     },
     /// Deletes a workload's state, unless the workload has changed since the client's command started.
     DeleteState {
-        /// The last index that the client had seen when it started.
+        /// The last control log index that the client had seen when it started.
         since: u64,
         deletion: DeleteState,
     },
@@ -115,7 +116,7 @@ impl Operation for AdminStep {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         match self {
             AdminStep::Begin { since, invocation, first } => {
@@ -123,22 +124,22 @@ impl Operation for AdminStep {
                 if parts.map(|part| part.len() + 1).sum::<usize>() > INVOCATION_BYTES_MAX {
                     return Err(invalid(format!("the command line exceeds {INVOCATION_BYTES_MAX} bytes")));
                 }
-                (entry.since, entry.invocation) = (Some(*since), invocation.clone());
-                return first.operation().apply(state, entry);
+                (context.last_seen_index, context.invocation) = (Some(*since), invocation.clone());
+                return first.operation().apply(state, context);
             }
             AdminStep::RestoreConverted { operation, backup, names } => {
-                state.restore_converted(entry, *operation, *backup, names)?;
+                state.restore_converted(context, *operation, *backup, names)?;
             }
             AdminStep::Complete { operation } => {
-                state.end_backup(entry.index, *operation, EndReason::Completed)?
+                state.end_backup(context.index, *operation, EndReason::Completed)?
             }
             AdminStep::DeleteState { since, deletion } => {
                 state.check_unchanged(&[&deletion.name], *since)?;
-                return deletion.apply(state, entry);
+                return deletion.apply(state, context);
             }
-            AdminStep::Abort { operation } => state.abort(entry.index, *operation)?,
+            AdminStep::Abort { operation } => state.abort(context.index, *operation)?,
             AdminStep::Expire { operation } => {
-                state.end_backup(entry.index, *operation, EndReason::Expired)?
+                state.end_backup(context.index, *operation, EndReason::Expired)?
             }
         }
         Ok(ControlOutcome::Done)
@@ -182,7 +183,7 @@ impl Operation for StartConversion {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let StartConversion { name, token } = self;
         if state.admin_operations.by_token(*token).is_some() {
@@ -201,8 +202,8 @@ impl Operation for StartConversion {
             original: Some(workload.to_saved(labels)),
             restore: None,
         };
-        state.start_operation(entry, OperationKind::ToObjects(Box::new(conversion)))?;
-        state.undeploy(entry.index, name)?;
+        state.start_operation(context, OperationKind::ToObjects(Box::new(conversion)))?;
+        state.undeploy(context.index, name)?;
         Ok(ControlOutcome::Done)
     }
 
@@ -227,14 +228,14 @@ impl ControlState {
     /// Starts an operation at this entry. Below [`features::OPERATIONS`] it does nothing.
     pub(crate) fn start_operation(
         &mut self,
-        entry: &ApplyContext,
+        context: &ApplyContext,
         kind: OperationKind,
     ) -> Result<(), ControlRejection> {
         if self.level() < features::OPERATIONS {
             return Ok(());
         }
         self.admin_operations.check_start(&kind)?;
-        if let Some(since) = entry.since {
+        if let Some(since) = context.last_seen_index {
             self.check_unchanged(&kind.workloads(), since)?;
             let mut recent = self.admin_operations.ended().filter(|ended| ended.index > since);
             if let Some(ended) = recent.find(|ended| kind.conflicts_with(&ended.operation.kind)) {
@@ -243,7 +244,7 @@ impl ControlState {
                 return Err(OperationError::Outdated { subject }.into());
             }
         }
-        let operation = AdminOperation { id: entry.index, kind, invocation: entry.invocation.clone() };
+        let operation = AdminOperation { id: context.index, kind, invocation: context.invocation.clone() };
         self.operations_mut().start(operation);
         Ok(())
     }
@@ -265,7 +266,8 @@ impl ControlState {
         OperationError::Locked { id: running.id, activity: activity.to_owned() }.into()
     }
 
-    /// Adds a restore that began below [`features::OPERATIONS`] to the table.
+    /// Registers in `admin_operations` a restore that began before the cluster reached the format level
+    /// [`features::OPERATIONS`].
     pub(crate) fn adopt_restore(&mut self) {
         let restores = &self.restores;
         let Some(restore) = &restores.under_way else { return };
@@ -281,7 +283,8 @@ impl ControlState {
         let Some(operation) = table.running().find(|operation| operation.restore() == Some(restore)) else {
             return;
         };
-        // A restore pauses timers because the original may still run elsewhere. A conversion has no original.
+        // A restore pauses timers because the source cluster may still run them. A conversion has no source
+        // cluster, so resume them.
         if let OperationKind::ToObjects(conversion) = &operation.kind
             && !conversion.was_paused
         {
@@ -292,10 +295,10 @@ impl ControlState {
 
     fn restore_converted(
         &mut self,
-        entry: &ApplyContext,
+        context: &ApplyContext,
         id: u64,
         backup: Digest,
-        names: &BTreeMap<String, SavedName>,
+        names: &BTreeMap<String, SavedWorkloadState>,
     ) -> Result<(), ControlRejection> {
         let OperationKind::ToObjects(conversion) = &self.admin_operations.get(id)?.kind else {
             return Err(invalid(format!("operation {id} is not a conversion to objects")));
@@ -306,9 +309,9 @@ impl ControlState {
         if !self.check_partial_restore(backup, names, None)? {
             return Ok(());
         }
-        self.begin_partial_restore(entry.index, backup, names);
+        self.begin_partial_restore(context.index, backup, names);
         if let Some(OperationKind::ToObjects(conversion)) = self.operations_mut().kind_mut(id) {
-            conversion.restore = Some(entry.index);
+            conversion.restore = Some(context.index);
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ impl Operation for BootstrapConfig {
     fn apply(
         &self,
         _state: &mut ControlState,
-        _entry: &mut ApplyContext,
+        _context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         Err(ControlRejection::AlreadyFounded)
     }

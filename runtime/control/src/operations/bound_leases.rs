@@ -24,9 +24,9 @@ impl Operation for BoundLeases {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
-        state.leases.apply(entry.term, self.term, self.ms);
+        state.leases.apply(context.term, self.term, self.ms);
         Ok(ControlOutcome::Done)
     }
 

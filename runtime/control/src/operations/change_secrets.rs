@@ -27,9 +27,9 @@ impl Operation for ChangeSecrets {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
-        state.secrets.change(&self.workload, entry.index, self.set.clone(), &self.remove)?;
+        state.secrets.change(&self.workload, context.index, self.set.clone(), &self.remove)?;
         Ok(ControlOutcome::Done)
     }
 

@@ -27,10 +27,10 @@ impl Operation for ChangeVersion {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let ChangeVersion { name, base, change } = self;
-        let index = entry.index;
+        let index = context.index;
         state.restores.check_deploy(name)?;
         let Some(workload) = state.workloads.get(name) else {
             return Err(ControlRejection::UnknownWorkload { name: name.clone() });
@@ -50,7 +50,7 @@ impl Operation for ChangeVersion {
             }
             VersionChange::RollBack { to } => {
                 if let Ok(target) = workload.rollback_target(name, *to) {
-                    state.check_key_placement(name, &target.spec, entry.movable_since)?;
+                    state.check_key_placement(name, &target.spec, context.movable_since)?;
                     state.check_hosts_available(name, &target.spec)?;
                 }
             }

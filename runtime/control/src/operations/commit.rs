@@ -30,18 +30,18 @@ impl Operation for Commit {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let Commit { epoch, term: decided_in, shards } = self;
         let committed = |shard: &ShardId| (*shard, state.shards.row(*shard).committed);
         let before: BTreeMap<ShardId, Assignment> = shards.iter().map(committed).collect();
-        entry.changed = state.shards.apply_commit(entry.term, *decided_in, *epoch, shards);
-        for shard in &entry.changed {
+        context.changed = state.shards.apply_commit(context.term, *decided_in, *epoch, shards);
+        for shard in &context.changed {
             let after = state.shards.row(*shard).committed;
-            state.history.record_commit(entry.index, *shard, &before[shard], &after);
+            state.history.record_commit(context.index, *shard, &before[shard], &after);
         }
-        if let Some(moved) = shards_moved_event(*epoch, &before, state.shards.committed(), &entry.changed) {
-            state.record_event(entry.index, moved);
+        if let Some(moved) = shards_moved_event(*epoch, &before, state.shards.committed(), &context.changed) {
+            state.record_event(context.index, moved);
         }
         Ok(ControlOutcome::Done)
     }

@@ -26,11 +26,11 @@ impl Operation for CreateAccessToken {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let CreateAccessToken { name, role, digest } = self.clone();
-        state.access.create(name.clone(), role, digest, entry.index)?;
-        state.record_event(entry.index, Event::TokenCreated { name, role });
+        state.access.create(name.clone(), role, digest, context.index)?;
+        state.record_event(context.index, Event::TokenCreated { name, role });
         Ok(ControlOutcome::Done)
     }
 

@@ -26,15 +26,15 @@ impl Operation for CreateLimitedToken {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let CreateLimitedToken { token: CreateAccessToken { name, role, digest }, limits } = self.clone();
         if limits.workloads.len() > TOKEN_WORKLOADS_MAX {
             return Err(AccessError::TooManyWorkloads.into());
         }
-        state.access.create(name.clone(), role, digest, entry.index)?;
+        state.access.create(name.clone(), role, digest, context.index)?;
         state.access.set_limits([(name.clone(), limits)].into());
-        state.record_event(entry.index, Event::TokenCreated { name, role });
+        state.record_event(context.index, Event::TokenCreated { name, role });
         Ok(ControlOutcome::Done)
     }
 

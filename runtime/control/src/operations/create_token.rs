@@ -24,12 +24,12 @@ impl Operation for CreateToken {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         state.check_not_switching_certificates()?;
         state.tokens.insert(self.token, self.life_s);
         state.token_entries.retain(|token, _| state.tokens.contains_key(token));
-        state.token_entries.insert(self.token, entry.index);
+        state.token_entries.insert(self.token, context.index);
         Ok(ControlOutcome::Done)
     }
 

@@ -51,7 +51,7 @@ impl Operation for Decide {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let Decide { node, seen, decision } = *self;
         let standing = state.members.get(&node).map(|member| member.standing);
@@ -59,9 +59,9 @@ impl Operation for Decide {
         if state.decided.get(&node).is_some_and(|decided| *decided > seen) && !is_unchanged {
             return Err(ControlRejection::DecidedSince { node });
         }
-        let outcome = self.change().apply(state, entry)?;
+        let outcome = self.change().apply(state, context)?;
         if state.members.contains_key(&node) {
-            state.decided.insert(node, entry.index);
+            state.decided.insert(node, context.index);
         }
         Ok(outcome)
     }

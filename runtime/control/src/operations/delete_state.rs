@@ -21,10 +21,10 @@ impl Operation for DeleteState {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         state.restores.check_delete(&self.name)?;
-        state.delete_state(entry.index, &self.name);
+        state.delete_state(context.index, &self.name);
         Ok(ControlOutcome::Done)
     }
 

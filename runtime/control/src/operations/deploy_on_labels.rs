@@ -28,9 +28,9 @@ impl Operation for DeployOnLabels {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
-        state.deploy(entry, &self.name, &self.spec, self.replaces, self.labels.clone())
+        state.deploy(context, &self.name, &self.spec, self.replaces, self.labels.clone())
     }
 
     fn workload(&self) -> Option<&str> {

@@ -26,9 +26,9 @@ impl Operation for DeployWorkload {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
-        state.deploy(entry, &self.name, &self.spec, self.replaces, Labels::new())
+        state.deploy(context, &self.name, &self.spec, self.replaces, Labels::new())
     }
 
     fn workload(&self) -> Option<&str> {

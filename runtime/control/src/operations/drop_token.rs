@@ -22,7 +22,7 @@ impl Operation for DropToken {
     fn apply(
         &self,
         state: &mut ControlState,
-        _entry: &mut ApplyContext,
+        _context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         state.tokens.remove(&self.token);
         Ok(ControlOutcome::Done)

@@ -23,10 +23,10 @@ impl Operation for EndToken {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         state.access.expire(&self.name, self.since)?;
-        state.record_event(entry.index, Event::TokenRevoked { name: self.name.clone() });
+        state.record_event(context.index, Event::TokenRevoked { name: self.name.clone() });
         Ok(ControlOutcome::Done)
     }
 

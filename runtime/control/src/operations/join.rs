@@ -15,7 +15,7 @@ impl Operation for JoinMember {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let JoinMember { member, by } = self;
         let node = member.node;
@@ -28,7 +28,7 @@ impl Operation for JoinMember {
         }
         state.add_member(member.clone(), by.token)?;
         state.joined.insert(node, *by);
-        state.record_event(entry.index, join_event(member));
+        state.record_event(context.index, join_event(member));
         Ok(ControlOutcome::Done)
     }
 

@@ -26,7 +26,7 @@ impl Operation for Note {
     fn apply(
         &self,
         _state: &mut ControlState,
-        _entry: &mut ApplyContext,
+        _context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         match &self.refused {
             None => Ok(ControlOutcome::Done),

@@ -31,15 +31,15 @@ impl Operation for Propose {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let mut changes = state.decode_valid_changes(&self.changes)?;
         state.drop_changes_to_drained(&mut changes);
-        entry.changed = state.shards.apply_propose(entry.index, &changes);
-        state.record_change_reasons(&entry.changed, &self.absent, false);
-        let shards = ranges(entry.changed.iter().copied());
+        context.changed = state.shards.apply_propose(context.index, &changes);
+        state.record_change_reasons(&context.changed, &self.absent, false);
+        let shards = ranges(context.changed.iter().copied());
         if !shards.is_empty() {
-            state.record_event(entry.index, Event::ShardsProposed { epoch: Epoch(entry.index), shards });
+            state.record_event(context.index, Event::ShardsProposed { epoch: Epoch(context.index), shards });
         }
         Ok(ControlOutcome::Done)
     }

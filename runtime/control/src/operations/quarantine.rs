@@ -24,12 +24,12 @@ impl Operation for Quarantine {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let Quarantine { node, reason } = self.clone();
         state.member_mut(node)?;
-        state.exclusions.start_quarantine(entry.index, node, reason.clone(), &state.members)?;
-        state.record_event(entry.index, Event::NodeQuarantined { node, reason });
+        state.exclusions.start_quarantine(context.index, node, reason.clone(), &state.members)?;
+        state.record_event(context.index, Event::NodeQuarantined { node, reason });
         Ok(ControlOutcome::Done)
     }
 

@@ -26,7 +26,7 @@ impl Operation for RaiseLevel {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let (level, active) = (self.level, state.level());
         if level <= active {
@@ -39,7 +39,7 @@ impl Operation for RaiseLevel {
         if active < features::OPERATIONS && level >= features::OPERATIONS {
             state.adopt_restore();
         }
-        state.record_event(entry.index, Event::FormatsRaised { level });
+        state.record_event(context.index, Event::FormatsRaised { level });
         Ok(ControlOutcome::Done)
     }
 

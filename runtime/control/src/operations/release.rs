@@ -22,12 +22,12 @@ impl Operation for Release {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let node = self.node;
         state.member_mut(node)?;
         state.exclusions.release(node)?;
-        state.record_event(entry.index, Event::NodeReleased { node });
+        state.record_event(context.index, Event::NodeReleased { node });
         Ok(ControlOutcome::Done)
     }
 

@@ -26,7 +26,7 @@ impl Operation for RemoveMember {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let RemoveMember { node, force } = *self;
         let standing = state.member_mut(node)?.standing;
@@ -53,7 +53,7 @@ impl Operation for RemoveMember {
         state.decided.remove(&node);
         state.forget_certificate(node);
         state.exclusions.remove_member(node);
-        state.record_event(entry.index, Event::MemberRemoved { node });
+        state.record_event(context.index, Event::MemberRemoved { node });
         Ok(ControlOutcome::Done)
     }
 

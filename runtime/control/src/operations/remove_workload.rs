@@ -20,9 +20,9 @@ impl Operation for RemoveWorkload {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
-        state.undeploy(entry.index, &self.name)?;
+        state.undeploy(context.index, &self.name)?;
         Ok(ControlOutcome::Done)
     }
 

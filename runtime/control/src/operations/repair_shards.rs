@@ -31,14 +31,14 @@ impl Operation for RepairShards {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let changes = state.decode_valid_changes(&self.changes)?;
-        entry.changed = state.shards.apply_repair(entry.index, &changes, self.nothing_left);
-        state.record_change_reasons(&entry.changed, &BTreeMap::new(), true);
-        let shards = ranges(entry.changed.iter().copied());
-        state.record_event(entry.index, Event::ShardsRepaired { epoch: Epoch(entry.index), shards });
-        tracing::warn!(index = entry.index, nothing_left = ?self.nothing_left, shards = ?entry.changed,
+        context.changed = state.shards.apply_repair(context.index, &changes, self.nothing_left);
+        state.record_change_reasons(&context.changed, &BTreeMap::new(), true);
+        let shards = ranges(context.changed.iter().copied());
+        state.record_event(context.index, Event::ShardsRepaired { epoch: Epoch(context.index), shards });
+        tracing::warn!(index = context.index, nothing_left = ?self.nothing_left, shards = ?context.changed,
             "repaired shards after an operator accepted data loss");
         Ok(ControlOutcome::Done)
     }

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::{SavedCanary, SavedName, SavedVersion, SavedWorkload};
+use shardloom_protocol::saved::{SavedCanary, SavedVersion, SavedWorkload, SavedWorkloadState};
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::ShardId;
 
@@ -45,20 +45,20 @@ impl Operation for RestoreChange {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         match self {
-            RestoreChange::Begin { backup } => state.begin_restore(entry, *backup)?,
+            RestoreChange::Begin { backup } => state.begin_restore(context, *backup)?,
             RestoreChange::BeginPartial { backup, names, undeployed_after } => {
                 if state.check_partial_restore(*backup, names, *undeployed_after)? {
                     let workloads = Some(names.keys().cloned().collect());
-                    state.start_operation(entry, OperationKind::Restore { backup: *backup, workloads })?;
-                    state.begin_partial_restore(entry.index, *backup, names);
+                    state.start_operation(context, OperationKind::Restore { backup: *backup, workloads })?;
+                    state.begin_partial_restore(context.index, *backup, names);
                 }
             }
             RestoreChange::Name { restore, name, kept: saved } => state.record_name(*restore, name, saved)?,
-            RestoreChange::End { restore } => state.end_restore(entry.index, *restore)?,
-            RestoreChange::GiveUp { restore } => state.abort_restore(entry.index, *restore)?,
+            RestoreChange::End { restore } => state.end_restore(context.index, *restore)?,
+            RestoreChange::GiveUp { restore } => state.abort_restore(context.index, *restore)?,
         }
         Ok(ControlOutcome::Done)
     }
@@ -82,7 +82,7 @@ impl Operation for RestoreChange {
 }
 
 impl ControlState {
-    fn begin_restore(&mut self, entry: &ApplyContext, backup: Digest) -> Result<(), ControlRejection> {
+    fn begin_restore(&mut self, context: &ApplyContext, backup: Digest) -> Result<(), ControlRejection> {
         if self.restores.is_partial() {
             return Err(self.restore_conflict_error());
         }
@@ -93,9 +93,9 @@ impl ControlState {
             Some(under_way) if under_way.backup == backup => Ok(()),
             Some(_) => Err(self.restore_conflict_error()),
             None => {
-                self.start_operation(entry, OperationKind::Restore { backup, workloads: None })?;
-                self.supersede_backups(entry.index);
-                let restore = Restore { number: entry.index, backup, names: BTreeMap::new() };
+                self.start_operation(context, OperationKind::Restore { backup, workloads: None })?;
+                self.supersede_backups(context.index);
+                let restore = Restore { number: context.index, backup, names: BTreeMap::new() };
                 Arc::make_mut(&mut self.restores).under_way = Some(restore);
                 Ok(())
             }
@@ -118,7 +118,12 @@ impl ControlState {
         Ok(())
     }
 
-    fn record_name(&mut self, restore: u64, name: &str, saved: &SavedName) -> Result<(), ControlRejection> {
+    fn record_name(
+        &mut self,
+        restore: u64,
+        name: &str,
+        saved: &SavedWorkloadState,
+    ) -> Result<(), ControlRejection> {
         self.check_restorable(name, saved, &self.restores.running(restore)?.names)?;
         if self.restores.is_partial() {
             return Err(RestoreError::Another.into());
@@ -133,17 +138,17 @@ impl ControlState {
     pub(super) fn check_restorable(
         &self,
         name: &str,
-        saved: &SavedName,
-        others: &BTreeMap<String, SavedName>,
+        saved: &SavedWorkloadState,
+        others: &BTreeMap<String, SavedWorkloadState>,
     ) -> Result<(), ControlRejection> {
-        if let SavedName::Deployed(workload) = saved {
+        if let SavedWorkloadState::Deployed(workload) = saved {
             if !is_consistent(name, workload, self.founding.shard_count) {
                 return Err(RestoreError::Malformed { name: name.to_owned() }.into());
             }
             if !workload.require_labels.is_empty() {
                 let mut exclusions = self.exclusions.clone();
                 for (other, saved) in others {
-                    if let SavedName::Deployed(other_workload) = saved {
+                    if let SavedWorkloadState::Deployed(other_workload) = saved {
                         exclusions.set_required_labels(other, other_workload.require_labels.clone());
                     }
                 }
@@ -173,7 +178,7 @@ impl ControlState {
             let newest = self.retired.get(&name).copied().unwrap_or(0);
             let scope = saved.remaining_scope();
             match saved {
-                SavedName::Deployed(saved) => {
+                SavedWorkloadState::Deployed(saved) => {
                     let labels = saved.require_labels.clone();
                     let Some(mut workload) = workload_from_saved(index, saved) else {
                         return Err(RestoreError::Malformed { name }.into());
@@ -181,7 +186,7 @@ impl ControlState {
                     workload.newest = workload.newest.max(newest);
                     workloads.push((name, workload, labels));
                 }
-                SavedName::Undeployed(left) | SavedName::ObjectsLeft(left) => {
+                SavedWorkloadState::Undeployed(left) | SavedWorkloadState::ObjectsLeft(left) => {
                     if scope == StateScope::Object {
                         self.objects_left.insert(name.clone());
                     }
@@ -191,7 +196,7 @@ impl ControlState {
                     }
                     self.retired.insert(name, left.newest.max(newest));
                 }
-                SavedName::Rows => {}
+                SavedWorkloadState::Rows => {}
             }
         }
         let count = workloads.len() as u32;
@@ -290,7 +295,7 @@ mod tests {
         }
 
         /// Begins a restore, and records all workloads of another cluster.
-        fn begin_with_names(&mut self, names: BTreeMap<String, SavedName>) -> u64 {
+        fn begin_with_names(&mut self, names: BTreeMap<String, SavedWorkloadState>) -> u64 {
             self.restore(RestoreChange::Begin { backup: BACKUP }).unwrap();
             let restore = self.state().restores.under_way.as_ref().unwrap().number;
             for (name, saved) in names {
@@ -363,12 +368,12 @@ mod tests {
         cluster
     }
 
-    fn begin_restore_of_w(saved: SavedName, undeployed_after: Option<u64>) -> RestoreChange {
+    fn begin_restore_of_w(saved: SavedWorkloadState, undeployed_after: Option<u64>) -> RestoreChange {
         RestoreChange::BeginPartial { backup: BACKUP, names: [("w".into(), saved)].into(), undeployed_after }
     }
 
     /// Returns the same cluster after a restore of only `w` has begun.
-    fn partial(saved: SavedName) -> (RestoreFixture, u64) {
+    fn partial(saved: SavedWorkloadState) -> (RestoreFixture, u64) {
         let (mut cluster, begin) = (two_workloads(), begin_restore_of_w(saved, None));
         cluster.restore(begin.clone()).unwrap();
         let restore = cluster.1;
@@ -407,7 +412,7 @@ mod tests {
     #[test]
     fn state_only_restore_requires_same_placement() {
         let left = |shard_function| {
-            SavedName::Undeployed(UndeployedWorkload { newest: 1, shard_function, key_from: None })
+            SavedWorkloadState::Undeployed(UndeployedWorkload { newest: 1, shard_function, key_from: None })
         };
         let (mut cluster, restore) = partial(left(None));
         cluster.restore(RestoreChange::End { restore }).unwrap();
@@ -420,10 +425,10 @@ mod tests {
     fn restore_rejected_after_redeploy() {
         let mut cluster = two_workloads();
         let since = Err(RestoreError::DeployedSince { name: "w".into() }.into());
-        assert_eq!(cluster.restore(begin_restore_of_w(SavedName::Rows, Some(4))), since);
+        assert_eq!(cluster.restore(begin_restore_of_w(SavedWorkloadState::Rows, Some(4))), since);
         cluster.0.as_mut().unwrap().undeploy(cluster.1, "w").unwrap();
-        assert_eq!(cluster.restore(begin_restore_of_w(SavedName::Rows, Some(3))), since);
-        cluster.restore(begin_restore_of_w(SavedName::Rows, Some(4))).unwrap();
+        assert_eq!(cluster.restore(begin_restore_of_w(SavedWorkloadState::Rows, Some(3))), since);
+        cluster.restore(begin_restore_of_w(SavedWorkloadState::Rows, Some(4))).unwrap();
     }
 
     #[test]
@@ -455,9 +460,9 @@ mod tests {
         let mut cluster = RestoreFixture::new();
         let restore = cluster.begin_with_names(BTreeMap::new());
         let mut rejection = |change: fn(&mut SavedWorkload)| {
-            let SavedName::Deployed(mut saved) = names["w"].clone() else { panic!("w is deployed") };
+            let SavedWorkloadState::Deployed(mut saved) = names["w"].clone() else { panic!("w is deployed") };
             change(&mut saved);
-            let (name, saved) = ("w".to_owned(), SavedName::Deployed(saved));
+            let (name, saved) = ("w".to_owned(), SavedWorkloadState::Deployed(saved));
             cluster.restore(RestoreChange::Name { restore, name, kept: saved }).unwrap_err()
         };
         let malformed = ControlRejection::Restore(RestoreError::Malformed { name: "w".into() });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::placement::KeyPlacement;
-use shardloom_protocol::saved::{SavedName, UndeployedWorkload};
+use shardloom_protocol::saved::{SavedWorkloadState, UndeployedWorkload};
 
 use crate::outcome::ControlRejection;
 use crate::restores::{Restore, RestoreError};
@@ -17,7 +17,7 @@ impl ControlState {
     pub(super) fn check_partial_restore(
         &self,
         backup: Digest,
-        names: &BTreeMap<String, SavedName>,
+        names: &BTreeMap<String, SavedWorkloadState>,
         undeployed_after: Option<u64>,
     ) -> Result<bool, ControlRejection> {
         if let Some(under_way) = &self.restores.under_way {
@@ -36,7 +36,7 @@ impl ControlState {
                 return Err(RestoreError::DeployedSince { name: name.clone() }.into());
             }
             let stays_deployed =
-                matches!(self.with_deployed_versions(name, saved.clone()), SavedName::Deployed(_));
+                matches!(self.with_deployed_versions(name, saved.clone()), SavedWorkloadState::Deployed(_));
             if self.workloads.contains_key(name) && !stays_deployed {
                 return Err(RestoreError::Elsewhere { name: name.clone() }.into());
             }
@@ -49,7 +49,7 @@ impl ControlState {
         &mut self,
         index: u64,
         backup: Digest,
-        names: &BTreeMap<String, SavedName>,
+        names: &BTreeMap<String, SavedWorkloadState>,
     ) {
         self.supersede_backups(index);
         for name in names.keys() {
@@ -65,12 +65,12 @@ impl ControlState {
 
     /// Returns the workload to restore. If the backup has only state, the deployed versions keep running,
     /// provided that they use the same placement.
-    pub(super) fn with_deployed_versions(&self, name: &str, saved: SavedName) -> SavedName {
+    pub(super) fn with_deployed_versions(&self, name: &str, saved: SavedWorkloadState) -> SavedWorkloadState {
         let Some(workload) = self.workloads.get(name) else { return saved };
         let stays_deployed = match &saved {
-            SavedName::Deployed(_) => false,
-            SavedName::Rows => true,
-            SavedName::Undeployed(left) | SavedName::ObjectsLeft(left) => {
+            SavedWorkloadState::Deployed(_) => false,
+            SavedWorkloadState::Rows => true,
+            SavedWorkloadState::Undeployed(left) | SavedWorkloadState::ObjectsLeft(left) => {
                 let UndeployedWorkload { shard_function, key_from, .. } = left;
                 let (shard_function, key_from) = (*shard_function, key_from.as_ref());
                 let placement =
@@ -79,6 +79,6 @@ impl ControlState {
             }
         };
         let labels = self.exclusions.required_by(name).cloned().unwrap_or_default();
-        if stays_deployed { SavedName::Deployed(workload.to_saved(labels)) } else { saved }
+        if stays_deployed { SavedWorkloadState::Deployed(workload.to_saved(labels)) } else { saved }
     }
 }

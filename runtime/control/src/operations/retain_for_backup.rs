@@ -27,9 +27,9 @@ impl Operation for RetainForBackup {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
-        state.track_backup(entry, self)?;
+        state.track_backup(context, self)?;
         match self.until {
             Some(until) => state.backups.insert(self.backup, until),
             None => state.backups.remove(&self.backup),
@@ -38,7 +38,7 @@ impl Operation for RetainForBackup {
             && let Some((&oldest, &until)) = state.backups.iter().min_by_key(|(_, until)| **until)
         {
             state.backups.remove(&oldest);
-            return RetainMessages { until }.apply(state, entry);
+            return RetainMessages { until }.apply(state, context);
         }
         Ok(ControlOutcome::Done)
     }
@@ -52,7 +52,7 @@ impl ControlState {
     /// Starts, renews or releases the admin operation of a backup.
     fn track_backup(
         &mut self,
-        entry: &ApplyContext,
+        context: &ApplyContext,
         retain: &RetainForBackup,
     ) -> Result<(), ControlRejection> {
         let token = retain.backup;
@@ -73,7 +73,7 @@ impl ControlState {
                         OperationError::Stale { id: ended.operation.id, ending: Some(ended.ending) }.into()
                     );
                 }
-                self.start_operation(entry, OperationKind::Backup { token, until })?;
+                self.start_operation(context, OperationKind::Backup { token, until })?;
             }
             (None, None) => {}
         }

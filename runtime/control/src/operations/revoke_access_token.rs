@@ -21,10 +21,10 @@ impl Operation for RevokeAccessToken {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         state.access.revoke(&self.name)?;
-        state.record_event(entry.index, Event::TokenRevoked { name: self.name.clone() });
+        state.record_event(context.index, Event::TokenRevoked { name: self.name.clone() });
         Ok(ControlOutcome::Done)
     }
 

@@ -29,10 +29,10 @@ impl Operation for CertificateChange {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         match self {
-            CertificateChange::Begin(next) => state.begin_rotation(entry.index, next.clone())?,
+            CertificateChange::Begin(next) => state.begin_rotation(context.index, next.clone())?,
             CertificateChange::Confirm { rotation, phase, node, fingerprint } => {
                 state.member_mut(*node)?;
                 state.rotation_in_phase(*rotation, *phase)?.confirmed.insert(*node, *fingerprint);
@@ -44,7 +44,7 @@ impl Operation for CertificateChange {
                         "some nodes have not confirmed this phase of the certificate rotation",
                     ));
                 }
-                state.end_phase(entry.index, *phase);
+                state.end_phase(context.index, *phase);
             }
         }
         Ok(ControlOutcome::Done)

@@ -26,7 +26,7 @@ impl Operation for SetMemberStatus {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let SetMemberStatus { node, standing } = *self;
         let before = state.member_mut(node)?.standing;
@@ -37,7 +37,7 @@ impl Operation for SetMemberStatus {
             state.check_other_active_member(node)?;
         }
         state.member_mut(node)?.standing = standing;
-        state.record_event(entry.index, Event::MemberStanding { node, standing });
+        state.record_event(context.index, Event::MemberStanding { node, standing });
         Ok(ControlOutcome::Done)
     }
 

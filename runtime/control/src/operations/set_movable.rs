@@ -23,13 +23,13 @@ impl Operation for SetMovable {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let SetMovable { name, movable } = self;
         if !movable {
             state.movable.remove(name);
         } else if state.workloads.contains_key(name) || state.left_by.contains_key(name) {
-            state.movable.insert(name.clone(), entry.index);
+            state.movable.insert(name.clone(), context.index);
         } else {
             return Err(ControlRejection::UnknownWorkload { name: name.clone() });
         }

@@ -23,7 +23,7 @@ impl Operation for SetPaused {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let SetPaused { name, paused } = self;
         if !state.workloads.contains_key(name) {
@@ -35,7 +35,7 @@ impl Operation for SetPaused {
         if is_new {
             let name = name.clone();
             state.record_event(
-                entry.index,
+                context.index,
                 if *paused { Event::Paused { name } } else { Event::Resumed { name } },
             );
         }

@@ -24,7 +24,7 @@ impl Operation for SetReachable {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let SetReachable { node, reachable } = *self;
         state.member_mut(node)?;
@@ -33,7 +33,7 @@ impl Operation for SetReachable {
         let is_new = if reachable { unreachable.remove(&node) } else { unreachable.insert(node) };
         if is_new {
             let event = if reachable { Event::NodeReturned { node } } else { Event::NodeSilent { node } };
-            state.record_event(entry.index, event);
+            state.record_event(context.index, event);
         }
         Ok(ControlOutcome::Done)
     }

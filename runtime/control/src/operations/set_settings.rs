@@ -23,11 +23,11 @@ impl Operation for SetSettings {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let bad = |bad: SettingError| ControlRejection::BadSetting { reason: bad.to_string() };
         state.settings.set(&self.values).map_err(bad)?;
-        state.record_event(entry.index, Event::SettingsChanged { values: self.values.clone() });
+        state.record_event(context.index, Event::SettingsChanged { values: self.values.clone() });
         Ok(ControlOutcome::Done)
     }
 

@@ -24,11 +24,11 @@ impl Operation for SetWeigher {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let component = self.component;
         state.weigher = Some(WeigherState { component, weights_since: 0, alarm: None });
-        state.record_event(entry.index, Event::WeigherSet { component });
+        state.record_event(context.index, Event::WeigherSet { component });
         Ok(ControlOutcome::Done)
     }
 

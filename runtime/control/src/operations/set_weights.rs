@@ -26,7 +26,7 @@ impl Operation for SetWeights {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let component = self.component;
         let expected = state.founding.shard_count as usize;
@@ -43,10 +43,10 @@ impl Operation for SetWeights {
             weigher.alarm = Some(reason.clone());
             return Err(ControlRejection::Malformed { reason });
         }
-        weigher.weights_since = entry.index;
+        weigher.weights_since = context.index;
         weigher.alarm = None;
         state.weights = self.weights.clone();
-        state.record_event(entry.index, Event::WeightsSet { component });
+        state.record_event(context.index, Event::WeightsSet { component });
         Ok(ControlOutcome::Done)
     }
 

@@ -16,11 +16,11 @@ impl Operation for UnsetWeigher {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         state.weigher = None;
         state.weights.fill(1);
-        state.record_event(entry.index, Event::WeigherUnset);
+        state.record_event(context.index, Event::WeigherUnset);
         Ok(ControlOutcome::Done)
     }
 

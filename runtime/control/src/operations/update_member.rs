@@ -23,10 +23,10 @@ impl Operation for UpdateMember {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         state.update_member(self.member.clone())?;
-        state.record_event(entry.index, Event::MemberChanged { node: self.member.node });
+        state.record_event(context.index, Event::MemberChanged { node: self.member.node });
         Ok(ControlOutcome::Done)
     }
 

@@ -25,11 +25,11 @@ impl Operation for WeigherFailed {
     fn apply(
         &self,
         state: &mut ControlState,
-        entry: &mut ApplyContext,
+        context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let WeigherFailed { component, reason } = self.clone();
         state.weigher_mut(component)?.alarm = Some(reason.clone());
-        state.record_event(entry.index, Event::WeigherFailed { component, reason });
+        state.record_event(context.index, Event::WeigherFailed { component, reason });
         Ok(ControlOutcome::Done)
     }
 

@@ -24,7 +24,7 @@ const PART_BYTES: usize = 64 << 10;
 /// Maximum bytes in flight through the host. This is far below the size of the whole body.
 const IN_FLIGHT_BYTES_MAX: u64 = 4 << 20;
 /// An idle timeout that only a stalled stream reaches.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn empty_body() -> IncomingBody {
     Empty::new().map_err(|never| match never {}).boxed_unsync()
@@ -60,7 +60,7 @@ pub(crate) async fn run(
 ) -> StreamedResponse {
     let (parts, mut received) = mpsc::channel(1);
     let (head, head_receiver) = oneshot::channel();
-    let streams = BodyStreams { body, parts, idle_max: IDLE_MAX };
+    let streams = BodyStreams { body, parts, idle_max: IDLE_TIMEOUT };
     let streaming = instance.stream(http_request("POST", path, ""), streams, deadline, state.view(), head);
     let mut trailers = Vec::new();
     let reading = async {
@@ -203,7 +203,7 @@ async fn deadline_applies_only_to_head() {
     let soon = Instant::now() + Duration::from_secs(2);
     let (parts, mut received) = mpsc::channel(1);
     let (head, head_receiver) = oneshot::channel();
-    let streams = BodyStreams { body: empty_body(), parts, idle_max: IDLE_MAX };
+    let streams = BodyStreams { body: empty_body(), parts, idle_max: IDLE_TIMEOUT };
     let streaming =
         instance.stream(http_request("GET", "/bytes?1000000000", ""), streams, soon, state.view(), head);
     let reading = async {

@@ -81,8 +81,8 @@ fn named(name: &str, spec: WorkloadSpec) -> Arc<Workload> {
         activation: 1,
         spec,
         canary: None,
-        deployed: 1,
-        since: 1,
+        deployed_index: 1,
+        active_since_index: 1,
         retained: Vec::new(),
         secrets: Arc::default(),
     })

@@ -40,7 +40,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// does not turn into traffic between nodes.
 const RECHECKS_MAX: usize = 32;
 /// How long a recheck waits: after that, the next periodic report is due anyway.
-const RECHECK_WAIT_MAX: Duration = REPORT_INTERVAL;
+const RECHECK_TIMEOUT: Duration = REPORT_INTERVAL;
 
 /// A node's admission control state.
 #[derive(Debug)]
@@ -108,7 +108,7 @@ impl Admission {
 
     /// Asks `nodes` for their current counts of `group`. A node that does not reply keeps its last report.
     async fn recheck(&self, cluster: &ClusterClient, group: KeyGroup, nodes: &[NodeId]) {
-        let deadline = tokio::time::Instant::now() + RECHECK_WAIT_MAX;
+        let deadline = tokio::time::Instant::now() + RECHECK_TIMEOUT;
         let fetch_count = |node: NodeId| {
             let reply =
                 cluster.rpc(node, TrafficClass::Requests, rpc::CallsInFlight(group.clone()), deadline);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use shardloom_api::nodes::Build;
 use shardloom_api::status::Formats;
 use shardloom_cluster::control_log::builds::{MemberBuild, describe_blockers};
-use shardloom_cluster::control_log::writer::LEVEL_RAISE_MAX;
+use shardloom_cluster::control_log::writer::LEVEL_RAISE_TIMEOUT;
 use shardloom_cluster::formats::highest;
 use shardloom_control::FormatLevel;
 use shardloom_sharding::ids::NodeId;
@@ -35,7 +35,7 @@ pub fn format_status(view: &View, builds: &BTreeMap<NodeId, MemberBuild>) -> For
 /// Waits until the cluster reaches a format level, which happens seconds after its last node can read it.
 /// Fails with a human-readable message if some nodes cannot.
 pub async fn wait_for_level(cluster: &ClusterClient, level: FormatLevel) -> Result<(), String> {
-    let until = Instant::now() + LEVEL_RAISE_MAX;
+    let until = Instant::now() + LEVEL_RAISE_TIMEOUT;
     let view = cluster.view();
     if view.format_level >= level {
         return Ok(());

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use shardloom_control::{AuditEntry, ChangeReason, ControlState, EpochChange, EventPage};
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::control::Assignment;
 
@@ -67,7 +67,7 @@ impl ClusterClient {
     }
 
     /// Returns the control log's record of each workload name, whether deployed or not.
-    pub fn saved_names(&self) -> BTreeMap<String, SavedName> {
+    pub fn saved_names(&self) -> BTreeMap<String, SavedWorkloadState> {
         let applied = self.handle.applied().read();
         applied.control.as_ref().map(ControlState::saved_names).unwrap_or_default()
     }

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use super::frozen::{FrozenShard, to_state_error};
 
 /// How long a read or write outside a call may wait for its commit. It is longer than a handover.
-const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Converts writes to the log's representation.
 pub(crate) fn to_changes(writes: Vec<Write>) -> Vec<Change> {
@@ -130,10 +130,10 @@ impl ShardState {
         self.served.committed()
     }
 
-    /// Waits until a write quorum has the log up to `upto`. Fails after `COMMIT_WAIT_MAX`, or if the shard is
+    /// Waits until a write quorum has the log up to `upto`. Fails after `COMMIT_TIMEOUT`, or if the shard is
     /// no longer served.
     pub async fn await_commit(&self, upto: Position) -> Result<(), TransferError> {
-        match timeout(COMMIT_WAIT_MAX, self.committed().wait_for(|reached| *reached >= upto)).await {
+        match timeout(COMMIT_TIMEOUT, self.committed().wait_for(|reached| *reached >= upto)).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(TransferError::NotServed),
         }

@@ -21,7 +21,7 @@ pub struct WorkloadState {
     namespace: Arc<str>,
     /// The size of stored replies and feeds, once counted. They belong to the host and do not count towards
     /// the quota.
-    unmetered_bytes: OnceLock<AtomicI64>,
+    quota_exempt_bytes: OnceLock<AtomicI64>,
     /// The sum of all [`StagedBytes`].
     staged_bytes: AtomicU64,
 }
@@ -64,7 +64,12 @@ const COUNT_PAGE: (usize, usize) = (500, 1 << 20);
 
 impl WorkloadState {
     pub fn new(rows: Arc<ShardState>, namespace: Arc<str>) -> WorkloadState {
-        WorkloadState { rows, namespace, unmetered_bytes: OnceLock::new(), staged_bytes: AtomicU64::new(0) }
+        WorkloadState {
+            rows,
+            namespace,
+            quota_exempt_bytes: OnceLock::new(),
+            staged_bytes: AtomicU64::new(0),
+        }
     }
 
     /// Starts the accounting for a large write.
@@ -74,7 +79,7 @@ impl WorkloadState {
 
     /// Returns whether [`StateView::bytes`] excludes stored replies and feeds.
     pub fn has_counted_unmetered(&self) -> bool {
-        self.unmetered_bytes.get().is_some()
+        self.quota_exempt_bytes.get().is_some()
     }
 
     /// Counts stored replies and feeds, so that [`StateView::bytes`] excludes them. They must not change in
@@ -88,7 +93,7 @@ impl WorkloadState {
         if feed_bytes > 0 {
             bytes += feed_bytes + self.count(&[TIMERS], &[DUE + 1], is_feed_row).await?;
         }
-        let _ = self.unmetered_bytes.set(AtomicI64::new(bytes));
+        let _ = self.quota_exempt_bytes.set(AtomicI64::new(bytes));
         Ok(())
     }
 
@@ -105,18 +110,18 @@ impl WorkloadState {
         Ok(bytes)
     }
 
-    /// Returns how many bytes the feed rows among `changes` add to the unmetered size.
+    /// Returns how many bytes the feed rows among `changes` add to the quota-exempt size.
     pub fn feed_growth(&self, changes: &[Change]) -> Result<i64, StateError> {
         let feed_changes =
             changes.iter().filter(|change| self.has_counted_unmetered() && is_feed_row(&change.key));
         let writes =
             feed_changes.map(|Change { key, value }| Write { key: key.clone(), value: value.clone() });
-        self.unmetered_growth(&writes.collect::<Vec<_>>())
+        self.quota_exempt_growth(&writes.collect::<Vec<_>>())
     }
 
-    /// Returns how many bytes these writes to stored replies add to the unmetered size. Each write must be to
-    /// a different row.
-    pub fn unmetered_growth(&self, writes: &[Write]) -> Result<i64, StateError> {
+    /// Returns how many bytes these writes to stored replies add to the quota-exempt size. Each write must
+    /// be to a different row.
+    pub fn quota_exempt_growth(&self, writes: &[Write]) -> Result<i64, StateError> {
         let mut growth = 0;
         for Write { key, value } in writes.iter().filter(|_| self.has_counted_unmetered()) {
             let bytes = |value: Option<&Bytes>| value.map_or(0, |value| (key.len() + value.len()) as i64);
@@ -125,9 +130,9 @@ impl WorkloadState {
         Ok(growth)
     }
 
-    /// Adds `growth` to the unmetered size after the rows are written.
-    pub fn add_unmetered(&self, growth: i64) {
-        if let Some(bytes) = self.unmetered_bytes.get().filter(|_| growth != 0) {
+    /// Adds `growth` to the quota-exempt size after the rows are written.
+    pub fn add_quota_exempt_bytes(&self, growth: i64) {
+        if let Some(bytes) = self.quota_exempt_bytes.get().filter(|_| growth != 0) {
             bytes.fetch_add(growth, Ordering::Relaxed);
         }
     }
@@ -182,7 +187,7 @@ impl StateView for WorkloadState {
     }
 
     fn bytes(&self) -> u64 {
-        let replies = self.unmetered_bytes.get().map_or(0, |bytes| bytes.load(Ordering::Relaxed));
+        let replies = self.quota_exempt_bytes.get().map_or(0, |bytes| bytes.load(Ordering::Relaxed));
         let stored = self.rows.bytes(&self.namespace).saturating_add_signed(-replies);
         stored.saturating_sub(self.staged_bytes.load(Ordering::Relaxed))
     }

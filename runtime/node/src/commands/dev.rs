@@ -28,7 +28,7 @@ use crate::node::boot;
 /// The maximum number of nodes. Each needs its own ports, sockets and logs.
 const NODES_MAX: u16 = 64;
 /// How long the cluster may take to become ready.
-const READY_MAX: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The polling interval while waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -258,7 +258,7 @@ impl<'a> DevCluster<'a> {
     /// Polls until `poll`, which receives the number of running nodes, returns a value. Fails if a node exits
     /// early or on Ctrl-C.
     fn wait<T>(&mut self, what: &str, mut poll: impl FnMut(usize) -> Option<T>) -> anyhow::Result<T> {
-        let deadline = Instant::now() + READY_MAX;
+        let deadline = Instant::now() + READY_TIMEOUT;
         loop {
             self.reap_nodes()?;
             if self.interrupted.is_cancelled() {
@@ -269,7 +269,7 @@ impl<'a> DevCluster<'a> {
             }
             if Instant::now() >= deadline {
                 bail!(
-                    "timed out after {READY_MAX:?} waiting for {what}; set SHARDLOOM_LOG=info to see the \
+                    "timed out after {READY_TIMEOUT:?} waiting for {what}; set SHARDLOOM_LOG=info to see the \
                      node logs"
                 );
             }

@@ -28,7 +28,7 @@ const UNREAD_BYTES_MAX: u32 = i32::MAX as u32;
 const UNREAD_BYTES_MIN: u32 = 512 << 10;
 /// Maximum idle time of a keep-alive connection during shutdown. Load balancers reuse their most recently
 /// used connections first.
-const SHUTDOWN_IDLE_MAX: Duration = Duration::from_secs(2);
+const SHUTDOWN_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of connections on the admin address. Each browser opens six, plus some for event streams.
 const ADMIN_CONNECTIONS_MAX: usize = 512;
 /// Descriptors that are reserved for the node, which must exit if it cannot open its own files. They cover
@@ -36,7 +36,7 @@ const ADMIN_CONNECTIONS_MAX: usize = 512;
 const RESERVED_DESCRIPTORS: u64 = 512;
 
 impl NodeServer {
-    /// Serves clients until [`NodeServer::finish`] is called and the last connection has closed.
+    /// Serves clients until [`NodeServer::shut_down`] is called and the last connection has closed.
     ///
     /// # Cancel safety
     /// Dropping the future aborts all connections.
@@ -90,7 +90,7 @@ pub(super) fn connection_limits(
         timeouts: ConnectionTimeouts {
             head: ms(timings.header_read_ms),
             idle: ms(timings.keep_alive_ms),
-            shutdown_idle: SHUTDOWN_IDLE_MAX.min(ms(timings.drain_ms)),
+            shutdown_idle: SHUTDOWN_IDLE_TIMEOUT.min(ms(timings.drain_ms)),
             write: ms(timings.body_idle_ms),
             open,
             open_max,

@@ -29,7 +29,7 @@ const STARTUP_GRACE: Duration = Duration::from_secs(5);
 
 /// Additional time that a call waits for the node to join, equal to the default call timeout. Proxies without
 /// readiness checks send calls to a starting node and would pass a rejection on to the client.
-const CALL_WAIT_MAX: Duration = Duration::from_secs(10);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Yields the node's routes once it has joined.
 pub(crate) type RoutesReceiver = watch::Receiver<Option<Router>>;
@@ -75,7 +75,7 @@ async fn handle(node: RoutesReceiver, request: Request) -> Response {
 }
 
 async fn wait_for_routes(mut node: RoutesReceiver) -> Option<Router> {
-    timeout(CALL_WAIT_MAX, node.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
+    timeout(JOIN_TIMEOUT, node.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
 }
 
 fn not_joined() -> Response {

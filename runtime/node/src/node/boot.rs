@@ -160,7 +160,7 @@ pub async fn run(mut config: NodeConfig, shutdown: CancellationToken) -> Result<
     if let Some(error) = failed {
         if matches!(error, ClusterError::Removed { .. }) {
             // The client that removed this node through it is still waiting for the response.
-            server.finish(Duration::from_millis(config.timings.shutdown_ms) / 2).await;
+            server.shut_down(Duration::from_millis(config.timings.shutdown_ms) / 2).await;
         }
         // Exit as in a crash. Dropping a failed database may block forever on a pending write, which must not
         // keep the error from being reported.
@@ -249,7 +249,7 @@ async fn shut_down(config: &NodeConfig, server: &Arc<NodeServer>, cluster: Clust
     server.begin_shutdown();
     // Shards move while the node is still serving and forwarding calls to their new owners.
     tokio::join!(cluster.leave(wait / 2), server.wait_for_load_balancers());
-    server.finish(wait / 2).await;
+    server.shut_down(wait / 2).await;
     tasks.shutdown().await;
     let traces = server.clone();
     let _ = tokio::task::spawn_blocking(move || traces.router.records.traces.shutdown()).await;

@@ -27,7 +27,7 @@ use crate::operate::weigh;
 use crate::server::NodeServer;
 
 /// Maximum time that a peer may ask this node to wait for the control log.
-const AWAIT_APPLIED_MAX: Duration = Duration::from_secs(10);
+const AWAIT_APPLIED_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns whether a request is allowed from a removed node. Anyone may make calls, and a call that a node
 /// forwards in its last seconds should still be answered.
@@ -114,7 +114,7 @@ impl NodeServer {
                 PeerReply::TriedOut(result.map_err(|error| error.to_string()))
             }
             PeerRequest::AwaitApplied { index, wait_ms } => {
-                let wait = Duration::from_millis(wait_ms.into()).min(AWAIT_APPLIED_MAX);
+                let wait = Duration::from_millis(wait_ms.into()).min(AWAIT_APPLIED_TIMEOUT);
                 let view = self.cluster.view_when(|view| view.applied >= index, Instant::now() + wait).await;
                 PeerReply::Applied(view.applied)
             }

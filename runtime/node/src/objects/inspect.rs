@@ -203,11 +203,11 @@ pub async fn replace(
     if !rows.iter().all(|row| extract::is_valid_row(key, &row.key, &row.value)) {
         return Err(Problem::new(Code::BadRequest, format!("some of these rows do not belong to {key:?}")));
     }
-    if rows.iter().any(|row| extract::is_shared(&row.key))
+    if rows.iter().any(|row| extract::is_shared_row(&row.key))
         && let Err(reason) = builds::wait_for_level(&server.cluster, FormatLevel(extract::SHARED_SINCE)).await
     {
         // An owner of an older build would store them as values.
-        rows.retain(|row| !extract::is_shared(&row.key));
+        rows.retain(|row| !extract::is_shared_row(&row.key));
         if rows.is_empty() {
             let detail = format!(
                 "the backup of {key:?} contains nothing but messages, and restoring messages needs a \
@@ -283,6 +283,6 @@ pub fn object_scoped_workload(server: &NodeServer, name: &str) -> Result<Arc<Wor
 }
 
 fn to_api_row(row: &StateRow) -> Row {
-    let (bucket, key) = key_layout::split(&row.key).unwrap_or((None, &row.key));
+    let (bucket, key) = key_layout::split_bucket_and_key(&row.key).unwrap_or((None, &row.key));
     Row { bucket: bucket.map(escape), key: escape(key), value: escape(&row.value) }
 }

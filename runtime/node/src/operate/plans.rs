@@ -16,7 +16,7 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// Timeout for the leader's reply. Planning ten thousand shards takes a few milliseconds.
-const PLAN_WAIT_MAX: Duration = Duration::from_secs(5);
+const PLAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the plan that the leader would make. Fails with `no-leader`, or with `bad-request` for an invalid
 /// what-if scenario.
@@ -48,7 +48,7 @@ fn remote_leader(server: &NodeServer) -> Result<Option<NodeId>, Problem> {
 }
 
 async fn send<R: Rpc>(server: &NodeServer, leader: NodeId, request: R) -> Result<R::Reply, Problem> {
-    let reply = server.cluster.rpc(leader, TrafficClass::Bulk, request, Instant::now() + PLAN_WAIT_MAX).await;
+    let reply = server.cluster.rpc(leader, TrafficClass::Bulk, request, Instant::now() + PLAN_TIMEOUT).await;
     reply.map_err(|error| {
         let detail = match error {
             RpcError::NoReply(error) => format!(

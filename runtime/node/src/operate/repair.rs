@@ -25,7 +25,7 @@ use crate::server::NodeServer;
 use crate::view::View;
 
 /// Timeout for a node to report its log ends. A node that does not reply in time counts as lost.
-const REPLY_WAIT_MAX: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A shard with too few remaining replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,7 +156,7 @@ async fn fetch_all_log_ends(
     let (nodes, request) = (view.live_nodes().collect(), rpc::LogEnds(shards.to_vec()));
     let mut ends = BTreeMap::new();
     for (node, reply) in
-        server.cluster.fan_out(nodes, TrafficClass::Bulk, request, REPLY_WAIT_MAX, local).await
+        server.cluster.fan_out(nodes, TrafficClass::Bulk, request, REPLY_TIMEOUT, local).await
     {
         match reply {
             Ok(Ok(LogEnds { disk, tails })) => drop(ends.insert(node, (disk, tails.into_iter().collect()))),

@@ -160,7 +160,7 @@ impl NodeServer {
     }
 
     /// Marks the node as not ready, and asks clients to go elsewhere in every reply. The node keeps serving,
-    /// so handovers can proceed. Call [`NodeServer::finish`] next.
+    /// so handovers can proceed. Call [`NodeServer::shut_down`] next.
     pub fn begin_shutdown(&self) {
         self.shutdown.drain.cancel();
     }
@@ -176,7 +176,7 @@ impl NodeServer {
 
     /// Stops accepting connections, closes idle ones, and waits up to `wait_max` for [`NodeServer::serve`] to
     /// return, which it does once all calls in flight are answered.
-    pub async fn finish(&self, wait_max: Duration) {
+    pub async fn shut_down(&self, wait_max: Duration) {
         self.begin_shutdown();
         self.shutdown.close.cancel();
         let _ = tokio::time::timeout(wait_max, self.shutdown.done.cancelled()).await;
@@ -207,7 +207,7 @@ impl NodeServer {
         &self.shutdown.drain
     }
 
-    /// Returns a token that is cancelled by [`NodeServer::finish`].
+    /// Returns a token that is cancelled by [`NodeServer::shut_down`].
     pub(crate) fn close_token(&self) -> &CancellationToken {
         &self.shutdown.close
     }

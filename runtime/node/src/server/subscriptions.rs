@@ -19,10 +19,10 @@ use tokio::time::{Instant, sleep, timeout};
 /// Number of subscribers woken together. Calls get to run between two groups.
 const WAKE_GROUP_SIZE: usize = 16;
 /// How long the next group waits for a subscriber, which may be stuck in a write.
-const GROUP_WAIT_MAX: Duration = Duration::from_millis(2);
+const GROUP_TIMEOUT: Duration = Duration::from_millis(2);
 /// How long to wake subscribers before pausing. Without the pause, the thread would look saturated to the
 /// logic that moves calls to the pool.
-const BUSY_MAX: Duration = Duration::from_millis(5);
+const BUSY_TIME_MAX: Duration = Duration::from_millis(5);
 /// Length of that pause.
 const COOLDOWN: Duration = Duration::from_millis(1);
 /// Maximum number of subscriber queries that are rerun concurrently. A deploy reruns all of them.
@@ -31,7 +31,7 @@ const REQUERIES_MAX: usize = 64;
 const OBJECT_REQUERIES_MAX: usize = 8;
 /// How long a rerun query holds its node-wide permit. A slower one is waiting for its object, and must not
 /// block others.
-const PERMIT_HOLD_MAX: Duration = Duration::from_millis(100);
+const PERMIT_HOLD_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// All feed subscriptions on this node.
 #[derive(Debug)]
@@ -216,7 +216,7 @@ impl FeedSubscribers {
         let (_object_permit, node_permit) =
             (feed.requery_permits.acquire().await, self.requery_permits.acquire().await);
         let mut query = pin!(query);
-        let answer = timeout(PERMIT_HOLD_MAX, &mut query).await;
+        let answer = timeout(PERMIT_HOLD_TIMEOUT, &mut query).await;
         drop(node_permit);
         match answer {
             Ok(answer) => answer,
@@ -244,8 +244,8 @@ impl FeedSubscribers {
                 busy_since = Instant::now();
                 continue;
             }
-            let _ = timeout(GROUP_WAIT_MAX, has_run.recv()).await;
-            if busy_since.elapsed() < BUSY_MAX {
+            let _ = timeout(GROUP_TIMEOUT, has_run.recv()).await;
+            if busy_since.elapsed() < BUSY_TIME_MAX {
                 tokio::task::yield_now().await;
             } else {
                 sleep(COOLDOWN).await;

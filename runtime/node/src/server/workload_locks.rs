@@ -12,7 +12,7 @@ use crate::problem::{Code, Problem};
 
 /// How long a change waits for the lock. This is one second longer than it takes to detect a disconnected
 /// client.
-const LOCK_WAIT_MAX: Duration = Duration::from_secs(2);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The kind of change that holds a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl WorkloadLocks {
         change: WorkloadChange,
         name: &str,
     ) -> Result<WorkloadLockGuard<'_>, Problem> {
-        let until = Instant::now() + LOCK_WAIT_MAX;
+        let until = Instant::now() + LOCK_TIMEOUT;
         loop {
             let released = self.released.notified();
             let conflict = match self.try_acquire(change, name) {

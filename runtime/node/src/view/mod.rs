@@ -194,9 +194,9 @@ pub struct Workload {
     /// The version that replaces this one on some shards.
     pub canary: Option<Canary>,
     /// Control log index of the deploy or restore that created this version.
-    pub deployed: u64,
+    pub deployed_index: u64,
     /// Control log index at which this version became current.
-    pub since: u64,
+    pub active_since_index: u64,
     /// All retained versions of the workload, in ascending order.
     pub retained: Vec<Arc<WorkloadVersion>>,
     /// Encrypted secrets, which only the workload's guests can read.
@@ -247,8 +247,8 @@ impl Workload {
             activation: found.activation,
             spec: version.spec.clone(),
             canary: None,
-            deployed: version.deployed,
-            since,
+            deployed_index: version.deployed,
+            active_since_index: since,
             retained: Vec::new(),
             secrets: Arc::clone(&secrets),
         };
@@ -262,7 +262,11 @@ impl Workload {
 
     /// Returns the revision of this workload's instances.
     pub fn revision(&self) -> WorkloadRevision {
-        WorkloadRevision { version: self.version, deployed: self.deployed, secrets: self.secrets.changed }
+        WorkloadRevision {
+            version: self.version,
+            deployed: self.deployed_index,
+            secrets: self.secrets.changed,
+        }
     }
 
     /// Returns the version that runs on `shard`.

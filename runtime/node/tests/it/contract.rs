@@ -312,7 +312,7 @@ async fn shutdown_finishes_in_flight_calls() {
     };
     let (reply, ()) = tokio::join!(slow, async {
         until("the call runs", || cluster.in_flight(0) == 1).await;
-        cluster.server(0).finish(Duration::from_secs(20)).await;
+        cluster.server(0).shut_down(Duration::from_secs(20)).await;
         assert!(TcpStream::connect(cluster.address(0)).is_err());
     });
     assert_eq!((reply.status, reply.header("connection")), (200, "close"));
@@ -324,7 +324,7 @@ async fn idle_connection_does_not_delay_shutdown() {
     let idle = TcpStream::connect(cluster.address(0)).unwrap();
     until("it is open", || cluster.server(0).metrics.connections.get() == 1).await;
     let started = Instant::now();
-    cluster.server(0).finish(Duration::from_secs(20)).await;
+    cluster.server(0).shut_down(Duration::from_secs(20)).await;
     assert!(started.elapsed() < Duration::from_secs(4), "{:?}", started.elapsed());
     drop(idle);
 }

@@ -133,7 +133,7 @@ async fn events_stream_until_shutdown() {
     let (second, mut reader) =
         tokio::task::spawn_blocking(move || (next_data(&mut reader), reader)).await.unwrap();
     assert_eq!(second["index"], index);
-    cluster.server(0).finish(Duration::from_secs(20)).await;
+    cluster.server(0).shut_down(Duration::from_secs(20)).await;
     let rest = tokio::task::spawn_blocking(move || {
         let mut rest = String::new();
         std::io::Read::read_to_string(&mut reader, &mut rest).map(|_| rest)

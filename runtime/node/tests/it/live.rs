@@ -15,7 +15,7 @@ use crate::guests::guest;
 use crate::test_cluster::{SHARDS, TestCluster};
 
 /// The timeout for anything that a test expects to arrive.
-pub(crate) const WAIT_MAX: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) async fn deploy(client: &Client, name: &str, overrides: Value) {
     let mut manifest = json!({ "component": client.upload(&guest("live")).await, "state_scope": "object" });
@@ -70,7 +70,7 @@ impl Subscriber {
     }
 
     pub(crate) async fn line(&mut self) -> Option<String> {
-        timeout(WAIT_MAX, self.lines.next_line()).await.expect("a line arrives").unwrap()
+        timeout(WAIT_TIMEOUT, self.lines.next_line()).await.expect("a line arrives").unwrap()
     }
 
     /// Returns the name and data of the next event, or `end` if the stream has ended.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use shardloom_protocol::saved::{SavedName, SavedVersion, SavedWorkload};
+use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState};
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 use shardloom_sharding::ids::ShardId;
 
@@ -91,7 +91,7 @@ async fn restore_replaces_earlier_instances() {
     let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
     deploy_and_call(&old.client(0), "backed-up").await;
     let spec = old.view(0).workloads["w"].spec.clone();
-    let saved = SavedName::Deployed(SavedWorkload {
+    let saved = SavedWorkloadState::Deployed(SavedWorkload {
         current: 1,
         newest: 1,
         versions: vec![SavedVersion { version: 1, before: None, spec }],

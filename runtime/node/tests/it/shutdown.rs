@@ -28,7 +28,7 @@ async fn open_connections_are_served_during_shutdown() {
     let reply = sender.send_request(healthz()).await.unwrap();
     assert!(reply.status() == 200 && !reply.headers().contains_key(header::CONNECTION));
     drop(reply);
-    let mut new = TcpStream::connect(address).await.unwrap();
+    let mut unused_connection = TcpStream::connect(address).await.unwrap();
 
     let requests = async {
         while TcpStream::connect(address).await.is_ok() {}
@@ -38,12 +38,12 @@ async fn open_connections_are_served_during_shutdown() {
             (last.status().as_u16(), &last.headers()[header::CONNECTION]),
             (200, &"close".parse().unwrap())
         );
-        new.write_all(b"GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
+        unused_connection.write_all(b"GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
         let mut response = String::new();
-        new.read_to_string(&mut response).await.unwrap();
+        unused_connection.read_to_string(&mut response).await.unwrap();
         assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
     };
-    tokio::join!(server.finish(SHUTDOWN_TIMEOUT), requests);
+    tokio::join!(server.shut_down(SHUTDOWN_TIMEOUT), requests);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,6 +53,7 @@ async fn idle_connections_do_not_block_shutdown() {
     idle.write_all(b"GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
     idle.read_u8().await.unwrap();
     let _silent = TcpStream::connect(cluster.address(0)).await.unwrap();
-    let result = tokio::time::timeout(SHUTDOWN_TIMEOUT, cluster.server(0).finish(SHUTDOWN_TIMEOUT * 2)).await;
+    let result =
+        tokio::time::timeout(SHUTDOWN_TIMEOUT, cluster.server(0).shut_down(SHUTDOWN_TIMEOUT * 2)).await;
     assert!(result.is_ok(), "shutdown must not wait for idle connections");
 }

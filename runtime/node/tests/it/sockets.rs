@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-use crate::live::{Subscriber, WAIT_MAX, call, deploy, start_live_cluster};
+use crate::live::{Subscriber, WAIT_TIMEOUT, call, deploy, start_live_cluster};
 use crate::test_cluster::{ADMIN_TOKEN, TestCluster};
 
 struct Socket(WebSocketStream<TcpStream>);
@@ -43,7 +43,7 @@ impl Socket {
     /// Returns the next text message, or the close code.
     async fn next(&mut self) -> String {
         loop {
-            match timeout(WAIT_MAX, self.0.next()).await.expect("a message arrives").unwrap().unwrap() {
+            match timeout(WAIT_TIMEOUT, self.0.next()).await.expect("a message arrives").unwrap().unwrap() {
                 Message::Text(text) => return text.to_string(),
                 Message::Close(frame) => return frame.unwrap().code.to_string(),
                 _ => {}

@@ -9,7 +9,7 @@ use shardloom_control::restores::RestoreChange;
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::timers::{DEAD_LETTER, DUE};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
@@ -342,7 +342,7 @@ async fn restored_state_stays_paused_across_deploys() {
     let client = cluster.client(0);
     let step = |change| cluster.write(ControlCommand::Restore(Box::new(change)));
     let restore = step(RestoreChange::Begin { backup: Digest([1; 32]) }).await;
-    step(RestoreChange::Name { restore, name: "w".into(), kept: SavedName::Rows }).await;
+    step(RestoreChange::Name { restore, name: "w".into(), kept: SavedWorkloadState::Rows }).await;
     step(RestoreChange::End { restore }).await;
     for (is_paused, undeploy) in [(true, "w"), (true, "w?delete_state=true"), (false, "w")] {
         deploy(&client, "object").await;

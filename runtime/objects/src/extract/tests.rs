@@ -183,5 +183,5 @@ fn rejects_rows_of_other_keys() {
     record(&mut rows, "adam", "id", 1, Duration::ZERO);
     assert!(!rows.0.iter().any(|(row, value)| is_valid_row("ada", row, value)));
     let (row, value) = shared_marker();
-    assert!(is_valid_row("ada", &row, &value) && is_shared(&row));
+    assert!(is_valid_row("ada", &row, &value) && is_shared_row(&row));
 }

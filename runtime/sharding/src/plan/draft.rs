@@ -24,7 +24,7 @@ impl ShardPlacement {
     }
 
     /// Returns the peers that have a replica, in no particular order.
-    pub(super) fn set(&self) -> &[Peer] {
+    pub(super) fn replicas(&self) -> &[Peer] {
         &self.set[..usize::from(self.count)]
     }
 
@@ -43,7 +43,7 @@ impl ShardPlacement {
     }
 
     pub(super) fn has(&self, peer: Peer) -> bool {
-        self.set().contains(&peer)
+        self.replicas().contains(&peer)
     }
 }
 
@@ -74,7 +74,7 @@ struct Edit {
     /// The first step that changed the shard, which is the reason for the change.
     step: PlanStep,
     /// The previous owner is unreachable, so the next one must already have the log.
-    urgent: bool,
+    owner_unreachable: bool,
 }
 
 pub(super) struct Draft<'a> {
@@ -84,7 +84,7 @@ pub(super) struct Draft<'a> {
     /// The total weight of each peer's replicas.
     pub(super) held: LoadTable,
     /// The total weight of the shards that each peer owns.
-    pub(super) owned: LoadTable,
+    pub(super) owner_loads: LoadTable,
     /// For each shard, the index of its edit plus one, or 0 for none.
     edit_of: Vec<u32>,
     edits: Vec<Edit>,
@@ -97,7 +97,7 @@ pub(super) struct Draft<'a> {
 impl<'a> Draft<'a> {
     pub(super) fn new(map: &'a ShardMap, peers: &'a Peers, weights: &'a Weights<'a>) -> Draft<'a> {
         let mut held = vec![0; peers.len()];
-        let mut owned = vec![0; peers.len()];
+        let mut owner_loads = vec![0; peers.len()];
         if weights.is_uniform() {
             let weight = weights.get(0);
             for holder in map.table().iter().enumerate() {
@@ -105,7 +105,7 @@ impl<'a> Draft<'a> {
                 let peer = usize::from(peers.slot_peer(crate::map::Slot(slot as u16)));
                 if row.uses.held > 0 && peer < peers.len() {
                     held[peer] = u64::from(row.uses.held) * weight;
-                    owned[peer] = u64::from(row.uses.owned) * weight;
+                    owner_loads[peer] = u64::from(row.uses.owned) * weight;
                 }
             }
         } else {
@@ -114,15 +114,16 @@ impl<'a> Draft<'a> {
                 for slot in row.slots() {
                     held[usize::from(peers.slot_peer(*slot))] += weight;
                 }
-                if let Some(owner) = owned.get_mut(usize::from(peers.slot_peer(row.owner))) {
+                if let Some(owner) = owner_loads.get_mut(usize::from(peers.slot_peer(row.owner))) {
                     *owner += weight;
                 }
             }
         }
-        let (mut held, mut owned) = (LoadTable::new(held.into_iter()), LoadTable::new(owned.into_iter()));
+        let (mut held, mut owner_loads) =
+            (LoadTable::new(held.into_iter()), LoadTable::new(owner_loads.into_iter()));
         for peer in peers.live() {
             held.set_capacity(*peer, peers.capacity(*peer));
-            owned.set_capacity(*peer, peers.capacity(*peer));
+            owner_loads.set_capacity(*peer, peers.capacity(*peer));
         }
         let edit_of = vec![0; map.shard_count() as usize];
         Draft {
@@ -130,7 +131,7 @@ impl<'a> Draft<'a> {
             peers,
             weights,
             held,
-            owned,
+            owner_loads,
             edit_of,
             edits: Vec::new(),
             moves_left: u32::MAX,
@@ -195,8 +196,8 @@ impl<'a> Draft<'a> {
         self.edits.get(index as usize)
     }
 
-    pub(super) fn is_urgent(&self, shard: u32) -> bool {
-        self.edit(shard).is_some_and(|edit| edit.urgent)
+    pub(super) fn is_owner_unreachable(&self, shard: u32) -> bool {
+        self.edit(shard).is_some_and(|edit| edit.owner_unreachable)
     }
 
     /// Whether all of these shards may be rebalanced.
@@ -213,7 +214,7 @@ impl<'a> Draft<'a> {
     /// none is replaced and no node can take over.
     pub(super) fn can_recover(&self, shard: u32) -> bool {
         let committed = self.committed(shard);
-        let set = committed.set();
+        let set = committed.replicas();
         set.iter().filter(|peer| self.peers.is_reachable(**peer)).count() >= set.len() - set.len() / 2
     }
 
@@ -223,34 +224,34 @@ impl<'a> Draft<'a> {
     }
 
     /// Records that the shard's owner is unreachable.
-    pub(super) fn set_urgent(&mut self, shard: u32) {
+    pub(super) fn set_owner_unreachable(&mut self, shard: u32) {
         let index = self.edit_of[shard as usize];
         if let Some(edit) = index.checked_sub(1).and_then(|index| self.edits.get_mut(index as usize)) {
-            edit.urgent = true;
+            edit.owner_unreachable = true;
         }
     }
 
     /// Changes a shard's placement, and updates the loads.
     pub(super) fn write(&mut self, shard: u32, before: ShardPlacement, placement: ShardPlacement) {
         let weight = self.weights.get(shard);
-        for peer in before.set().iter().filter(|peer| !placement.has(**peer)) {
+        for peer in before.replicas().iter().filter(|peer| !placement.has(**peer)) {
             self.held.remove(*peer, weight);
         }
-        for peer in placement.set().iter().filter(|peer| !before.has(**peer)) {
+        for peer in placement.replicas().iter().filter(|peer| !before.has(**peer)) {
             self.held.add(*peer, weight);
         }
         if before.owner != placement.owner {
             if before.owner != NO_PEER {
-                self.owned.remove(before.owner, weight);
+                self.owner_loads.remove(before.owner, weight);
             }
             if placement.owner != NO_PEER {
-                self.owned.add(placement.owner, weight);
+                self.owner_loads.add(placement.owner, weight);
             }
         }
         match self.edit_of[shard as usize].checked_sub(1) {
             Some(index) => self.edits[index as usize].placement = placement,
             None => {
-                self.edits.push(Edit { shard, placement, step: self.step, urgent: false });
+                self.edits.push(Edit { shard, placement, step: self.step, owner_unreachable: false });
                 self.edit_of[shard as usize] = self.edits.len() as u32;
                 self.moves_left = self.moves_left.saturating_sub(1);
             }
@@ -264,7 +265,7 @@ impl<'a> Draft<'a> {
         let mut after = before;
         after.replace(from, to);
         if before.owner == from {
-            let others = before.set().iter().copied().filter(|peer| *peer != from);
+            let others = before.replicas().iter().copied().filter(|peer| *peer != from);
             after.owner = self.least_loaded_owner(others).unwrap_or(to);
         }
         self.write(shard, before, after);
@@ -275,7 +276,7 @@ impl<'a> Draft<'a> {
         let eligible = peers.filter(|peer| self.peers.may_own(*peer));
         let mut least: Option<(f64, Peer)> = None;
         for peer in eligible {
-            let entry = (self.owned.ratio_with(peer, 1), peer);
+            let entry = (self.owner_loads.ratio_with(peer, 1), peer);
             if least.is_none_or(|least| entry < least) {
                 least = Some(entry);
             }
@@ -288,7 +289,7 @@ impl<'a> Draft<'a> {
         match self.edit(shard) {
             Some(edit) => {
                 let committed = self.committed(shard);
-                edit.placement.set().iter().filter(|peer| !committed.has(**peer)).count()
+                edit.placement.replicas().iter().filter(|peer| !committed.has(**peer)).count()
             }
             None => 0,
         }
@@ -307,8 +308,8 @@ impl<'a> Draft<'a> {
             if placement.owner == NO_PEER || placement.count == 0 {
                 continue;
             }
-            let same_set =
-                placement.count == committed.count && placement.set().iter().all(|peer| committed.has(*peer));
+            let same_set = placement.count == committed.count
+                && placement.replicas().iter().all(|peer| committed.has(*peer));
             if same_set && placement.owner == committed.owner {
                 continue;
             }
@@ -317,7 +318,8 @@ impl<'a> Draft<'a> {
             let owner = placement.owner;
             let count = usize::from(placement.count);
             placement.set[..count].sort_unstable_by_key(|peer| (*peer != owner, *peer));
-            let replicas: Replicas = placement.set().iter().map(|peer| self.peers.replica(*peer)).collect();
+            let replicas: Replicas =
+                placement.replicas().iter().map(|peer| self.peers.replica(*peer)).collect();
             let shard = ShardId(edit.shard);
             let base = self.map.epoch(shard);
             let change = Change { shard, base, owner: self.peers.replica(owner).node, replicas };

@@ -6,30 +6,30 @@ use super::load_table::BalancePass;
 use super::peers::{NO_PEER, Peer};
 use super::shares;
 
-/// Maximum number of balancing rounds. As for replicas, this limits the time that the leader spends.
+/// Maximum number of balancing rounds. Limits the leader's planning time, as in replica balancing.
 const ROUNDS_MAX: usize = 16;
 
 /// The replicas that a pass may promote to owner.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OwnerCandidates {
     /// Replicas in the committed map.
-    WithLog,
+    Committed,
     /// Any replica, provided that the current owner is reachable.
     Any,
 }
 
 pub(super) fn balance_owners(draft: &mut Draft<'_>, threshold_percent: u32) {
-    let total = draft.peers.owners().iter().map(|peer| draft.owned.load(*peer)).sum();
+    let total = draft.peers.owners().iter().map(|peer| draft.owner_loads.load(*peer)).sum();
     let shares = shares::owner_shares(draft.peers, total);
     for (peer, share) in draft.peers.owners().iter().zip(shares) {
-        draft.owned.set_limits(*peer, share, threshold_percent);
+        draft.owner_loads.set_limits(*peer, share, threshold_percent);
     }
-    if draft.owned.is_balanced() {
+    if draft.owner_loads.is_balanced() {
         return;
     }
     // Start with shards that are changing anyway, so that as few other shards as possible are paused.
     run_rounds(draft, &draft.edited());
-    if draft.owned.is_balanced() {
+    if draft.owner_loads.is_balanced() {
         return;
     }
     let shards = draft.weights.heaviest_first();
@@ -43,7 +43,7 @@ pub(super) fn balance_owners(draft: &mut Draft<'_>, threshold_percent: u32) {
 fn run_rounds(draft: &mut Draft<'_>, shards: &[u32]) {
     for _ in 0..ROUNDS_MAX {
         let mut moved = false;
-        for scope in [OwnerCandidates::WithLog, OwnerCandidates::Any] {
+        for scope in [OwnerCandidates::Committed, OwnerCandidates::Any] {
             for pass in BalancePass::ALL {
                 moved |= run_pass(draft, shards, scope, pass);
             }
@@ -57,17 +57,24 @@ fn run_rounds(draft: &mut Draft<'_>, shards: &[u32]) {
 fn run_pass(draft: &mut Draft<'_>, shards: &[u32], scope: OwnerCandidates, pass: BalancePass) -> bool {
     let mut moved = false;
     for shard in shards.iter().copied() {
-        if !draft.owned.needs(pass) {
+        if !draft.owner_loads.needs(pass) {
             return moved;
         }
         let placement = draft.read(shard);
         let (from, weight) = (placement.owner, draft.weights.get(shard));
-        if from == NO_PEER || !draft.peers.may_own(from) || !draft.owned.may_move_from(pass, from, weight) {
+        if from == NO_PEER
+            || !draft.peers.may_own(from)
+            || !draft.owner_loads.may_move_from(pass, from, weight)
+        {
             continue;
         }
-        let is_allowed = |to: &Peer| *to != from && draft.owned.may_move(pass, from, *to, weight);
-        let candidates =
-            placement.set().iter().copied().filter(is_allowed).filter(|to| may_own(draft, shard, *to, scope));
+        let is_allowed = |to: &Peer| *to != from && draft.owner_loads.may_move(pass, from, *to, weight);
+        let candidates = placement
+            .replicas()
+            .iter()
+            .copied()
+            .filter(is_allowed)
+            .filter(|to| may_own(draft, shard, *to, scope));
         if let Some(to) = draft.least_loaded_owner(candidates).filter(|_| may_hand_over(draft, shard)) {
             hand_over(draft, shard, to);
             moved = true;
@@ -82,8 +89,8 @@ fn may_own(draft: &Draft<'_>, shard: u32, peer: Peer, scope: OwnerCandidates) ->
         return false;
     }
     let committed = draft.committed(shard);
-    let with_log = committed.has(peer) || committed.set().is_empty();
-    with_log || (scope == OwnerCandidates::Any && !draft.is_urgent(shard))
+    let with_log = committed.has(peer) || committed.replicas().is_empty();
+    with_log || (scope == OwnerCandidates::Any && !draft.is_owner_unreachable(shard))
 }
 
 fn may_hand_over(draft: &Draft<'_>, shard: u32) -> bool {
@@ -103,7 +110,7 @@ fn hand_over(draft: &mut Draft<'_>, shard: u32, to: Peer) {
 /// third node that does.
 fn apply_chains(draft: &mut Draft<'_>, shards: &[u32]) -> bool {
     let mut moved = false;
-    while !draft.owned.is_balanced() {
+    while !draft.owner_loads.is_balanced() {
         match find_chain(draft, shards) {
             Some(chain) => chain.into_iter().for_each(|(shard, to)| hand_over(draft, shard, to)),
             None => break,
@@ -126,11 +133,12 @@ fn find_chain(draft: &Draft<'_>, shards: &[u32]) -> Option<Vec<(u32, Peer)>> {
     let owned_by = owned_by(draft, shards);
     let owners = draft.peers.owners();
     let overloaded: Vec<Peer> =
-        owners.iter().copied().filter(|peer| draft.owned.is_overloaded(*peer)).collect();
+        owners.iter().copied().filter(|peer| draft.owner_loads.is_overloaded(*peer)).collect();
     let chain = search(draft, &owned_by, &overloaded, |_| true);
     chain.or_else(|| {
-        let spare = owners.iter().copied().filter(|peer| draft.owned.can_spare(*peer, 1)).collect::<Vec<_>>();
-        search(draft, &owned_by, &spare, |to| draft.owned.is_underloaded(to))
+        let spare =
+            owners.iter().copied().filter(|peer| draft.owner_loads.can_spare(*peer, 1)).collect::<Vec<_>>();
+        search(draft, &owned_by, &spare, |to| draft.owner_loads.is_underloaded(to))
     })
 }
 
@@ -162,13 +170,13 @@ fn search(
             if !may_hand_over(draft, shard) {
                 continue;
             }
-            for to in placement.set().iter().copied() {
+            for to in placement.replicas().iter().copied() {
                 if seen[usize::from(to)] || !may_own(draft, shard, to, OwnerCandidates::Any) {
                     continue;
                 }
                 seen[usize::from(to)] = true;
                 links[usize::from(to)] = Some(ChainLink { shard, from });
-                if is_target(to) && draft.owned.can_accept(to, draft.weights.get(shard)) {
+                if is_target(to) && draft.owner_loads.can_accept(to, draft.weights.get(shard)) {
                     let chain = trace_chain(&links, to);
                     if improves_balance(draft, &chain) {
                         return Some(chain);
@@ -201,11 +209,11 @@ fn improves_balance(draft: &Draft<'_>, chain: &[(u32, Peer)]) -> bool {
         return false;
     }
     let source = draft.read(*first).owner;
-    let mut before = draft.owned.deviation_after(source, 0, 0);
-    let mut after = draft.owned.deviation_after(source, 0, weight(0));
+    let mut before = draft.owner_loads.deviation_after(source, 0, 0);
+    let mut after = draft.owner_loads.deviation_after(source, 0, weight(0));
     for (index, (_, peer)) in chain.iter().enumerate() {
-        before += draft.owned.deviation_after(*peer, 0, 0);
-        after += draft.owned.deviation_after(*peer, weight(index), weight(index + 1));
+        before += draft.owner_loads.deviation_after(*peer, 0, 0);
+        after += draft.owner_loads.deviation_after(*peer, weight(index), weight(index + 1));
     }
     after < before
 }

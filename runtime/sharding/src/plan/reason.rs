@@ -157,7 +157,7 @@ pub(super) fn explain(
         PlanStep::Spread => Reason::SpreadsZones,
         PlanStep::BalanceOwners => Reason::LevelsOwners,
         PlanStep::BalanceReplicas => {
-            let mut gained = after.set().iter().filter(|peer| !before.has(**peer));
+            let mut gained = after.replicas().iter().filter(|peer| !before.has(**peer));
             let newcomer = gained.find(|peer| holds_nothing(map, peers, **peer));
             newcomer
                 .map_or(Reason::LevelsReplicas, |newcomer| Reason::Newcomer(peers.replica(*newcomer).node))
@@ -166,7 +166,7 @@ pub(super) fn explain(
 }
 
 fn explain_repair(peers: &Peers, target_replicas: usize, before: ShardPlacement) -> Reason {
-    if before.set().is_empty() {
+    if before.replicas().is_empty() {
         return Reason::New;
     }
     let owner = Some(before.owner).filter(|owner| *owner != NO_PEER);
@@ -178,7 +178,7 @@ fn explain_repair(peers: &Peers, target_replicas: usize, before: ShardPlacement)
         MemberStatus::Ineligible => Some(Reason::LabelMissing(peers.replica(owner).node)),
         MemberStatus::Draining => Some(Reason::NodeDrains(peers.replica(owner).node)),
     });
-    let find_with_status = |status| before.set().iter().find(|peer| peers.status(**peer) == status);
+    let find_with_status = |status| before.replicas().iter().find(|peer| peers.status(**peer) == status);
     let replica_reason = || {
         let lost =
             find_with_status(MemberStatus::Lost).map(|peer| Reason::NodeLost(peers.replica(*peer).node));
@@ -186,7 +186,7 @@ fn explain_repair(peers: &Peers, target_replicas: usize, before: ShardPlacement)
             find_with_status(MemberStatus::Draining).map(|peer| Reason::NodeDrains(peers.replica(*peer).node))
         })
     };
-    let count_reason = || match before.set().len() {
+    let count_reason = || match before.replicas().len() {
         count if count > target_replicas => Reason::TooManyReplicas,
         _ => Reason::TooFewReplicas,
     };

@@ -37,7 +37,7 @@ pub(super) fn repair(draft: &mut Draft<'_>, target_replicas: usize) {
         if after != before {
             draft.write(shard, before, after);
             if before.owner != NO_PEER && !draft.peers.is_reachable(before.owner) {
-                draft.set_urgent(shard);
+                draft.set_owner_unreachable(shard);
             }
         }
     }
@@ -50,7 +50,7 @@ fn repair_shard(
     before: ShardPlacement,
     target_replicas: usize,
 ) -> ShardPlacement {
-    if before.set().is_empty() {
+    if before.replicas().is_empty() {
         return initial_placement(draft, picker, draft.weights.get(shard), target_replicas);
     }
     let mut after = before;
@@ -70,11 +70,11 @@ fn initial_placement(
 ) -> ShardPlacement {
     let mut after = ShardPlacement::with_owner(NO_PEER);
     for _ in 0..target_replicas {
-        let Some(peer) = picker.pick(after.set(), weight) else { break };
+        let Some(peer) = picker.pick(after.replicas(), weight) else { break };
         after.add(peer);
     }
     let mut after = with_eligible_owner(draft, picker, weight, after);
-    after.owner = draft.least_loaded_owner(after.set().iter().copied()).unwrap_or(NO_PEER);
+    after.owner = draft.least_loaded_owner(after.replicas().iter().copied()).unwrap_or(NO_PEER);
     after
 }
 
@@ -88,7 +88,7 @@ fn repair_replicas(
     let peers = draft.peers;
     let mut after = ShardPlacement::with_owner(before.owner);
     let stays = |peer: &&Peer| keeps_replicas(peers.status(**peer));
-    let mut remaining = before.set().iter().filter(stays).count();
+    let mut remaining = before.replicas().iter().filter(stays).count();
     let mut dropped = Vec::new();
     while remaining > target_replicas {
         let Some(peer) = choose_surplus_replica(draft, before, &dropped) else { break };
@@ -96,11 +96,11 @@ fn repair_replicas(
         dropped.push(peer);
         remaining -= 1;
     }
-    for peer in before.set().iter().filter(stays).filter(|peer| !dropped.contains(peer)) {
+    for peer in before.replicas().iter().filter(stays).filter(|peer| !dropped.contains(peer)) {
         after.add(*peer);
     }
-    while after.set().len() < target_replicas {
-        match picker.pick(after.set(), weight) {
+    while after.replicas().len() < target_replicas {
+        match picker.pick(after.replicas(), weight) {
             Some(peer) => after.add(peer),
             None => break,
         }
@@ -109,13 +109,14 @@ fn repair_replicas(
     // The shard may shrink to the number of remaining nodes. But an unreachable node counts neither as a
     // replacement for a draining node nor as removed.
     let is_writable = |peer: &Peer| peers.is_reachable(*peer) && peers.status(*peer) != MemberStatus::Full;
-    let all_available = after.set().iter().all(is_writable) && !peers.has_unreachable_candidate(after.set());
-    if !after.set().is_empty() && all_available {
+    let all_available =
+        after.replicas().iter().all(is_writable) && !peers.has_unreachable_candidate(after.replicas());
+    if !after.replicas().is_empty() && all_available {
         return after;
     }
-    let leaving = before.set().iter().filter(|peer| peers.status(**peer) == MemberStatus::Draining);
+    let leaving = before.replicas().iter().filter(|peer| peers.status(**peer) == MemberStatus::Draining);
     for peer in leaving {
-        if after.set().len() < target_replicas && !peers.shares_node(*peer, after.set()) {
+        if after.replicas().len() < target_replicas && !peers.shares_node(*peer, after.replicas()) {
             after.add(*peer);
         }
     }
@@ -131,7 +132,7 @@ fn with_eligible_owner(
     placement: ShardPlacement,
 ) -> ShardPlacement {
     let peers = draft.peers;
-    let set = placement.set();
+    let set = placement.replicas();
     if set.iter().any(|peer| peers.may_own(*peer)) {
         return placement;
     }
@@ -161,7 +162,7 @@ fn choose_surplus_replica(draft: &Draft<'_>, placement: ShardPlacement, dropped:
     let peers = draft.peers;
     let stays = |peer: &Peer| keeps_replicas(peers.status(*peer));
     let set: Vec<Peer> =
-        placement.set().iter().copied().filter(stays).filter(|peer| !dropped.contains(peer)).collect();
+        placement.replicas().iter().copied().filter(stays).filter(|peer| !dropped.contains(peer)).collect();
     let rank = |peer: &Peer| {
         let is_not_live = !peers.is_live(*peer);
         (is_not_live, peers.count_in_zone(peers.zone(*peer), &set), draft.held.ratio_with(*peer, 0), *peer)
@@ -185,12 +186,12 @@ fn choose_owner(draft: &Draft<'_>, before: ShardPlacement, after: ShardPlacement
     if before.owner != NO_PEER && peers.may_own(before.owner) && after.has(before.owner) {
         return before.owner;
     }
-    let with_log = after.set().iter().copied().filter(|peer| before.has(*peer));
+    let with_log = after.replicas().iter().copied().filter(|peer| before.has(*peer));
     draft
         .least_loaded_owner(with_log)
-        .or_else(|| draft.least_loaded_owner(after.set().iter().copied()))
+        .or_else(|| draft.least_loaded_owner(after.replicas().iter().copied()))
         .or_else(|| {
-            let reachable = after.set().iter().copied().filter(|peer| peers.is_reachable(*peer));
+            let reachable = after.replicas().iter().copied().filter(|peer| peers.is_reachable(*peer));
             reachable.min_by_key(|peer| (*peer != before.owner, *peer))
         })
         .unwrap_or(before.owner)

@@ -55,7 +55,9 @@ fn run_pass(draft: &mut Draft<'_>, shards: &[u32], scope: MovableReplicas, pass:
         if !draft.held.needs(pass) {
             return moved;
         }
-        if (draft.is_urgent(shard) && scope != MovableReplicas::Placed) || !draft.may_move(&[shard]) {
+        if (draft.is_owner_unreachable(shard) && scope != MovableReplicas::Placed)
+            || !draft.may_move(&[shard])
+        {
             continue;
         }
         let best = best_move(draft, shard, scope, pass);
@@ -76,7 +78,7 @@ fn best_move(
     let (peers, held) = (draft.peers, &draft.held);
     let weight = draft.weights.get(shard);
     let placement = draft.read(shard);
-    let set = placement.set();
+    let set = placement.replicas();
     let committed = draft.committed(shard);
     if scope == MovableReplicas::Followers && draft.new_replica_count(shard) >= new_replicas_max(set.len()) {
         return None;

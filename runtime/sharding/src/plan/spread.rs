@@ -10,7 +10,7 @@ pub(super) fn spread(draft: &mut Draft<'_>) {
         return;
     }
     for shard in 0..draft.shard_count() {
-        if draft.is_urgent(shard) {
+        if draft.is_owner_unreachable(shard) {
             continue;
         }
         while let Some((from, to)) = best_move(draft, draft.read(shard)) {
@@ -37,7 +37,7 @@ pub(super) fn gain(peers: &Peers, set: &[Peer], from: Peer, to: Peer) -> isize {
 /// replica.
 fn best_move(draft: &Draft<'_>, placement: ShardPlacement) -> Option<(Peer, Peer)> {
     let peers = draft.peers;
-    let set = placement.set();
+    let set = placement.replicas();
     let crowded = |peer: &&Peer| peers.is_live(**peer) && peers.count_in_zone(peers.zone(**peer), set) > 1;
     let moves = set.iter().filter(crowded).flat_map(|from| {
         let targets = peers.live().iter().filter(|to| !peers.shares_node(**to, set));

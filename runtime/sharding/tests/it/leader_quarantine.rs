@@ -4,7 +4,7 @@ use shardloom_sharding::ids::{Boot, NodeId};
 use shardloom_sharding::protocol::leader::{LeaderCommand, LeaderEvent};
 use shardloom_sharding::protocol::messages::ToLeader;
 
-use crate::leader_space::{TestLeader, learn_requests, members, proposed};
+use crate::leader_space::{TestLeader, members, proposed, requested_handovers};
 
 /// Returns the nodes whose quarantine is requested, with their outage counts.
 fn quarantined(commands: &[LeaderCommand]) -> Vec<(u64, u32)> {
@@ -19,7 +19,7 @@ fn quarantined(commands: &[LeaderCommand]) -> Vec<(u64, u32)> {
 fn restart(leader: &mut TestLeader, node: u64, boots: impl Iterator<Item = u64>) -> Vec<(u64, u32)> {
     let mut requests = Vec::new();
     for boot in boots {
-        leader.renew_in(node, Boot(boot));
+        leader.renew_with_boot(node, Boot(boot));
         requests.extend(quarantined(&leader.step(LeaderEvent::Tick)));
     }
     requests
@@ -32,7 +32,7 @@ fn flapping_node_loses_ownership() {
     assert_eq!(restart(&mut leader, 1, 5..6), [(1, 4)]);
     let mut commands = leader.step(LeaderEvent::Members(members(&[1])));
     commands.extend(leader.step(LeaderEvent::Tick));
-    let requests = learn_requests(&commands);
+    let requests = requested_handovers(&commands);
     assert_eq!(requests.iter().map(|(_, shard, _)| shard.0).collect::<Vec<_>>(), [0, 3], "{requests:?}");
     assert!(requests.iter().all(|(from, _, to)| *from == NodeId(1) && *to != NodeId(1)), "{requests:?}");
     assert_eq!(restart(&mut leader, 1, 6..20), [], "it is in quarantine already");

@@ -55,9 +55,9 @@ impl TestLeader {
             TestLeader { core: LeaderCore::new(settings), control, now: Time(1_000_000_000), renewals: 0 };
         let members = members(&[]);
         let elected = LeaderEvent::Elected { term: TERM, at: leader.now };
-        assert_eq!(learn_requests(&leader.step(LeaderEvent::Members(members))), []);
-        assert_eq!(learn_requests(&leader.step(elected)), []);
-        assert_eq!(learn_requests(&leader.renew(&NODES)), [], "all is level");
+        assert_eq!(requested_handovers(&leader.step(LeaderEvent::Members(members))), []);
+        assert_eq!(requested_handovers(&leader.step(elected)), []);
+        assert_eq!(requested_handovers(&leader.renew(&NODES)), [], "all is level");
         leader
     }
 
@@ -76,14 +76,14 @@ impl TestLeader {
         self.renewals += 1;
         let mut commands = Vec::new();
         for node in nodes {
-            commands.extend(self.renew_in(*node, Boot(1)));
+            commands.extend(self.renew_with_boot(*node, Boot(1)));
         }
         commands.extend(self.step(LeaderEvent::Tick));
         commands
     }
 
     /// Renews one node's lease in the given boot.
-    pub(crate) fn renew_in(&mut self, node: u64, boot: Boot) -> Vec<LeaderCommand> {
+    pub(crate) fn renew_with_boot(&mut self, node: u64, boot: Boot) -> Vec<LeaderCommand> {
         self.receive(node, ToLeader::Renew { boot, disk: DiskId(node), number: self.renewals })
     }
 
@@ -95,7 +95,7 @@ impl TestLeader {
 }
 
 /// Returns the requested handovers as (current owner, shard, future owner).
-pub(crate) fn learn_requests(commands: &[LeaderCommand]) -> Vec<(NodeId, ShardId, NodeId)> {
+pub(crate) fn requested_handovers(commands: &[LeaderCommand]) -> Vec<(NodeId, ShardId, NodeId)> {
     let mut requests = Vec::new();
     for command in commands {
         if let LeaderCommand::Send { to, message: FromLeader::Learn { shards } } = command {
@@ -117,7 +117,7 @@ pub(crate) fn proposed(commands: &[LeaderCommand]) -> Vec<(ShardId, NodeId)> {
 #[test]
 fn full_node_hands_over_all_shards() {
     let mut leader = TestLeader::new();
-    let requests = learn_requests(&leader.report_space(1, 1, DiskState::Full));
+    let requests = requested_handovers(&leader.report_space(1, 1, DiskState::Full));
     assert_eq!(requests.iter().map(|(_, shard, _)| shard.0).collect::<Vec<_>>(), [0, 3], "{requests:?}");
     assert!(requests.iter().all(|(from, _, to)| *from == NodeId(1) && *to != NodeId(1)), "{requests:?}");
     assert!(leader.core.is_full(NodeId(1)) && !leader.core.is_full(NodeId(2)));
@@ -127,7 +127,7 @@ fn full_node_hands_over_all_shards() {
 fn stale_space_report_is_ignored() {
     let mut leader = TestLeader::new();
     leader.report_space(1, 9, DiskState::Available);
-    assert_eq!(learn_requests(&leader.report_space(1, 8, DiskState::Full)), []);
+    assert_eq!(requested_handovers(&leader.report_space(1, 8, DiskState::Full)), []);
     assert!(!leader.core.is_full(NodeId(1)));
     // A new boot has not reported its disk space yet.
     leader.report_space(1, 10, DiskState::Full);

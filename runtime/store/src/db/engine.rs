@@ -36,7 +36,7 @@ const UNWRITTEN_BYTES_MAX: i64 = SEGMENT_BYTES as i64;
 /// after the change itself only once that is complete.
 const LARGE_CHANGE_BYTES: usize = 1 << 20;
 /// How long to wait for an earlier handle in this process to release the directory lock.
-const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between attempts to take the lock.
 const LOCK_POLL: Duration = Duration::from_millis(5);
 
@@ -80,7 +80,7 @@ fn config(dir: &Path, segment_bytes: usize) -> sled::Config {
 /// Opens an existing database. sled releases its lock in the background, a moment after its last handle is
 /// dropped. No other process can hold it, since the data directory has a lock of its own.
 pub(super) fn open_when_unlocked(dir: &Path, segment_bytes: usize) -> Result<SledHandle, DbError> {
-    let deadline = Instant::now() + LOCK_WAIT_MAX;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match open(dir, "open", segment_bytes) {
             Err(DbError::Io { source, .. })

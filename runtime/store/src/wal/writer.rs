@@ -35,7 +35,7 @@ const AWAIT_PREPARED_AT_FRACTION: u64 = 2;
 /// fdatasync.
 const GATHER_FRACTION: u32 = 4;
 /// The upper limit on the wait for more records.
-const GATHER_MAX: Duration = Duration::from_micros(500);
+const GATHER_DELAY_MAX: Duration = Duration::from_micros(500);
 /// The write buffer is shrunk to this size after a large batch.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
 
@@ -268,7 +268,7 @@ impl WalWriter {
         state.stats.relocated += batch.relocated;
         state.stats.written_bytes += self.buffer.len() as u64;
         state.stats.sync_us += sync.as_micros() as u64;
-        let until = Instant::now() + (sync / GATHER_FRACTION).min(GATHER_MAX);
+        let until = Instant::now() + (sync / GATHER_FRACTION).min(GATHER_DELAY_MAX);
         self.gather = GatherWindow { until, records: batch.records.len() + state.queue.len() };
         let idle = state.queue.is_empty();
         drop(state);

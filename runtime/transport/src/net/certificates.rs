@@ -17,10 +17,10 @@ use crate::peer::RemotePeer;
 
 /// How long to keep a connection that uses an old certificate and cannot be replaced. Enough for several
 /// dials.
-const REPLACE_MAX: Duration = Duration::from_secs(20);
+const REPLACE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to keep a connection to a peer whose certificate is no longer trusted, while trying to replace
 /// it. Enough for one or two failed dials.
-const UNTRUSTED_MAX: Duration = Duration::from_secs(3);
+const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl PeerNet {
     /// Also accepts join requests from nodes that have the same shared secret, presenting the `identity`
@@ -82,7 +82,7 @@ impl PeerNet {
         if link.fingerprint == member.fingerprint && is_trusted {
             return Ok(());
         }
-        let retry_max = if is_trusted { REPLACE_MAX } else { UNTRUSTED_MAX };
+        let retry_max = if is_trusted { REPLACE_TIMEOUT } else { UNTRUSTED_TIMEOUT };
         let dialler = self.dialler(member, peer.node)?;
         if let Some(link_task) = peer.replace(&dialler, address, &link, retry_max).await {
             self.inner.spawn(link_task)?;

@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::Reply;
 use shardloom_harness::{ClusterOptions, artefacts};
 
 use crate::upgrades::wait_for_newest_level;
 
 /// Timeout for timers and messages on a loaded machine.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn options() -> Result<ClusterOptions> {
     Ok(ClusterOptions { shards: 8, ..ClusterOptions::new(1)? })
@@ -23,7 +23,7 @@ fn check_rejected(reply: &Reply, status: u16, code: &str) -> Result<()> {
 }
 
 fn wait_for_total(cluster: &Cluster, workload: &str, key: &str, total: &str) -> Result<()> {
-    cluster.wait(&format!("{workload} to have {total}"), WAIT_MAX, |cluster| {
+    cluster.wait(&format!("{workload} to have {total}"), WAIT_TIMEOUT, |cluster| {
         let found = cluster.call(0, workload, key, "get", b"")?.ensure_ok()?.text();
         ensure!(found == total, "{found}");
         Ok(())
@@ -32,7 +32,7 @@ fn wait_for_total(cluster: &Cluster, workload: &str, key: &str, total: &str) -> 
 
 #[test]
 fn host_only_methods_reject_clients() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         wait_for_newest_level(cluster)?;
         let object_scope = ["--state-scope", "object"];
         cluster.deploy("posted", "accounts", &object_scope)?;
@@ -66,7 +66,7 @@ fn host_only_methods_reject_clients() {
 
 #[test]
 fn unauthorized_response_points_to_login() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         wait_for_newest_level(cluster)?;
         let flags = [
             "--key-from",
@@ -108,7 +108,7 @@ const TOKEN_TTL: &str = "20s";
 
 #[test]
 fn tokens_enforce_workload_scope_and_expiry() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("log", "bank", &[])?;
         cluster.deploy("log", "shop", &[])?;
@@ -145,9 +145,9 @@ fn tokens_enforce_workload_scope_and_expiry() {
         let brief = create("brief", &["--expires-in", TOKEN_TTL])?;
         let started = Instant::now();
         let follow = cluster.request(0, "GET", "/v1/logs?workload=shop&follow=true").token(&brief);
-        let followed = follow.timeout(WAIT_MAX).send();
+        let followed = follow.timeout(WAIT_TIMEOUT).send();
         ensure!(
-            followed.is_err() && started.elapsed() < WAIT_MAX,
+            followed.is_err() && started.elapsed() < WAIT_TIMEOUT,
             "the feed was not closed when its token became invalid: {followed:?}"
         );
         check_rejected(&cluster.request(0, "GET", "/v1/me").token(&brief).send()?, 401, "unauthenticated")?;
@@ -160,7 +160,7 @@ fn tokens_enforce_workload_scope_and_expiry() {
 
 #[test]
 fn join_token_expires_with_its_creator() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         crate::upgrades::wait_for_newest_level(cluster)?;
         let creator =
             cluster.cli(&["token", "create", "--role=admin", "--name=brief", "--expires-in=600"])?;
@@ -182,7 +182,7 @@ fn join_token_expires_with_its_creator() {
 fn limited_tokens_require_upgraded_cluster() {
     let older = options()
         .and_then(|options| Ok(ClusterOptions { binary: Some(artefacts::older_binary()?), ..options }));
-    check(older, |cluster| {
+    with_cluster(older, |cluster| {
         for limit in [["--workload", "shop"], ["--expires-in", "90d"]] {
             let args = [&["token", "create", "--role", "deployer", "--name", "ci"][..], &limit].concat();
             let rejected = cluster.cli_output(&args)?;

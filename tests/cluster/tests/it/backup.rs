@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::clients::run_clients_during;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::HttpClient;
 use shardloom_harness::http::call_path;
 use shardloom_harness::{ClusterOptions, artefacts, until};
@@ -23,7 +23,7 @@ const ACCOUNTS: [&str; 3] = ["ann", "bob", "cid"];
 const LARGE_ROWS: usize = 60;
 const LARGE_BYTES: usize = 40 << 10;
 /// Timeout for any step on a loaded machine.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A client's counters. Attempts are counted before sending, and acknowledgements after the reply.
 #[derive(Default)]
@@ -67,7 +67,7 @@ fn run_client(urls: &[String], number: usize, counters: &ClientCounters, done: &
     while !done.load(Ordering::Relaxed) {
         round += 1;
         let url = &urls[round % urls.len()];
-        let post = |path: String| http.request("POST", format!("{url}{path}")).timeout(WAIT_MAX);
+        let post = |path: String| http.request("POST", format!("{url}{path}")).timeout(WAIT_TIMEOUT);
         counters.attempted.fetch_add(1, Ordering::SeqCst);
         post(call_path("counter", &format!("count-{number}"), "add")).body("1").send()?.ensure_ok()?;
         counters.acknowledged.fetch_add(1, Ordering::SeqCst);
@@ -91,12 +91,12 @@ fn backup_under_load(
     cluster: &mut Cluster,
     urls: &[String],
     to: &Path,
-    before: impl FnOnce(&mut Cluster) -> Result<()>,
+    before_backup: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<Vec<(u64, u64)>> {
     let counters: Vec<ClientCounters> = (0..CLIENTS).map(|_| ClientCounters::default()).collect();
     let wait_for_transfers = |count: u64| {
         let initial = read_counters(&counters, |counters| &counters.transfers);
-        until("every client to make progress", WAIT_MAX, || {
+        until("every client to make progress", WAIT_TIMEOUT, || {
             let now = read_counters(&counters, |counters| &counters.transfers);
             ensure!(
                 initial.iter().zip(now).all(|(initial, now)| now >= initial + count),
@@ -107,7 +107,7 @@ fn backup_under_load(
     };
     let back_up = || {
         wait_for_transfers(20)?;
-        before(cluster)?;
+        before_backup(cluster)?;
         let least = read_counters(&counters, |counters| &counters.acknowledged);
         cluster.cli(&["backup", &to.display().to_string()])?;
         let most = read_counters(&counters, |counters| &counters.attempted);
@@ -155,13 +155,13 @@ pub(crate) fn check_cli_fails(cluster: &Cluster, args: &[&str], expected: &str) 
 
 #[test]
 fn backup_under_load_restores_elsewhere() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         prepare(cluster)?;
-        let once = |cluster: &Cluster| {
+        let send_idempotent_add = |cluster: &Cluster| {
             let path = call_path("counter", "once", "add");
             cluster.request(0, "POST", &path).header("idempotency-key", "k").body("5").send()?.ensure_ok()
         };
-        ensure!(once(cluster)?.text() == "5", "the first call had no effect");
+        ensure!(send_idempotent_add(cluster)?.text() == "5", "the first call had no effect");
         let directory = cluster.directory().join("backup");
         let urls: Vec<String> = (0..3).map(|node| cluster.url(node, "")).collect();
         let bounds = backup_under_load(cluster, &urls, &directory, |_| Ok(()))?;
@@ -171,7 +171,7 @@ fn backup_under_load_restores_elsewhere() {
 
         let unfinished = cluster.directory().join("unfinished");
         std::fs::create_dir_all(unfinished.join("shards"))?;
-        check(options(), |other| {
+        with_cluster(options(), |other| {
             check_cli_fails(other, &["restore", &unfinished.display().to_string()], "interrupted")?;
             let shard = directory.join("shards/00003.state");
             let original = std::fs::read(&shard)?;
@@ -180,7 +180,10 @@ fn backup_under_load_restores_elsewhere() {
             std::fs::write(&shard, original)?;
             other.cli(&["restore", &backup_path])?;
             check_restored(other, &bounds)?;
-            ensure!(once(other)?.text() == "5", "the idempotency key did not survive the restore");
+            ensure!(
+                send_idempotent_add(other)?.text() == "5",
+                "the idempotency key did not survive the restore"
+            );
             let total = other.call(1, "counter", "once", "get", b"")?.ensure_ok()?.text();
             ensure!(total == "5", "the call was executed again: {total}");
             let workloads: Value = other.admin(0, "GET", "/v1/workloads").send()?.ensure_ok()?.json()?;
@@ -195,7 +198,7 @@ fn backup_under_load_restores_elsewhere() {
             ensure!(total == "6", "the second restore overwrote data: {total}");
             Ok(())
         });
-        check(Ok(ClusterOptions { shards: 8, nodes: 1, ..options()? }), |small| {
+        with_cluster(Ok(ClusterOptions { shards: 8, nodes: 1, ..options()? }), |small| {
             check_cli_fails(small, &["restore", &backup_path], "--shards 16")
         });
         Ok(())
@@ -204,7 +207,7 @@ fn backup_under_load_restores_elsewhere() {
 
 #[test]
 fn backup_survives_owner_crash() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         prepare(cluster)?;
         let leader = cluster.leader()?;
         let victim = (0..3).find(|node| *node != leader).context("no follower")?;
@@ -213,7 +216,7 @@ fn backup_survives_owner_crash() {
             (0..3).filter(|node| *node != victim).map(|node| cluster.url(node, "")).collect();
         let bounds = backup_under_load(cluster, &survivors, &directory, |cluster| cluster.kill(victim))?;
         let backup_path = directory.display().to_string();
-        check(options(), |other| {
+        with_cluster(options(), |other| {
             other.cli(&["restore", &backup_path])?;
             check_restored(other, &bounds)
         });
@@ -253,7 +256,7 @@ pub(crate) fn back_up(cluster: &Cluster, name: &str) -> Result<String> {
 
 #[test]
 fn restore_repeats_after_state_deletion() {
-    check(small(), |cluster| {
+    with_cluster(small(), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         add(cluster, "counter", "2")?;
         let backup = back_up(cluster, "backup")?;
@@ -273,7 +276,7 @@ fn restore_repeats_after_state_deletion() {
 
 #[test]
 fn interrupted_restore_resumes_or_aborts() {
-    check(small(), |cluster| {
+    with_cluster(small(), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         cluster.deploy("kv", "kv", &[])?;
         for row in 0..LARGE_ROWS {
@@ -292,7 +295,7 @@ fn interrupted_restore_resumes_or_aborts() {
         };
         let interrupt = |cluster: &Cluster, backup: &str| {
             let mut process = cluster.cli_command(&["restore", backup])?.spawn()?;
-            until("the restore to start", WAIT_MAX, || {
+            until("the restore to start", WAIT_TIMEOUT, || {
                 ensure!(!in_progress(cluster)?.is_null(), "a client has made too few calls");
                 Ok(())
             })?;
@@ -318,7 +321,7 @@ fn interrupted_restore_resumes_or_aborts() {
         interrupt(cluster, &monday)?;
         cluster.cli(&["restore", "--give-up"])?;
         ensure!(in_progress(cluster)?.is_null(), "the restore was not aborted");
-        // Two concurrent restores both succeed, although one of them is late.
+        // Two concurrent restores both succeed, even if one starts after the other has finished.
         let mut both =
             [cluster.cli_command(&["restore", &tuesday])?, cluster.cli_command(&["restore", &tuesday])?];
         let both = both.each_mut().map(|command| command.spawn());
@@ -336,7 +339,7 @@ fn interrupted_restore_resumes_or_aborts() {
 
 #[test]
 fn backup_excludes_concurrently_deleted_state() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         // Enough data to make the backup take a while.
         cluster.deploy("kv", "kv", &[])?;
@@ -346,7 +349,7 @@ fn backup_excludes_concurrently_deleted_state() {
         add(cluster, "counter", "2")?;
         let backup = cluster.directory().join("backup");
         let mut process = cluster.cli_command(&["backup", &backup.display().to_string()])?.spawn()?;
-        until("a shard to be saved", WAIT_MAX, || {
+        until("a shard to be saved", WAIT_TIMEOUT, || {
             ensure!(
                 std::fs::read_dir(backup.join("shards"))?.next().is_some(),
                 "a client has made too few calls"
@@ -356,7 +359,7 @@ fn backup_excludes_concurrently_deleted_state() {
         cluster.cli(&["undeploy", "counter", "--delete-state"])?;
         cluster.deploy("counter", "counter", &[])?;
         ensure!(process.wait()?.success(), "the backup failed");
-        check(options(), |other| {
+        with_cluster(options(), |other| {
             other.cli(&["restore", &backup.display().to_string()])?;
             // The backup may have listed the workloads while `counter` was undeployed.
             other.deploy("counter", "counter", &[])?;
@@ -379,7 +382,7 @@ fn backup_includes_full_cluster_configuration() {
         let first_flags = ["--label", "disk=nvme"].map(str::to_owned).into();
         Ok::<_, anyhow::Error>(ClusterOptions { bootstrap_flags: first_flags, ..small()? })
     };
-    check(labelled(), |cluster| {
+    with_cluster(labelled(), |cluster| {
         wait_for_newest_level(cluster)?;
         let by_tenant = artefacts::guest("by-tenant")?.display().to_string();
         let with_function = ["--shard-function", by_tenant.as_str()];
@@ -395,7 +398,7 @@ fn backup_includes_full_cluster_configuration() {
         cluster.cli(&["weigher", "set", "--built-in", "by-load"])?;
         let before = configuration(cluster)?;
         let backup = back_up(cluster, "backup")?;
-        check(small(), |unlabelled| {
+        with_cluster(small(), |unlabelled| {
             check_cli_fails(unlabelled, &["restore", &backup], "disk=nvme")?;
             // The state alone can still be restored.
             let restored = unlabelled.cli(&["restore", &backup, "--no-deploy"])?;
@@ -403,7 +406,7 @@ fn backup_includes_full_cluster_configuration() {
             unlabelled.deploy("counter", "counter", &[])?;
             check_counts(unlabelled, "counter", "2")
         });
-        check(labelled(), |other| {
+        with_cluster(labelled(), |other| {
             other.cli(&["restore", &backup])?;
             let after = configuration(other)?;
             ensure!(after == before, "got {after:#?}, expected {before:#?}");

@@ -6,7 +6,7 @@ use std::process::{Child, Stdio};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::tool;
 
 /// Number of keys to call.
@@ -115,7 +115,7 @@ fn wait_for_report(mut child: Child) -> Result<Value> {
 
 #[test]
 fn reported_calls_match_guest_count() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let closed =
             bench(cluster, &["--clients", "8", "--seconds", "2", "--warm-up", "1", "--zipf", "0.99"])?;
@@ -150,7 +150,7 @@ fn reported_calls_match_guest_count() {
 
 #[test]
 fn reports_failures_when_node_dies() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         for through in ["all", "owner"] {
             let before = guest_total(cluster)?;
@@ -176,8 +176,8 @@ fn reports_failures_when_node_dies() {
                 "through {through}, {counted} calls were counted, {ok} reported and {unknown} unknown: {lane:#}"
             );
             cluster.restart(2)?;
-            cluster.wait_for_members(3, shardloom_harness::cluster::READY_MAX)?;
-            cluster.wait_until_settled(shardloom_harness::cluster::READY_MAX)?;
+            cluster.wait_for_members(3, shardloom_harness::cluster::READY_TIMEOUT)?;
+            cluster.wait_until_settled(shardloom_harness::cluster::READY_TIMEOUT)?;
         }
         Ok(())
     });
@@ -185,7 +185,7 @@ fn reports_failures_when_node_dies() {
 
 #[test]
 fn interrupted_run_reports_partial_results() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let (child, _) = start_bench(cluster, &["--rate", "50", "--seconds", "3600", "--warm-up", "0"])?;
         tool::run("sh", &["-c", &format!("kill -INT {}", child.id())])?;
@@ -203,7 +203,7 @@ fn interrupted_run_reports_partial_results() {
 
 #[test]
 fn calls_http_components_by_path() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("web-kv", "web", &["--key-from", "path:1"])?;
         let args =
             ["bench", "web", "--keys", "3", "--clients", "4", "--seconds", "1", "--warm-up", "0", "--json"];

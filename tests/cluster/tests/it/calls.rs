@@ -6,19 +6,19 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use shardloom_api::nodes::NodeState;
 use shardloom_api::shards::Shard;
-use shardloom_harness::cluster::check;
+use shardloom_harness::cluster::with_cluster;
 use shardloom_harness::http::call_path;
 use shardloom_harness::{ClusterOptions, EpochChecker, raw};
 
 /// Timeout for a rejection that should be immediate.
-const REJECTION_MAX: Duration = Duration::from_secs(20);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(20);
 const GIGABYTE: u64 = 1_000_000_000;
 /// Maximum bytes that may be sent before the rejection is read: the capacity of the buffers along the path.
 const UNREAD_MAX: u64 = 64 * 1024 * 1024;
 
 #[test]
 fn calls_run_only_on_owner() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         let owners: BTreeMap<u32, String> = cluster
             .shards(0)?
@@ -44,7 +44,7 @@ fn calls_run_only_on_owner() {
 
 #[test]
 fn accepts_any_utf8_key() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         for key in ["a/b/c", "..", ".", "süß 蟹", "a?b=c#d", "100%", " ", "%2e%2e", "+"] {
             for through in 0..2 {
@@ -60,7 +60,7 @@ fn accepts_any_utf8_key() {
 
 #[test]
 fn invalid_requests_are_rejected_with_reason() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         for (method, path, status, code) in [
             ("POST", "/v1/call/nobody/key", 404, "unknown-workload"),
@@ -84,7 +84,7 @@ fn invalid_requests_are_rejected_with_reason() {
         // survive.
         let head =
             format!("POST {} HTTP/1.1\r\nhost: x\r\n\r\n", call_path("words", &"k".repeat(100 * 1024), ""));
-        let reply = raw::send(cluster.node(0).addresses.http, head.as_bytes(), 0, REJECTION_MAX)?;
+        let reply = raw::send(cluster.node(0).addresses.http, head.as_bytes(), 0, REJECTION_TIMEOUT)?;
         ensure!(matches!(reply.status, Some(413 | 414 | 431)), "a key of 100 KB: {reply:?}");
         let reply = cluster.call(0, "words", &"k".repeat(5 * 1024), "", b"")?;
         ensure!(reply.code() == "too-large", "a key of 5 KB: {} {}", reply.status, reply.text());
@@ -95,19 +95,19 @@ fn invalid_requests_are_rejected_with_reason() {
 
 #[test]
 fn huge_body_is_rejected_unread() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         let path = call_path("words", "key", "add");
         let address = cluster.node(0).addresses.http;
         let head = format!("POST {path} HTTP/1.1\r\nhost: x\r\n");
         let with_length = format!("{head}content-length: {GIGABYTE}\r\n\r\n");
-        let reply = raw::send(address, with_length.as_bytes(), GIGABYTE, REJECTION_MAX)?;
+        let reply = raw::send(address, with_length.as_bytes(), GIGABYTE, REJECTION_TIMEOUT)?;
         ensure!(reply.status == Some(413), "{reply:?}");
         ensure!(reply.body_bytes_sent < UNREAD_MAX, "the node accepted {} bytes", reply.body_bytes_sent);
 
         // A chunked body has no declared length, so it is rejected once it exceeds the limit.
         let chunked = format!("{head}transfer-encoding: chunked\r\n\r\n40000000\r\n");
-        let reply = raw::send(address, chunked.as_bytes(), GIGABYTE, REJECTION_MAX)?;
+        let reply = raw::send(address, chunked.as_bytes(), GIGABYTE, REJECTION_TIMEOUT)?;
         ensure!(reply.body_bytes_sent < UNREAD_MAX, "the node accepted {} bytes", reply.body_bytes_sent);
         ensure!(matches!(reply.status, Some(413) | None), "{reply:?}");
         cluster.call(0, "words", "key", "", b"")?.ensure_ok()?;
@@ -117,7 +117,7 @@ fn huge_body_is_rejected_unread() {
 
 #[test]
 fn garbage_on_every_port_is_harmless() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         for index in 0..2 {
             let addresses = cluster.node(index).addresses;

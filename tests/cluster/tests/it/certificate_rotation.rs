@@ -7,17 +7,17 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_api::nodes::NodeState;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 
 use crate::join::copy_directory;
 use crate::paced_load::{CALLS_BETWEEN, under_load};
 use crate::upgrades::wait_for_newest_level;
 
 /// The time allowed for rotating three nodes on a busy machine.
-const ROTATION_MAX: Duration = Duration::from_secs(120);
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The time allowed until a node with an old certificate is rejected.
-const REJECTED_MAX: Duration = Duration::from_secs(60);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn certificates(cluster: &Cluster, node: usize) -> Result<Value> {
     cluster.admin(node, "GET", "/v1/certificates").send()?.ensure_ok()?.json()
@@ -36,7 +36,7 @@ fn fingerprints(listing: &Value) -> Result<BTreeSet<String>> {
 
 /// Waits until no rotation is in progress and only this authority is trusted.
 fn wait_for_rotation(cluster: &mut Cluster, node: usize, authority: u64) -> Result<()> {
-    cluster.wait("the rotation to finish", ROTATION_MAX, |cluster| {
+    cluster.wait("the rotation to finish", ROTATION_TIMEOUT, |cluster| {
         let listing = certificates(cluster, node)?;
         ensure!(listing["rotation"].is_null(), "{}", listing["rotation"]);
         let authorities = listing["authorities"].as_array().context("no authorities")?;
@@ -46,7 +46,7 @@ fn wait_for_rotation(cluster: &mut Cluster, node: usize, authority: u64) -> Resu
 }
 
 fn wait_for_phase(cluster: &mut Cluster, node: usize, expected_value: &str) -> Result<()> {
-    cluster.wait("a phase of the rotation", ROTATION_MAX, |cluster| {
+    cluster.wait("a phase of the rotation", ROTATION_TIMEOUT, |cluster| {
         let listing = certificates(cluster, node)?;
         ensure!(listing["rotation"]["phase"] == expected_value, "{}", listing["rotation"]);
         Ok(())
@@ -55,7 +55,7 @@ fn wait_for_phase(cluster: &mut Cluster, node: usize, expected_value: &str) -> R
 
 #[test]
 fn rotation_under_load_revokes_old_certificates() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("counter", "w", &[])?;
         // Copy a node's disk, as an attacker might.
@@ -63,7 +63,7 @@ fn rotation_under_load_revokes_old_certificates() {
         cluster.pause(2)?;
         copy_directory(&stolen, &copy)?;
         cluster.resume(2)?;
-        cluster.wait_until_served(READY_MAX)?;
+        cluster.wait_until_served(READY_TIMEOUT)?;
         let leader = cluster.leader()?;
         let before = fingerprints(&certificates(cluster, leader)?)?;
         let old_token = cluster.create_token()?;
@@ -95,7 +95,7 @@ fn rotation_under_load_revokes_old_certificates() {
         cluster.kill(2)?;
         let index = cluster.add(&[])?;
         ensure!(cluster.node(index).data_directory() == copy, "the copy is not in the node's data directory");
-        cluster.wait("the stolen identity to be rejected", REJECTED_MAX, |cluster| {
+        cluster.wait("the stolen identity to be rejected", REJECTION_TIMEOUT, |cluster| {
             let output = cluster.node(0).log_tail() + &cluster.node(1).log_tail();
             ensure!(output.contains("rejected peer connection"), "{output}");
             ensure!(
@@ -113,7 +113,7 @@ fn rotation_under_load_revokes_old_certificates() {
             cluster.kill(index)?;
         }
         cluster.restart(2)?;
-        cluster.wait_until_served(READY_MAX)?;
+        cluster.wait_until_served(READY_TIMEOUT)?;
 
         check_only_new_token_joins(cluster, &old_token)?;
         let all: Vec<usize> = [0, 1, 2].into_iter().chain([cluster.size() - 1]).collect();
@@ -123,15 +123,15 @@ fn rotation_under_load_revokes_old_certificates() {
         for index in &all {
             cluster.restart(*index)?;
         }
-        cluster.wait_for_members(4, READY_MAX)?;
-        cluster.wait_until_served(READY_MAX)
+        cluster.wait_for_members(4, READY_TIMEOUT)?;
+        cluster.wait_until_served(READY_TIMEOUT)
     });
 }
 
 fn check_only_new_token_joins(cluster: &mut Cluster, old_token: &str) -> Result<()> {
     let flags = cluster.join_flags(old_token)?;
     let late = cluster.add(&flags)?;
-    cluster.wait("the old token to be rejected", REJECTED_MAX, |cluster| {
+    cluster.wait("the old token to be rejected", REJECTION_TIMEOUT, |cluster| {
         let output = cluster.node(late).log_tail();
         ensure!(output.contains("create a new token"), "{output}");
         Ok(())
@@ -139,13 +139,13 @@ fn check_only_new_token_joins(cluster: &mut Cluster, old_token: &str) -> Result<
     cluster.kill(late)?;
     ensure!(cluster.status(0)?.nodes.len() == 3, "the node joined with the old token");
     cluster.join()?;
-    cluster.wait_for_members(4, READY_MAX)?;
-    cluster.wait_until_served(READY_MAX)
+    cluster.wait_for_members(4, READY_TIMEOUT)?;
+    cluster.wait_until_served(READY_TIMEOUT)
 }
 
 #[test]
 fn rotation_survives_crashes_and_elections() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("counter", "w", &[])?;
         let id = cluster.id_of(2)?;
@@ -154,7 +154,7 @@ fn rotation_survives_crashes_and_elections() {
         let again = cluster.cli_output(&["certificates", "rotate"])?;
         ensure!(!again.status.success(), "a second rotation was started");
         // The rotation waits for the stopped node, and reports that.
-        cluster.wait("the other nodes to be ready", ROTATION_MAX, |cluster| {
+        cluster.wait("the other nodes to be ready", ROTATION_TIMEOUT, |cluster| {
             let rotation = &certificates(cluster, 0)?["rotation"];
             ensure!(rotation["phase"] == "introduce" && rotation["confirmed"] == 2, "{rotation}");
             ensure!(rotation["waits_for"][0]["id"] == id.as_str(), "{rotation}");
@@ -176,7 +176,7 @@ fn rotation_survives_crashes_and_elections() {
         cluster.kill(leader)?;
         cluster.restart(leader)?;
         wait_for_rotation(cluster, via, 2)?;
-        cluster.wait_until_served(READY_MAX)?;
+        cluster.wait_until_served(READY_TIMEOUT)?;
         let total = cluster.call(via, "w", "key", "add", b"3")?.ensure_ok()?.text();
         ensure!(total == "3", "{total}");
 
@@ -188,7 +188,7 @@ fn rotation_survives_crashes_and_elections() {
 
 #[test]
 fn lost_node_blocks_rotation_until_removed() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("counter", "w", &[])?;
         let id = cluster.id_of(2)?;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_api::nodes::NodeState;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
@@ -20,7 +20,7 @@ use crate::upgrades::wait_for_newest_level;
 /// busy machine.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// The deadline of every other wait.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts a command, returns the first line of its stderr, and kills it.
 fn first_stderr_line(mut command: Command) -> Result<String> {
@@ -62,7 +62,7 @@ fn at_terminal(cluster: &Cluster, args: &[&str], typed: &str) -> Result<(bool, S
 
 #[test]
 fn change_skips_a_paused_server() {
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         let leader = cluster.leader()?;
         let paused = (leader + 1) % 3;
@@ -84,7 +84,7 @@ fn change_skips_a_paused_server() {
 
 #[test]
 fn waiting_command_explains_why_promptly() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let leader = cluster.leader()?;
         let (survivor, frozen) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -101,7 +101,7 @@ fn waiting_command_explains_why_promptly() {
 
         cluster.kill(leader)?;
         cluster.kill(frozen)?;
-        until("the node to see that there is no leader", WAIT_MAX, || {
+        until("the node to see that there is no leader", WAIT_TIMEOUT, || {
             ensure!(cluster.status(survivor)?.leader.is_none(), "there is still a leader");
             Ok(())
         })?;
@@ -118,7 +118,7 @@ fn waiting_command_explains_why_promptly() {
 
 #[test]
 fn logs_names_unreachable_node() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let gone = (cluster.leader()? + 1) % 3;
         let id = cluster.id_of(gone)?;
@@ -171,7 +171,7 @@ fn event_times(cluster: &Cluster, node: usize) -> Result<Vec<(u64, u64, bool)>> 
 #[test]
 fn event_times_survive_restart() {
     let started = now_ms();
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let started = started?;
         cluster.deploy("counter", "words", &[])?;
         cluster.cli(&["token", "create", "--role", "reader", "--name", "board"])?;
@@ -200,7 +200,7 @@ fn event_times_survive_restart() {
 
         cluster.terminate(node)?;
         cluster.restart(node)?;
-        cluster.wait_until_served(READY_MAX)?;
+        cluster.wait_until_served(READY_TIMEOUT)?;
         let after = event_times(cluster, node)?;
         ensure!(after[..before.len()] == before, "the events changed from {before:?} to {after:?}");
         Ok(())
@@ -209,11 +209,11 @@ fn event_times_survive_restart() {
 
 #[test]
 fn events_report_node_outage_and_return() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let node = (cluster.leader()? + 1) % 3;
         let id = cluster.id_of(node)?;
         let wait_for_event = |cluster: &Cluster, what: &str| {
-            cluster.wait(what, READY_MAX, |cluster| {
+            cluster.wait(what, READY_TIMEOUT, |cluster| {
                 let events = cluster.cli(&["events"])?;
                 ensure!(events.lines().any(|line| line.contains(what) && line.contains(&id)), "{events}");
                 Ok(events.matches(what).count())
@@ -232,7 +232,7 @@ fn events_report_node_outage_and_return() {
 
 #[test]
 fn risky_drain_warns_and_prompts() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let node = (cluster.leader()? + 1) % 3;
         let id = cluster.id_of(node)?;
@@ -255,14 +255,14 @@ fn risky_drain_warns_and_prompts() {
 
 #[test]
 fn deletion_warns_of_messages_and_timers() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("posted", "accounts", &["--state-scope", "object"])?;
         cluster.call(0, "accounts", "ada", "order", b"bob 20")?.ensure_ok()?;
         for key in ["bob", "eve"] {
             cluster.cli(&["send", "accounts", key, "--method", "refuse"])?;
         }
-        cluster.wait("both messages to be dead-lettered", WAIT_MAX, |cluster| {
+        cluster.wait("both messages to be dead-lettered", WAIT_TIMEOUT, |cluster| {
             let listed = cluster.cli(&["messages", "accounts", "--given-up"])?;
             ensure!(listed.contains("bob") && listed.contains("eve"), "{listed}");
             Ok(())
@@ -275,7 +275,7 @@ fn deletion_warns_of_messages_and_timers() {
 
 #[test]
 fn deletion_prompts_with_state_size() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         for key in ["a", "b", "c"] {
             cluster.call(0, "counter", key, "add", b"5")?.ensure_ok()?;
@@ -326,7 +326,7 @@ pub(crate) fn non_loopback_address(node: SocketAddr) -> Result<String> {
 
 #[test]
 fn token_over_plain_http_warns() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         let server = non_loopback_address(cluster.node(0).addresses.http)?;
         let line = CommandLine { servers: vec![server], ..cluster.command_line() };
         let stderr_text = |args: &[&str]| -> Result<String> {

@@ -7,7 +7,7 @@ use std::thread;
 use anyhow::{Context, Result, anyhow, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::clients::join_client;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::http::HttpClient;
 use shardloom_harness::http::call_path;
 
@@ -54,7 +54,7 @@ fn keys_of(cluster: &Cluster, owner: usize, count: usize) -> Result<Vec<String>>
 
 #[test]
 fn waiting_large_calls_block_nothing() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("echo", "echo", &[])?;
         let flags = ["--key-from", "header:x-key", "--grant", "http:granted.test"];
         cluster.deploy("web-faulty", "waits", &flags)?;
@@ -72,10 +72,10 @@ fn waiting_large_calls_block_nothing() {
                         .header("x-key", key)
                         .header("shardloom-timeout-ms", "20000");
                     // The call blocks until it times out.
-                    request.body(vec![b'x'; LARGE_BYTES]).timeout(READY_MAX).send()
+                    request.body(vec![b'x'; LARGE_BYTES]).timeout(READY_TIMEOUT).send()
                 });
             }
-            cluster.wait("the calls to queue at the owner", READY_MAX, |cluster| {
+            cluster.wait("the calls to queue at the owner", READY_TIMEOUT, |cluster| {
                 let in_flight = calls_in_flight(cluster, owner)?;
                 ensure!(in_flight >= WAITING, "{in_flight} of {WAITING}");
                 Ok(())
@@ -91,7 +91,7 @@ fn waiting_large_calls_block_nothing() {
 
 #[test]
 fn calls_of_disconnected_clients_never_start() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("echo", "echo", &[])?;
         cluster.deploy("scripted", "scripted", &[])?;
         // Large bodies use a separate forwarding path.
@@ -114,7 +114,7 @@ fn calls_of_disconnected_clients_never_start() {
                     Ok(())
                 }
             };
-            cluster.wait("the shard to be busy", READY_MAX, is_busy(1))?;
+            cluster.wait("the shard to be busy", READY_TIMEOUT, is_busy(1))?;
             let script = format!("add done 1{}", " ".repeat(padding));
             let head = format!(
                 "POST {path} HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n{script}",
@@ -126,14 +126,14 @@ fn calls_of_disconnected_clients_never_start() {
                 Ok(stream)
             };
             let clients = (0..IMPATIENT).map(|_| start_call()).collect::<Result<Vec<_>>>()?;
-            cluster.wait("the calls to queue", READY_MAX, is_busy(1 + IMPATIENT))?;
+            cluster.wait("the calls to queue", READY_TIMEOUT, is_busy(1 + IMPATIENT))?;
             drop(clients);
             busy.join().map_err(|_| anyhow::anyhow!("the client panicked"))??;
             // The busy guest releases the shard when it times out, or slightly later on a loaded machine.
             let http = HttpClient::new();
             let request =
                 http.request("POST", cluster.url(owner, &path)).header("shardloom-timeout-ms", "60000");
-            let done = request.body("get done").timeout(READY_MAX).send()?.ensure_ok()?.text();
+            let done = request.body("get done").timeout(READY_TIMEOUT).send()?.ensure_ok()?.text();
             ensure!(
                 done.trim() == "none",
                 "{done} of {IMPATIENT} abandoned calls were executed through node {ingress}, with {padding} bytes of padding"
@@ -145,7 +145,7 @@ fn calls_of_disconnected_clients_never_start() {
 
 #[test]
 fn cpu_bound_guests_do_not_starve() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("scripted", "busy", &[])?;
         cluster.deploy("counter", "counter", &[])?;
         let statuses = thread::scope(|scope| {
@@ -155,11 +155,13 @@ fn cpu_bound_guests_do_not_starve() {
                     scope.spawn(move || {
                         let http = HttpClient::new();
                         let request = http.request("POST", url).header("shardloom-timeout-ms", "60000");
-                        Ok::<_, anyhow::Error>(request.body(COMPUTE_SCRIPT).timeout(READY_MAX).send()?.status)
+                        Ok::<_, anyhow::Error>(
+                            request.body(COMPUTE_SCRIPT).timeout(READY_TIMEOUT).send()?.status,
+                        )
                     })
                 })
                 .collect();
-            cluster.wait("enough concurrent callers", READY_MAX, |cluster| {
+            cluster.wait("enough concurrent callers", READY_TIMEOUT, |cluster| {
                 let in_flight = calls_in_flight(cluster, 0)?;
                 ensure!(in_flight > 1, "{in_flight}");
                 Ok(())
@@ -178,7 +180,7 @@ fn cpu_bound_guests_do_not_starve() {
 #[test]
 fn memory_limit_evicts_without_failing_calls() {
     let flags = vec!["--set".to_owned(), GUESTS_BYTES_MAX.to_owned()];
-    check(
+    with_cluster(
         ClusterOptions::new(1).map(|options| ClusterOptions {
             bootstrap_flags: flags,
             shards: 1024,

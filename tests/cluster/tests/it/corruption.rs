@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::damage::flip_bit;
 use shardloom_harness::random::Random;
 use shardloom_harness::wait::until;
@@ -30,7 +30,7 @@ const CORRUPTION_PHRASES: [&str; 9] = [
 #[test]
 fn bit_flip_is_detected_or_harmless() {
     let flips = std::env::var("SHARDLOOM_FLIPS").ok().and_then(|text| text.parse().ok()).unwrap_or(FLIPS);
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         cluster.call(0, "words", "key", "add", b"1")?.ensure_ok()?;
         let (id, epochs) = (cluster.status(0)?.cluster_id, cluster.shards(0)?.len());
@@ -54,7 +54,7 @@ fn bit_flip_is_detected_or_harmless() {
         println!("{detected} of {flips} bits were noticed, the others did no harm");
         copy(&pristine, &data)?;
         cluster.restart(0)?;
-        cluster.wait_until_served(READY_MAX)
+        cluster.wait_until_served(READY_TIMEOUT)
     });
 }
 
@@ -104,7 +104,7 @@ fn wait_until_flushed(cluster: &Cluster) -> Result<()> {
         let before: Vec<u64> = nodes.iter().map(|node| rounds(*node)).collect::<Result<_>>()?;
         // Only state that has changed is flushed.
         put_all(cluster, 1)?;
-        until(flush, READY_MAX, || {
+        until(flush, READY_TIMEOUT, || {
             for (node, before) in nodes.iter().zip(&before) {
                 ensure!(rounds(*node)? > *before, "node {node} has not completed a round");
             }
@@ -127,7 +127,7 @@ fn flip(data: &Path, value: &str) -> Result<()> {
 
 #[test]
 fn corruption_on_every_replica_loses_nothing() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("kv", "kv", &[])?;
         put_all(cluster, ROUNDS_TO_TRUNCATE_LOG)?;
         wait_until_flushed(cluster)?;
@@ -136,14 +136,14 @@ fn corruption_on_every_replica_loses_nothing() {
             flip(&cluster.node(node).data_directory(), &value(node * 7))?;
         }
         (0..3).try_for_each(|node| cluster.restart(node))?;
-        cluster.wait_until_served(READY_MAX)?;
+        cluster.wait_until_served(READY_TIMEOUT)?;
         for node in 0..3 {
             ensure!(intact_keys(cluster, node)?.len() == KEYS, "values are missing");
         }
         // The rebuilt replicas are durable, so any one disk can be lost.
-        cluster.wait_until_settled(READY_MAX)?;
+        cluster.wait_until_settled(READY_TIMEOUT)?;
         cluster.kill(0)?;
-        cluster.wait_until_served(READY_MAX)?;
+        cluster.wait_until_served(READY_TIMEOUT)?;
         ensure!(intact_keys(cluster, 1)?.len() == KEYS, "values are missing without the first node");
         Ok(())
     });
@@ -151,14 +151,14 @@ fn corruption_on_every_replica_loses_nothing() {
 
 #[test]
 fn sole_replica_corruption_affects_one_shard() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         cluster.deploy("kv", "kv", &[])?;
         put_all(cluster, ROUNDS_TO_TRUNCATE_LOG)?;
         wait_until_flushed(cluster)?;
         cluster.kill(0)?;
         flip(&cluster.node(0).data_directory(), &value(7))?;
         cluster.restart(0)?;
-        cluster.wait("the intact shards to be served", READY_MAX, |cluster| {
+        cluster.wait("the intact shards to be served", READY_TIMEOUT, |cluster| {
             let served = cluster.status(0)?.shards.served;
             ensure!(served == 63, "{served} shards are served");
             Ok(())
@@ -177,7 +177,7 @@ fn sole_replica_corruption_affects_one_shard() {
         cluster.call(0, "kv", "k7", "put", value(7).as_bytes())?.ensure_ok()?;
         cluster.kill(0)?;
         cluster.restart(0)?;
-        cluster.wait_until_served(READY_MAX)?;
+        cluster.wait_until_served(READY_TIMEOUT)?;
         ensure!(intact_keys(cluster, 0)?.len() == KEYS, "values are missing after another restart");
         Ok(())
     });
@@ -196,14 +196,14 @@ fn count_intact_except(cluster: &Cluster, lost: usize) -> Result<usize> {
 
 #[test]
 fn complete_log_repairs_sole_replica() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         cluster.deploy("kv", "kv", &[])?;
         put_all(cluster, 1)?;
         wait_until_flushed(cluster)?;
         cluster.kill(0)?;
         flip(&cluster.node(0).data_directory(), &value(7))?;
         cluster.restart(0)?;
-        cluster.wait_until_served(READY_MAX)?;
+        cluster.wait_until_served(READY_TIMEOUT)?;
         ensure!(intact_keys(cluster, 0)?.len() == KEYS, "values are missing");
         Ok(())
     });
@@ -241,7 +241,7 @@ fn check_detection(cluster: &mut Cluster, id: &str, shards: usize) -> Result<boo
 
 /// Waits until the node is ready or has exited.
 fn wait_for_ready_or_exit(cluster: &mut Cluster, exited: &mut Option<bool>) -> Result<()> {
-    let deadline = std::time::Instant::now() + READY_MAX;
+    let deadline = std::time::Instant::now() + READY_TIMEOUT;
     loop {
         if let Ok(status) = cluster.node_mut(0).wait_for_exit(Duration::from_millis(20)) {
             *exited = Some(status.success());

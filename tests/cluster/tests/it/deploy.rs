@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_api::nodes::NodeState;
-use shardloom_harness::cluster::{Cluster, DEPLOY_MAX, check};
+use shardloom_harness::cluster::{Cluster, DEPLOY_TIMEOUT, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts, raw};
 
 /// An empty core module: only the magic number and version.
@@ -49,14 +49,14 @@ fn compiled_files(cluster: &Cluster) -> Result<Vec<PathBuf>> {
 
 #[test]
 fn readiness_waits_for_recompilation() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         let guests = ["word-count", "kv", "counter", "echo", "scripted", "faulty"];
         guests.iter().try_for_each(|guest| cluster.deploy(guest, guest, &[]))?;
         cluster.terminate(0)?;
         // Simulate an upgrade to a build with a different compiler.
         compiled_files(cluster)?.iter().try_for_each(std::fs::remove_file)?;
         cluster.restart(0)?;
-        cluster.wait("the node to be ready", DEPLOY_MAX, |cluster| {
+        cluster.wait("the node to be ready", DEPLOY_TIMEOUT, |cluster| {
             cluster.request(0, "GET", "/readyz").send()?.ensure_ok().map(drop)
         })?;
         let ready = compiled_files(cluster)?.len();
@@ -67,7 +67,7 @@ fn readiness_waits_for_recompilation() {
 
 #[test]
 fn invalid_components_are_rejected() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
 
         let stderr = deploy_error(cluster, &write_file(cluster, "core.wasm", &CORE_MODULE)?)?;
@@ -86,12 +86,12 @@ fn invalid_components_are_rejected() {
 
 #[test]
 fn upload_must_match_length_and_digest() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         let component = std::fs::read(artefacts::guest("faulty")?)?;
         let path = format!("/v1/components/{NO_DIGEST}");
 
-        let reply = cluster.admin(1, "PUT", &path).body(component.clone()).timeout(DEPLOY_MAX).send()?;
+        let reply = cluster.admin(1, "PUT", &path).body(component.clone()).timeout(DEPLOY_TIMEOUT).send()?;
         ensure!((400..500).contains(&reply.status), "wrong digest: {} {}", reply.status, reply.text());
         let head = format!(
             "PUT {path} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {}\r\ncontent-length: {}\r\n\r\n",
@@ -110,7 +110,7 @@ fn upload_must_match_length_and_digest() {
 
 #[test]
 fn undeploy_reaches_every_node() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         cluster.call(2, "words", "key", "", b"")?.ensure_ok()?;
         cluster.cli(&["undeploy", "words"])?;
@@ -127,7 +127,7 @@ fn undeploy_reaches_every_node() {
 
 #[test]
 fn new_node_runs_existing_workloads() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         let late = cluster.join()?;
         cluster.wait_for_members(3, Duration::from_secs(60))?;
@@ -152,7 +152,7 @@ fn new_node_runs_existing_workloads() {
 
 #[test]
 fn guest_faults_affect_only_their_call() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         cluster.deploy("faulty", "faulty", &[])?;
         for (method, statuses, codes) in [

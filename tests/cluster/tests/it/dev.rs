@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
-use shardloom_harness::cluster::READY_MAX;
+use shardloom_harness::cluster::READY_TIMEOUT;
 use shardloom_harness::http::HttpClient;
 use shardloom_harness::process::clean_environment;
 use shardloom_harness::{artefacts, until, wait};
 
 /// Timeout for a process to exit after a signal.
-const EXIT_MAX: Duration = Duration::from_secs(30);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 const NODES: u16 = 3;
 /// Total nodes of the clusters that this process has started.
 static NODES_STARTED: AtomicU16 = AtomicU16::new(0);
@@ -75,7 +75,7 @@ impl DevProcess {
 
     /// Waits until the output file `name` contains `expected`. Fails if the process has exited.
     fn wait_for(&mut self, name: &str, expected: &str) -> Result<()> {
-        until(&format!("{expected:?}"), READY_MAX * 2, || {
+        until(&format!("{expected:?}"), READY_TIMEOUT * 2, || {
             ensure!(
                 self.read_output(name).contains(expected),
                 "unexpected output: {}{}",
@@ -112,7 +112,7 @@ impl DevProcess {
     fn stop_with(&mut self, signal: &str) -> Result<()> {
         self.signal(signal)?;
         let child = self.child.as_mut().context("the process was not started")?;
-        let status = until("the process to exit", EXIT_MAX, || {
+        let status = until("the process to exit", EXIT_TIMEOUT, || {
             child.try_wait()?.context("the process is still running")
         })?;
         ensure!(status.success(), "the process exited with {status}: {}", self.read_output("err"));

@@ -22,7 +22,7 @@ use tempfile::TempDir;
 /// Default number of clusters to form.
 const RUNS: u64 = 2;
 /// Timeout for the machines to form one cluster.
-const BOOTSTRAP_MAX: Duration = Duration::from_secs(60);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Latest time after the start at which a node is killed. The cluster has formed by then.
 const KILLED_WITHIN_MS: usize = 4_000;
 
@@ -81,7 +81,7 @@ impl Machines {
 
     /// Waits until these machines form one serving cluster, and returns its ID.
     fn wait_for_cluster(&mut self, indices: &[usize]) -> Result<String> {
-        let result = until("a single cluster to form", BOOTSTRAP_MAX, || {
+        let result = until("a single cluster to form", BOOTSTRAP_TIMEOUT, || {
             let mut clusters = BTreeSet::new();
             for index in indices {
                 self.nodes[*index].check_alive()?;
@@ -137,7 +137,7 @@ fn bootstrap_with_crashes(seed: u64) -> Result<()> {
 
 /// Waits until these machines serve, whether or not the stopped machine is a member.
 fn wait_until_serving(machines: &mut Machines, indices: &[usize]) -> Result<String> {
-    let result = until("a cluster to form without the absent node", BOOTSTRAP_MAX, || {
+    let result = until("a cluster to form without the absent node", BOOTSTRAP_TIMEOUT, || {
         let mut clusters = BTreeSet::new();
         for index in indices {
             machines.nodes[*index].check_alive()?;
@@ -157,7 +157,7 @@ fn same_command_joins_and_rejoins() {
         let mut machines = Machines::new(4, 2)?;
         machines.start(0)?;
         // A single machine never bootstraps, however long it waits.
-        until("the first machine to wait", BOOTSTRAP_MAX, || {
+        until("the first machine to wait", BOOTSTRAP_TIMEOUT, || {
             let log = fs::read_to_string(machines.nodes[0].log_path())?;
             ensure!(log.contains("found 1 of 2 nodes"), "{log}");
             Ok(())
@@ -213,7 +213,7 @@ fn discovers_by_dns_srv_and_lan() {
 fn cloned_machines_are_reported() -> Result<()> {
     let mut machines = Machines::new(2, 2)?;
     let wait_for_log = |machines: &Machines, expected: &str| {
-        until(expected, BOOTSTRAP_MAX, || {
+        until(expected, BOOTSTRAP_TIMEOUT, || {
             ensure!(machines.nodes[0].log_tail().contains(expected), "{}", machines.logs());
             Ok(())
         })

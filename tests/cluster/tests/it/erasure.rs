@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::call_path;
 
 use crate::backup::back_up;
 use crate::upgrades::wait_for_newest_level;
 
 /// Timeout for any step on a loaded machine.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Data that no backup may contain after the erase.
 const PRIVATE: &str = "private-words";
 /// The key of the object that holds the private data.
@@ -34,7 +34,7 @@ fn is_in_backup(cluster: &Cluster, name: &str, needle: &str) -> Result<bool> {
 
 #[test]
 fn erase_removes_only_target_object() {
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         for guest in ["posted", "timed", "kv"] {
             cluster.deploy(guest, guest, &["--state-scope", "object"])?;
@@ -50,7 +50,7 @@ fn erase_removes_only_target_object() {
         call_text(cluster, "timed", CUSTOMER, "set", &format!("remind +3600000 add {PRIVATE}"))?;
         call_text(cluster, "timed", CUSTOMER, "keep", &format!("session 3600000 {PRIVATE}"))?;
         call_text(cluster, "kv", CUSTOMER, "put", &PRIVATE.repeat(20_000))?;
-        cluster.wait("a message to be dead-lettered", WAIT_MAX, |cluster| {
+        cluster.wait("a message to be dead-lettered", WAIT_TIMEOUT, |cluster| {
             ensure!(
                 cluster.cli(&["messages", "posted", "--given-up"])?.contains(CUSTOMER),
                 "a client has made too few calls"
@@ -83,7 +83,7 @@ fn erase_removes_only_target_object() {
 
 #[test]
 fn handler_erases_object_on_commit() {
-    check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
         cluster.deploy("closing", "w", &["--state-scope", "object"])?;
         for key in ["ada", "cy"] {
             call_text(cluster, "w", key, "add", "30")?;
@@ -99,11 +99,11 @@ fn handler_erases_object_on_commit() {
         ensure!(!left.contains("ada") && !left.contains("cy"), "{left}");
         cluster.kill(0)?;
         cluster.restart(0)?;
-        cluster.wait_until_served(WAIT_MAX)?;
+        cluster.wait_until_served(WAIT_TIMEOUT)?;
         ensure!(call_text(cluster, "w", "ada", "get", "")? == "0");
 
         cluster.cli(&["resume", "w"])?;
-        cluster.wait("only bob's balance to remain", WAIT_MAX, |cluster| {
+        cluster.wait("only bob's balance to remain", WAIT_TIMEOUT, |cluster| {
             let left = [cluster.cli(&["objects", "w"])?, cluster.cli(&["timers", "w"])?];
             ensure!(left[0] == "bob\n" && left[1].matches("statement").count() == 1, "{left:?}");
             ensure!(call_text(cluster, "w", "bob", "get", "")? == "60", "a client has made too few calls");

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::{ClusterOptions, wait};
 
 /// The time allowed for an event to become visible.
-const SEEN_MAX: Duration = Duration::from_secs(30);
+const SEEN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A `curl -N` process that streams a node's events into a file. It is killed on drop.
 struct EventSubscriber {
@@ -65,10 +65,10 @@ fn retained_events(cluster: &Cluster, index: usize) -> Result<Vec<(u64, String)>
 
 #[test]
 fn event_stream_resumes_on_another_node() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let subscriber = EventSubscriber::start(cluster, 1, None)?;
         cluster.deploy("word-count", "words", &[])?;
-        wait::until("the deploy event", SEEN_MAX, || {
+        wait::until("the deploy event", SEEN_TIMEOUT, || {
             ensure!(
                 subscriber.received()?.iter().any(|(_, kind)| kind == "deployed"),
                 "{:?}",
@@ -81,9 +81,9 @@ fn event_stream_resumes_on_another_node() {
         drop(subscriber);
         let last = first.last().context("no events were received")?.0;
         let second = EventSubscriber::start(cluster, 2, Some(last))?;
-        cluster.wait_until_served(READY_MAX)?;
+        cluster.wait_until_served(READY_TIMEOUT)?;
         cluster.cli(&["undeploy", "words"])?;
-        wait::until("the move and undeploy events", SEEN_MAX, || {
+        wait::until("the move and undeploy events", SEEN_TIMEOUT, || {
             let received = second.received()?;
             let has = |expected: &str| received.iter().any(|(_, kind)| kind == expected);
             ensure!(has("shards-moved") && has("undeployed"), "{received:?}");
@@ -107,8 +107,8 @@ fn event_stream_resumes_on_another_node() {
         let first: Value = serde_json::from_str(cli.lines().next().context("no events")?)?;
         ensure!(first["index"].as_u64() > Some(last), "{first}");
         cluster.restart(1)?;
-        cluster.wait_until_served(READY_MAX)?;
-        wait::until("the restarted node to have the same events", SEEN_MAX, || {
+        cluster.wait_until_served(READY_TIMEOUT)?;
+        wait::until("the restarted node to have the same events", SEEN_TIMEOUT, || {
             let retained: Vec<_> =
                 retained_events(cluster, 1)?.into_iter().filter(|(index, _)| *index <= end).collect();
             ensure!(retained == all, "the node reports {retained:?}");
@@ -126,7 +126,7 @@ fn run_with_token(cluster: &Cluster, secret: &str, args: &[&str]) -> Result<(boo
 
 #[test]
 fn roles_are_enforced_and_audited() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let create = |role: &str, name: &str| -> Result<String> {
             Ok(cluster.cli(&["token", "create", "--role", role, "--name", name])?.trim().to_owned())
         };

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
 /// The component directory as written in the READMEs. Tests may build elsewhere.
@@ -16,7 +16,7 @@ const README_GUESTS_DIR: &str = "target/guests/";
 const ERROR_PREFIX: &str = "shardloom: ";
 
 /// Timeout for the effects of messages and timers to become visible.
-const VISIBLE_MAX: Duration = Duration::from_secs(30);
+const VISIBLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One command of a README, and its expected output.
 #[derive(Debug, PartialEq, Eq)]
@@ -40,12 +40,12 @@ const NODES: [&str; 3] = ["http://127.0.0.1:7080", "http://127.0.0.1:7090", "htt
 
 #[test]
 fn url_shortener_matches_readme() {
-    check(ClusterOptions::new(3), |cluster| run_readme(cluster, "url-shortener"));
+    with_cluster(ClusterOptions::new(3), |cluster| run_readme(cluster, "url-shortener"));
 }
 
 #[test]
 fn rate_limiter_matches_readme() {
-    check(ClusterOptions::new(3), |cluster| run_readme(cluster, "rate-limiter"));
+    with_cluster(ClusterOptions::new(3), |cluster| run_readme(cluster, "rate-limiter"));
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn leaderboard_matches_readme() {
         let _ = writeln!(std::io::stderr(), "skipped, it was not built for want of Python: {error:#}");
         return;
     }
-    check(slow_compile_options(3), |cluster| run_readme(cluster, "leaderboard"));
+    with_cluster(slow_compile_options(3), |cluster| run_readme(cluster, "leaderboard"));
 }
 
 #[test]
@@ -65,12 +65,12 @@ fn session_store_matches_readme() {
             writeln!(std::io::stderr(), "skipped, it was not built for want of Node.js with npm: {error:#}");
         return;
     }
-    check(slow_compile_options(3), |cluster| run_readme(cluster, "session-store"));
+    with_cluster(slow_compile_options(3), |cluster| run_readme(cluster, "session-store"));
 }
 
 #[test]
 fn inventory_matches_readme() {
-    check(ClusterOptions::new(3), |cluster| run_readme(cluster, "inventory"));
+    with_cluster(ClusterOptions::new(3), |cluster| run_readme(cluster, "inventory"));
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn booking_matches_readme() {
             writeln!(std::io::stderr(), "skipped, it was not built for want of Node.js with npm: {error:#}");
         return;
     }
-    check(slow_compile_options(3), |cluster| run_readme_within(cluster, "booking", VISIBLE_MAX));
+    with_cluster(slow_compile_options(3), |cluster| run_readme_within(cluster, "booking", VISIBLE_TIMEOUT));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn board_matches_readme() {
             writeln!(std::io::stderr(), "skipped, it was not built for want of Node.js with npm: {error:#}");
         return;
     }
-    check(slow_compile_options(3), |cluster| run_readme(cluster, "board"));
+    with_cluster(slow_compile_options(3), |cluster| run_readme(cluster, "board"));
 }
 
 /// Returns options with long compile timeouts. A component that embeds an interpreter takes minutes to

@@ -5,12 +5,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use shardloom_api::nodes::NodeState;
 use shardloom_api::shards::ShardState;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::load::CounterLoad;
 use shardloom_harness::{ClusterOptions, EpochChecker, http};
 
 /// Failover timeout on a loaded machine. The benchmarks measure the actual time.
-const FAILOVER_MAX: Duration = Duration::from_secs(60);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Enough keys to cover every node.
 const KEYS: usize = 40;
 
@@ -25,7 +25,7 @@ fn follower(cluster: &Cluster) -> Result<usize> {
 fn call_all_keys(cluster: &Cluster, witness: &mut EpochChecker) -> Result<()> {
     for key in 0..KEYS {
         for node in cluster.running().map(|node| node.index).collect::<Vec<_>>() {
-            cluster.wait("a reply", FAILOVER_MAX, |cluster| {
+            cluster.wait("a reply", FAILOVER_TIMEOUT, |cluster| {
                 let reply = cluster.call(node, "words", &format!("k{key}"), "", b"")?.ensure_ok()?;
                 witness.record(&reply)
             })?;
@@ -36,7 +36,7 @@ fn call_all_keys(cluster: &Cluster, witness: &mut EpochChecker) -> Result<()> {
 
 /// Waits until every survivor reports all shards as served by a node other than `victim`.
 fn wait_for_failover(cluster: &Cluster, victim: &str) -> Result<()> {
-    cluster.wait("new owners", FAILOVER_MAX, |cluster| {
+    cluster.wait("new owners", FAILOVER_TIMEOUT, |cluster| {
         for node in cluster.running() {
             for shard in cluster.shards(node.index)? {
                 let moved = shard.owner.as_deref().is_some_and(|owner| owner != victim);
@@ -49,7 +49,7 @@ fn wait_for_failover(cluster: &Cluster, victim: &str) -> Result<()> {
 
 #[test]
 fn killed_owner_fails_over() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         let mut witness = EpochChecker::default();
         call_all_keys(cluster, &mut witness)?;
@@ -58,7 +58,7 @@ fn killed_owner_fails_over() {
         cluster.kill(victim)?;
         wait_for_failover(cluster, &id)?;
         call_all_keys(cluster, &mut witness)?;
-        cluster.wait("the victim to be unreachable", FAILOVER_MAX, |cluster| {
+        cluster.wait("the victim to be unreachable", FAILOVER_TIMEOUT, |cluster| {
             let state =
                 cluster.status(cluster.first_running()?)?.nodes.into_iter().find(|node| node.id == id);
             let state = state.context("the victim is no longer a member")?.state;
@@ -67,8 +67,8 @@ fn killed_owner_fails_over() {
         })?;
 
         cluster.restart(victim)?;
-        cluster.wait_for_members(3, FAILOVER_MAX)?;
-        cluster.wait_until_served(FAILOVER_MAX)?;
+        cluster.wait_for_members(3, FAILOVER_TIMEOUT)?;
+        cluster.wait_until_served(FAILOVER_TIMEOUT)?;
         call_all_keys(cluster, &mut witness)?;
         witness.verify()
     });
@@ -76,7 +76,7 @@ fn killed_owner_fails_over() {
 
 #[test]
 fn killed_leader_fails_over() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         let mut witness = EpochChecker::default();
         call_all_keys(cluster, &mut witness)?;
@@ -92,7 +92,7 @@ fn killed_leader_fails_over() {
 
 #[test]
 fn suspended_owner_never_serves_old_epoch() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         let mut witness = EpochChecker::default();
         call_all_keys(cluster, &mut witness)?;
@@ -104,7 +104,7 @@ fn suspended_owner_never_serves_old_epoch() {
         let survivors: Vec<usize> =
             cluster.running().map(|node| node.index).filter(|index| *index != victim).collect();
         for key in 0..KEYS {
-            cluster.wait("a reply", FAILOVER_MAX, |cluster| {
+            cluster.wait("a reply", FAILOVER_TIMEOUT, |cluster| {
                 let reply =
                     cluster.call(survivors[key % 2], "words", &format!("k{key}"), "", b"")?.ensure_ok()?;
                 ensure!(
@@ -118,12 +118,12 @@ fn suspended_owner_never_serves_old_epoch() {
         // Call it immediately, while it may still hold its old epoch.
         for key in 0..KEYS {
             let path = shardloom_harness::http::call_path("words", &format!("k{key}"), "");
-            let reply = cluster.request(victim, "POST", &path).timeout(http::REPLY_MAX).send()?;
+            let reply = cluster.request(victim, "POST", &path).timeout(http::REPLY_TIMEOUT).send()?;
             if reply.status == 200 {
                 witness.record(&reply)?;
             }
         }
-        cluster.wait_for_members(3, FAILOVER_MAX)?;
+        cluster.wait_for_members(3, FAILOVER_TIMEOUT)?;
         call_all_keys(cluster, &mut witness)?;
         witness.verify()
     });
@@ -131,18 +131,18 @@ fn suspended_owner_never_serves_old_epoch() {
 
 #[test]
 fn quorum_loss_rejects_calls() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         let survivor = cluster.leader()?;
         for victim in (0..3).filter(|index| *index != survivor) {
             cluster.kill(victim)?;
         }
-        cluster.wait("a call to be rejected", FAILOVER_MAX, |cluster| {
+        cluster.wait("a call to be rejected", FAILOVER_TIMEOUT, |cluster| {
             let reply = cluster.call(survivor, "words", "key", "", b"")?;
             ensure!(matches!(reply.status, 503 | 504), "{}: {}", reply.status, reply.text());
             Ok(())
         })?;
-        cluster.wait("the survivor to report that it is not ready", FAILOVER_MAX, |cluster| {
+        cluster.wait("the survivor to report that it is not ready", FAILOVER_TIMEOUT, |cluster| {
             let ready = cluster.request(survivor, "GET", "/readyz").send()?;
             ensure!(ready.status == 503, "the survivor reports that it is ready");
             Ok(())
@@ -150,7 +150,7 @@ fn quorum_loss_rejects_calls() {
         for victim in (0..3).filter(|index| *index != survivor) {
             cluster.restart(victim)?;
         }
-        cluster.wait_until_served(FAILOVER_MAX)?;
+        cluster.wait_until_served(FAILOVER_TIMEOUT)?;
         call_all_keys(cluster, &mut EpochChecker::default())
     });
 }
@@ -162,15 +162,15 @@ fn kill_under_load(cluster: &mut Cluster, victim: usize) -> Result<()> {
     let id = cluster.id_of(victim)?;
     let nodes = (0..3).filter(|index| *index != victim).map(|index| cluster.url(index, "")).collect();
     let load = CounterLoad::new("counter", nodes, 4, "late");
-    let more = || load.wait_for_calls(50, FAILOVER_MAX);
+    let more = || load.wait_for_calls(50, FAILOVER_TIMEOUT);
     let ((), tally) = load.run_during(|| {
         more()?;
         cluster.kill(victim)?;
         wait_for_failover(cluster, &id)?;
         more()?;
         cluster.restart(victim)?;
-        cluster.wait_for_members(3, FAILOVER_MAX)?;
-        cluster.wait_until_settled(FAILOVER_MAX)?;
+        cluster.wait_for_members(3, FAILOVER_TIMEOUT)?;
+        cluster.wait_until_settled(FAILOVER_TIMEOUT)?;
         more()
     })?;
     tally.verify()
@@ -178,7 +178,7 @@ fn kill_under_load(cluster: &mut Cluster, victim: usize) -> Result<()> {
 
 #[test]
 fn owner_crash_keeps_calls_exactly_once() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let victim = follower(cluster)?;
         kill_under_load(cluster, victim)
     });
@@ -186,7 +186,7 @@ fn owner_crash_keeps_calls_exactly_once() {
 
 #[test]
 fn leader_crash_keeps_calls_exactly_once() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let victim = cluster.leader()?;
         kill_under_load(cluster, victim)
     });
@@ -194,7 +194,7 @@ fn leader_crash_keeps_calls_exactly_once() {
 
 #[test]
 fn acknowledged_writes_survive_full_crash() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         for key in 0..KEYS {
             let written = cluster.call(key % 3, "counter", &format!("k{key}"), "add", b"7")?.ensure_ok()?;
@@ -202,7 +202,7 @@ fn acknowledged_writes_survive_full_crash() {
         }
         (0..3).try_for_each(|index| cluster.kill(index))?;
         (0..3).try_for_each(|index| cluster.restart(index))?;
-        cluster.wait_until_served(FAILOVER_MAX)?;
+        cluster.wait_until_served(FAILOVER_TIMEOUT)?;
         for key in 0..KEYS {
             let read = cluster.call((key + 1) % 3, "counter", &format!("k{key}"), "get", b"")?.ensure_ok()?;
             ensure!(read.text() == "7", "k{key}: {}", read.text());

@@ -5,12 +5,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 
 use crate::upgrades::wait_for_newest_level;
 
 /// Timeout for any step on a loaded machine.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn options(nodes: usize) -> Result<ClusterOptions> {
     Ok(ClusterOptions { shards: 4, ..ClusterOptions::new(nodes)? })
@@ -30,7 +30,7 @@ fn errors(cluster: &Cluster, workload: &str) -> Result<u64> {
 
 #[test]
 fn suggested_log_command_works_after_restart() {
-    check(options(3), |cluster| {
+    with_cluster(options(3), |cluster| {
         cluster.deploy("faulty", "w", &[])?;
         let keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
         let mut detail = String::new();
@@ -44,7 +44,7 @@ fn suggested_log_command_works_after_restart() {
         for node in 0..cluster.size() {
             cluster.terminate(node)?;
             cluster.restart(node)?;
-            cluster.wait_until_served(WAIT_MAX)?;
+            cluster.wait_until_served(WAIT_TIMEOUT)?;
         }
         let output = cluster.cli(&command)?;
         let is_complete =
@@ -55,7 +55,7 @@ fn suggested_log_command_works_after_restart() {
 
         let reader = cluster.cli(&["token", "create", "--name", "viewer", "--role", "reader"])?;
         cluster.call(0, "w", "a", "failed", b"no session secret")?;
-        cluster.wait("the failure's log line", WAIT_MAX, |cluster| {
+        cluster.wait("the failure's log line", WAIT_TIMEOUT, |cluster| {
             ensure!(cluster.cli(&["logs"])?.contains("no session secret"));
             Ok(())
         })?;
@@ -73,7 +73,7 @@ fn suggested_log_command_works_after_restart() {
 
 #[test]
 fn counts_failures_and_manages_dead_letters() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         cluster.deploy("web-faulty", "slow", &["--key-from", "path:1", "--limit", "deadline_ms=60000"])?;
         cluster.deploy("timed", "w", &["--state-scope", "object"])?;
         let late = cluster
@@ -104,7 +104,7 @@ fn counts_failures_and_manages_dead_letters() {
             ensure!(found == [timers + 1; 3] && metric("given_up", "w", "timer")? == 3, "{found:?}");
             Ok(())
         };
-        cluster.wait("all failures to be counted", WAIT_MAX, |cluster| check_counts(cluster, 3))?;
+        cluster.wait("all failures to be counted", WAIT_TIMEOUT, |cluster| check_counts(cluster, 3))?;
         let log = cluster.cli(&["logs"])?;
         ensure!(
             log.contains(
@@ -115,7 +115,7 @@ fn counts_failures_and_manages_dead_letters() {
         ensure!(log.contains("method \"GET /spin\"") && !log.contains("secret"), "{log}");
 
         ensure!(cluster.cli(&["timers", "w", "--run-all"])?.starts_with("retrying 3 dead-lettered timer(s)"));
-        cluster.wait("the timers to fail again", WAIT_MAX, |cluster| check_counts(cluster, 6))?;
+        cluster.wait("the timers to fail again", WAIT_TIMEOUT, |cluster| check_counts(cluster, 6))?;
         ensure!(cluster.cli(&["timers", "w", "--drop-all"])?.starts_with("deleted 2 dead-lettered timer(s)"));
         let audit = cluster.cli(&["audit"])?;
         ensure!(audit.contains("drop 2 timer(s) in w") && !audit.contains("drop the timer"), "{audit}");
@@ -129,7 +129,7 @@ fn counts_failures_and_manages_dead_letters() {
         }
 
         cluster.cli(&["undeploy", "slow"])?;
-        cluster.wait("the metric series to be removed", WAIT_MAX, |cluster| {
+        cluster.wait("the metric series to be removed", WAIT_TIMEOUT, |cluster| {
             let metrics = cluster.admin(0, "GET", "/metrics").send()?.ensure_ok()?.text();
             ensure!(!metrics.contains("\"slow\""), "{metrics}");
             Ok(())
@@ -140,13 +140,13 @@ fn counts_failures_and_manages_dead_letters() {
 #[test]
 fn quota_warning_and_access_log() {
     let flags = vec!["--access-log".to_owned()];
-    check(options(2).map(|options| ClusterOptions { flags, ..options }), |cluster| {
+    with_cluster(options(2).map(|options| ClusterOptions { flags, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("kv", "w", &["--limit", "state_bytes=10000"])?;
         for (bytes, warnings) in [(7_000, 0), (9_000, 1)] {
             cluster.call(0, "w", "ada", "put", &vec![b'x'; bytes])?.ensure_ok()?;
             for node in 0..cluster.size() {
-                cluster.wait("the expected warnings", WAIT_MAX, |cluster| {
+                cluster.wait("the expected warnings", WAIT_TIMEOUT, |cluster| {
                     let all = cluster.status(node)?.warnings;
                     ensure!(
                         all.iter().filter(|warning| warning.starts_with("w uses 90%")).count() == warnings,
@@ -156,7 +156,7 @@ fn quota_warning_and_access_log() {
                 })?;
             }
         }
-        cluster.wait("the access log", WAIT_MAX, |cluster| {
+        cluster.wait("the access log", WAIT_TIMEOUT, |cluster| {
             let log = std::fs::read_to_string(cluster.node(0).log_path())?;
             ensure!(
                 log.matches("method=POST path=\"/v1/call/w/ada\" status=200").count() == 2,

@@ -6,16 +6,16 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use serde_json::Value;
 use shardloom_api::shards::Shard;
-use shardloom_harness::cluster::check;
+use shardloom_harness::cluster::with_cluster;
 use shardloom_harness::{Cluster, ClusterOptions};
 
 /// Timeout for a shard map to reach all nodes.
-const AGREE_MAX: Duration = Duration::from_secs(60);
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn three_nodes_agree_on_owners() {
-    check(ClusterOptions::new(3), |cluster| {
-        let shards = cluster.wait("all nodes to have the same view", AGREE_MAX, |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
+        let shards = cluster.wait("all nodes to have the same view", AGREEMENT_TIMEOUT, |cluster| {
             let views: Vec<Vec<Shard>> = (0..3).map(|index| cluster.shards(index)).collect::<Result<_>>()?;
             ensure!(views.windows(2).all(|pair| pair[0] == pair[1]), "the views differ");
             Ok(views.into_iter().next().unwrap_or_default())
@@ -37,7 +37,7 @@ fn three_nodes_agree_on_owners() {
 
 #[test]
 fn single_node_serves_with_warning() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         let status = cluster.status(0)?;
         ensure!(status.shards.all_served(), "{:?}", status.shards);
         ensure!(!status.warnings.is_empty(), "no warning about the missing replicas");
@@ -50,7 +50,7 @@ fn single_node_serves_with_warning() {
 
 #[test]
 fn two_nodes_form_a_cluster() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         let owners: BTreeSet<_> = cluster.shards(1)?.into_iter().filter_map(|shard| shard.owner).collect();
         ensure!(owners.len() == 2, "{owners:?}");
         Ok(())
@@ -59,7 +59,7 @@ fn two_nodes_form_a_cluster() {
 
 #[test]
 fn cli_output_has_stable_fields() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let status: Value = serde_json::from_str(&cluster.cli(&["status", "--json"])?)?;
         for field in ["cluster_id", "epoch", "leader", "nodes", "shards"] {
             ensure!(!status[field].is_null(), "status has no {field}: {status}");
@@ -90,7 +90,7 @@ fn check_token_output(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn shard_filters_reject_unknown_values() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         let node = cluster.id_of(0)?;
         let of_node = cluster.cli(&["shards", "--state", "served", "--node", &node])?;
         ensure!(of_node.lines().count() == 65, "{of_node}");
@@ -110,7 +110,7 @@ fn shard_filters_reject_unknown_values() {
 
 #[test]
 fn admin_endpoints_require_token() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         for (method, path) in [
             ("GET", "/v1/status"),
             ("GET", "/v1/nodes"),
@@ -137,14 +137,14 @@ fn admin_endpoints_require_token() {
 
 #[test]
 fn step_down_elects_another_leader() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let before = cluster.leader()?;
         cluster.cli(&["step-down"])?;
-        cluster.wait("another leader", AGREE_MAX, |cluster| {
+        cluster.wait("another leader", AGREEMENT_TIMEOUT, |cluster| {
             let after = cluster.leader()?;
             ensure!(after != before, "node {before} is still the leader");
             Ok(())
         })?;
-        cluster.wait_until_served(AGREE_MAX)
+        cluster.wait_until_served(AGREEMENT_TIMEOUT)
     });
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::http::call_path;
 use shardloom_harness::load::CounterLoad;
 use shardloom_harness::small_disk::SmallDisk;
@@ -18,7 +18,7 @@ const DISK_MIB: u32 = 256;
 /// Disk watermarks for every node, scaled to the small disk.
 const WATERMARKS: &str = "limits.disk_low_bytes=67108864,limits.disk_high_bytes=100663296";
 /// Timeout for shards to move off a full disk, or back.
-const MOVE_MAX: Duration = Duration::from_secs(180);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(180);
 
 fn options(nodes: usize) -> Result<ClusterOptions> {
     let flags = ["--set", WATERMARKS].map(str::to_owned).into();
@@ -35,19 +35,19 @@ fn restart_on_small_disk(cluster: &mut Cluster) -> Result<Option<SmallDisk>> {
     let copied = Command::new("cp").arg("-a").arg(aside.join(".")).arg(&data).status()?;
     ensure!(copied.success(), "cp exited with {copied}");
     cluster.restart(0)?;
-    cluster.wait_until_served(READY_MAX)?;
+    cluster.wait_until_served(READY_TIMEOUT)?;
     Ok(Some(disk))
 }
 
 #[test]
 fn shards_leave_full_node_and_return() {
-    check(options(2), |cluster| {
+    with_cluster(options(2), |cluster| {
         let Some(disk) = SmallDisk::mount(&cluster.directory().join("node-3"), DISK_MIB)? else {
             return Ok(());
         };
         let small = cluster.join()?;
-        cluster.wait_for_members(3, READY_MAX)?;
-        cluster.wait_until_settled(READY_MAX)?;
+        cluster.wait_for_members(3, READY_TIMEOUT)?;
+        cluster.wait_until_settled(READY_TIMEOUT)?;
         cluster.deploy("counter", "counter", &[])?;
         let id = cluster.id_of(small)?;
         let owned = |cluster: &Cluster| {
@@ -63,11 +63,11 @@ fn shards_leave_full_node_and_return() {
         ensure!(owned(cluster)?.0 > 0, "the small node owns nothing");
         let nodes = (0..3).map(|index| cluster.url(index, "")).collect();
         let load = CounterLoad::new("counter", nodes, 4, "full");
-        let more = || load.wait_for_calls(50, READY_MAX);
+        let more = || load.wait_for_calls(50, READY_TIMEOUT);
         let ((), tally) = load.run_during(|| {
             more()?;
             disk.fill()?;
-            until("the full node to own nothing", MOVE_MAX, || {
+            until("the full node to own nothing", MOVE_TIMEOUT, || {
                 let (owner, replica) = owned(cluster)?;
                 ensure!(owner == 0, "the full node owns {owner} shards");
                 ensure!(replica == 64, "the full node has only {replica} replicas");
@@ -75,19 +75,19 @@ fn shards_leave_full_node_and_return() {
             })?;
             for index in 0..3 {
                 let alarm = |text: &String| text.contains(&id) && text.contains("is full");
-                until("the warning", MOVE_MAX, || {
+                until("the warning", MOVE_TIMEOUT, || {
                     ensure!(cluster.status(index)?.warnings.iter().any(alarm), "node {index} has no warning");
                     Ok(())
                 })?;
             }
-            until("the metric", MOVE_MAX, || check_metric(cluster, small, "shardloom_disk_full 1"))?;
+            until("the metric", MOVE_TIMEOUT, || check_metric(cluster, small, "shardloom_disk_full 1"))?;
             more()?;
             disk.free()?;
-            until("the node to own shards again", MOVE_MAX, || {
+            until("the node to own shards again", MOVE_TIMEOUT, || {
                 ensure!(owned(cluster)?.0 > 0, "the node owns no shards");
                 Ok(())
             })?;
-            until("the warning to clear", MOVE_MAX, || {
+            until("the warning to clear", MOVE_TIMEOUT, || {
                 let warnings = cluster.status(0)?.warnings;
                 ensure!(!warnings.iter().any(|text| text.contains("is full")), "{warnings:?}");
                 check_metric(cluster, small, "shardloom_disk_full 0")
@@ -106,7 +106,7 @@ fn shards_leave_full_node_and_return() {
 
 #[test]
 fn full_cluster_rejects_only_writes() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let Some(disk) = restart_on_small_disk(cluster)? else { return Ok(()) };
         let mut total = 0;
@@ -115,7 +115,7 @@ fn full_cluster_rejects_only_writes() {
         }
         total += 1;
         disk.fill()?;
-        let rejected = until("a call to be rejected", MOVE_MAX, || {
+        let rejected = until("a call to be rejected", MOVE_TIMEOUT, || {
             let reply = cluster.call(0, "counter", "0", "add", b"1")?;
             total += u64::from(reply.status == 200);
             ensure!(reply.status == 507, "status {}: {}", reply.status, reply.text());
@@ -133,7 +133,7 @@ fn full_cluster_rejects_only_writes() {
                 .parse()?;
             ensure!(count == if key == 0 { total } else { 1 }, "key {key} reads {count}");
         }
-        until("the warning", READY_MAX, || {
+        until("the warning", READY_TIMEOUT, || {
             let warnings = cluster.status(0)?.warnings;
             ensure!(warnings.iter().any(|text| text.contains("MiB is free")), "{warnings:?}");
             Ok(())
@@ -141,7 +141,7 @@ fn full_cluster_rejects_only_writes() {
         let upload = cluster.deploy("kv", "kv", &[]).err().context("a deploy succeeded on a full disk")?;
         ensure!(format!("{upload:#}").contains("disk space"), "{upload:#}");
         disk.free()?;
-        until("a call to succeed again", MOVE_MAX, || {
+        until("a call to succeed again", MOVE_TIMEOUT, || {
             cluster.call(0, "counter", "0", "add", b"1")?.ensure_ok()
         })?;
         let count: u64 = cluster.call(0, "counter", "0", "get", b"")?.ensure_ok()?.text().trim().parse()?;
@@ -153,7 +153,7 @@ fn full_cluster_rejects_only_writes() {
 
 #[test]
 fn deletes_free_a_full_disk() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         cluster.deploy("kv", "kv", &[])?;
         cluster.deploy("counter", "counter", &[])?;
         let Some(_disk) = restart_on_small_disk(cluster)? else { return Ok(()) };
@@ -161,7 +161,7 @@ fn deletes_free_a_full_disk() {
         // Write until the disk is full.
         let value = vec![b'v'; 40 << 10];
         let mut written = 0;
-        until("the disk to be full", MOVE_MAX, || {
+        until("the disk to be full", MOVE_TIMEOUT, || {
             loop {
                 let reply = cluster.call(0, "kv", &format!("key {written}"), "put", &value)?;
                 if reply.status == 507 {
@@ -180,7 +180,7 @@ fn deletes_free_a_full_disk() {
         // Undeploying deletes the rest.
         let output = cluster.cli(&["undeploy", "kv", "--delete-state"])?;
         println!("{output}");
-        until("a write to succeed again", MOVE_MAX, || {
+        until("a write to succeed again", MOVE_TIMEOUT, || {
             cluster.call(0, "counter", "small", "add", b"1")?.ensure_ok()
         })?;
         let output = cluster.call(0, "counter", "small", "get", b"")?.ensure_ok()?.text();
@@ -192,7 +192,7 @@ fn deletes_free_a_full_disk() {
 
 #[test]
 fn deletes_work_on_externally_filled_disk() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         cluster.deploy("kv", "kv", &[])?;
         let Some(disk) = restart_on_small_disk(cluster)? else { return Ok(()) };
         let keys: Vec<String> = (0..600).map(|key| format!("key {key}")).collect();
@@ -201,7 +201,7 @@ fn deletes_work_on_externally_filled_disk() {
             cluster.call(0, "kv", key, "put", &vec![b'v'; bytes])?.ensure_ok()?;
         }
         disk.fill()?;
-        until("the disk to be reported as full", MOVE_MAX, || {
+        until("the disk to be reported as full", MOVE_TIMEOUT, || {
             check_metric(cluster, 0, "shardloom_disk_full 1")
         })?;
         for key in &keys {
@@ -214,7 +214,7 @@ fn deletes_work_on_externally_filled_disk() {
         }
         cluster.node_mut(0).check_alive()?;
         disk.free()?;
-        until("a write to succeed again", MOVE_MAX, || {
+        until("a write to succeed again", MOVE_TIMEOUT, || {
             cluster.call(0, "kv", "more", "put", b"value")?.ensure_ok()
         })?;
         for key in &keys {
@@ -233,12 +233,12 @@ const STARTS: u64 = 3;
 /// Duration of a start. The disk fills up at some point within it.
 const STARTUP_TIME: Duration = Duration::from_millis(1_500);
 /// Timeout for a node to exit because its disk is full.
-const EXIT_MAX: Duration = Duration::from_secs(4);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(4);
 const EXIT_DISK_FULL: i32 = 73;
 
 #[test]
 fn full_disk_during_startup_loses_nothing() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let Some(disk) = restart_on_small_disk(cluster)? else { return Ok(()) };
         let starts = std::env::var("SHARDLOOM_RUNS").map_or(Ok(STARTS), |runs| runs.parse())?;
@@ -256,15 +256,15 @@ fn full_disk_during_startup_loses_nothing() {
             let moment = STARTUP_TIME * start as u32 / starts as u32;
             std::thread::sleep(moment);
             disk.fill()?;
-            let exited = cluster.node_mut(0).wait_for_exit(EXIT_MAX).ok();
+            let exited = cluster.node_mut(0).wait_for_exit(EXIT_TIMEOUT).ok();
             disk.free()?;
             if let Some(status) = exited {
                 println!("full after {moment:?}: {status}");
                 ensure!(status.code() == Some(EXIT_DISK_FULL), "the node exited with {status}");
                 cluster.restart(0)?;
             }
-            cluster.wait_until_served(READY_MAX)?;
-            until("the disk to be reported as free", MOVE_MAX, || {
+            cluster.wait_until_served(READY_TIMEOUT)?;
+            until("the disk to be reported as free", MOVE_TIMEOUT, || {
                 check_metric(cluster, 0, "shardloom_disk_full 0")
             })?;
         }

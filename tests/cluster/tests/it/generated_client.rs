@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts};
 
 /// The example's source files. Everything else is generated.
@@ -19,7 +19,7 @@ fn typescript_client_builds_and_runs() {
         let _ = writeln!(std::io::stderr(), "skipped: Node.js with npm is not here");
         return;
     }
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let directory = tempfile::tempdir()?;
         let example = artefacts::workspace().join("examples/typescript-client");
         for file in FILES {

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use futures::stream::{self, Stream, TryStreamExt};
 use prost::Message;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tonic::client::Grpc;
@@ -94,7 +94,7 @@ impl TallyClient {
 #[test]
 fn grpc_works_through_any_node() {
     let key = ["--key-from", "header:x-account"];
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("web-grpc", "tally", &[&key[..], &["--host", "tally.example"]].concat())?;
         cluster.deploy("web-grpc", "live", &[&key[..], &["--host", "live.example", "--stream"]].concat())?;
         Runtime::new()?.block_on(async {

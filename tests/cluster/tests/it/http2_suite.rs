@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::capability::Capability;
-use shardloom_harness::cluster::check;
+use shardloom_harness::cluster::with_cluster;
 
 /// Tests that h2spec fails although the node is correct. A node also serves HTTP/1.1 on the same port, so a
 /// client without the HTTP/2 preface gets an HTTP/1.1 response before the connection closes. RFC 9113,
@@ -17,7 +17,7 @@ fn passes_h2spec() {
     if !Capability::all_available(&[Capability::H2spec]) {
         return;
     }
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         cluster.deploy("web-faulty", "site", &["--key-from", "path:1"])?;
         let address = cluster.node(0).addresses.http;
         let mut suite = Command::new("h2spec");

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use shardloom_harness::artefacts;
 use shardloom_harness::capability::Capability;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::external::ExternalServers;
 use shardloom_harness::network::Network;
 use shardloom_harness::options::ClusterOptions;
@@ -25,7 +25,7 @@ fn guest_reaches_only_granted_hosts() {
     }
     let options =
         Network::namespaces().and_then(|network| Ok(ClusterOptions { network, ..ClusterOptions::new(2)? }));
-    check(options, |cluster| {
+    with_cluster(options, |cluster| {
         let outside = cluster.network().as_namespaces()?.bridge_address();
         let node = cluster.network().as_namespaces()?.address(1);
         let inner = std::net::Ipv4Addr::LOCALHOST;

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::{ClusterOptions, until};
 
@@ -15,7 +15,7 @@ use crate::cli_feedback::non_loopback_address;
 /// The hostname in the certificates.
 const HOST: &str = "shardloom.test";
 /// Timeout for a node to start, or to detect a changed file.
-const RELOAD_MAX: Duration = Duration::from_secs(60);
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A self-signed certificate and its key.
 struct CertificatePair {
@@ -69,17 +69,17 @@ fn check_health(cluster: &Cluster, node: usize, trusted: &CertificatePair) -> Re
 
 #[test]
 fn reloads_replaced_certificate() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         let files = CertificateFiles::new(cluster.directory());
         files.write(&FIRST)?;
         let token = cluster.create_token()?;
         let node = cluster.add(&[cluster.join_flags(&token)?.as_slice(), &files.flags()].concat())?;
-        until("the node to be live", RELOAD_MAX, || check_health(cluster, node, &FIRST))?;
+        until("the node to be live", RELOAD_TIMEOUT, || check_health(cluster, node, &FIRST))?;
 
         let mut health = cluster.cli_command(&["health"])?;
         health.env_remove("SHARDLOOM_SERVER").env_remove("SHARDLOOM_ADMIN_TOKEN");
         health.env("SHARDLOOM_HTTP", cluster.node(node).addresses.http.to_string());
-        until("the node to report ready to a local client", RELOAD_MAX, || {
+        until("the node to report ready to a local client", RELOAD_TIMEOUT, || {
             ensure!(health.output()?.status.success(), "a client has made too few calls");
             Ok(())
         })?;
@@ -106,14 +106,14 @@ fn reloads_replaced_certificate() {
         // A partial replacement is ignored.
         fs::write(&files.key, "no key")?;
         let expected = "keeping the previous one";
-        until("the message in the node's log", RELOAD_MAX, || {
+        until("the message in the node's log", RELOAD_TIMEOUT, || {
             ensure!(cluster.node(node).log_tail().contains(expected), "the message is not in the log");
             Ok(())
         })?;
         check_health(cluster, node, &FIRST)?;
 
         files.write(&SECOND)?;
-        until("the new certificate", RELOAD_MAX, || check_health(cluster, node, &SECOND))?;
+        until("the new certificate", RELOAD_TIMEOUT, || check_health(cluster, node, &SECOND))?;
         let rejected =
             check_health(cluster, node, &FIRST).err().context("the old certificate is still served")?;
         ensure!(rejected.to_string().contains("certificate"), "{rejected:#}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, EXIT_MAX, check};
+use shardloom_harness::cluster::{Cluster, EXIT_TIMEOUT, with_cluster};
 use shardloom_harness::damage::Damage;
 use shardloom_harness::failing_sync::FailingSync;
 use shardloom_harness::fault::Fault;
@@ -22,9 +22,9 @@ const CLIENTS_EVERYWHERE: usize = 2;
 /// client to write and read all its counters.
 const CALLS: u64 = 25;
 /// The time allowed for those calls.
-const CALLS_MAX: Duration = Duration::from_secs(60);
+const CALLS_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time allowed for a cluster to recover on a busy machine.
-const RECOVERY_MAX: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// A fixed seed, so that every run damages the same bits and bytes.
 const SEED: u64 = 7;
 
@@ -38,7 +38,7 @@ enum VictimRole {
 /// Injects `faults` into one cluster, one after another.
 fn check_faults(victim: VictimRole, faults: &[Fault]) {
     let Some(first) = faults.first().filter(|first| first.is_supported()) else { return };
-    check(ClusterOptions::new(3).and_then(|options| first.configure(options)), |cluster| {
+    with_cluster(ClusterOptions::new(3).and_then(|options| first.configure(options)), |cluster| {
         cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
         // Keep the victim from being quarantined for its repeated failures.
         wait_for_newest_level(cluster)?;
@@ -56,7 +56,7 @@ fn survive(cluster: &mut Cluster, victim: VictimRole, fault: Fault) -> Result<()
     let victim = if victim == VictimRole::Leader { leader } else { (leader + 1) % cluster.size() };
     fault.prepare(cluster, victim)?;
     wait_for_recovery(cluster)?;
-    cluster.wait_until_settled(RECOVERY_MAX)?;
+    cluster.wait_until_settled(RECOVERY_TIMEOUT)?;
     let unaffected = fault.unaffected_nodes(cluster, victim)?;
     let load = |cluster: &Cluster, nodes: &[usize], clients, name: &str| {
         let urls = nodes.iter().map(|index| cluster.url(*index, "")).collect();
@@ -68,14 +68,14 @@ fn survive(cluster: &mut Cluster, victim: VictimRole, fault: Fault) -> Result<()
     let mut description = String::new();
     let result = everywhere.run_during(|| {
         load.run_during(|| {
-            load.wait_for_calls(CALLS, CALLS_MAX)?;
+            load.wait_for_calls(CALLS, CALLS_TIMEOUT)?;
             description = fault.inject(cluster, victim, SEED)?;
             if !matches!(fault, Fault::PowerCut) {
-                load.wait_for_calls(CALLS, CALLS_MAX)?;
+                load.wait_for_calls(CALLS, CALLS_TIMEOUT)?;
             }
             fault.heal(cluster, victim)?;
             wait_for_recovery(cluster)?;
-            load.wait_for_calls(CALLS, CALLS_MAX)
+            load.wait_for_calls(CALLS, CALLS_TIMEOUT)
         })
     });
     let (((), report), everywhere) = result.with_context(|| description.clone())?;
@@ -98,13 +98,13 @@ fn format_report(label: &str, report: &LoadReport) -> String {
 
 /// Waits until every node is live and owns shards, so that the following calls exercise each node's data.
 fn wait_for_recovery(cluster: &mut Cluster) -> Result<()> {
-    cluster.wait_for_members(cluster.size(), RECOVERY_MAX)?;
-    cluster.wait("shards on every node", RECOVERY_MAX, |cluster| {
+    cluster.wait_for_members(cluster.size(), RECOVERY_TIMEOUT)?;
+    cluster.wait("shards on every node", RECOVERY_TIMEOUT, |cluster| {
         let nodes = cluster.status(cluster.first_running()?)?.nodes;
         ensure!(nodes.iter().all(|node| node.shards_owned > 0), "{nodes:?}");
         Ok(())
     })?;
-    cluster.wait_until_served(RECOVERY_MAX)
+    cluster.wait_until_served(RECOVERY_TIMEOUT)
 }
 
 #[test]
@@ -133,12 +133,12 @@ fn shutdown_with_failing_fdatasync_exits() {
     if !fault.is_supported() {
         return;
     }
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
         fault.prepare(cluster, 0)?;
-        cluster.wait_until_served(RECOVERY_MAX)?;
+        cluster.wait_until_served(RECOVERY_TIMEOUT)?;
         FailingSync::in_directory(cluster.directory()).fail()?;
-        let status = cluster.node_mut(0).terminate(EXIT_MAX)?;
+        let status = cluster.node_mut(0).terminate(EXIT_TIMEOUT)?;
         ensure!(matches!(status.code(), Some(0 | 74)), "{status}");
         Ok(())
     });
@@ -150,13 +150,13 @@ fn clock_steps_warn_without_failing_calls() {
     if !fault.is_supported() {
         return;
     }
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
         survive(cluster, VictimRole::Follower, fault)?;
         let victim = (0..cluster.size()).find(|node| !cluster.node(*node).environment.is_empty());
         WrongClock::for_node(cluster.node(victim.context("the victim's clock cannot be changed")?))
             .set_offset(7_200)?;
-        cluster.wait("a warning", RECOVERY_MAX, |cluster| {
+        cluster.wait("a warning", RECOVERY_TIMEOUT, |cluster| {
             let status = cluster.cli(&["status"])?;
             ensure!(status.contains("the clock of node"), "{status}");
             Ok(())

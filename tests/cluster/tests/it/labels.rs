@@ -5,16 +5,16 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 
 use crate::upgrades::wait_for_newest_level;
 
 /// Timeout for shards to move.
-const MOVE_MAX: Duration = Duration::from_secs(60);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until exactly these nodes own shards.
 fn wait_for_owners(cluster: &Cluster, owners: &[&str]) -> Result<()> {
-    cluster.wait("the owners of all shards", MOVE_MAX, |cluster| {
+    cluster.wait("the owners of all shards", MOVE_TIMEOUT, |cluster| {
         let shards = cluster.shards(0)?;
         for shard in &shards {
             let owner = shard.owner.as_deref().context("a shard has no owner")?;
@@ -28,7 +28,7 @@ fn wait_for_owners(cluster: &Cluster, owners: &[&str]) -> Result<()> {
 
 #[test]
 fn required_label_restricts_owners() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         wait_for_newest_level(cluster)?;
         let wanted = ["--require-label", "disk=nvme"];
         let rejected = cluster
@@ -42,8 +42,8 @@ fn required_label_restricts_owners() {
             flags.extend(["--label".to_owned(), label.to_owned()]);
             cluster.add(&flags)?;
         }
-        cluster.wait_for_members(4, READY_MAX)?;
-        cluster.wait_until_settled(READY_MAX)?;
+        cluster.wait_for_members(4, READY_TIMEOUT)?;
+        cluster.wait_until_settled(READY_TIMEOUT)?;
         let ids = (0..4).map(|index| cluster.id_of(index)).collect::<Result<Vec<String>>>()?;
         let with_label = ids[2].as_str();
         let shards = cluster.shards(0)?;
@@ -73,7 +73,7 @@ fn required_label_restricts_owners() {
         let row = nodes.as_array().and_then(|all| all.iter().find(|node| node["id"] == ids[3].as_str()));
         let lacks = row.context("the token is not listed")?["lacks_labels"].to_string();
         ensure!(lacks.contains("disk=nvme (required by counter)"), "{lacks}");
-        cluster.wait_until_settled(READY_MAX)?;
+        cluster.wait_until_settled(READY_TIMEOUT)?;
         let plan: Value = serde_json::from_str(&cluster.cli(&["plan", "--json"])?)?;
         ensure!(
             plan["moves"].as_array().is_some_and(Vec::is_empty),
@@ -81,7 +81,7 @@ fn required_label_restricts_owners() {
         );
         // When the only labelled node dies, unlabelled owners are better than none.
         cluster.kill(2)?;
-        cluster.wait_until_served(READY_MAX)?;
+        cluster.wait_until_served(READY_TIMEOUT)?;
         for key in 0..8 {
             let count = cluster.call(0, "counter", &key.to_string(), "get", b"")?.ensure_ok()?.text();
             ensure!(count.trim() == "4", "key {key} reads {count}");

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use shardloom_api::shards::Shard;
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::clients::run_clients_during;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::{HttpClient, call_path};
 
 use crate::upgrades::wait_for_newest_level;
@@ -19,7 +19,7 @@ const CLIENTS: usize = 6;
 /// Value sizes, used in rotation. They range from a single part to 62 parts.
 const BYTES: [usize; 5] = [3_000_000, 100, 49_153, 1_048_576, 49_152];
 /// Timeout for any step on a loaded machine.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The default deadline of a call.
 const CALL_DEADLINE: Duration = Duration::from_secs(10);
 /// Bytes that a shard may retain after all values are deleted: stored replies and per-workload metadata.
@@ -46,7 +46,7 @@ impl Register<'_> {
         self.next_node += 1;
         let node = &self.nodes[self.next_node % self.nodes.len()];
         let request = self.http.request("POST", format!("{node}{}", call_path("w", &self.key, method)));
-        match request.body(body).timeout(WAIT_MAX).send() {
+        match request.body(body).timeout(WAIT_TIMEOUT).send() {
             Ok(reply) if reply.status == 200 => Ok(reply.body.to_vec()),
             Ok(reply) => Err(reply.text().contains("\"unknown\"")),
             Err(error) => {
@@ -101,7 +101,7 @@ fn largest_shard_bytes(cluster: &Cluster) -> Result<u64> {
 
 #[test]
 fn large_values_survive_crashes_without_leaks() {
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("kv", "w", &["--state-scope", "object"])?;
         let nodes = cluster.urls();
@@ -117,15 +117,15 @@ fn large_values_survive_crashes_without_leaks() {
             (0..cluster.size()).try_for_each(|victim| {
                 cluster.kill(victim)?;
                 cluster.restart(victim)?;
-                cluster.wait_until_served(WAIT_MAX)
+                cluster.wait_until_served(WAIT_TIMEOUT)
             })
         })?;
-        cluster.wait("the size of the values to be reported", WAIT_MAX, |cluster| {
+        cluster.wait("the size of the values to be reported", WAIT_TIMEOUT, |cluster| {
             let most = largest_shard_bytes(cluster)?;
             ensure!(most > LEFT_BYTES_MAX, "{most} bytes");
             Ok(())
         })?;
-        cluster.wait("the values and their parts to be deleted", WAIT_MAX, |cluster| {
+        cluster.wait("the values and their parts to be deleted", WAIT_TIMEOUT, |cluster| {
             for client in 0..CLIENTS {
                 cluster.call(0, "w", &key(client), "delete", b"")?.ensure_ok()?;
             }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::capability::Capability;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::fault::Fault;
 use shardloom_harness::shared::SharedLoad;
 use shardloom_harness::sites::Sites;
@@ -16,7 +16,7 @@ use shardloom_harness::sites::Sites;
 /// seconds. `cargo xtask faults --kind two-sites` partitions them for a minute.
 const PARTITION_TIME: Duration = Duration::from_secs(18);
 /// Failover timeout on a loaded machine.
-const FAILOVER_MAX: Duration = Duration::from_secs(40);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(40);
 /// Enough keys to cover every node.
 const KEYS: usize = 24;
 /// Time for which the nodes' leases are polled.
@@ -28,7 +28,7 @@ fn site_partition_causes_no_stale_reads() {
     if !Fault::TwoSites.is_supported() {
         return;
     }
-    check(ClusterOptions::new(3).and_then(|options| Fault::TwoSites.configure(options)), |cluster| {
+    with_cluster(ClusterOptions::new(3).and_then(|options| Fault::TwoSites.configure(options)), |cluster| {
         SharedLoad::WORKLOADS.iter().try_for_each(|guest| cluster.deploy(guest, guest, &[]))?;
         let sites = Sites::split(cluster)?;
         let nodes = cluster.urls();
@@ -45,8 +45,8 @@ fn site_partition_causes_no_stale_reads() {
             cluster.network().as_namespaces()?.cut(&sites.cuts())?;
             sites.watch(cluster, PARTITION_TIME)?;
             cluster.network().as_namespaces()?.heal()?;
-            cluster.wait_for_members(cluster.size(), READY_MAX)?;
-            cluster.wait_until_served(READY_MAX)
+            cluster.wait_for_members(cluster.size(), READY_TIMEOUT)?;
+            cluster.wait_until_served(READY_TIMEOUT)
         })?;
         println!("{:?}", record.stats());
         record.verify_safety().with_context(|| format!("seed {seed}"))
@@ -58,8 +58,8 @@ fn add_node_with_settings(cluster: &mut Cluster, settings: &str) -> Result<usize
     let token = cluster.create_token()?;
     let flags = [cluster.join_flags(&token)?, ["--set", settings].map(str::to_owned).into()].concat();
     let index = cluster.add(&flags)?;
-    cluster.wait_for_members(cluster.size(), READY_MAX)?;
-    cluster.wait_until_settled(READY_MAX)?;
+    cluster.wait_for_members(cluster.size(), READY_TIMEOUT)?;
+    cluster.wait_until_settled(READY_TIMEOUT)?;
     Ok(index)
 }
 
@@ -75,7 +75,7 @@ fn longer_local_lease_never_serves_stale() {
     if !Capability::all_available(&[Capability::Namespaces]) {
         return;
     }
-    check(ClusterOptions::new(2).and_then(|options| Fault::Isolated.configure(options)), |cluster| {
+    with_cluster(ClusterOptions::new(2).and_then(|options| Fault::Isolated.configure(options)), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let isolated = add_node_with_settings(cluster, "timings.lease_ms=15000")?;
         let (leader, id) = (cluster.leader()?, cluster.id_of(isolated)?);
@@ -95,14 +95,14 @@ fn longer_local_lease_never_serves_stale() {
             "the isolated node still owns shards"
         );
         for key in 0..KEYS {
-            cluster.wait("a write", FAILOVER_MAX, |cluster| add(cluster, key))?;
+            cluster.wait("a write", FAILOVER_TIMEOUT, |cluster| add(cluster, key))?;
         }
         for key in 0..KEYS {
             let old = read(cluster, isolated, key)?;
             ensure!(old.as_deref() != Some("1"), "k{key}: the isolated node served a stale read");
         }
         Fault::Isolated.heal(cluster, isolated)?;
-        cluster.wait_for_members(3, READY_MAX)
+        cluster.wait_for_members(3, READY_TIMEOUT)
     });
 }
 
@@ -110,8 +110,8 @@ fn longer_local_lease_never_serves_stale() {
 fn leases_survive_slow_heartbeats() {
     let slow = "timings.heartbeat_ms=1000,timings.election_min_ms=3000,timings.election_max_ms=5000";
     let flags = ["--set", slow].map(str::to_owned).into();
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { flags, ..options }), |cluster| {
-        cluster.wait("a lease on every node", READY_MAX, |cluster| {
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { flags, ..options }), |cluster| {
+        cluster.wait("a lease on every node", READY_TIMEOUT, |cluster| {
             (0..3).try_for_each(|node| cluster.request(node, "GET", "/readyz").send()?.ensure_ok().map(drop))
         })?;
         let (started, mut polls, mut without) = (Instant::now(), 0, 0);

@@ -10,7 +10,7 @@ use std::process::{Child, Command};
 use std::thread;
 
 use anyhow::{Context, Result, bail, ensure};
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::http::call_path;
 use shardloom_harness::wait::FatalError;
 use shardloom_harness::{ClusterOptions, HttpClient, Reply, artefacts, until};
@@ -21,7 +21,7 @@ const CALLS: usize = 20;
 
 #[test]
 fn clients_receive_events_once_despite_crashes() {
-    check(ClusterOptions::new(NODES), |cluster| {
+    with_cluster(ClusterOptions::new(NODES), |cluster| {
         cluster.deploy("live", "live", &["--state-scope", "object", "--callers", "token"])?;
         let first_owner = owner(cluster)?;
         let other = (first_owner + 1) % NODES;
@@ -41,14 +41,14 @@ fn clients_receive_events_once_despite_crashes() {
             );
         }
         cluster.restart(other)?;
-        cluster.wait_until_settled(READY_MAX)?;
+        cluster.wait_until_settled(READY_TIMEOUT)?;
 
         let mut all: Vec<Subscriber> = via_other.into_iter().chain(via_owner).collect();
         let count = kill_while_adding(cluster, owner(cluster)?)?;
         wait_for(&mut all, count)?;
 
         // Ephemeral events may be lost, so send them until every subscriber has one.
-        until("every subscriber to get the ephemeral event", READY_MAX, || {
+        until("every subscriber to get the ephemeral event", READY_TIMEOUT, || {
             call(cluster, "hint", "typing süß: 蟹")?;
             for subscriber in &all {
                 let hint = subscriber.received()?.hint;
@@ -59,7 +59,7 @@ fn clients_receive_events_once_despite_crashes() {
 
         cluster.cli(&["undeploy", "live"])?;
         for subscriber in &mut all {
-            until("the feed to be rejected", READY_MAX, || {
+            until("the feed to be rejected", READY_TIMEOUT, || {
                 subscriber.child.try_wait()?.context("the subscriber is still running")
             })?;
             let stderr = subscriber.stderr()?;
@@ -87,7 +87,7 @@ fn kill_while_adding(cluster: &mut Cluster, victim: usize) -> Result<u64> {
         threads.spawn(add);
         cluster.kill(victim)
     })?;
-    Ok(until("a call after the kill", READY_MAX, || call(cluster, "add", ""))?.text().parse()?)
+    Ok(until("a call after the kill", READY_TIMEOUT, || call(cluster, "add", ""))?.text().parse()?)
 }
 
 fn call(cluster: &Cluster, method: &str, body: &str) -> Result<Reply> {
@@ -101,7 +101,7 @@ fn owner(cluster: &Cluster) -> Result<usize> {
 
 fn wait_for(subscribers: &mut [Subscriber], count: u64) -> Result<()> {
     for subscriber in subscribers {
-        until(&format!("{} to reach {count}", subscriber.name), READY_MAX, || {
+        until(&format!("{} to reach {count}", subscriber.name), READY_TIMEOUT, || {
             if let Some(status) = subscriber.child.try_wait()? {
                 bail!(FatalError(format!("it has ended with {status}: {}", subscriber.stderr()?)));
             }

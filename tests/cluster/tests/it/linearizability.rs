@@ -8,19 +8,19 @@ use anyhow::{Context, Result, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::bank::{self, BankLoad};
 use shardloom_harness::clients::wait_for_more_calls;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::shared::{SharedLoad, SharedReport};
 
 use crate::upgrades::wait_for_newest_level;
 
 /// Failover timeout on a loaded machine.
-const FAILOVER_MAX: Duration = Duration::from_secs(60);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Operations that must complete before and after each step.
 const OPS_PER_STEP: u64 = 300;
 
 /// Waits until `count` more calls have completed.
 fn wait_for_calls(completed: &AtomicU64, count: u64) -> Result<()> {
-    wait_for_more_calls(completed, count, FAILOVER_MAX)
+    wait_for_more_calls(completed, count, FAILOVER_TIMEOUT)
 }
 
 /// Runs `act` on the victims while clients call all nodes. Errors include the seed.
@@ -49,8 +49,8 @@ fn under_load(
         .run_during(|| {
             wait_for_calls(&load.completed, OPS_PER_STEP)?;
             act(cluster, &load.completed)?;
-            cluster.wait_for_members(3, FAILOVER_MAX)?;
-            cluster.wait_until_served(FAILOVER_MAX)?;
+            cluster.wait_for_members(3, FAILOVER_TIMEOUT)?;
+            cluster.wait_until_served(FAILOVER_TIMEOUT)?;
             wait_for_calls(&load.completed, OPS_PER_STEP)
         })
         .with_context(|| format!("seed {seed}"))?;
@@ -63,7 +63,7 @@ fn follower(cluster: &Cluster) -> Result<usize> {
 
 /// Waits until other nodes have taken over the victim's shards.
 fn wait_for_failover(cluster: &Cluster, victim: &str, survivor: usize) -> Result<()> {
-    cluster.wait("new owners", FAILOVER_MAX, |cluster| {
+    cluster.wait("new owners", FAILOVER_TIMEOUT, |cluster| {
         let owned =
             cluster.shards(survivor)?.into_iter().find(|shard| shard.owner.as_deref() == Some(victim));
         ensure!(owned.is_none(), "{owned:?}");
@@ -73,7 +73,7 @@ fn wait_for_failover(cluster: &Cluster, victim: &str, survivor: usize) -> Result
 
 #[test]
 fn linearizable_and_available_after_owner_crash() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let (victim, seed) = (follower(cluster)?, 11);
         let record = under_load(cluster, seed, &[victim], |cluster, completed| {
             cluster.kill(victim)?;
@@ -86,7 +86,7 @@ fn linearizable_and_available_after_owner_crash() {
 
 #[test]
 fn linearizable_after_owner_suspension() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let (victim, seed) = (follower(cluster)?, 12);
         let id = cluster.id_of(victim)?;
         let record = under_load(cluster, seed, &[victim], |cluster, completed| {
@@ -101,7 +101,7 @@ fn linearizable_after_owner_suspension() {
 
 #[test]
 fn linearizable_after_full_crash() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let seed = 13;
         let record = under_load(cluster, seed, &[0, 1, 2], |cluster, _| {
             (0..3).try_for_each(|index| cluster.kill(index))?;
@@ -113,7 +113,7 @@ fn linearizable_after_full_crash() {
 
 #[test]
 fn crashes_and_drains_conserve_money() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy(bank::WORKLOAD, bank::WORKLOAD, &[])?;
         let nodes = cluster.urls();
         let load =
@@ -122,18 +122,18 @@ fn crashes_and_drains_conserve_money() {
             for victim in [follower(cluster)?, cluster.leader()?] {
                 let drained = cluster.id_of((victim + 1) % 3)?;
                 wait_for_calls(&load.completed, OPS_PER_STEP)?;
-                cluster.wait("the node to be drained", FAILOVER_MAX, |cluster| {
+                cluster.wait("the node to be drained", FAILOVER_TIMEOUT, |cluster| {
                     cluster.cli(&["node", "drain", &drained])
                 })?;
                 wait_for_calls(&load.completed, OPS_PER_STEP)?;
                 cluster.kill(victim)?;
                 cluster.restart(victim)?;
                 // The leader may just have been killed, which can lose the response, so retry.
-                cluster.wait("the drained node to be added again", FAILOVER_MAX, |cluster| {
+                cluster.wait("the drained node to be added again", FAILOVER_TIMEOUT, |cluster| {
                     cluster.cli(&["node", "add", &drained])
                 })?;
-                cluster.wait_for_members(3, FAILOVER_MAX)?;
-                cluster.wait_until_served(FAILOVER_MAX)?;
+                cluster.wait_for_members(3, FAILOVER_TIMEOUT)?;
+                cluster.wait_until_served(FAILOVER_TIMEOUT)?;
             }
             wait_for_calls(&load.completed, OPS_PER_STEP)
         })?;

@@ -9,18 +9,18 @@ use anyhow::{Context, Result, ensure};
 use shardloom_api::nodes::NodeRole;
 use shardloom_api::shards::ShardState;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, EXIT_MAX, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, EXIT_TIMEOUT, READY_TIMEOUT, with_cluster};
 use shardloom_harness::load::CounterLoad;
 use shardloom_harness::wait::until;
 
 /// Timeout for a node to rebuild on a loaded machine.
-const REBUILD_MAX: Duration = Duration::from_secs(90);
+const REBUILD_TIMEOUT: Duration = Duration::from_secs(90);
 /// The file that holds a node's identity and its known peers.
 const IDENTITY: &str = "gossip.db";
 
 #[test]
 fn wiped_follower_rebuilds_under_load() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let victim = (cluster.leader()? + 1) % 3;
         check_rebuild(cluster, victim, LostData::Log, lose_all_but_identity)
     });
@@ -28,7 +28,7 @@ fn wiped_follower_rebuilds_under_load() {
 
 #[test]
 fn wiped_leader_rebuilds_under_load() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let victim = cluster.leader()?;
         check_rebuild(cluster, victim, LostData::Log, lose_all_but_identity)
     });
@@ -36,7 +36,7 @@ fn wiped_leader_rebuilds_under_load() {
 
 #[test]
 fn missing_state_database_is_rebuilt() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let victim = (cluster.leader()? + 1) % 3;
         check_rebuild(cluster, victim, LostData::States, |data| {
             Ok(fs::remove_dir_all(data.join("state.db"))?)
@@ -46,7 +46,7 @@ fn missing_state_database_is_rebuilt() {
 
 #[test]
 fn corrupt_log_is_renamed_and_rebuilt() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let victim = (cluster.leader()? + 1) % 3;
         check_rebuild(cluster, victim, LostData::Log, damage_log)?;
         let aside = cluster.node(victim).data_directory().join("wal.damaged-1");
@@ -57,12 +57,12 @@ fn corrupt_log_is_renamed_and_rebuilt() {
 
 #[test]
 fn sole_voter_without_log_exits() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         let voter = cluster.leader()?;
         cluster.kill(voter)?;
         lose_all_but_identity(&cluster.node(voter).data_directory())?;
         cluster.restart(voter)?;
-        let status = cluster.node_mut(voter).wait_for_exit(EXIT_MAX)?;
+        let status = cluster.node_mut(voter).wait_for_exit(EXIT_TIMEOUT)?;
         let log = cluster.node(voter).log_tail();
         ensure!(status.code() == Some(65), "the node exited with {status}:\n{log}");
         ensure!(log.contains("the only voter") && log.contains("put it back"), "unexpected log:\n{log}");
@@ -91,11 +91,11 @@ fn check_rebuild(
     let others: Vec<usize> = (0..3).filter(|index| *index != victim).collect();
     let nodes = others.iter().map(|index| cluster.url(*index, "")).collect();
     let load = CounterLoad::new("counter", nodes, 4, "rebuilt");
-    let more = || load.wait_for_calls(50, REBUILD_MAX);
+    let more = || load.wait_for_calls(50, REBUILD_TIMEOUT);
     let ((), tally) = load.run_during(|| {
         more()?;
         // Before the first flush, the logs hold everything, so deleting the database would lose nothing.
-        until("a flush", REBUILD_MAX, || {
+        until("a flush", REBUILD_TIMEOUT, || {
             let metrics = cluster.admin(victim, "GET", "/metrics").send()?.ensure_ok()?.text();
             ensure!(!metrics.contains("shardloom_state_flushes_total 0"), "no flush yet");
             Ok(())
@@ -103,11 +103,11 @@ fn check_rebuild(
         cluster.kill(victim)?;
         lose(&cluster.node(victim).data_directory())?;
         more()?;
-        cluster.wait_until_served(REBUILD_MAX)?;
+        cluster.wait_until_served(REBUILD_TIMEOUT)?;
         let before: Vec<u64> = cluster.shards(others[0])?.iter().map(|shard| shard.epoch).collect();
         cluster.restart(victim)?;
-        cluster.wait_for_members(3, REBUILD_MAX)?;
-        until("new replicas of all shards", REBUILD_MAX, || {
+        cluster.wait_for_members(3, REBUILD_TIMEOUT)?;
+        until("new replicas of all shards", REBUILD_TIMEOUT, || {
             let shards = cluster.shards(others[0])?;
             let old = shards.iter().zip(&before).filter(|(shard, before)| shard.epoch <= **before).count();
             ensure!(old == 0 || lost == LostData::States, "{old} shards are unchanged");
@@ -117,12 +117,12 @@ fn check_rebuild(
             );
             Ok(())
         })?;
-        until("three voters", REBUILD_MAX, || {
+        until("three voters", REBUILD_TIMEOUT, || {
             let nodes = cluster.status(others[0])?.nodes;
             ensure!(nodes.iter().all(|node| node.role != NodeRole::Learner), "{nodes:?}");
             Ok(())
         })?;
-        cluster.wait_until_settled(REBUILD_MAX)?;
+        cluster.wait_until_settled(REBUILD_TIMEOUT)?;
         more()
     })?;
     println!("{} calls, {} of them writes; the slowest took {:?}", tally.calls, tally.writes, tally.slowest);
@@ -143,7 +143,7 @@ fn check_rebuild(
         tally.writes
     );
     cluster.kill(others[0])?;
-    cluster.wait_until_served(READY_MAX)?;
+    cluster.wait_until_served(READY_TIMEOUT)?;
     for (key, value) in keys.iter().zip(values) {
         let now = read(cluster, key)?;
         ensure!(now == value, "{key} reads {now}, expected {value}");

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use shardloom_harness::clients::{join_client, run_clients};
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::Reply;
 use shardloom_harness::http::call_path;
 use shardloom_harness::relay::Relay;
@@ -25,9 +25,9 @@ const WRITERS: usize = 8;
 /// Calls per writer. The total exceeds the number of replies that a shard retains.
 const WRITES: u64 = 400;
 /// The call's deadline on the forwarding node.
-const CALL_MAX: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for any step on a loaded machine.
-const STEP_MAX: Duration = Duration::from_secs(90);
+const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The event that follows the lost reply and the other writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ fn runs() -> Result<usize> {
 
 #[test]
 fn lost_reply_call_executes_once() {
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
         cluster.deploy("counter", WORKLOAD, &[])?;
         // Prevent the repeatedly killed owner from being quarantined.
         wait_for_newest_level(cluster)?;
@@ -72,8 +72,8 @@ fn lose_a_reply(
     run: usize,
     scenario: LostReplyScenario,
 ) -> Result<()> {
-    cluster.wait_for_members(3, STEP_MAX)?;
-    cluster.wait_until_settled(STEP_MAX)?;
+    cluster.wait_for_members(3, STEP_TIMEOUT)?;
+    cluster.wait_until_settled(STEP_TIMEOUT)?;
     if cluster.leader()? == owner {
         cluster.cli(&["step-down"])?;
     }
@@ -88,7 +88,7 @@ fn lose_a_reply(
     relay.drop_packets_to(cluster.node(ingress).addresses.peer.ip());
     let reply = thread::scope(|scope| {
         let call = scope.spawn(|| add(&HttpClient::new(), &ingress_url));
-        until("the call to be executed", STEP_MAX, || {
+        until("the call to be executed", STEP_TIMEOUT, || {
             let total = cluster.call(owner, WORKLOAD, call_key, "get", b"")?.ensure_ok()?.text();
             ensure!(total == "1", "the total is {total}");
             Ok(())
@@ -106,7 +106,7 @@ fn lose_a_reply(
     if scenario == LostReplyScenario::OwnerKilled {
         cluster.kill(owner)?;
         cluster.restart(owner)?;
-        cluster.wait_until_served(STEP_MAX)?;
+        cluster.wait_until_served(STEP_TIMEOUT)?;
     }
     check_reply(&reply, scenario)?;
     for (key, total) in std::iter::once((call_key, 1)).chain(others.iter().map(|key| (key, WRITES))) {
@@ -143,8 +143,9 @@ fn keys_of_one_shard(cluster: &Cluster, owner: usize, run: usize) -> Result<Vec<
 }
 
 fn add(http: &HttpClient, url: &str) -> Result<Reply> {
-    let request = http.request("POST", url).header("shardloom-timeout-ms", &CALL_MAX.as_millis().to_string());
-    request.body("1").timeout(CALL_MAX * 2).send()
+    let request =
+        http.request("POST", url).header("shardloom-timeout-ms", &CALL_TIMEOUT.as_millis().to_string());
+    request.body("1").timeout(CALL_TIMEOUT * 2).send()
 }
 
 fn write(url: &str) -> Result<()> {

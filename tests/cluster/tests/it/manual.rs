@@ -25,11 +25,11 @@ use shardloom_harness::process::clean_environment;
 use shardloom_harness::{artefacts, until, wait};
 
 /// Timeout for a server to become ready on a loaded machine.
-const READY_MAX: Duration = Duration::from_secs(120);
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for a process to exit after a signal.
-const EXIT_MAX: Duration = Duration::from_secs(30);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for the effects of messages and timers to become visible.
-const VISIBLE_MAX: Duration = Duration::from_secs(30);
+const VISIBLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The prefix of CLI error messages.
 const ERROR_PREFIX: &str = "shardloom: ";
 /// The exit message of a node that a page has removed.
@@ -188,7 +188,7 @@ fn follow(page: &str) -> Result<()> {
     }
     for step in &here {
         // Retry read-only commands, since timers and messages take effect asynchronously.
-        let within = if is_read_only(&step.text) { VISIBLE_MAX } else { Duration::ZERO };
+        let within = if is_read_only(&step.text) { VISIBLE_TIMEOUT } else { Duration::ZERO };
         let done = until("the output shown on the page", within, || session.run_step(step));
         done.with_context(|| format!("{page}:{}: {}\n{}", step.line, step.text, session.logs()))?;
     }
@@ -275,7 +275,7 @@ impl PageSession {
         if !is_server(&text) {
             return Ok(());
         }
-        until("the cluster to serve", READY_MAX, || {
+        until("the cluster to serve", READY_TIMEOUT, || {
             if let Some((server, _)) = self.running.last_mut()
                 && let Some(status) = server.try_wait()?
             {
@@ -330,7 +330,7 @@ impl Drop for PageSession {
     fn drop(&mut self) {
         for (server, _) in &mut self.running {
             let _ = server.kill();
-            let _ = until("the process to exit", EXIT_MAX, || {
+            let _ = until("the process to exit", EXIT_TIMEOUT, || {
                 server.try_wait()?.context("the process is still running")
             });
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 
 use crate::upgrades::wait_for_newest_level;
 
@@ -15,7 +15,7 @@ const PAYMENTS: usize = 120;
 /// Number of messages in a chain.
 const CHAIN: usize = 200;
 /// Timeout for any step on a loaded machine.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn options() -> Result<ClusterOptions> {
     Ok(ClusterOptions { shards: 8, ..ClusterOptions::new(3)? })
@@ -46,7 +46,7 @@ fn balances(cluster: &Cluster) -> Result<Vec<i64>> {
 
 /// Waits until all accounts have the expected balances, and checks that no message is left.
 fn wait_for_balances(cluster: &Cluster, expected: &[i64]) -> Result<()> {
-    cluster.wait("all payments to arrive", WAIT_MAX, |cluster| {
+    cluster.wait("all payments to arrive", WAIT_TIMEOUT, |cluster| {
         let found = balances(cluster)?;
         ensure!(found == expected, "got {found:?}, expected {expected:?}");
         Ok(())
@@ -61,7 +61,7 @@ fn wait_for_balances(cluster: &Cluster, expected: &[i64]) -> Result<()> {
 #[test]
 fn exactly_once_and_ordered_despite_crashes() {
     for scope in ["object", "shard"] {
-        check(options(), |cluster| {
+        with_cluster(options(), |cluster| {
             wait_for_newest_level(cluster)?;
             cluster.deploy("posted", "w", &["--state-scope", scope])?;
             let mut expected = vec![0; ACCOUNTS];
@@ -71,7 +71,7 @@ fn exactly_once_and_ordered_despite_crashes() {
                 cluster.kill(victim)?;
                 pay(cluster, victim * PAYMENTS + 11, &mut expected)?;
                 cluster.restart(victim)?;
-                cluster.wait_until_served(WAIT_MAX)?;
+                cluster.wait_until_served(WAIT_TIMEOUT)?;
             }
             pay(cluster, 5, &mut expected)?;
             for victim in 0..cluster.size() {
@@ -80,7 +80,7 @@ fn exactly_once_and_ordered_despite_crashes() {
             for victim in 0..cluster.size() {
                 cluster.restart(victim)?;
             }
-            cluster.wait_until_served(WAIT_MAX)?;
+            cluster.wait_until_served(WAIT_TIMEOUT)?;
             wait_for_balances(cluster, &expected)?;
             let lines: String = (1..=CHAIN).map(|line| format!("{line}\n")).collect();
             for victim in 0..cluster.size() {
@@ -94,7 +94,7 @@ fn exactly_once_and_ordered_despite_crashes() {
 
 #[test]
 fn restore_delivers_each_payment_once() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("posted", "w", &["--state-scope", "object"])?;
         let backup = cluster.directory().join("backup").display().to_string();
@@ -107,13 +107,13 @@ fn restore_delivers_each_payment_once() {
             paying.join().map_err(|_| anyhow::anyhow!("the paying client failed"))?
         })?;
         wait_for_balances(cluster, &expected)?;
-        check(options(), |other| {
+        with_cluster(options(), |other| {
             wait_for_newest_level(other)?;
             other.cli(&["restore", &backup])?;
             other.cli(&["resume", "w"])?;
             // Payments that were debited but not yet credited arrive, and none arrives twice. If only the
             // receiver's shard was copied after a payment, the debit is missing.
-            other.wait("the payments in flight to arrive", WAIT_MAX, |other| {
+            other.wait("the payments in flight to arrive", WAIT_TIMEOUT, |other| {
                 let left = other.cli(&["messages", "w"])?;
                 ensure!(left.trim() == "no messages", "{left}");
                 let sum: i64 = balances(other)?.iter().sum();

@@ -5,12 +5,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 
 use crate::paced_load::{CALLS_BETWEEN, WORKLOAD, run_timed, under_load};
 
 /// Timeout for shards to move on a loaded machine.
-const MOVE_MAX: Duration = Duration::from_secs(120);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn json(cluster: &Cluster, args: &[&str]) -> Result<Value> {
     Ok(serde_json::from_str(&cluster.cli(&[args, &["--json"]].concat())?)?)
@@ -27,7 +27,7 @@ fn rebalance(cluster: &Cluster) -> Result<usize> {
     let moves = plan["moves"].as_array().context("no moves")?.clone();
     let id = plan["plan"].as_str().context("no plan")?;
     run_timed(cluster, &["rebalance", "now", "--plan", id])?;
-    cluster.wait("the plan to be executed", MOVE_MAX, |cluster| {
+    cluster.wait("the plan to be executed", MOVE_TIMEOUT, |cluster| {
         let owners = owners(cluster)?;
         for planned in &moves {
             let shard = planned["shard"].as_u64().context("no shard")? as usize;
@@ -45,7 +45,7 @@ fn rebalance(cluster: &Cluster) -> Result<usize> {
 #[test]
 fn membership_changes_fail_no_calls() {
     let options = ClusterOptions::new(3).map(|options| ClusterOptions { replicas: 2, ..options });
-    check(options, |cluster| {
+    with_cluster(options, |cluster| {
         cluster.deploy("counter", WORKLOAD, &["--config", "word=one"])?;
         let nodes: Vec<String> = (0..3).map(|node| cluster.url(node, "")).collect();
         let (moved, seen) = under_load(&nodes, |progress| {
@@ -67,11 +67,11 @@ fn membership_changes_fail_no_calls() {
 
             run_timed(cluster, &["weigher", "set", "--built-in", "by-load"])?;
             let fourth = cluster.join()?;
-            cluster.wait_for_members(4, MOVE_MAX)?;
-            cluster.wait_until_settled(MOVE_MAX)?;
+            cluster.wait_for_members(4, MOVE_TIMEOUT)?;
+            cluster.wait_until_settled(MOVE_TIMEOUT)?;
             let fourth = cluster.id_of(fourth)?;
             // The node gets shards once it has compiled the deployed components.
-            cluster.wait("the new node to own shards", MOVE_MAX, |cluster| {
+            cluster.wait("the new node to own shards", MOVE_TIMEOUT, |cluster| {
                 ensure!(owners(cluster)?.contains(&Some(fourth.clone())), "the new node owns no shards");
                 Ok(())
             })?;
@@ -91,10 +91,10 @@ fn membership_changes_fail_no_calls() {
 
 #[test]
 fn any_unique_identifier_selects_node() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         let flags = cluster.join_flags(&cluster.create_token()?)?;
         let third = cluster.add(&[flags, ["--name", "third"].map(str::to_owned).into()].concat())?;
-        cluster.wait_for_members(3, READY_MAX)?;
+        cluster.wait_for_members(3, READY_TIMEOUT)?;
         let id = cluster.id_of(third)?;
         let address = cluster.node(third).addresses.http.to_string();
         for (act, named) in
@@ -105,7 +105,7 @@ fn any_unique_identifier_selects_node() {
         }
         ensure!(cluster.cli(&["nodes"])?.contains(" third "), "the name is not shown");
         cluster.kill(third)?;
-        cluster.wait("the warning to name the node", READY_MAX, |cluster| {
+        cluster.wait("the warning to name the node", READY_TIMEOUT, |cluster| {
             let output = String::from_utf8_lossy(&cluster.cli_output(&["status"])?.stdout).into_owned();
             ensure!(output.contains(&format!("node {id} (third, {address})")), "{output}");
             Ok(())

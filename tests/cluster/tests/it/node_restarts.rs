@@ -6,16 +6,16 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use shardloom_harness::clients::run_clients_during;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::call_path;
 use shardloom_harness::{ClusterOptions, HttpClient};
 
 /// The time allowed for a cluster to recover on a busy machine.
-const RECOVERY_MAX: Duration = Duration::from_secs(40);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(40);
 
 #[test]
 fn killed_cluster_recovers_from_disk() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         let before = cluster.status(0)?;
         for index in 0..3 {
@@ -24,10 +24,10 @@ fn killed_cluster_recovers_from_disk() {
         for index in 0..3 {
             cluster.restart(index)?;
         }
-        cluster.wait_for_members(3, RECOVERY_MAX)?;
-        cluster.wait_until_served(RECOVERY_MAX)?;
+        cluster.wait_for_members(3, RECOVERY_TIMEOUT)?;
+        cluster.wait_until_served(RECOVERY_TIMEOUT)?;
         // A restarted owner needs a new epoch, even for the same shards.
-        let after = cluster.wait("new epochs", RECOVERY_MAX, |cluster| {
+        let after = cluster.wait("new epochs", RECOVERY_TIMEOUT, |cluster| {
             let after = cluster.status(2)?;
             ensure!(after.epoch > before.epoch && after.shards.all_served(), "epoch {}", after.epoch);
             Ok(after)
@@ -48,7 +48,7 @@ fn killed_cluster_recovers_from_disk() {
 
 #[test]
 fn rolling_restart_fails_no_call() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         let nodes: Vec<String> = (0..3).map(|index| cluster.url(index, "")).collect();
         let calls = AtomicU64::new(0);
@@ -67,8 +67,8 @@ fn rolling_restart(cluster: &mut Cluster) -> Result<()> {
     for index in 0..3 {
         cluster.terminate(index)?;
         cluster.restart(index)?;
-        cluster.wait_for_members(3, RECOVERY_MAX)?;
-        cluster.wait_until_served(RECOVERY_MAX)?;
+        cluster.wait_for_members(3, RECOVERY_TIMEOUT)?;
+        cluster.wait_until_served(RECOVERY_TIMEOUT)?;
     }
     Ok(())
 }
@@ -105,7 +105,7 @@ fn client(nodes: &[String], seed: usize, done: &AtomicBool, calls: &AtomicU64) -
 
 #[test]
 fn drained_node_can_be_removed() {
-    check(ClusterOptions::new(4), |cluster| {
+    with_cluster(ClusterOptions::new(4), |cluster| {
         let id = cluster.id_of(3)?;
         cluster.cli(&["node", "drain", &id, "--wait", "60"])?;
         let state = cluster
@@ -117,31 +117,31 @@ fn drained_node_can_be_removed() {
         ensure!(state.shards_owned == 0, "{state:?}");
         cluster.terminate(3)?;
         cluster.cli(&["node", "remove", &id])?;
-        cluster.wait("the removal", RECOVERY_MAX, |cluster| {
+        cluster.wait("the removal", RECOVERY_TIMEOUT, |cluster| {
             ensure!(cluster.status(0)?.nodes.iter().all(|node| node.id != id), "the node is still a member");
             Ok(())
         })?;
-        cluster.wait_until_served(RECOVERY_MAX)
+        cluster.wait_until_served(RECOVERY_TIMEOUT)
     });
 }
 
 #[test]
 fn removed_node_logs_and_exits() {
-    check(ClusterOptions::new(4), |cluster| {
+    with_cluster(ClusterOptions::new(4), |cluster| {
         let id = cluster.id_of(3)?;
         cluster.cli(&["node", "drain", &id, "--wait", "60"])?;
         cluster.cli(&["node", "remove", &id])?;
-        let status = cluster.node_mut(3).wait_for_exit(RECOVERY_MAX)?;
+        let status = cluster.node_mut(3).wait_for_exit(RECOVERY_TIMEOUT)?;
         ensure!(status.code() == Some(1), "the node exited with {status}");
         let log = cluster.node(3).log_tail();
         ensure!(log.contains("was removed from the cluster"), "unexpected log:\n{log}");
-        cluster.wait_until_served(RECOVERY_MAX)
+        cluster.wait_until_served(RECOVERY_TIMEOUT)
     });
 }
 
 #[test]
 fn last_member_cannot_leave() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         let (first, second) = (cluster.id_of(0)?, cluster.id_of(1)?);
         let expect_rejected = |cluster: &Cluster, args: &[&str], why: &str| match cluster.cli(args) {
             Ok(output) => bail!("{args:?} was accepted: {output}"),
@@ -159,6 +159,6 @@ fn last_member_cannot_leave() {
         expect_rejected(cluster, &["node", "drain", &first], "would never finish")?;
         let reply = cluster.admin(0, "POST", &format!("/v1/admin/nodes/{first}/remove?force=true")).send()?;
         ensure!(reply.status == 409 && reply.code() == "refused", "{}", reply.status);
-        cluster.wait_until_served(RECOVERY_MAX)
+        cluster.wait_until_served(RECOVERY_TIMEOUT)
     });
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::call_path;
 
 use crate::backup::back_up;
@@ -57,7 +57,7 @@ fn backup_contains(cluster: &Cluster, name: &str, text: &str) -> Result<bool> {
 
 #[test]
 fn restore_key_replaces_pending_messages() {
-    check(options(3), |cluster| {
+    with_cluster(options(3), |cluster| {
         deploy_shop(cluster)?;
         let send = |key, amount| cluster.cli(&["send", "shop", key, "--method", "add", "--body", amount]);
         call(cluster, "shop", "ada", "add", "10")?;
@@ -81,7 +81,7 @@ fn restore_key_replaces_pending_messages() {
 
 #[test]
 fn restore_key_delivers_in_flight_once() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         wait_for_newest_level(cluster)?;
         // The quota rejects deliveries, so the message stays with its sender.
         cluster.deploy("posted", "shop", &["--state-scope", "object", "--limit", "state_bytes=1"])?;
@@ -103,7 +103,7 @@ fn restore_key_delivers_in_flight_once() {
 
 #[test]
 fn restore_key_rolls_back_idempotency_records() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         deploy_shop(cluster)?;
         let add = |key: &str, id: &str, amount: &str| -> Result<String> {
             let request = cluster.request(0, "POST", &call_path("shop", key, "add"));
@@ -130,7 +130,7 @@ fn restore_key_rolls_back_idempotency_records() {
 
 #[test]
 fn interrupted_backup_retains_no_erased_messages() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         deploy_shop(cluster)?;
         // A backup that starts and never ends.
         cluster.admin(0, "POST", "/v1/admin/backup/messages?backup=1").send()?.ensure_ok()?;
@@ -159,7 +159,7 @@ fn location(cluster: &Cluster, workload: &str, key: &str) -> Result<Value> {
 
 #[test]
 fn erase_drops_recent_calls() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         cluster.deploy("closing", "w", &["--state-scope", "object"])?;
         for key in ["ada", "cy", "di"] {
             call(cluster, "w", key, "add", "30")?;
@@ -176,7 +176,7 @@ fn erase_drops_recent_calls() {
 
 #[test]
 fn erase_reaches_offline_former_owner() {
-    check(options(3), |cluster| {
+    with_cluster(options(3), |cluster| {
         deploy_shop(cluster)?;
         call(cluster, "shop", CUSTOMER, "add", "5")?;
         ensure!(cluster.call(0, "shop", CUSTOMER, "trap", b"")?.code() == "guest-trap");

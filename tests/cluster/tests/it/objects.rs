@@ -5,14 +5,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 
 use crate::upgrades::wait_for_newest_level;
 
 /// Number of keys. Several share each shard.
 const OBJECTS: usize = 60;
 /// Timeout for any step on a loaded machine.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn options() -> Result<ClusterOptions> {
     Ok(ClusterOptions { shards: 8, ..ClusterOptions::new(3)? })
@@ -25,7 +25,7 @@ fn keys() -> Vec<String> {
 /// Checks that all keys are listed, and that each has exactly the state that was written to it.
 fn check_objects(cluster: &Cluster) -> Result<()> {
     // Retry, because the listing skips (and reports) a shard that is moving.
-    cluster.wait("all keys to be listed", WAIT_MAX, |cluster| {
+    cluster.wait("all keys to be listed", WAIT_TIMEOUT, |cluster| {
         let listed = cluster.cli(&["objects", "carts", "--limit", "1000"])?;
         ensure!(listed.lines().collect::<Vec<_>>() == keys(), "{listed}");
         Ok(())
@@ -46,7 +46,7 @@ const ROWS: usize = 800;
 
 #[test]
 fn large_object_is_listed_in_pages() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("scripted", "carts", &["--state-scope", "object"])?;
         // The object key prefixes each row. At its maximum length, it is a third of the bytes read.
@@ -76,7 +76,7 @@ fn large_object_is_listed_in_pages() {
 
 #[test]
 fn object_state_survives_crash_and_restore() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("scripted", "carts", &["--state-scope", "object"])?;
         for (number, key) in keys().iter().enumerate() {
@@ -87,7 +87,7 @@ fn object_state_survives_crash_and_restore() {
         let victim = cluster.leader()?;
         cluster.kill(victim)?;
         cluster.restart(victim)?;
-        cluster.wait_until_served(WAIT_MAX)?;
+        cluster.wait_until_served(WAIT_TIMEOUT)?;
         check_objects(cluster)?;
 
         // A backup records the scope of both deployed and undeployed workloads.
@@ -100,7 +100,7 @@ fn object_state_survives_crash_and_restore() {
                 cluster.cli(&["undeploy", "carts"])?;
             }
         }
-        check(options(), |other| {
+        with_cluster(options(), |other| {
             wait_for_newest_level(other)?;
             other.cli(&["restore", &backups[0]])?;
             check_objects(other)?;

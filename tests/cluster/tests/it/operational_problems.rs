@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 
 use crate::backup::check_cli_fails;
 
@@ -22,7 +22,7 @@ fn restart_in_shell(cluster: &mut Cluster, index: usize, setup: &str) -> Result<
     cluster.node_mut(index).launcher = vec!["sh".into(), "-c".into(), script, "sh".into()];
     cluster.terminate(index)?;
     cluster.restart(index)?;
-    cluster.wait_until_settled(READY_MAX)
+    cluster.wait_until_settled(READY_TIMEOUT)
 }
 
 fn add(cluster: &Cluster, via: usize, key: &str) -> Result<String> {
@@ -32,7 +32,7 @@ fn add(cluster: &Cluster, via: usize, key: &str) -> Result<String> {
 
 #[test]
 fn blocked_log_does_not_stall_node() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let pipe = cluster.directory().join("log-pipe");
         ensure!(Command::new("mkfifo").arg(&pipe).status()?.success(), "mkfifo failed");
@@ -54,7 +54,7 @@ fn blocked_log_does_not_stall_node() {
 
 #[test]
 fn survives_more_clients_than_descriptors() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("kv", "kv", &[])?;
         for node in 0..3 {
             restart_in_shell(cluster, node, "ulimit -Hn 700; ulimit -Sn 256;")?;
@@ -69,7 +69,7 @@ fn survives_more_clients_than_descriptors() {
             cluster.call(1 + round % 2, "kv", &round.to_string(), "put", &value)?.ensure_ok()?;
         }
         drop(clients);
-        cluster.wait("node 1 to answer again", READY_MAX, |cluster| cluster.status(0).map(drop))?;
+        cluster.wait("node 1 to answer again", READY_TIMEOUT, |cluster| cluster.status(0).map(drop))?;
         ensure!(cluster.running().count() == 3, "a node exited");
         Ok(())
     });
@@ -77,7 +77,7 @@ fn survives_more_clients_than_descriptors() {
 
 #[test]
 fn cluster_survives_all_addresses_changing() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         ensure!(add(cluster, 0, "k")? == "1");
         for node in 0..3 {
@@ -100,9 +100,9 @@ fn cluster_survives_all_addresses_changing() {
         for node in 0..3 {
             cluster.restart_with(node, &["--join".into(), peers.join(",")])?;
         }
-        cluster.wait_until_settled(READY_MAX)?;
+        cluster.wait_until_settled(READY_TIMEOUT)?;
         ensure!(add(cluster, 2, "k")? == "2", "the counter lost its value");
-        cluster.wait("the new addresses in the Raft log", READY_MAX, |cluster| {
+        cluster.wait("the new addresses in the Raft log", READY_TIMEOUT, |cluster| {
             let nodes: Vec<Value> = cluster.admin(1, "GET", "/v1/nodes").send()?.ensure_ok()?.json()?;
             let is_there = |node: &Value| peers.iter().any(|peer| node["peer"] == **peer);
             ensure!(nodes.iter().all(is_there), "{nodes:?}");
@@ -113,7 +113,7 @@ fn cluster_survives_all_addresses_changing() {
 
 #[test]
 fn rejects_stale_disk_copy() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let leader = cluster.leader()?;
         let node = (leader + 1) % 3;
@@ -122,7 +122,7 @@ fn rejects_stale_disk_copy() {
         let copy = data.with_extension("copy");
         ensure!(Command::new("cp").args(["-a"]).arg(&data).arg(&copy).status()?.success(), "cp failed");
         cluster.restart(node)?;
-        cluster.wait_until_settled(READY_MAX)?;
+        cluster.wait_until_settled(READY_TIMEOUT)?;
         if cluster.leader()? == node {
             cluster.cli(&["step-down"])?;
         }
@@ -135,7 +135,7 @@ fn rejects_stale_disk_copy() {
             cluster.cli(&["token", "create"])?;
         }
         cluster.restart(third)?;
-        cluster.wait_for_members(3, READY_MAX)?;
+        cluster.wait_for_members(3, READY_TIMEOUT)?;
         cluster.terminate(node)?;
         // The new leader has never heard from this node.
         cluster.cli(&["step-down"])?;
@@ -151,7 +151,7 @@ fn rejects_stale_disk_copy() {
         // As the error message advises, the node starts fresh without its logs.
         fs::rename(data.join("wal"), data.join("wal.old"))?;
         cluster.restart(node)?;
-        cluster.wait_until_settled(READY_MAX)?;
+        cluster.wait_until_settled(READY_TIMEOUT)?;
         ensure!(add(cluster, node, "k")? == "2");
         Ok(())
     });
@@ -166,13 +166,13 @@ fn status(cluster: &Cluster, node: usize) -> Result<(String, Option<i32>)> {
 
 #[test]
 fn status_leads_with_problem_and_fix() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let (healthy, code) = status(cluster, 0)?;
         ensure!(healthy.starts_with("cluster ") && code == Some(0), "{code:?}: {healthy}");
         cluster.cli(&["status", "--wait", "60", "--all-nodes"])?;
         let ids = (0..3).map(|index| cluster.id_of(index)).collect::<Result<Vec<_>>>()?;
         cluster.kill(1)?;
-        let degraded = cluster.wait("a report of the dead node", READY_MAX, |cluster| {
+        let degraded = cluster.wait("a report of the dead node", READY_TIMEOUT, |cluster| {
             let (text, code) = status(cluster, 0)?;
             let first = text.lines().next().context("the output is empty")?.to_owned();
             ensure!(first.contains(&ids[1]) && code == Some(0), "{code:?}: {text}");
@@ -182,7 +182,7 @@ fn status_leads_with_problem_and_fix() {
         cluster.cli(&["status", "--wait", "60"])?;
         check_cli_fails(cluster, &["status", "--wait", "1", "--all-nodes"], &ids[1])?;
         cluster.kill(2)?;
-        let down = cluster.wait("a report of the outage", READY_MAX, |cluster| {
+        let down = cluster.wait("a report of the outage", READY_TIMEOUT, |cluster| {
             let (text, code) = status(cluster, 0)?;
             let first = text.lines().next().context("the output is empty")?.to_owned();
             // This node's own lease lasts slightly longer than the others'.

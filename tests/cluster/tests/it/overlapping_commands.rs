@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::{ClusterOptions, until};
 
 use crate::backup::back_up;
@@ -143,7 +143,7 @@ fn finish(command: Child) -> Result<(bool, String)> {
 
 #[test]
 fn backup_during_restore_is_complete_or_fails() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         let node = deploy_shop(cluster)?;
         let monday = back_up(cluster, "monday")?;
         let nightly = cluster.directory().join("nightly").display().to_string();
@@ -176,7 +176,7 @@ fn backup_during_restore_is_complete_or_fails() {
 
 #[test]
 fn slower_restore_reports_completion() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         let rows = RequestGate::new(deploy_shop(cluster)?, RESTORE_ROWS)?;
         let monday = back_up(cluster, "monday")?;
         let args = ["restore", monday.as_str(), "--workload", "shop"];
@@ -193,7 +193,7 @@ fn slower_restore_reports_completion() {
 
 #[test]
 fn to_objects_keeps_concurrent_rollback() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         let scan = RequestGate::new(deploy_shop(cluster)?, "GET /v1/admin/backup/shards/")?;
         cluster.deploy("counter", "shop", &["--config", "release=bad"])?;
         let directory = cluster.directory().join("by-shard").display().to_string();

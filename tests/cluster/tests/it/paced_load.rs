@@ -21,7 +21,7 @@ const KEYS: usize = 24;
 /// The interval between a client's calls, which gives 200 calls per second in total.
 const CALL_INTERVAL: Duration = Duration::from_millis(20);
 /// The call timeout that the node enforces.
-const CALL_MAX: Duration = Duration::from_secs(20);
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The extra time that the client waits beyond the call timeout.
 const SLACK: Duration = Duration::from_secs(5);
 /// The number of calls to wait for between two changes.
@@ -116,8 +116,8 @@ fn client(
         let request = http.request("POST", url).body(amount.to_string());
         let sent = Instant::now();
         let reply = request
-            .header("shardloom-timeout-ms", &CALL_MAX.as_millis().to_string())
-            .timeout(CALL_MAX + SLACK)
+            .header("shardloom-timeout-ms", &CALL_TIMEOUT.as_millis().to_string())
+            .timeout(CALL_TIMEOUT + SLACK)
             .send()?;
         let result = if reply.status == 200 {
             let total: u64 = reply.text().parse()?;

@@ -8,13 +8,13 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 
 use crate::backup::{back_up, check_cli_fails};
 use crate::upgrades::wait_for_newest_level;
 
 /// The deadline of each wait, generous for a busy machine.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 const KEYS: [&str; 6] = ["ada", "adam", "bob", "cy", "di", "ed"];
 const OBJECT_SCOPE: [&str; 2] = ["--state-scope", "object"];
 
@@ -33,7 +33,7 @@ fn pay(cluster: &Cluster, from: &str, to: &str, amount: u32) -> Result<()> {
 }
 
 fn wait_for_balances(cluster: &Cluster, workload: &str, expected_value: u32) -> Result<()> {
-    cluster.wait(&format!("each key of {workload} to have {expected_value}"), WAIT_MAX, |cluster| {
+    cluster.wait(&format!("each key of {workload} to have {expected_value}"), WAIT_TIMEOUT, |cluster| {
         let found =
             KEYS.iter().map(|key| call(cluster, workload, key, "get", "")).collect::<Result<Vec<_>>>()?;
         ensure!(found.iter().all(|found| *found == expected_value.to_string()), "{found:?}");
@@ -49,7 +49,7 @@ fn deploy_both(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn workload_restore_delivers_messages_once() {
-    check(options(3), |cluster| {
+    with_cluster(options(3), |cluster| {
         deploy_both(cluster)?;
         let secret = cluster.directory().join("secret");
         std::fs::write(&secret, "\u{feff}swordfish\r\n")?;
@@ -86,7 +86,7 @@ fn workload_restore_delivers_messages_once() {
         cluster.deploy("counter", "new", &[])?;
         cluster.kill(0)?;
         cluster.restart(0)?;
-        cluster.wait_until_served(WAIT_MAX)?;
+        cluster.wait_until_served(WAIT_TIMEOUT)?;
 
         let output = cluster.cli(&["restore", &monday, "--workload", "carts"])?;
         ensure!(output.contains("shardloom resume carts") && !output.contains("secret"), "{output}");
@@ -97,7 +97,7 @@ fn workload_restore_delivers_messages_once() {
         wait_for_balances(cluster, "shop", 1_001)?;
 
         // Restore into another cluster, whose senders number their messages from the start.
-        check(options(1), |other| {
+        with_cluster(options(1), |other| {
             deploy_both(other)?;
             let output = other.cli(&["restore", &monday, "--workload", "carts"])?;
             ensure!(output.contains("shardloom secrets set carts mail-password"), "{output}");
@@ -120,7 +120,7 @@ fn start_abandoned_restore(cluster: &Cluster, backup: &str, name: &str) -> Resul
 
 #[test]
 fn restores_one_object_completely() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         cluster.deploy("timed", "rooms", &OBJECT_SCOPE)?;
         cluster.deploy("kv", "files", &OBJECT_SCOPE)?;
         let large = "large".repeat(600_000);
@@ -157,7 +157,7 @@ fn restores_one_object_completely() {
 
 #[test]
 fn converts_shard_scope_to_object_scope() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("posted", "w", &[])?;
         for key in KEYS {
@@ -203,7 +203,7 @@ fn converts_shard_scope_to_object_scope() {
 
 #[test]
 fn restore_warns_about_wider_access() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         cluster.deploy("counter", "w", &[])?;
         let backup = back_up(cluster, "open")?;
         cluster.deploy("counter", "w", &["--callers", "token", "--host-only", "add"])?;
@@ -219,7 +219,7 @@ fn restore_warns_about_wider_access() {
 
 #[test]
 fn restore_invalidates_cached_state() {
-    check(options(1), |cluster| {
+    with_cluster(options(1), |cluster| {
         cluster.deploy("scripted", "w", &OBJECT_SCOPE)?;
         call(cluster, "w", "ada", "", "set-bytes photo 100000")?;
         let backup = back_up(cluster, "large")?;

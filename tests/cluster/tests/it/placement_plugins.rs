@@ -7,10 +7,10 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::artefacts;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 
 /// Timeout for a new plan to take effect.
-const REBALANCE_MAX: Duration = Duration::from_secs(40);
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Returns the shards that hold a tenant's keys.
 fn shards_of(cluster: &Cluster, tenant: &str) -> Result<BTreeSet<u32>> {
@@ -25,7 +25,7 @@ fn shards_of(cluster: &Cluster, tenant: &str) -> Result<BTreeSet<u32>> {
 
 #[test]
 fn shard_function_colocates_tenant() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let function = artefacts::guest("by-tenant")?.display().to_string();
         cluster.deploy("word-count", "tenants", &["--shard-function", &function])?;
         let mut seen = BTreeSet::new();
@@ -41,7 +41,7 @@ fn shard_function_colocates_tenant() {
 
 #[test]
 fn weigher_balances_load() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("faulty", "busy", &[])?;
         // Send all load to shards that one node owns.
         let busy = cluster.id_of(1)?;
@@ -50,14 +50,18 @@ fn weigher_balances_load() {
         let weigher = artefacts::guest("by-busy-time")?.display().to_string();
         cluster.cli(&["weigher", "set", &weigher])?;
         // Load is sampled periodically and smoothed, so the weigher sees it only after several calls.
-        cluster.wait("weights that distinguish busy shards from idle ones", REBALANCE_MAX, |cluster| {
-            load(cluster, &keys)?;
-            let reply: Value = serde_json::from_str(&cluster.cli(&["weigher", "run", "--json"])?)?;
-            ensure!(reply["weights"]["max"].as_u64() > reply["weights"]["min"].as_u64(), "{reply}");
-            Ok(())
-        })?;
+        cluster.wait(
+            "weights that distinguish busy shards from idle ones",
+            REBALANCE_TIMEOUT,
+            |cluster| {
+                load(cluster, &keys)?;
+                let reply: Value = serde_json::from_str(&cluster.cli(&["weigher", "run", "--json"])?)?;
+                ensure!(reply["weights"]["max"].as_u64() > reply["weights"]["min"].as_u64(), "{reply}");
+                Ok(())
+            },
+        )?;
 
-        let after = cluster.wait("the hot shards to spread", REBALANCE_MAX, |cluster| {
+        let after = cluster.wait("the hot shards to spread", REBALANCE_TIMEOUT, |cluster| {
             let after = load(cluster, &keys)?;
             ensure!(after.len() > 1, "all calls still go to one node: {after:?}");
             Ok(after)
@@ -74,7 +78,7 @@ fn weigher_balances_load() {
         let output = cluster.cli(&["weigher", "show", "--json"])?;
         ensure!(serde_json::from_str::<Value>(&output)?["weights_set"] == true, "{output}");
         cluster.cli(&["weigher", "unset"])?;
-        cluster.wait_until_served(REBALANCE_MAX)
+        cluster.wait_until_served(REBALANCE_TIMEOUT)
     });
 }
 
@@ -88,7 +92,7 @@ fn failing_weigher_alarms_and_keeps_weights() {
         (3, "the weigher returned 2 weights for 3 shards"),
         (5, "the weigher returned weight 4294967295 for shard 0"),
     ] {
-        check(ClusterOptions::new(2).map(|options| ClusterOptions { shards, ..options }), |cluster| {
+        with_cluster(ClusterOptions::new(2).map(|options| ClusterOptions { shards, ..options }), |cluster| {
             cluster.deploy("word-count", "words", &[])?;
             // Set weights that differ from the defaults.
             cluster.cli(&["weigher", "set", "--built-in", "by-load"])?;
@@ -99,7 +103,7 @@ fn failing_weigher_alarms_and_keeps_weights() {
             ensure!(!rejected.status.success(), "a weigher that returns no weights was accepted");
             for node in 0..2 {
                 ensure!(weights(cluster, node)? == before, "the weights have changed on node {node}");
-                let status = cluster.wait("the warning", REBALANCE_MAX, |cluster| {
+                let status = cluster.wait("the warning", REBALANCE_TIMEOUT, |cluster| {
                     let reply = cluster.admin(node, "GET", "/v1/status").send()?.ensure_ok()?;
                     let warnings = reply.json::<Value>()?["warnings"].to_string();
                     ensure!(warnings.contains(expected), "node {node} has the warnings {warnings}");
@@ -127,29 +131,33 @@ fn failing_weigher_alarms_and_keeps_weights() {
 
 #[test]
 fn weigher_survives_leader_failover() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("faulty", "busy", &[])?;
         let keys = hot_keys(cluster, &cluster.id_of(1)?)?;
         load(cluster, &keys)?;
         cluster.cli(&["weigher", "set", "--built-in", "by-load"])?;
-        cluster.wait("weights that distinguish busy shards from idle ones", REBALANCE_MAX, |cluster| {
-            load(cluster, &keys)?;
-            cluster.cli(&["weigher", "run"])?;
-            let weights = weights(cluster, 0)?;
-            ensure!(weights.iter().max() > weights.iter().min(), "{weights:?}");
-            Ok(())
-        })?;
+        cluster.wait(
+            "weights that distinguish busy shards from idle ones",
+            REBALANCE_TIMEOUT,
+            |cluster| {
+                load(cluster, &keys)?;
+                cluster.cli(&["weigher", "run"])?;
+                let weights = weights(cluster, 0)?;
+                ensure!(weights.iter().max() > weights.iter().min(), "{weights:?}");
+                Ok(())
+            },
+        )?;
         let leader = cluster.leader()?;
         let before = weights(cluster, leader)?;
         cluster.kill(leader)?;
-        let next = cluster.wait("the next leader", REBALANCE_MAX, |cluster| {
+        let next = cluster.wait("the next leader", REBALANCE_TIMEOUT, |cluster| {
             let next = cluster.leader()?;
             ensure!(next != leader, "the dead node is still reported as the leader");
             Ok(next)
         })?;
         let after = weights(cluster, next)?;
         ensure!(after.iter().max() > after.iter().min(), "before {before:?}, after {after:?}");
-        cluster.wait_until_served(REBALANCE_MAX)?;
+        cluster.wait_until_served(REBALANCE_TIMEOUT)?;
         let ran: Value = serde_json::from_str(&cluster.cli(&["weigher", "run", "--json"])?)?;
         ensure!(ran["built_in"] == "by-load", "{ran}");
         Ok(())
@@ -164,7 +172,7 @@ fn weights(cluster: &Cluster, node: usize) -> Result<Vec<u64>> {
 
 #[test]
 fn transfer_within_tenant_is_atomic() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let function = artefacts::guest("by-tenant")?.display().to_string();
         cluster.deploy("bank", "bank", &["--shard-function", &function])?;
         let call = |node: usize, key: &str, method: &str, body: &str| {
@@ -193,7 +201,7 @@ fn transfer_within_tenant_is_atomic() {
         let owner = cluster.index_of(&balances.owner_stamp().context("no owner stamp")?.node)?;
         cluster.kill(owner)?;
         let other = (owner + 1) % 3;
-        let balances = cluster.wait("the next owner", REBALANCE_MAX, |cluster| {
+        let balances = cluster.wait("the next owner", REBALANCE_TIMEOUT, |cluster| {
             cluster.call(other, "bank", "acme:ann", "balances", b"")?.ensure_ok()
         })?;
         ensure!(balances.text() == r#"{"ann":0,"bob":100}"#, "{}", balances.text());
@@ -214,7 +222,7 @@ fn transfer_within_tenant_is_atomic() {
 
 #[test]
 fn failing_shard_function_spares_other_keys() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let function = artefacts::guest("faulty-shard-function")?.display().to_string();
         cluster.deploy("word-count", "words", &["--shard-function", &function])?;
         for key in ["trap", "out-of-range", "loop", "alloc"] {

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::process::clean_environment;
 use shardloom_harness::{ClusterOptions, artefacts};
 
@@ -104,7 +104,7 @@ fn deploy_rebuilds_stale_source_or_fails() {
     if !has_tool("zig") {
         return;
     }
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         run_ok(cluster, &["new", "greeter", "--lang", "c"])?;
         ensure!(run_ok(cluster, &["deploy", "greeter"])?.contains("does not exist; building it"));
         expect_greeting(cluster, "(greeted 1 times)")?;
@@ -137,7 +137,7 @@ fn deploy_rebuilds_stale_source_or_fails() {
 
 #[test]
 fn prebuilt_component_warns_of_newer_source() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         let project = cluster.directory().join("words");
         fs::create_dir(&project)?;
         fs::write(project.join("shardloom.toml"), "name = \"words\"\nlanguage = \"rust\"\n")?;
@@ -159,7 +159,7 @@ fn prebuilt_component_warns_of_newer_source() {
 
 #[test]
 fn deploy_reports_changes() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         let component = artefacts::guest("word-count")?.display().to_string();
         let deploy = ["deploy", component.as_str(), "--name", "words"];
         let with = |flags: &[&'static str]| [&deploy[..], flags].concat();
@@ -208,7 +208,7 @@ fn keys_on_one_shard_are_isolated() {
         return;
     }
     let options = ClusterOptions::new(1).map(|options| ClusterOptions { shards: 1, ..options });
-    check(options, |cluster| {
+    with_cluster(options, |cluster| {
         run_ok(cluster, &["new", "cart", "--lang", "c", "--http"])?;
         fs::write(cluster.directory().join("cart/handler.c"), CART)?;
         // In object scope, the rows would be isolated anyway.
@@ -278,7 +278,7 @@ fn go_project_works_in_both_styles() -> Result<()> {
         ensure!(tested.status.success(), "{}", String::from_utf8_lossy(&tested.stdout));
         run_offline_ok(root, &["build", name], &variables)?;
     }
-    check(crate::examples::slow_compile_options(1), |cluster| {
+    with_cluster(crate::examples::slow_compile_options(1), |cluster| {
         for name in ["greeter", "site"] {
             run_ok(cluster, &["deploy", &root.join(name).display().to_string()])?;
         }
@@ -356,7 +356,7 @@ fn instances_get_distinct_random_numbers() -> Result<()> {
         run_offline_ok(root, &["build", language], &[("PATH", path.into())])?;
         languages.push(language);
     }
-    check(crate::examples::slow_compile_options(1), |cluster| {
+    with_cluster(crate::examples::slow_compile_options(1), |cluster| {
         for language in &languages {
             let component = root.join(language).join(format!("{language}.wasm"));
             cluster.deploy_file(&component, language, &[])?;
@@ -372,7 +372,7 @@ fn instances_get_distinct_random_numbers() -> Result<()> {
 
 #[test]
 fn typescript_project_passes_checks_and_serves() {
-    check(crate::examples::slow_compile_options(1), |cluster| {
+    with_cluster(crate::examples::slow_compile_options(1), |cluster| {
         for args in [&["new", "greeter", "--lang", "ts"][..], &["new", "site", "--lang", "ts", "--http"]] {
             run_ok(cluster, args)?;
             run_ok(cluster, &["deploy", args[1]])?;

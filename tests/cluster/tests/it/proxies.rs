@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::capability::Capability;
 use shardloom_harness::clients::run_clients;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::call_path;
 use shardloom_harness::proxy::Proxy;
 use shardloom_harness::random::Random;
@@ -78,40 +78,43 @@ fn proxies_forward_requests_and_client_address() {
         return;
     }
     let trusting = ["--trusted-proxy", "127.0.0.0/8"].map(str::to_owned).to_vec();
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { flags: trusting, ..options }), |cluster| {
-        cluster.deploy("counter", "counter", &[])?;
-        cluster.deploy("web-faulty", "site", &["--key-from", "path:1"])?;
-        cluster.deploy("web-stream", "stream", &["--key-from", "path:1", "--stream"])?;
-        let rounds = std::env::var("SHARDLOOM_RUNS").map_or(Ok(ROUNDS), |runs| runs.parse())?;
-        let host = cluster.node(0).addresses.http.ip();
-        let config_for = |language| {
-            let text = with_addresses(&configuration(language)?, cluster, &host.to_string());
-            let idle = format!("{IDLE_MS}ms");
-            let text = text.replace("keepalive_timeout 60s", &format!("keepalive_timeout {idle}"));
-            anyhow::Ok(text.replace("keepalive 60s", &format!("keepalive {idle}")))
-        };
-        let proxies = [8080, 8081, 8083].map(|port| SocketAddr::new(host, port));
-        let [at_nginx, at_haproxy, at_caddy] = proxies;
-        let _nginx = Proxy::nginx(&config_for("nginx")?, cluster.directory(), at_nginx)?;
-        let _haproxy = Proxy::haproxy(&config_for("haproxy")?, cluster.directory(), at_haproxy)?;
-        let _caddy = Proxy::caddy(&config_for("caddyfile")?, cluster.directory(), at_caddy)?;
-        run_clients(proxies, |proxy| send_requests(proxy, rounds))?;
+    with_cluster(
+        ClusterOptions::new(3).map(|options| ClusterOptions { flags: trusting, ..options }),
+        |cluster| {
+            cluster.deploy("counter", "counter", &[])?;
+            cluster.deploy("web-faulty", "site", &["--key-from", "path:1"])?;
+            cluster.deploy("web-stream", "stream", &["--key-from", "path:1", "--stream"])?;
+            let rounds = std::env::var("SHARDLOOM_RUNS").map_or(Ok(ROUNDS), |runs| runs.parse())?;
+            let host = cluster.node(0).addresses.http.ip();
+            let config_for = |language| {
+                let text = with_addresses(&configuration(language)?, cluster, &host.to_string());
+                let idle = format!("{IDLE_MS}ms");
+                let text = text.replace("keepalive_timeout 60s", &format!("keepalive_timeout {idle}"));
+                anyhow::Ok(text.replace("keepalive 60s", &format!("keepalive {idle}")))
+            };
+            let proxies = [8080, 8081, 8083].map(|port| SocketAddr::new(host, port));
+            let [at_nginx, at_haproxy, at_caddy] = proxies;
+            let _nginx = Proxy::nginx(&config_for("nginx")?, cluster.directory(), at_nginx)?;
+            let _haproxy = Proxy::haproxy(&config_for("haproxy")?, cluster.directory(), at_haproxy)?;
+            let _caddy = Proxy::caddy(&config_for("caddyfile")?, cluster.directory(), at_caddy)?;
+            run_clients(proxies, |proxy| send_requests(proxy, rounds))?;
 
-        for proxy in proxies {
-            let headers = HttpClient::new()
-                .request("GET", format!("http://{proxy}/w/site/seen"))
-                .send()?
-                .ensure_ok()?
-                .text();
-            // The client's address, followed by the proxy's.
-            ensure!(headers.contains("x-forwarded-for: 127.") && headers.contains(", 127."), "{headers}");
-            let large = vec![b'x'; 10 << 20];
-            let counted = HttpClient::new()
-                .request("POST", format!("http://{proxy}/w/stream/count"))
-                .body(large.clone())
-                .send()?;
-            ensure!(counted.ensure_ok()?.text() == large.len().to_string(), "not all bytes arrived");
-        }
-        Ok(())
-    });
+            for proxy in proxies {
+                let headers = HttpClient::new()
+                    .request("GET", format!("http://{proxy}/w/site/seen"))
+                    .send()?
+                    .ensure_ok()?
+                    .text();
+                // The client's address, followed by the proxy's.
+                ensure!(headers.contains("x-forwarded-for: 127.") && headers.contains(", 127."), "{headers}");
+                let large = vec![b'x'; 10 << 20];
+                let counted = HttpClient::new()
+                    .request("POST", format!("http://{proxy}/w/stream/count"))
+                    .body(large.clone())
+                    .send()?;
+                ensure!(counted.ensure_ok()?.text() == large.len().to_string(), "not all bytes arrived");
+            }
+            Ok(())
+        },
+    );
 }

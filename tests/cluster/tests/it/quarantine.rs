@@ -6,12 +6,12 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_api::nodes::{Node, NodeState};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 
 use crate::upgrades::wait_for_newest_level;
 
 /// The time allowed for a change to become visible.
-const VISIBLE_MAX: Duration = Duration::from_secs(60);
+const VISIBLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of outages after which a node must be quarantined. One leader must see four, and the leader may
 /// change.
 const OUTAGES_MAX: u32 = 12;
@@ -28,7 +28,7 @@ fn wait_for(
     what: &str,
     condition: fn(&Node) -> bool,
 ) -> Result<Node> {
-    cluster.wait(what, VISIBLE_MAX, |cluster| {
+    cluster.wait(what, VISIBLE_TIMEOUT, |cluster| {
         let node = member_status(cluster, via, id)?;
         ensure!(condition(&node), "{node:?}");
         Ok(node)
@@ -42,7 +42,7 @@ fn replica_count(cluster: &Cluster, via: usize, id: &str) -> Result<usize> {
 
 #[test]
 fn flapping_node_is_quarantined_until_released() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("counter", "counter", &[])?;
         let leader = cluster.leader()?;
@@ -67,7 +67,7 @@ fn flapping_node_is_quarantined_until_released() {
         }
         ensure!(outages >= 4, "the node was quarantined after only {outages} outages");
         wait_for(cluster, other, &id, "the node to own no shards", |node| node.shards_owned == 0)?;
-        cluster.wait_until_settled(READY_MAX)?;
+        cluster.wait_until_settled(READY_TIMEOUT)?;
         ensure!(
             member_status(cluster, other, &id)?.shards_owned == 0,
             "the quarantined node owns shards again"
@@ -101,7 +101,7 @@ fn flapping_node_is_quarantined_until_released() {
 
 #[test]
 fn manual_quarantine_reports_reason() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         wait_for_newest_level(cluster)?;
         let id = cluster.id_of(1)?;
         let shards = cluster.shards(0)?;
@@ -136,7 +136,7 @@ fn manual_quarantine_reports_reason() {
         for index in 0..3 {
             cluster.restart(index)?;
         }
-        cluster.wait_until_served(READY_MAX)?;
+        cluster.wait_until_served(READY_TIMEOUT)?;
         wait_for(cluster, 0, &id, "the node to be back", |node| {
             node.state == NodeState::Quarantined && node.shards_owned == 0
         })?;

@@ -8,15 +8,15 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use shardloom_api::nodes::{NodeRole, NodeState};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 
 /// The time allowed for recovery on a busy machine.
-const HEAL_MAX: Duration = Duration::from_secs(60);
+const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The first command is interrupted immediately, and each later one this much later, to cover every stage of
 /// a handover.
 const INTERRUPTED_AFTER: Duration = Duration::from_millis(30);
 /// The time allowed for a leadership transfer, once it has started.
-const HANDOVER_MAX: Duration = Duration::from_secs(1);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the user waits for a command before killing it.
 const CANCEL_AFTER: Duration = Duration::from_secs(4);
 /// How long to watch for something that must not happen. The leader checks its voters many times in this
@@ -25,7 +25,7 @@ const OBSERVATION_PERIOD: Duration = Duration::from_secs(8);
 
 /// Waits until the control log can be written through `node`.
 fn wait_until_writable(cluster: &Cluster, node: usize) -> Result<()> {
-    cluster.wait("a leader that can write", HEAL_MAX, |cluster| {
+    cluster.wait("a leader that can write", HEAL_TIMEOUT, |cluster| {
         cluster.admin(node, "POST", "/v1/admin/tokens").send()?.ensure_ok()
     })?;
     Ok(())
@@ -38,7 +38,7 @@ fn single_replica_options(nodes: usize) -> Result<ClusterOptions> {
 
 #[test]
 fn drained_leader_can_be_destroyed() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         for round in 0..3 {
             let leader = cluster.leader()?;
             let id = cluster.id_of(leader)?;
@@ -48,11 +48,11 @@ fn drained_leader_can_be_destroyed() {
             std::fs::remove_dir_all(cluster.node(leader).data_directory())?;
             let other = cluster.first_running()?;
             wait_until_writable(cluster, other).with_context(|| format!("round {round}"))?;
-            cluster.wait_until_served(HEAL_MAX)?;
+            cluster.wait_until_served(HEAL_TIMEOUT)?;
             cluster.cli(&["node", "remove", &id])?;
             cluster.join()?;
-            cluster.wait_for_members(2, HEAL_MAX)?;
-            cluster.wait_until_settled(HEAL_MAX)?;
+            cluster.wait_for_members(2, HEAL_TIMEOUT)?;
+            cluster.wait_until_settled(HEAL_TIMEOUT)?;
         }
         Ok(())
     });
@@ -60,14 +60,14 @@ fn drained_leader_can_be_destroyed() {
 
 #[test]
 fn two_node_restart_keeps_leader() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         for round in 0..2 {
             let leader = cluster.leader()?;
             cluster.terminate(leader)?;
             wait_until_writable(cluster, 1 - leader).with_context(|| format!("round {round}"))?;
             cluster.restart(leader)?;
-            cluster.wait_for_members(2, HEAL_MAX)?;
-            cluster.wait_until_served(HEAL_MAX)?;
+            cluster.wait_for_members(2, HEAL_TIMEOUT)?;
+            cluster.wait_until_served(HEAL_TIMEOUT)?;
         }
         Ok(())
     });
@@ -75,48 +75,48 @@ fn two_node_restart_keeps_leader() {
 
 #[test]
 fn concurrent_shutdowns_leave_a_leader() {
-    check(ClusterOptions::new(4), |cluster| {
+    with_cluster(ClusterOptions::new(4), |cluster| {
         let pids = [0, 1].map(|node| cluster.node(node).pid());
         for pid in pids {
             let pid = pid.context("the node is not running")?.to_string();
             ensure!(std::process::Command::new("kill").args(["-TERM", &pid]).status()?.success());
         }
         for node in 0..2 {
-            let status = cluster.node_mut(node).wait_for_exit(HEAL_MAX)?;
+            let status = cluster.node_mut(node).wait_for_exit(HEAL_TIMEOUT)?;
             ensure!(status.success(), "node {node} exited with {status}");
         }
         wait_until_writable(cluster, 2)?;
         cluster.restart(0)?;
         cluster.restart(1)?;
-        cluster.wait_for_members(4, HEAL_MAX)?;
-        cluster.wait_until_served(HEAL_MAX)
+        cluster.wait_for_members(4, HEAL_TIMEOUT)?;
+        cluster.wait_until_served(HEAL_TIMEOUT)
     });
 }
 
 #[test]
 fn stopped_cluster_restarts_without_old_leader() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let leader = cluster.leader()?;
         let pids: Vec<String> = cluster.running().filter_map(|node| Some(node.pid()?.to_string())).collect();
         ensure!(std::process::Command::new("kill").arg("-TERM").args(&pids).status()?.success());
         for node in 0..3 {
-            cluster.node_mut(node).wait_for_exit(HEAL_MAX)?;
+            cluster.node_mut(node).wait_for_exit(HEAL_TIMEOUT)?;
         }
         let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
         for node in &others {
             cluster.restart(*node)?;
         }
         wait_until_writable(cluster, others[0])?;
-        cluster.wait_until_served(HEAL_MAX)
+        cluster.wait_until_served(HEAL_TIMEOUT)
     });
 }
 
 #[test]
 fn dead_new_nodes_block_nothing() {
-    check(single_replica_options(1), |cluster| {
+    with_cluster(single_replica_options(1), |cluster| {
         cluster.cli(&["rebalance", "pause"])?;
         let new_nodes = [cluster.join()?, cluster.join()?];
-        cluster.wait("both nodes to be members", READY_MAX, |cluster| {
+        cluster.wait("both nodes to be members", READY_TIMEOUT, |cluster| {
             let nodes = cluster.status(0)?.nodes;
             ensure!(nodes.len() == 3, "{nodes:?}");
             Ok(())
@@ -125,12 +125,12 @@ fn dead_new_nodes_block_nothing() {
             cluster.kill(node)?;
         }
         let died = Instant::now();
-        cluster.wait("the observation period to end", HEAL_MAX, |cluster| {
+        cluster.wait("the observation period to end", HEAL_TIMEOUT, |cluster| {
             cluster.admin(0, "POST", "/v1/admin/tokens").send()?.ensure_ok()?;
             ensure!(died.elapsed() > OBSERVATION_PERIOD, "the observation period has not ended");
             Ok(())
         })?;
-        cluster.wait("all shards to be served", HEAL_MAX, |cluster| {
+        cluster.wait("all shards to be served", HEAL_TIMEOUT, |cluster| {
             let shards = cluster.status(0)?.shards;
             ensure!(shards.all_served(), "{shards:?}");
             Ok(())
@@ -152,7 +152,7 @@ fn increment_all(cluster: &Cluster, node: usize, expected: u64) -> Result<()> {
 
 /// Waits until both nodes hold all shards.
 fn wait_for_two_replicas(cluster: &Cluster) -> Result<()> {
-    cluster.wait("two replicas of every shard", HEAL_MAX, |cluster| {
+    cluster.wait("two replicas of every shard", HEAL_TIMEOUT, |cluster| {
         let nodes = cluster.status(0)?.nodes;
         ensure!(nodes.len() == 2 && nodes.iter().all(|node| node.shards_held == 64), "{nodes:?}");
         Ok(())
@@ -161,17 +161,17 @@ fn wait_for_two_replicas(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn dead_second_replica_blocks_no_shard() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         increment_all(cluster, 0, 1)?;
         let new_node = cluster.join()?;
         wait_for_two_replicas(cluster)?;
         cluster.kill(new_node)?;
-        cluster.wait_until_served(HEAL_MAX)?;
+        cluster.wait_until_served(HEAL_TIMEOUT)?;
         increment_all(cluster, 0, 2)?;
 
         cluster.restart(new_node)?;
-        cluster.wait_for_members(2, HEAL_MAX)?;
+        cluster.wait_for_members(2, HEAL_TIMEOUT)?;
         wait_for_two_replicas(cluster)?;
         increment_all(cluster, new_node, 3)
     });
@@ -179,12 +179,12 @@ fn dead_second_replica_blocks_no_shard() {
 
 #[test]
 fn last_live_voter_cannot_leave() {
-    check(single_replica_options(2), |cluster| {
+    with_cluster(single_replica_options(2), |cluster| {
         let leader = cluster.leader()?;
         let (other, id) = (1 - leader, cluster.id_of(leader)?);
         let dead = cluster.id_of(other)?;
         cluster.kill(other)?;
-        cluster.wait("the other node to be unreachable", HEAL_MAX, |cluster| {
+        cluster.wait("the other node to be unreachable", HEAL_TIMEOUT, |cluster| {
             let nodes = cluster.status(leader)?.nodes;
             ensure!(nodes.iter().any(|node| node.id == dead && node.state == NodeState::Silent), "{nodes:?}");
             Ok(())
@@ -204,10 +204,10 @@ fn last_live_voter_cannot_leave() {
 
 #[test]
 fn last_serving_node_cannot_be_removed() {
-    check(single_replica_options(3), |cluster| {
+    with_cluster(single_replica_options(3), |cluster| {
         let ids = (0..3).map(|node| cluster.id_of(node)).collect::<Result<Vec<String>>>()?;
         cluster.kill(2)?;
-        cluster.wait("the dead node to be unreachable", HEAL_MAX, |cluster| {
+        cluster.wait("the dead node to be unreachable", HEAL_TIMEOUT, |cluster| {
             let nodes = cluster.status(0)?.nodes;
             ensure!(
                 nodes.iter().any(|node| node.id == ids[2] && node.state == NodeState::Silent),
@@ -228,7 +228,7 @@ fn last_serving_node_cannot_be_removed() {
 fn step_down_works_during_voter_changes() {
     // In a two-node cluster, one node has the only vote. It can transfer the vote to the other node, unless
     // the group grows to three voters first.
-    check(single_replica_options(2), |cluster| {
+    with_cluster(single_replica_options(2), |cluster| {
         cluster.join()?;
         for _ in 0..8 {
             cluster.cli(&["step-down"])?;
@@ -239,7 +239,7 @@ fn step_down_works_during_voter_changes() {
 
 #[test]
 fn interrupted_step_downs_block_nothing() {
-    check(single_replica_options(3), |cluster| {
+    with_cluster(single_replica_options(3), |cluster| {
         for round in 0..6 {
             let leader = cluster.leader()?;
             let mut command = cluster.cli_command(&["step-down"])?.spawn()?;
@@ -248,13 +248,13 @@ fn interrupted_step_downs_block_nothing() {
             command.wait()?;
             wait_until_writable(cluster, leader).with_context(|| format!("round {round}"))?;
         }
-        cluster.wait_until_served(HEAL_MAX)
+        cluster.wait_until_served(HEAL_TIMEOUT)
     });
 }
 
 #[test]
 fn interrupted_leader_drain_is_atomic() {
-    check(single_replica_options(3), |cluster| {
+    with_cluster(single_replica_options(3), |cluster| {
         for round in 0..6 {
             let leader = cluster.leader()?;
             let id = cluster.id_of(leader)?;
@@ -266,29 +266,30 @@ fn interrupted_leader_drain_is_atomic() {
             client.write_all(head.as_bytes())?;
             std::thread::sleep(INTERRUPTED_AFTER * round / 4);
             drop(client);
-            std::thread::sleep(HANDOVER_MAX);
-            cluster.wait("the outcome of the drain", HEAL_MAX, |cluster| {
+            std::thread::sleep(HANDOVER_TIMEOUT);
+            cluster.wait("the outcome of the drain", HEAL_TIMEOUT, |cluster| {
                 let nodes = cluster.status(cluster.first_running()?)?.nodes;
                 let drains = nodes.iter().any(|node| node.id == id && node.state == NodeState::Draining);
                 ensure!(drains || cluster.leader()? == leader, "the leader changed, and {id} is not drained");
                 Ok(())
             })?;
             // The drain may commit only now, in which case the command must be retried.
-            cluster
-                .wait("the node to be added back", HEAL_MAX, |cluster| cluster.cli(&["node", "add", &id]))?;
+            cluster.wait("the node to be added back", HEAL_TIMEOUT, |cluster| {
+                cluster.cli(&["node", "add", &id])
+            })?;
         }
-        cluster.wait_until_served(HEAL_MAX)
+        cluster.wait_until_served(HEAL_TIMEOUT)
     });
 }
 
 #[test]
 fn cancelled_command_never_runs_later() {
-    check(single_replica_options(3), |cluster| {
+    with_cluster(single_replica_options(3), |cluster| {
         cluster.deploy("echo", "echo", &[])?;
         let leader = cluster.leader()?;
         let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
         others.iter().try_for_each(|node| cluster.kill(*node))?;
-        cluster.wait("the cluster to have no leader", HEAL_MAX, |cluster| {
+        cluster.wait("the cluster to have no leader", HEAL_TIMEOUT, |cluster| {
             let status = cluster.status(leader)?;
             ensure!(status.leader.is_none(), "{:?}", status.leader);
             Ok(())
@@ -298,7 +299,7 @@ fn cancelled_command_never_runs_later() {
         command.kill()?;
         command.wait()?;
         others.iter().try_for_each(|node| cluster.restart(*node))?;
-        cluster.wait_until_served(HEAL_MAX)?;
+        cluster.wait_until_served(HEAL_TIMEOUT)?;
         wait_until_writable(cluster, leader)?;
         let reply = cluster.admin(leader, "GET", "/v1/workloads/echo").send()?;
         ensure!(reply.status == 200, "the workload was undeployed: {} {}", reply.status, reply.text());
@@ -308,7 +309,7 @@ fn cancelled_command_never_runs_later() {
 
 #[test]
 fn sole_vote_skips_dead_node() {
-    check(single_replica_options(2), |cluster| {
+    with_cluster(single_replica_options(2), |cluster| {
         let leader = cluster.leader()?;
         cluster.kill(1 - leader)?;
         let reply = cluster.admin(leader, "POST", "/v1/admin/step-down").send()?;
@@ -319,11 +320,11 @@ fn sole_vote_skips_dead_node() {
 
 #[test]
 fn force_removed_leader_has_successor() {
-    check(ClusterOptions::new(2), |cluster| {
+    with_cluster(ClusterOptions::new(2), |cluster| {
         let leader = cluster.leader()?;
         let id = cluster.id_of(leader)?;
         cluster.cli(&["node", "remove", "--force", &id])?;
-        let status = cluster.node_mut(leader).wait_for_exit(HEAL_MAX)?;
+        let status = cluster.node_mut(leader).wait_for_exit(HEAL_TIMEOUT)?;
         ensure!(status.code() == Some(1), "the node exited with {status}");
         wait_until_writable(cluster, 1 - leader)
     });
@@ -331,7 +332,7 @@ fn force_removed_leader_has_successor() {
 
 #[test]
 fn leader_steps_down_before_drain() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let id = cluster.id_of(cluster.leader()?)?;
         let (before, output) = (cluster.status(0)?.epoch, cluster.cli(&["node", "drain", &id])?);
         ensure!(output.contains("drained and can be stopped"), "{output}");
@@ -342,24 +343,24 @@ fn leader_steps_down_before_drain() {
             .text();
         let offset = |what: &str| events.find(what).with_context(|| format!("no {what} in {events}"));
         ensure!(offset("leader-changed")? < offset("member-standing")?, "{events}");
-        cluster.wait_until_served(HEAL_MAX)
+        cluster.wait_until_served(HEAL_TIMEOUT)
     });
 }
 
 #[test]
 fn startup_flags_apply_after_election() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let id = cluster.id_of(2)?;
         (0..3).try_for_each(|node| cluster.kill(node))?;
         cluster
             .node_mut(2)
             .start(&["--label", "disk=nvme", "--zone", "z", "--capacity", "7"].map(str::to_owned))?;
-        cluster.wait("the node to start without a leader", HEAL_MAX, |cluster| {
+        cluster.wait("the node to start without a leader", HEAL_TIMEOUT, |cluster| {
             cluster.request(2, "GET", "/healthz").send()?.ensure_ok()
         })?;
         cluster.restart(0)?;
         cluster.restart(1)?;
-        cluster.wait("the cluster to see the change", HEAL_MAX, |cluster| {
+        cluster.wait("the cluster to see the change", HEAL_TIMEOUT, |cluster| {
             let nodes: Vec<Value> = cluster.admin(0, "GET", "/v1/nodes").send()?.ensure_ok()?.json()?;
             let node = nodes
                 .into_iter()
@@ -374,16 +375,16 @@ fn startup_flags_apply_after_election() {
 
 #[test]
 fn nodes_join_moved_bootstrap_node() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         cluster.kill(0)?;
         let addresses = &mut cluster.node_mut(0).addresses;
         for address in [&mut addresses.http, &mut addresses.peer, &mut addresses.gossip] {
             address.set_port(address.port() + 100);
         }
         cluster.restart(0)?;
-        cluster.wait_until_served(HEAL_MAX)?;
+        cluster.wait_until_served(HEAL_TIMEOUT)?;
         cluster.join()?;
-        cluster.wait_for_members(2, HEAL_MAX)?;
-        cluster.wait_until_served(HEAL_MAX)
+        cluster.wait_for_members(2, HEAL_TIMEOUT)?;
+        cluster.wait_until_served(HEAL_TIMEOUT)
     });
 }

@@ -7,10 +7,10 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use shardloom_api::shards::Shard;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 
 /// The time allowed for moves on a busy machine.
-const MOVED_MAX: Duration = Duration::from_secs(120);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(120);
 const SHARDS: u32 = 16;
 /// The stored data, which is large compared with the background traffic between nodes.
 const VALUES: usize = 300;
@@ -69,7 +69,7 @@ fn apply_plan(mut map: ShardPlacement, plan: &Value) -> Result<ShardPlacement> {
 
 #[test]
 fn moves_and_bytes_match_plan() {
-    check(options(3), |cluster| {
+    with_cluster(options(3), |cluster| {
         cluster.deploy("kv", "kv", &[])?;
         let value = vec![b'v'; VALUE_BYTES];
         for key in 0..VALUES {
@@ -79,8 +79,8 @@ fn moves_and_bytes_match_plan() {
         let status = cluster.cli(&["status"])?;
         ensure!(status.contains("rebalance  paused"), "{status}");
         let new_node = cluster.join()?;
-        cluster.wait_for_members(4, MOVED_MAX)?;
-        cluster.wait_until_settled(MOVED_MAX)?;
+        cluster.wait_for_members(4, MOVE_TIMEOUT)?;
+        cluster.wait_until_settled(MOVE_TIMEOUT)?;
         let new_id = cluster.id_of(new_node)?;
 
         let before = placement(&cluster.shards(0)?)?;
@@ -99,7 +99,7 @@ fn moves_and_bytes_match_plan() {
         );
         // A node owns no shards while it compiles the deployed workloads. Until then, a plan gives it only
         // replicas.
-        let plan = cluster.wait("a plan that gives shards to the new node", MOVED_MAX, |cluster| {
+        let plan = cluster.wait("a plan that gives shards to the new node", MOVE_TIMEOUT, |cluster| {
             let plan = cli_json(cluster, &["plan"])?;
             let moves = plan["moves"].as_array().context("no moves")?;
             ensure!(moves.iter().any(|shard_move| shard_move["to"] == new_id.as_str()), "{plan}");
@@ -121,7 +121,7 @@ fn moves_and_bytes_match_plan() {
         let output = cluster.cli(&["rebalance", "now", "--plan", &id])?;
         ensure!(output.contains("to see progress"), "{output}");
         let expected = apply_plan(before, &plan)?;
-        cluster.wait("the planned placement", MOVED_MAX, |cluster| {
+        cluster.wait("the planned placement", MOVE_TIMEOUT, |cluster| {
             let now = placement(&cluster.shards(0)?)?;
             ensure!(now == expected, "{now:?}");
             Ok(())
@@ -130,7 +130,7 @@ fn moves_and_bytes_match_plan() {
         println!("planned {copied} bytes, the newcomer received {actual}");
         // On a busy machine, requests that are not answered within 200 ms are sent again.
         ensure!((0.8..2.0).contains(&(actual / copied)), "planned {copied} bytes, received {actual}");
-        cluster.wait_until_settled(MOVED_MAX)?;
+        cluster.wait_until_settled(MOVE_TIMEOUT)?;
         ensure!(placement(&cluster.shards(0)?)? == expected, "the placement differs from the plan");
         let rest = cli_json(cluster, &["plan"])?;
         ensure!(rest["moves"].as_array().is_some_and(Vec::is_empty), "moves remain: {rest}");
@@ -146,7 +146,7 @@ fn moves_and_bytes_match_plan() {
 #[test]
 fn failover_and_drain_work_while_paused() {
     let options = options(4).map(|options| ClusterOptions { replicas: 3, ..options });
-    check(options, |cluster| {
+    with_cluster(options, |cluster| {
         cluster.cli(&["rebalance", "pause"])?;
         let owns = |cluster: &Cluster, id: &str| -> Result<usize> {
             let shards = cluster.shards(cluster.first_running()?)?;
@@ -156,16 +156,16 @@ fn failover_and_drain_work_while_paused() {
         let id = cluster.id_of(victim)?;
         ensure!(owns(cluster, &id)? > 0, "the node owns no shards at the start");
         cluster.kill(victim)?;
-        cluster.wait("other nodes to take over the shards", MOVED_MAX, |cluster| {
+        cluster.wait("other nodes to take over the shards", MOVE_TIMEOUT, |cluster| {
             ensure!(owns(cluster, &id)? == 0, "the node still owns shards");
             Ok(())
         })?;
         cluster.restart(victim)?;
-        cluster.wait_for_members(4, MOVED_MAX)?;
-        cluster.wait_until_settled(MOVED_MAX)?;
+        cluster.wait_for_members(4, MOVE_TIMEOUT)?;
+        cluster.wait_until_settled(MOVE_TIMEOUT)?;
         ensure!(owns(cluster, &id)? == 0, "the node got shards although rebalancing is paused");
         // A restarted node counts as compiling for a few seconds, and plans give it no shards.
-        cluster.wait("a rebalancing plan", MOVED_MAX, |cluster| {
+        cluster.wait("a rebalancing plan", MOVE_TIMEOUT, |cluster| {
             let plan = cli_json(cluster, &["plan"])?;
             let why = &plan["moves"][0]["reason"];
             ensure!(why == "levels-owners" || why == "levels-replicas", "{plan}");
@@ -181,7 +181,7 @@ fn failover_and_drain_work_while_paused() {
         );
 
         cluster.cli(&["rebalance", "resume"])?;
-        cluster.wait("the re-added node to own its share", MOVED_MAX, |cluster| {
+        cluster.wait("the re-added node to own its share", MOVE_TIMEOUT, |cluster| {
             let owned = owns(cluster, &id)?;
             ensure!(owned >= SHARDS as usize / 3 - 1, "the node owns {owned} shards");
             Ok(())

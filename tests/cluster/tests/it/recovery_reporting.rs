@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::Value;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 
 /// Timeout for the stalled replica warning, which appears after about twenty seconds without contact.
-const WARNING_MAX: Duration = Duration::from_secs(90);
+const WARNING_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Sums all metric series that start with `prefix`, over all running nodes.
 fn sum_metric(cluster: &Cluster, prefix: &str) -> Result<f64> {
@@ -24,7 +24,7 @@ fn sum_metric(cluster: &Cluster, prefix: &str) -> Result<f64> {
 
 #[test]
 fn reports_stalled_replica_and_failovers() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let lost = cluster.id_of(2)?;
         let owned = cluster.shards(0)?.iter().filter(|shard| shard.owner.as_ref() == Some(&lost)).count();
@@ -39,8 +39,8 @@ fn reports_stalled_replica_and_failovers() {
         );
         cluster.kill(2)?;
         let before = sum_metric(cluster, served_by_others)?;
-        cluster.wait_until_served(READY_MAX)?;
-        cluster.wait("the node's shards to be counted", READY_MAX, |cluster| {
+        cluster.wait_until_served(READY_TIMEOUT)?;
+        cluster.wait("the node's shards to be counted", READY_TIMEOUT, |cluster| {
             let moved = sum_metric(cluster, taken_over)?;
             ensure!(moved >= owned as f64, "{moved} of {owned} were taken over");
             ensure!(sum_metric(cluster, served_by_others)? > before, "no handover duration was recorded");
@@ -51,7 +51,7 @@ fn reports_stalled_replica_and_failovers() {
             cluster.call(0, "counter", &key.to_string(), "add", b"1")?.ensure_ok()?;
         }
         let is_stall_warning = |text: &String| text.contains(&lost) && text.contains("is stalled on");
-        let warning = cluster.wait("the warning", WARNING_MAX, |cluster| {
+        let warning = cluster.wait("the warning", WARNING_TIMEOUT, |cluster| {
             let warnings = cluster.status(1)?.warnings;
             let warning = warnings.iter().find(|text| is_stall_warning(text)).cloned();
             warning.ok_or_else(|| anyhow::anyhow!("{warnings:?}"))
@@ -64,7 +64,7 @@ fn reports_stalled_replica_and_failovers() {
             "the status does not show the last election"
         );
         cluster.restart(2)?;
-        cluster.wait("the warning to clear", WARNING_MAX, |cluster| {
+        cluster.wait("the warning to clear", WARNING_TIMEOUT, |cluster| {
             let warnings = cluster.status(1)?.warnings;
             ensure!(!warnings.iter().any(is_stall_warning), "{warnings:?}");
             Ok(())

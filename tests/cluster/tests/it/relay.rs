@@ -5,14 +5,14 @@ use std::time::Duration;
 use anyhow::ensure;
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::capability::Capability;
-use shardloom_harness::cluster::check;
+use shardloom_harness::cluster::with_cluster;
 use shardloom_harness::namespaces::Cut;
 use shardloom_harness::network::Network;
 
 use crate::upgrades::wait_for_newest_level;
 
 /// Timeout for any step on a loaded machine.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 fn calls_relay_around_partition() {
@@ -21,7 +21,7 @@ fn calls_relay_around_partition() {
     }
     let options = Network::namespaces()
         .and_then(|network| Ok(ClusterOptions { network, shards: 12, ..ClusterOptions::new(3)? }));
-    check(options, |cluster| {
+    with_cluster(options, |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("counter", "w", &[])?;
         let leader = cluster.leader()?;
@@ -34,7 +34,7 @@ fn calls_relay_around_partition() {
         ensure!(keys.len() > 1, "the owner has {keys:?}");
 
         cluster.network().as_namespaces()?.cut(&Cut::between(ingress, owner))?;
-        cluster.wait("a call to succeed", WAIT_MAX, |_| add(keys[0]))?;
+        cluster.wait("a call to succeed", WAIT_TIMEOUT, |_| add(keys[0]))?;
         for key in &keys[1..] {
             let reply = add(*key)?;
             ensure!(reply.text() == "2" && reply.header("shardloom-node") == owner_id, "{reply:?}");

@@ -7,10 +7,10 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_api::nodes::NodeRole;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 
 /// The time allowed for recovery on a busy machine.
-const HEAL_MAX: Duration = Duration::from_secs(60);
+const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Enough keys to reach every shard.
 const KEYS: usize = 80;
 
@@ -37,7 +37,7 @@ fn holders(cluster: &Cluster) -> Result<[usize; 2]> {
 }
 
 fn call_counter(cluster: &Cluster, node: usize, method: &str, key: usize) -> Result<(u32, String)> {
-    cluster.wait("a reply", HEAL_MAX, |cluster| {
+    cluster.wait("a reply", HEAL_TIMEOUT, |cluster| {
         let reply = cluster.call(node, "counter", &format!("k{key}"), method, b"1")?.ensure_ok()?;
         Ok((reply.owner_stamp().context("no owner stamp")?.shard, reply.text()))
     })
@@ -60,7 +60,7 @@ fn shard_numbers(rows: &Value) -> BTreeSet<u64> {
 
 /// Waits until `repair shards` lists the `expected` shards, and returns its rows.
 fn wait_for_damage(cluster: &Cluster, expected: &BTreeSet<u64>) -> Result<Value> {
-    cluster.wait("the damage to be listed", HEAL_MAX, |cluster| {
+    cluster.wait("the damage to be listed", HEAL_TIMEOUT, |cluster| {
         let rows: Value = serde_json::from_str(&cluster.cli(&["repair", "shards", "--json"])?)?;
         ensure!(shard_numbers(&rows) == *expected, "got {rows}, expected {expected:?}");
         Ok(rows)
@@ -76,12 +76,12 @@ fn expect_rejection(cluster: &Cluster, args: &[&str], why: &str) -> Result<()> {
 
 #[test]
 fn shard_recovers_from_last_replica() {
-    check(options(3), |cluster| {
+    with_cluster(options(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         for key in 0..KEYS {
             call_counter(cluster, key % 5, "add", key)?;
         }
-        cluster.wait_until_settled(HEAL_MAX)?;
+        cluster.wait_until_settled(HEAL_TIMEOUT)?;
         let [returning, lost] = victims(cluster)?;
         let ids = [cluster.id_of(returning)?, cluster.id_of(lost)?];
         let expected = under_replicated(cluster, &ids, 2)?;
@@ -111,7 +111,7 @@ fn shard_recovers_from_last_replica() {
 
         let text = cluster.cli(&["repair", "shards", "--unavailable", "--accept-data-loss"])?;
         ensure!(text.contains("from the remaining replicas"), "{text}");
-        cluster.wait_until_served(HEAL_MAX)?;
+        cluster.wait_until_served(HEAL_TIMEOUT)?;
         let survivors: Vec<usize> = cluster.running().map(|node| node.index).collect();
         // No writes were in flight when the nodes died, so each shard's third replica had all the data.
         for key in 0..KEYS {
@@ -122,8 +122,8 @@ fn shard_recovers_from_last_replica() {
 
         // One of the two nodes comes back after all. Its data is from an old epoch.
         cluster.restart(returning)?;
-        cluster.wait_for_members(4, HEAL_MAX)?;
-        cluster.wait_until_settled(HEAL_MAX)?;
+        cluster.wait_for_members(4, HEAL_TIMEOUT)?;
+        cluster.wait_until_settled(HEAL_TIMEOUT)?;
         for key in 0..KEYS {
             let (shard, total) = call_counter(cluster, returning, "get", key)?;
             ensure!(total == "2", "k{key} on shard {shard} has {total}");
@@ -136,12 +136,12 @@ fn shard_recovers_from_last_replica() {
 
 #[test]
 fn recreating_lost_shard_requires_consent() {
-    check(options(2), |cluster| {
+    with_cluster(options(2), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         for key in 0..KEYS {
             call_counter(cluster, key % 5, "add", key)?;
         }
-        cluster.wait_until_settled(HEAL_MAX)?;
+        cluster.wait_until_settled(HEAL_TIMEOUT)?;
         let gone = holders(cluster)?;
         let ids = [cluster.id_of(gone[0])?, cluster.id_of(gone[1])?];
         let expected = under_replicated(cluster, &ids, 1)?;
@@ -158,7 +158,7 @@ fn recreating_lost_shard_requires_consent() {
         expect_rejection(cluster, &args, "--accept-empty")?;
         let said = cluster.cli(&[&args[..], &["--accept-empty"]].concat())?;
         ensure!(said.contains(&format!("Recreated {} shard(s) with no data", expected.len())), "{said}");
-        cluster.wait_until_served(HEAL_MAX)?;
+        cluster.wait_until_served(HEAL_TIMEOUT)?;
         let survivor = cluster.first_running()?;
         for key in 0..KEYS {
             let (shard, total) = call_counter(cluster, survivor, "add", key)?;
@@ -171,12 +171,12 @@ fn recreating_lost_shard_requires_consent() {
 
 #[test]
 fn raft_group_recovers_from_lost_majority() {
-    check(options(5).map(|options| ClusterOptions { shards: 16, ..options }), |cluster| {
+    with_cluster(options(5).map(|options| ClusterOptions { shards: 16, ..options }), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         for key in 0..KEYS {
             call_counter(cluster, key % 5, "add", key)?;
         }
-        cluster.wait_until_settled(HEAL_MAX)?;
+        cluster.wait_until_settled(HEAL_TIMEOUT)?;
         let lost = [2, 3, 4].map(|node| cluster.id_of(node));
         let epoch = cluster.status(0)?.epoch;
         (0..5).try_for_each(|node| cluster.kill(node))?;
@@ -194,7 +194,7 @@ fn raft_group_recovers_from_lost_majority() {
         log_end(first, &["--accept-data-loss"])?;
 
         cluster.restart(first)?;
-        cluster.wait("the node to be running", HEAL_MAX, |cluster| {
+        cluster.wait("the node to be running", HEAL_TIMEOUT, |cluster| {
             cluster.request(first, "GET", "/healthz").send()?.ensure_ok()
         })?;
         let running = cluster.cli_output(&[
@@ -206,10 +206,10 @@ fn raft_group_recovers_from_lost_majority() {
         ])?;
         ensure!(!running.status.success(), "a running node was repaired");
         cluster.restart(second)?;
-        cluster.wait_for_members(2, HEAL_MAX)?;
+        cluster.wait_for_members(2, HEAL_TIMEOUT)?;
         wait_for_damage(cluster, &(0..16).collect())?;
         cluster.cli(&["repair", "shards", "--unavailable", "--accept-data-loss"])?;
-        cluster.wait_until_served(HEAL_MAX)?;
+        cluster.wait_until_served(HEAL_TIMEOUT)?;
         ensure!(cluster.status(first)?.epoch > epoch, "the epoch did not increase");
         for key in 0..KEYS {
             let (shard, total) = call_counter(cluster, key % 2, "add", key)?;
@@ -219,8 +219,8 @@ fn raft_group_recovers_from_lost_majority() {
             cluster.cli(&["node", "remove", &id?, "--force"])?;
         }
         cluster.join()?;
-        cluster.wait_for_members(3, HEAL_MAX)?;
-        cluster.wait_until_settled(HEAL_MAX)?;
+        cluster.wait_for_members(3, HEAL_TIMEOUT)?;
+        cluster.wait_until_settled(HEAL_TIMEOUT)?;
         let voters =
             cluster.status(first)?.nodes.iter().filter(|node| node.role != NodeRole::Learner).count();
         ensure!(voters == 3, "{voters} of three nodes vote");

@@ -8,13 +8,13 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_api::shards::Shard;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::load::{CounterLoad, LoadReport};
 
 /// Timeout for all replicas to reach their planned nodes.
-const MOVE_MAX: Duration = Duration::from_secs(120);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for a node to rejoin.
-const REJOIN_MAX: Duration = Duration::from_secs(60);
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// A small shard count, since every node holds a share of all shards.
 const SHARDS: u32 = 16;
 /// Number of concurrent clients.
@@ -31,13 +31,13 @@ fn settings(cluster: &Cluster) -> Result<BTreeMap<String, String>> {
 
 /// Waits until every shard satisfies `fits` and no move is in progress.
 fn wait_for_replicas(cluster: &mut Cluster, what: &str, fits: impl Fn(&Shard) -> bool) -> Result<()> {
-    cluster.wait(what, MOVE_MAX, |cluster| {
+    cluster.wait(what, MOVE_TIMEOUT, |cluster| {
         let shards = cluster.shards(cluster.first_running()?)?;
         let misfit = shards.iter().find(|shard| !fits(shard));
         ensure!(misfit.is_none(), "shard {misfit:?}");
         Ok(())
     })?;
-    cluster.wait_until_settled(MOVE_MAX)
+    cluster.wait_until_settled(MOVE_TIMEOUT)
 }
 
 fn under_load(
@@ -58,7 +58,7 @@ fn under_load(
 #[test]
 fn replica_count_changes_without_losing_calls() {
     let options = ClusterOptions::new(5).map(|options| ClusterOptions { shards: SHARDS, ..options });
-    check(options, |cluster| {
+    with_cluster(options, |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         ensure!(settings(cluster)?["replicas"] == "3");
         under_load(cluster, "resized", &[0, 1, 2, 3, 4], |cluster| {
@@ -88,13 +88,13 @@ fn replicas_follow_zone_changes() {
         bootstrap_flags: zoned("a").into(),
         ..options
     });
-    check(first, |cluster| {
+    with_cluster(first, |cluster| {
         for zone in ["a", "b", "b"] {
             let token = cluster.create_token()?;
             let flags = [cluster.join_flags(&token)?.as_slice(), &zoned(zone)].concat();
             cluster.add(&flags)?;
         }
-        cluster.wait_for_members(4, REJOIN_MAX)?;
+        cluster.wait_for_members(4, REJOIN_TIMEOUT)?;
         let mut zones = BTreeMap::new();
         for (index, zone) in ["a", "a", "b", "b"].into_iter().enumerate() {
             zones.insert(cluster.id_of(index)?, zone);
@@ -116,7 +116,7 @@ fn replicas_follow_zone_changes() {
         cluster.terminate(3)?;
         cluster.node_mut(3).start(&zoned("c"))?;
         zones.insert(moved, "c");
-        cluster.wait_for_members(4, REJOIN_MAX)?;
+        cluster.wait_for_members(4, REJOIN_TIMEOUT)?;
         wait_for_replicas(cluster, "replicas in all three zones", |shard| spread(&zones, shard) == 3)
     });
 }
@@ -124,7 +124,7 @@ fn replicas_follow_zone_changes() {
 #[test]
 fn lost_node_is_replaced_then_rejoins() {
     let options = ClusterOptions::new(4).map(|options| ClusterOptions { shards: SHARDS, ..options });
-    check(options, |cluster| {
+    with_cluster(options, |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         cluster.cli(&["settings", "set", "replica_grace=3s"])?;
         let lost = cluster.id_of(3)?;
@@ -136,12 +136,12 @@ fn lost_node_is_replaced_then_rejoins() {
                 !holds(shard) && shard.replicas.len() == 3
             })?;
             cluster.restart(3)?;
-            cluster.wait_for_members(4, REJOIN_MAX)?;
-            cluster.wait("replicas on the restarted node", MOVE_MAX, |cluster| {
+            cluster.wait_for_members(4, REJOIN_TIMEOUT)?;
+            cluster.wait("replicas on the restarted node", MOVE_TIMEOUT, |cluster| {
                 ensure!(cluster.shards(0)?.iter().any(holds), "the node holds no replicas yet");
                 Ok(())
             })?;
-            cluster.wait_until_settled(MOVE_MAX)
+            cluster.wait_until_settled(MOVE_TIMEOUT)
         })?;
         Ok(())
     });
@@ -177,7 +177,7 @@ fn verify(cluster: &Cluster, through: usize, round: usize) -> Result<()> {
 
 /// Waits until the shard's move has sent some but less than half of its state, and returns the move.
 fn wait_for_partial_move(cluster: &Cluster, through: usize, shard: u32) -> Result<Value> {
-    cluster.wait("a move to be partly done", MOVE_MAX, |cluster| {
+    cluster.wait("a move to be partly done", MOVE_TIMEOUT, |cluster| {
         let moves: Value = cluster.admin(through, "GET", "/v1/moves").send()?.ensure_ok()?.json()?;
         let list = moves["list"].as_array().context("no list")?;
         let entry = list.iter().find(|entry| entry["shard"] == shard).context("the shard is not moving")?;
@@ -190,7 +190,7 @@ fn wait_for_partial_move(cluster: &Cluster, through: usize, shard: u32) -> Resul
 
 /// Waits until the shard's move is aborted because its target is unreachable.
 fn wait_for_aborted_move(cluster: &Cluster, through: usize, shard: u32) -> Result<()> {
-    cluster.wait("the move to the dead node to end", MOVE_MAX, |cluster| {
+    cluster.wait("the move to the dead node to end", MOVE_TIMEOUT, |cluster| {
         let moves: Value = cluster.admin(through, "GET", "/v1/moves").send()?.ensure_ok()?.json()?;
         let list = moves["list"].as_array().context("no list")?;
         ensure!(list.iter().all(|entry| entry["shard"] != shard), "{moves}");
@@ -201,7 +201,7 @@ fn wait_for_aborted_move(cluster: &Cluster, through: usize, shard: u32) -> Resul
 #[test]
 fn large_move_survives_either_side_crashing() {
     let options = ClusterOptions::new(4).map(|options| ClusterOptions { shards: 4, ..options });
-    check(options, |cluster| {
+    with_cluster(options, |cluster| {
         let function = shardloom_harness::artefacts::guest("by-tenant")?.display().to_string();
         cluster.deploy("kv", "kv", &["--shard-function", &function])?;
         cluster.deploy("counter", "counter", &[])?;
@@ -229,10 +229,10 @@ fn large_move_survives_either_side_crashing() {
             cluster.restart(target)?;
             println!("after it is back: {}", wait_for_partial_move(cluster, safe[0], shard)?);
             cluster.kill(source)?;
-            cluster.wait_until_served(REJOIN_MAX)?;
+            cluster.wait_until_served(REJOIN_TIMEOUT)?;
             verify(cluster, safe[0], 1)?;
             cluster.restart(source)?;
-            cluster.wait_for_members(3, REJOIN_MAX)?;
+            cluster.wait_for_members(3, REJOIN_TIMEOUT)?;
             cluster.cli(&["settings", "set", "move_rate=64MiB/s"])?;
             wait_for_replicas(cluster, "the drained node to hold no replicas", |shard| {
                 shard.replicas.len() == 3 && !shard.replicas.contains(&owner)

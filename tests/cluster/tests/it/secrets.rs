@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 
 /// The secret, which must not appear in any file.
 const VALUE: &str = "correct horse battery staple";
 /// The key file in a data directory.
 const KEYS: &str = "secrets.keys";
 /// The time allowed for a node to restart and fetch the keys.
-const FETCHED_MAX: Duration = Duration::from_secs(40);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Checks that guests on every shard can read the secret.
 fn check_readable(cluster: &Cluster) -> Result<()> {
@@ -41,7 +41,7 @@ fn check_no_plaintext(directory: &Path) -> Result<()> {
 
 #[test]
 fn secret_is_encrypted_and_readable_everywhere() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         let file = cluster.directory().join("value");
         fs::write(&file, format!("{VALUE}\r\n"))?;
         cluster.cli(&["secrets", "set", "vault", "password", "--file", &file.display().to_string()])?;
@@ -65,12 +65,12 @@ fn secret_is_encrypted_and_readable_everywhere() {
         for index in 0..3 {
             cluster.restart(index)?;
         }
-        cluster.wait_until_served(FETCHED_MAX)?;
+        cluster.wait_until_served(FETCH_TIMEOUT)?;
         check_readable(cluster)?;
 
         let new_node = cluster.join()?;
         let lacking = [data[1].clone(), cluster.data_directories()[new_node].clone()];
-        cluster.wait("the keys on every node", FETCHED_MAX, |_| {
+        cluster.wait("the keys on every node", FETCH_TIMEOUT, |_| {
             lacking.iter().try_for_each(|directory| {
                 let keys = fs::read_to_string(directory.join(KEYS))?;
                 ensure!(keys.lines().count() == 1, "{keys:?}");

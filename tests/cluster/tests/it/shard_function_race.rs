@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use shardloom_harness::clients::join_client;
-use shardloom_harness::cluster::{Cluster, DEPLOY_MAX, check};
+use shardloom_harness::cluster::{Cluster, DEPLOY_TIMEOUT, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts};
 
 use crate::upgrades::wait_for_newest_level;
@@ -19,7 +19,7 @@ const DELAY_STEPS: u32 = 20;
 
 fn deploy(cluster: &Cluster, node: usize, name: &str, manifest: &Value) -> Result<u16> {
     let deploy = cluster.admin(node, "PUT", &format!("/v1/workloads/{name}")).json(manifest);
-    Ok(deploy.timeout(DEPLOY_MAX).send()?.status)
+    Ok(deploy.timeout(DEPLOY_TIMEOUT).send()?.status)
 }
 
 /// Deploys a workload, then redeploys it with a shard function while one write is sent after `delay`. Returns
@@ -45,7 +45,7 @@ fn round(cluster: &Cluster, name: &str, plain: &Value, placed: &Value, delay: Du
 
 #[test]
 fn first_write_survives_shard_function_change() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         wait_for_newest_level(cluster)?;
         let function = artefacts::guest("by-tenant")?.display().to_string();
         cluster.deploy("word-count", "timed", &["--shard-function", &function])?;

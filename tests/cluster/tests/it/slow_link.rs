@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use serde_json::json;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{READY_MAX, check};
+use shardloom_harness::cluster::{READY_TIMEOUT, with_cluster};
 use shardloom_harness::relay::Relay;
 
 use crate::upgrades::wait_for_newest_level;
@@ -13,12 +13,12 @@ const BYTES_PER_SECOND: u64 = 3 << 20;
 
 #[test]
 fn slow_follower_replicates_large_entry() {
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("counter", "early", &[])?;
         let follower = (cluster.leader()? + 1) % 3;
         let relay = Relay::install(cluster, follower)?;
-        cluster.wait_until_settled(READY_MAX)?;
+        cluster.wait_until_settled(READY_TIMEOUT)?;
         relay.throttle(BYTES_PER_SECOND);
 
         // The request is rejected only when its entry is applied, so all of it is replicated.
@@ -28,7 +28,7 @@ fn slow_follower_replicates_large_entry() {
         ensure!(reply.status == 409, "{}", reply.text());
 
         cluster.cli(&["undeploy", "early"])?;
-        cluster.wait("the follower to apply the undeploy", READY_MAX, |cluster| {
+        cluster.wait("the follower to apply the undeploy", READY_TIMEOUT, |cluster| {
             let workloads = cluster.admin(follower, "GET", "/v1/workloads").send()?.ensure_ok()?.text();
             ensure!(!workloads.contains("early"), "{workloads}");
             Ok(())

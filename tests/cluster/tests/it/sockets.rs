@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::live::load::find_room;
 use shardloom_harness::live::socket::Socket;
 use shardloom_harness::live::{LiveLoad, WORKLOAD};
@@ -13,10 +13,10 @@ use shardloom_harness::{ClusterOptions, until};
 use crate::upgrades::wait_for_newest_level;
 
 /// The deadline of each wait, generous for a busy machine.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn next_message(socket: &mut Socket) -> Result<String> {
-    until("a message", WAIT_MAX, || {
+    until("a message", WAIT_TIMEOUT, || {
         socket.read().map_err(|error| FatalError(error.to_string()))?.context("no message has arrived")
     })
 }
@@ -33,7 +33,7 @@ fn join(cluster: &Cluster, node: usize, room: &str) -> Result<(Socket, String)> 
 
 #[test]
 fn socket_survives_failover_and_closes_once() {
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         LiveLoad::deploy(cluster)?;
         let room = find_room(cluster, 0, "room")?;
@@ -45,16 +45,16 @@ fn socket_survives_failover_and_closes_once() {
         let reply = next_message(&mut survivor)?;
         ensure!(reply == "1", "the reply is {reply}");
         cluster.restart(0)?;
-        cluster.wait_for_members(3, WAIT_MAX)?;
-        cluster.wait_until_settled(WAIT_MAX)?;
+        cluster.wait_for_members(3, WAIT_TIMEOUT)?;
+        cluster.wait_until_settled(WAIT_TIMEOUT)?;
 
         cluster.kill(2)?;
         let left = next_message(&mut survivor)?;
         ensure!(left == second, "{left} left, expected {second}");
         cluster.restart(2)?;
-        cluster.wait_for_members(3, WAIT_MAX)?;
+        cluster.wait_for_members(3, WAIT_TIMEOUT)?;
         survivor.close()?;
-        cluster.wait("each disconnect to be reported once", WAIT_MAX, |cluster| {
+        cluster.wait("each disconnect to be reported once", WAIT_TIMEOUT, |cluster| {
             let notes = cluster.call(1, WORKLOAD, &room, "notes", b"")?.ensure_ok()?.text();
             ensure!(
                 notes == format!("joined {first}\njoined {second}\nleft {second}\nleft {first}\n"),

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 
 /// Three times the size limit of a buffered request or response.
 const LARGE_BYTES: usize = 24 << 20;
@@ -60,7 +60,7 @@ fn write_large_file(path: &Path) -> Result<Vec<u8>> {
 
 #[test]
 fn large_bodies_stream_through_any_node() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("web-stream", "files", &["--key-from", "header:x-key", "--stream"])?;
         cluster.deploy("foreign-wstd", "server", &["--key-from", "header:x-key", "--stream"])?;
         cluster.deploy("web-stream", "whole", &["--key-from", "header:x-key"])?;
@@ -100,7 +100,7 @@ fn large_bodies_stream_through_any_node() {
 
 #[test]
 fn writes_rejected_after_response_headers() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("web-stream", "files", &["--key-from", "header:x-key", "--stream"])?;
         let file = cluster.directory().join("large");
         let bytes = write_large_file(&file)?;

@@ -3,7 +3,7 @@
 
 use anyhow::{Result, ensure};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 
 /// The response of the bindings' examples to any request.
 const HELLO: &str = "Hello, WASI!";
@@ -29,7 +29,7 @@ fn check_response(cluster: &Cluster, path: &str, body: &str, status: u16, text: 
 
 #[test]
 fn wstd_server_runs_unchanged() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         deploy(cluster, "foreign-wstd", "server")?;
         check_response(cluster, "/w/server/", "", 200, "Hello, wasi:http/proxy world!\n")?;
         check_response(cluster, "/w/server/echo", "there and back", 200, "there and back")?;
@@ -56,7 +56,7 @@ fn wstd_server_runs_unchanged() {
 
 #[test]
 fn wasi_binding_examples_run_unchanged() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         for (guest, name) in [("foreign-wasip2", "old"), ("foreign-wasip3", "new")] {
             deploy(cluster, guest, name)?;
             for path in ["", "a", "b/c?d"] {

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::load::CounterLoad;
 
 /// More than two, so that a saturated machine does not keep calls on the single thread.
@@ -12,7 +12,7 @@ const CLIENTS: usize = 48;
 
 fn wait_until_in_use(cluster: &Cluster, threads: u64) -> Result<()> {
     (0..cluster.size()).try_for_each(|node| {
-        cluster.wait("the expected number of threads in use", READY_MAX, |cluster| {
+        cluster.wait("the expected number of threads in use", READY_TIMEOUT, |cluster| {
             let in_use: u64 = cluster.metric(node, "shardloom_call_threads_in_use")?;
             ensure!(in_use == threads, "node {node} uses {in_use} threads, expected {threads}");
             Ok(())
@@ -23,7 +23,7 @@ fn wait_until_in_use(cluster: &Cluster, threads: u64) -> Result<()> {
 #[test]
 fn load_moves_calls_to_pool() {
     let flags = vec!["--set".to_owned(), format!("limits.call_threads={POOL_THREADS}")];
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { flags, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { flags, ..options }), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         for name in ["first", "second"] {
             wait_until_in_use(cluster, 1)?;
@@ -31,7 +31,7 @@ fn load_moves_calls_to_pool() {
             let load = CounterLoad::new("counter", nodes, CLIENTS, name);
             let ((), report) = load.run_during(|| {
                 wait_until_in_use(cluster, POOL_THREADS)?;
-                load.wait_for_calls(5, READY_MAX)
+                load.wait_for_calls(5, READY_TIMEOUT)
             })?;
             report.verify()?;
         }

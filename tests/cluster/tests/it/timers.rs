@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 
 use crate::upgrades::wait_for_newest_level;
 
@@ -13,7 +13,7 @@ const CHAINS: usize = 40;
 /// The number of runs of each timer.
 const RUNS_PER_CHAIN: u32 = 60;
 /// The deadline of each wait, generous for a busy machine.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn options() -> Result<ClusterOptions> {
     Ok(ClusterOptions { shards: 8, ..ClusterOptions::new(3)? })
@@ -34,7 +34,7 @@ fn total(cluster: &Cluster, chains: usize) -> Result<u32> {
 }
 
 fn wait_for_runs(cluster: &Cluster, chains: usize, at_least: u32) -> Result<()> {
-    cluster.wait(&format!("{at_least} runs"), WAIT_MAX, |cluster| {
+    cluster.wait(&format!("{at_least} runs"), WAIT_TIMEOUT, |cluster| {
         let total = total(cluster, chains)?;
         ensure!(total >= at_least, "{total} so far");
         Ok(())
@@ -44,7 +44,7 @@ fn wait_for_runs(cluster: &Cluster, chains: usize, at_least: u32) -> Result<()> 
 #[test]
 fn timers_fire_once_despite_crashes() {
     for scope in ["object", "shard"] {
-        check(options(), |cluster| {
+        with_cluster(options(), |cluster| {
             wait_for_newest_level(cluster)?;
             cluster.deploy("timed", "w", &["--state-scope", scope])?;
             // In shard scope, the keys of a shard would share one counter.
@@ -57,7 +57,7 @@ fn timers_fire_once_despite_crashes() {
                 wait_for_runs(cluster, chains, total_runs * (victim as u32 + 1) / 5)?;
                 cluster.kill(victim)?;
                 cluster.restart(victim)?;
-                cluster.wait_until_served(WAIT_MAX)?;
+                cluster.wait_until_served(WAIT_TIMEOUT)?;
             }
             wait_for_runs(cluster, chains, total_runs * 4 / 5)?;
             for victim in 0..cluster.size() {
@@ -66,7 +66,7 @@ fn timers_fire_once_despite_crashes() {
             for victim in 0..cluster.size() {
                 cluster.restart(victim)?;
             }
-            cluster.wait_until_served(WAIT_MAX)?;
+            cluster.wait_until_served(WAIT_TIMEOUT)?;
             wait_for_runs(cluster, chains, total_runs)?;
             ensure!(cluster.cli(&["timers", "w"])?.trim() == "no timers", "timers remain");
             for number in 0..chains {
@@ -84,14 +84,14 @@ fn timers_fire_once_despite_crashes() {
 
 #[test]
 fn restored_timers_stay_paused_until_resumed() {
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("timed", "w", &["--state-scope", "object"])?;
         cluster.cli(&["pause", "w"])?;
         call(cluster, "a", "set", "late @1 add 1")?;
         let backup = cluster.directory().join("backup").display().to_string();
         cluster.cli(&["backup", &backup])?;
-        check(options(), |other| {
+        with_cluster(options(), |other| {
             wait_for_newest_level(other)?;
             other.cli(&["restore", &backup])?;
             let timers = other.cli(&["timers", "w"])?;
@@ -101,7 +101,7 @@ fn restored_timers_stay_paused_until_resumed() {
             ensure!(status.contains("shardloom resume w"), "{status}");
             ensure!(call(other, "a", "get", "")? == "0", "the timer has already fired");
             ensure!(other.cli(&["resume", "--all"])?.contains("for 1 workload(s)"));
-            other.wait("the timer to fire", WAIT_MAX, |other| {
+            other.wait("the timer to fire", WAIT_TIMEOUT, |other| {
                 ensure!(call(other, "a", "get", "")? == "1", "the timer has not fired");
                 Ok(())
             })

@@ -2,11 +2,11 @@
 
 use anyhow::{Context, ensure};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{READY_MAX, check};
+use shardloom_harness::cluster::{READY_TIMEOUT, with_cluster};
 
 #[test]
 fn creates_admin_token_offline() {
-    check(ClusterOptions::new(1), |cluster| {
+    with_cluster(ClusterOptions::new(1), |cluster| {
         let data = cluster.data_directories()[0].display().to_string();
         let create = ["token", "create", "--role", "admin", "--name", "rescue", "--data", &data];
         let running = cluster.cli_output(&create)?;
@@ -16,7 +16,7 @@ fn creates_admin_token_offline() {
         cluster.terminate(0)?;
         let secret = cluster.cli(&create)?.trim().to_owned();
         cluster.restart(0)?;
-        cluster.wait("the token to be created", READY_MAX, |cluster| {
+        cluster.wait("the token to be created", READY_TIMEOUT, |cluster| {
             let tokens =
                 cluster.request(0, "GET", "/v1/admin/access").token(&secret).send()?.ensure_ok()?.text();
             ensure!(tokens.contains("rescue"), "{tokens}");
@@ -25,7 +25,7 @@ fn creates_admin_token_offline() {
         // A second restart does not create another token.
         cluster.terminate(0)?;
         cluster.restart(0)?;
-        cluster.wait("the node to answer", READY_MAX, |cluster| cluster.status(0).map(drop))?;
+        cluster.wait("the node to answer", READY_TIMEOUT, |cluster| cluster.status(0).map(drop))?;
         Ok(())
     });
 }
@@ -34,10 +34,10 @@ fn creates_admin_token_offline() {
 fn bootstrap_login_ignores_advertised_address() {
     let named = ["--advertise-http", "founder.test:7080"].map(str::to_owned).to_vec();
     let options = ClusterOptions::new(1).map(|options| ClusterOptions { bootstrap_flags: named, ..options });
-    check(options, |cluster| {
+    with_cluster(options, |cluster| {
         let data = cluster.data_directories().remove(0);
         let home = data.parent().context("the data directory has no parent")?.join("config");
-        cluster.wait("the login to be saved", READY_MAX, |cluster| {
+        cluster.wait("the login to be saved", READY_TIMEOUT, |cluster| {
             let mut list = cluster.cli_command(&["token", "list"])?;
             let listed = list.env("XDG_CONFIG_HOME", &home).env_remove("SHARDLOOM_ADMIN_TOKEN").output()?;
             let stderr = String::from_utf8_lossy(&listed.stderr).into_owned();

@@ -9,13 +9,13 @@ use shardloom_api::status::{Health, Status};
 use shardloom_api::tolerance::FaultTolerance;
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::capability::Capability;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::failing_sync::FailingSync;
 
 use crate::upgrades::wait_for_newest_level;
 
 /// The deadline of each wait, generous for a loaded machine.
-const WAIT_MAX: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 const SHARDS: u32 = 8;
 /// Enough keys to reach every shard.
 const KEYS: usize = 48;
@@ -31,7 +31,7 @@ fn zone_flags(zone: &str) -> Vec<String> {
 fn join_zone(cluster: &mut Cluster, zone: &str) -> Result<usize> {
     let flags = [cluster.join_flags(&cluster.create_token()?)?, zone_flags(zone)].concat();
     let index = cluster.add(&flags)?;
-    cluster.wait_for_members(index + 1, WAIT_MAX)?;
+    cluster.wait_for_members(index + 1, WAIT_TIMEOUT)?;
     Ok(index)
 }
 
@@ -42,7 +42,7 @@ fn wait_for_status(
     what: &str,
     condition: impl Fn(&Status, &FaultTolerance) -> bool,
 ) -> Result<Status> {
-    cluster.wait(what, WAIT_MAX, |cluster| {
+    cluster.wait(what, WAIT_TIMEOUT, |cluster| {
         let status = cluster.status(via)?;
         let tolerance = status.fault_tolerance.as_ref().context("no fault tolerance is reported")?;
         ensure!(condition(&status, tolerance), "{status:?}");
@@ -60,7 +60,7 @@ fn member<'a>(status: &'a Status, id: &str) -> &'a Node {
 
 fn write_all_keys(cluster: &mut Cluster, via: usize) -> Result<()> {
     (0..KEYS).try_for_each(|key| {
-        cluster.wait("a write", WAIT_MAX, |cluster| {
+        cluster.wait("a write", WAIT_TIMEOUT, |cluster| {
             cluster.call(via, "counter", &key.to_string(), "add", b"1")?.ensure_ok().map(drop)
         })
     })
@@ -71,7 +71,7 @@ fn hung_disk_fails_over() {
     if !Capability::all_available(&[Capability::Compiler]) {
         return;
     }
-    check(options(3), |cluster| {
+    with_cluster(options(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         wait_for_newest_level(cluster)?;
         cluster.cli(&["settings", "set", "flap_limit=0"])?;
@@ -83,7 +83,7 @@ fn hung_disk_fails_over() {
             cluster.terminate(index)?;
             cluster.node_mut(index).environment = disk.environment();
             cluster.restart(index)?;
-            cluster.wait_for_members(3, WAIT_MAX)?;
+            cluster.wait_for_members(3, WAIT_TIMEOUT)?;
             disks.push(disk);
         }
         // First a follower, then the leader.
@@ -92,7 +92,7 @@ fn hung_disk_fails_over() {
                 let all_own = status.nodes.iter().all(|node| node.shards_owned > 0);
                 status.health == Health::Ok && tolerance.node_failures == 1 && all_own
             })?;
-            cluster.wait_until_settled(WAIT_MAX)?;
+            cluster.wait_until_settled(WAIT_TIMEOUT)?;
             let victim = (cluster.leader()? + offset) % 3;
             let (id, via) = (cluster.id_of(victim)?, (victim + 1) % 3);
             disks[victim].hang()?;
@@ -112,7 +112,7 @@ fn hung_disk_fails_over() {
 
 #[test]
 fn survives_zone_loss_after_joins_and_drain() {
-    check(
+    with_cluster(
         options(1).map(|options| ClusterOptions { bootstrap_flags: zone_flags("a"), ..options }),
         |cluster| {
             cluster.deploy("counter", "counter", &[])?;
@@ -123,7 +123,7 @@ fn survives_zone_loss_after_joins_and_drain() {
                     && tolerance.critical_zones == ["a"]
                     && has_warning(status, "the loss of zone a would stop the cluster")
             })?;
-            cluster.wait("the metrics", WAIT_MAX, |cluster| {
+            cluster.wait("the metrics", WAIT_TIMEOUT, |cluster| {
                 let text = cluster.admin(in_b, "GET", "/metrics").send()?.ensure_ok()?.text();
                 for line in ["shardloom_critical_zones 1\n", "shardloom_node_failures_tolerated 1\n"] {
                     ensure!(text.contains(line), "{line} is missing");
@@ -149,7 +149,7 @@ fn survives_zone_loss_after_joins_and_drain() {
 
 #[test]
 fn missing_replicas_count_until_replaced() {
-    check(options(5), |cluster| {
+    with_cluster(options(5), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let leader = cluster.leader()?;
         let (first, second) = ((leader + 1) % 5, (leader + 2) % 5);

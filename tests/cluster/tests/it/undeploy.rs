@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use shardloom_harness::clients::join_client;
-use shardloom_harness::cluster::{Cluster, DEPLOY_MAX, check};
+use shardloom_harness::cluster::{Cluster, DEPLOY_TIMEOUT, with_cluster};
 use shardloom_harness::http::call_path;
 use shardloom_harness::sums::{KEYS, SumLoad};
 use shardloom_harness::{ClusterOptions, until};
@@ -21,7 +21,7 @@ const CALLS_BETWEEN: u64 = 20;
 /// The extra time that the client waits beyond the call timeout.
 const SLACK: Duration = Duration::from_secs(5);
 /// The deadline of each wait, generous for a busy machine.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn rounds() -> Result<usize> {
     std::env::var("SHARDLOOM_ROUNDS").map_or(Ok(ROUNDS), |rounds| Ok(rounds.parse()?))
@@ -34,7 +34,7 @@ fn script(cluster: &Cluster, node: usize, key: &str, script: &str) -> Result<Str
 
 #[test]
 fn calls_count_once_across_redeploys() {
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
         cluster.deploy("scripted", "scripted", &[])?;
         let workload: Value =
             cluster.admin(0, "GET", "/v1/workloads/scripted").send()?.ensure_ok()?.json()?;
@@ -53,14 +53,14 @@ fn calls_count_once_across_redeploys() {
                 let node = round % cluster.size();
                 // The calls queued on the shards outlive both the undeploy and the deploy.
                 let before = all()?;
-                until("calls to be answered", WAIT_MAX, || {
+                until("calls to be answered", WAIT_TIMEOUT, || {
                     let now = all()?;
                     ensure!(now >= before + CALLS_BETWEEN, "only {} calls have completed", now - before);
                     Ok(())
                 })?;
                 cluster.admin(node, "DELETE", "/v1/workloads/scripted").send()?.ensure_ok()?;
                 let deploy = cluster.admin(node, "PUT", "/v1/workloads/scripted").json(&manifest);
-                deploy.timeout(DEPLOY_MAX).send()?.ensure_ok()?;
+                deploy.timeout(DEPLOY_TIMEOUT).send()?.ensure_ok()?;
             }
             Ok(())
         })?;
@@ -103,7 +103,7 @@ fn remaining_rows(cluster: &Cluster, keys: &[String]) -> Result<Vec<String>> {
 
 #[test]
 fn call_outliving_deletion_is_rolled_back() {
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
         let limit = ["--limit", "deadline_ms=60000"];
         cluster.deploy("scripted", "scripted", &limit)?;
         wait_for_deletion_support(cluster)?;
@@ -118,12 +118,12 @@ fn call_outliving_deletion_is_rolled_back() {
             let request = |key| {
                 let request = cluster.request(0, "POST", &call_path("scripted", key, "")).body(slow);
                 request
-                    .header("shardloom-timeout-ms", &WAIT_MAX.as_millis().to_string())
-                    .timeout(WAIT_MAX + SLACK)
+                    .header("shardloom-timeout-ms", &WAIT_TIMEOUT.as_millis().to_string())
+                    .timeout(WAIT_TIMEOUT + SLACK)
             };
             let calls: Vec<_> =
                 keys[..2].iter().map(|key| scope.spawn(move || request(key).send())).collect();
-            cluster.wait("the slow calls to be in flight", WAIT_MAX, |cluster| {
+            cluster.wait("the slow calls to be in flight", WAIT_TIMEOUT, |cluster| {
                 let found: u64 = cluster.metric(0, "shardloom_calls_in_flight")?;
                 ensure!(found == 2, "{found} calls are in flight");
                 Ok(())
@@ -148,7 +148,7 @@ fn call_outliving_deletion_is_rolled_back() {
 
 /// Waits for format level 3, from which the control log can record state deletions.
 fn wait_for_deletion_support(cluster: &Cluster) -> Result<()> {
-    cluster.wait("format level 3", WAIT_MAX, |cluster| {
+    cluster.wait("format level 3", WAIT_TIMEOUT, |cluster| {
         for node in 0..cluster.size() {
             let status: Value = cluster.admin(node, "GET", "/v1/status").send()?.ensure_ok()?.json()?;
             ensure!(status["formats"]["level"].as_u64() >= Some(3), "{}", status["formats"]);
@@ -159,7 +159,7 @@ fn wait_for_deletion_support(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn interrupted_deletion_leaves_no_visible_rows() {
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
         cluster.deploy("scripted", "scripted", &[])?;
         wait_for_deletion_support(cluster)?;
         let keys = key_per_shard(cluster)?;
@@ -167,7 +167,7 @@ fn interrupted_deletion_leaves_no_visible_rows() {
             script(cluster, 0, key, &many_rows(900))?;
         }
         let mut undeploy = cluster.cli_command(&["undeploy", "scripted", "--delete-state"])?.spawn()?;
-        cluster.wait("the workload to be removed", WAIT_MAX, |cluster| {
+        cluster.wait("the workload to be removed", WAIT_TIMEOUT, |cluster| {
             let workloads: Vec<Value> =
                 cluster.admin(2, "GET", "/v1/workloads").send()?.ensure_ok()?.json()?;
             ensure!(workloads.is_empty(), "{workloads:?}");
@@ -192,13 +192,13 @@ fn interrupted_deletion_leaves_no_visible_rows() {
 
 #[test]
 fn unfinished_deletion_reports_unknown() {
-    check(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         wait_for_deletion_support(cluster)?;
         let leader = cluster.leader()?;
         cluster.pause((leader + 1) % 3)?;
         let request = cluster.admin(leader, "DELETE", "/v1/workloads/counter?delete_state=true");
-        let reply = request.timeout(DEPLOY_MAX).send()?;
+        let reply = request.timeout(DEPLOY_TIMEOUT).send()?;
         cluster.resume((leader + 1) % 3)?;
         // The deletion succeeds if the paused node has already lost its lease.
         ensure!(reply.status == 200 || reply.json::<Value>()?["executed"] == "unknown", "{}", reply.text());

@@ -10,14 +10,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use shardloom_harness::clients::run_clients;
-use shardloom_harness::cluster::{Cluster, EXIT_MAX, check};
+use shardloom_harness::cluster::{Cluster, EXIT_TIMEOUT, with_cluster};
 use shardloom_harness::durable_calls::DurableCallLoad;
 use shardloom_harness::{ClusterOptions, artefacts};
 
 use steady_load::under_load;
 
 /// The time allowed for a restart or a format upgrade on a busy machine.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of calls to wait for between two steps.
 const CALLS_BETWEEN: u64 = 200;
 /// The highest format level that the older build reads.
@@ -52,8 +52,8 @@ fn start_newer(cluster: &mut Cluster, node: usize) -> Result<()> {
 
 fn restart_and_wait(cluster: &mut Cluster, node: usize) -> Result<()> {
     cluster.restart(node)?;
-    cluster.wait_for_members(cluster.size(), WAIT_MAX)?;
-    cluster.wait_until_served(WAIT_MAX)
+    cluster.wait_for_members(cluster.size(), WAIT_TIMEOUT)?;
+    cluster.wait_until_served(WAIT_TIMEOUT)
 }
 
 /// Returns the `formats` field of the status of a node that runs the newer build.
@@ -68,7 +68,7 @@ fn wait_for_blockers(cluster: &Cluster, node: usize, others: &[usize]) -> Result
     names.sort();
     let message = |name: &String| format!("node {name} supports formats up to level {OLDER} (0.1.0)");
     let expected: Vec<String> = names.iter().map(message).collect();
-    cluster.wait("the nodes that block the upgrade to be listed", WAIT_MAX, |cluster| {
+    cluster.wait("the nodes that block the upgrade to be listed", WAIT_TIMEOUT, |cluster| {
         let formats = formats(cluster, node)?;
         ensure!(formats["level"] == OLDER && formats["readable"] == NEWEST, "{formats}");
         ensure!(
@@ -81,7 +81,7 @@ fn wait_for_blockers(cluster: &Cluster, node: usize, others: &[usize]) -> Result
 
 /// Waits until all nodes report `level`, which is the highest that they read.
 fn wait_for_level(cluster: &Cluster, level: u64) -> Result<()> {
-    cluster.wait("the newest format level", WAIT_MAX, |cluster| {
+    cluster.wait("the newest format level", WAIT_TIMEOUT, |cluster| {
         for node in 0..cluster.size() {
             let formats = formats(cluster, node)?;
             ensure!(formats["level"] == level && formats["waits_for"] == json!([]), "{formats}");
@@ -106,7 +106,7 @@ fn nodes_by_id(cluster: &Cluster) -> Result<Vec<usize>> {
 
 /// Forces step-downs until `node` is the leader.
 fn make_leader(cluster: &Cluster, node: usize) -> Result<()> {
-    cluster.wait("another leader", WAIT_MAX, |cluster| {
+    cluster.wait("another leader", WAIT_TIMEOUT, |cluster| {
         if cluster.leader()? == node {
             return Ok(());
         }
@@ -119,7 +119,7 @@ fn make_leader(cluster: &Cluster, node: usize) -> Result<()> {
 
 /// Checks that a node of the older build exits with `code` and logs `message`.
 fn expect_too_old(cluster: &mut Cluster, node: usize, code: i32, message: &str) -> Result<()> {
-    let status = cluster.node_mut(node).wait_for_exit(EXIT_MAX)?;
+    let status = cluster.node_mut(node).wait_for_exit(EXIT_TIMEOUT)?;
     let log = cluster.node(node).log_tail();
     ensure!(status.code() == Some(code), "the node exited with {status}\n{log}");
     ensure!(log.contains(message), "the log does not contain {message:?}\n{log}");
@@ -128,7 +128,7 @@ fn expect_too_old(cluster: &mut Cluster, node: usize, code: i32, message: &str) 
 
 #[test]
 fn rolling_upgrade_fails_no_call() {
-    check(older_options(3), |cluster| {
+    with_cluster(older_options(3), |cluster| {
         wait_for_level(cluster, OLDER)?;
         deploy(cluster, "one")?;
         let order = nodes_by_id(cluster)?;
@@ -193,7 +193,7 @@ fn check_downgrade_rejected(cluster: &mut Cluster) -> Result<()> {
 
 #[test]
 fn crashes_during_upgrade_fail_no_call() {
-    check(older_options(3), |cluster| {
+    with_cluster(older_options(3), |cluster| {
         wait_for_level(cluster, OLDER)?;
         deploy(cluster, "one")?;
         let ((), report) = under_load(&urls(cluster), |progress| {
@@ -227,7 +227,7 @@ fn mixed_builds_deliver_exactly_once() {
             ..ClusterOptions::new(3)?
         })
     };
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         wait_for_level(cluster, artefacts::RELEASED_LEVEL)?;
         DurableCallLoad::deploy(cluster)?;
         let load = DurableCallLoad { nodes: urls(cluster), clients: 2, name: "mixed".into() };
@@ -237,12 +237,12 @@ fn mixed_builds_deliver_exactly_once() {
                 cluster.terminate(node)?;
                 cluster.node_mut(node).binary = binary;
                 restart_and_wait(cluster, node)?;
-                cluster.wait("shards on every node", WAIT_MAX, |cluster| {
+                cluster.wait("shards on every node", WAIT_TIMEOUT, |cluster| {
                     let nodes = cluster.status(node)?.nodes;
                     ensure!(nodes.iter().all(|node| node.shards_owned > 0), "{nodes:?}");
                     Ok(())
                 })?;
-                cluster.wait_until_settled(WAIT_MAX)?;
+                cluster.wait_until_settled(WAIT_TIMEOUT)?;
             }
             wait_for_newest_level(cluster)
         })?;
@@ -254,7 +254,7 @@ fn mixed_builds_deliver_exactly_once() {
 
 #[test]
 fn down_node_blocks_upgrade_until_removed() {
-    check(older_options(3), |cluster| {
+    with_cluster(older_options(3), |cluster| {
         wait_for_level(cluster, OLDER)?;
         for node in [0, 1] {
             cluster.terminate(node)?;
@@ -263,7 +263,7 @@ fn down_node_blocks_upgrade_until_removed() {
         let down = cluster.id_of(2)?;
         cluster.terminate(2)?;
         let unreachable = format!("node {down} is unreachable");
-        cluster.wait("the stopped node to be reported", WAIT_MAX, |cluster| {
+        cluster.wait("the stopped node to be reported", WAIT_TIMEOUT, |cluster| {
             let formats = formats(cluster, 0)?;
             ensure!(formats["level"] == OLDER && formats["waits_for"] == json!([unreachable]), "{formats}");
             Ok(())
@@ -271,7 +271,7 @@ fn down_node_blocks_upgrade_until_removed() {
         let status = cluster.cli(&["status"])?;
         ensure!(status.contains(&format!("level {NEWEST} requires all nodes: {unreachable}")), "{status}");
         cluster.cli(&["node", "remove", &down, "--force"])?;
-        cluster.wait("the newest format level", WAIT_MAX, |cluster| {
+        cluster.wait("the newest format level", WAIT_TIMEOUT, |cluster| {
             let formats = formats(cluster, 0)?;
             ensure!(formats["level"] == NEWEST, "{formats}");
             Ok(())
@@ -281,7 +281,7 @@ fn down_node_blocks_upgrade_until_removed() {
 
 #[test]
 fn builds_read_each_others_snapshots() {
-    check(older_options(3), |cluster| {
+    with_cluster(older_options(3), |cluster| {
         wait_for_level(cluster, OLDER)?;
         deploy(cluster, "one")?;
         write_entries(cluster, 0)?;
@@ -316,7 +316,7 @@ fn wipe(cluster: &mut Cluster, node: usize) -> Result<()> {
     let wal = cluster.node(node).data_directory().join("wal");
     fs::remove_dir_all(&wal).with_context(|| wal.display().to_string())?;
     restart_and_wait(cluster, node)?;
-    cluster.wait_until_settled(WAIT_MAX)
+    cluster.wait_until_settled(WAIT_TIMEOUT)
 }
 
 /// Writes enough to the control log that every node takes a snapshot and truncates its log.

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
 use crate::paced_load::{
@@ -41,7 +41,7 @@ fn canary_shards(details: &Value) -> Result<BTreeSet<u64>> {
 
 #[test]
 fn version_changes_fail_no_call() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         deploy(cluster, &["--config", "word=one"])?;
         let nodes: Vec<String> = (0..3).map(|node| cluster.url(node, "")).collect();
         let (steps, report) = under_load(&nodes, |progress| {
@@ -87,7 +87,7 @@ fn version_changes_fail_no_call() {
 
 #[test]
 fn bad_canary_fails_only_its_shards() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         deploy(cluster, &[])?;
         let nodes: Vec<String> = (0..3).map(|node| cluster.url(node, "")).collect();
         let (steps, report) = under_load(&nodes, |progress| {
@@ -131,7 +131,7 @@ fn bad_canary_fails_only_its_shards() {
 
 #[test]
 fn failover_during_canary_keeps_version() {
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         deploy(cluster, &["--config", "word=one"])?;
         // No client calls the victim directly, but they do call keys that it owns.
         let nodes: Vec<String> = (0..2).map(|node| cluster.url(node, "")).collect();
@@ -158,7 +158,7 @@ fn failover_during_canary_keeps_version() {
 
 #[test]
 fn identical_deploy_creates_no_version() {
-    check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
         let deploy = |flags: &[&str]| cluster.deploy_file(&artefacts::guest("counter")?, "w", flags);
         deploy(&["--config", "build=good"])?;
         for (flags, version) in [(&["--config", "build=bad"][..], 2), (&["--canary", "50%"], 3)] {

@@ -9,7 +9,7 @@ use shardloom_compatibility::{
     COMPONENTS, Exchange, FEATURES, KEYS, PENDING_WORK, WORKLOAD, builds, collect_exchanges,
     find_regressions, unpack, verify_components, verify_features, verify_feed_resumes, verify_pending_work,
 };
-use shardloom_harness::cluster::{Cluster, READY_MAX, check};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::http::call_path;
 use shardloom_harness::network::Network;
@@ -55,7 +55,7 @@ impl RecordedCluster {
     }
 
     fn wait(&mut self) -> Result<()> {
-        until("all shards and workloads to be served", READY_MAX * 3, || {
+        until("all shards and workloads to be served", READY_TIMEOUT * 3, || {
             self.nodes.iter_mut().try_for_each(NodeProcess::check_alive)?;
             for node in 0..self.nodes.len() {
                 let request =
@@ -114,7 +114,7 @@ fn released_data_and_replies_stay_compatible() -> Result<()> {
 
 #[test]
 fn released_backups_restore() {
-    check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }), |cluster| {
         for_each_recording(|build| restore_and_verify(cluster, build))
     });
 }
@@ -126,10 +126,13 @@ fn pending_work_runs_exactly_once() -> Result<()> {
         upgraded.wait()?;
         verify_pending_work(&upgraded.command_line())?;
         drop(upgraded);
-        check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }), |cluster| {
-            restore(cluster, &recording)?;
-            verify_pending_work(&cluster.command_line())
-        });
+        with_cluster(
+            ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }),
+            |cluster| {
+                restore(cluster, &recording)?;
+                verify_pending_work(&cluster.command_line())
+            },
+        );
     }
     Ok(())
 }
@@ -149,10 +152,13 @@ fn feeds_timers_and_values_survive_upgrade() -> Result<()> {
 #[test]
 fn timers_and_values_survive_restore() -> Result<()> {
     for recording in recorded(FEATURES)? {
-        check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }), |cluster| {
-            restore(cluster, &recording)?;
-            verify_features(cluster.node(0).addresses.http, &cluster.command_line())
-        });
+        with_cluster(
+            ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }),
+            |cluster| {
+                restore(cluster, &recording)?;
+                verify_features(cluster.node(0).addresses.http, &cluster.command_line())
+            },
+        );
     }
     Ok(())
 }
@@ -160,7 +166,7 @@ fn timers_and_values_survive_restore() -> Result<()> {
 #[test]
 fn released_components_run() -> Result<()> {
     for archive in recorded(COMPONENTS)? {
-        check(ClusterOptions::new(1), |cluster| verify_components(cluster, &archive));
+        with_cluster(ClusterOptions::new(1), |cluster| verify_components(cluster, &archive));
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::evidence::{Evidence, ProbeWrite, WriteOutcome};
-use crate::cluster::{Cluster, READY_MAX};
+use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::history::register::{RegisterAnswer, RegisterCall};
 use crate::history::{Operation, Register};
 use crate::http::{HttpClient, Reply};
@@ -122,7 +122,7 @@ impl ProbeClient {
 
     /// Records the start times that are stored under `key`.
     pub(super) fn read_starts(&self, via: usize, key: &str) -> Result<()> {
-        let reply: Reply = until("the stored start times", READY_MAX, || {
+        let reply: Reply = until("the stored start times", READY_TIMEOUT, || {
             match self.send(via, STARTS, "timers", key, b"", LONG_TIMEOUT).0 {
                 AttemptOutcome::Answered(reply) => reply.ensure_ok(),
                 AttemptOutcome::NotExecuted(error) | AttemptOutcome::Unknown(error) => bail!(error),
@@ -175,7 +175,7 @@ impl ProbeClient {
 
     /// Reads a register, and retries until it gets an answer.
     pub(super) fn read_register(&self, via: usize, key: &str) -> Result<()> {
-        until("the value of a register", READY_MAX, || {
+        until("the value of a register", READY_TIMEOUT, || {
             let answer = self.call(via, key, RegisterCall::Get, LONG_TIMEOUT);
             answer.map_err(|error| FatalError(format!("{error:#}")))?.context("no answer").map(drop)
         })

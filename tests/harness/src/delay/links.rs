@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use crate::cluster::{Cluster, READY_MAX};
+use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::relay::{Direction, Relay};
 
 /// One relay in front of each node. The nodes cannot reach each other once this is dropped.
@@ -22,8 +22,8 @@ impl Links {
         let mut nodes = Vec::new();
         for node in 0..cluster.size() {
             nodes.push((cluster.node(node).addresses.peer.ip(), Relay::install(cluster, node)?));
-            cluster.wait_for_members(cluster.size(), READY_MAX)?;
-            cluster.wait_until_served(READY_MAX)?;
+            cluster.wait_for_members(cluster.size(), READY_TIMEOUT)?;
+            cluster.wait_until_served(READY_TIMEOUT)?;
         }
         Ok(Self { nodes })
     }

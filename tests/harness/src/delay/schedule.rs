@@ -11,7 +11,7 @@ use anyhow::{Result, anyhow, bail, ensure};
 use super::client::{LONG_TIMEOUT, ProbeClient};
 use super::evidence::{Evidence, PacketHold};
 use super::links::Links;
-use crate::cluster::{Cluster, READY_MAX};
+use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::history::register::RegisterCall;
 
 /// Shorter than the peers' idle timeout of 4 s, so that the receiver still accepts the late packets.
@@ -61,7 +61,8 @@ pub fn inject(cluster: &Cluster, links: &Links, nodes: &[usize], name: &str, see
     nodes.rotate_left(first);
     let mut used = Vec::new();
     for phase in [Phase::Requests, Phase::Replies, Phase::Both, Phase::Retry] {
-        let targets = cluster.wait("keys on a follower", READY_MAX, |_| select(cluster, &client, &nodes))?;
+        let targets =
+            cluster.wait("keys on a follower", READY_TIMEOUT, |_| select(cluster, &client, &nodes))?;
         run_phase(&client, links, phase, &targets)?;
         thread::sleep(SETTLE);
         used.push(targets);

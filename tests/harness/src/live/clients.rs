@@ -26,7 +26,7 @@ const FAILING_PERCENT: usize = 20;
 /// The percentage of events after which a subscriber makes a query.
 const QUERY_PERCENT: usize = 5;
 /// The idle timeout of a feed. A node sends an ID every 15 s.
-const IDLE_MAX: Duration = Duration::from_secs(35);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(35);
 /// How long a churning client stays connected, and how long a churning subscriber stays away. Some absences
 /// miss more events than a room retains.
 const STAY_MS_MAX: usize = 2_000;
@@ -141,7 +141,7 @@ impl RoomClient<'_> {
         let mut feed = Feed::open(self.node, self.room, id.as_deref())?;
         let (leave_at, mut last, mut is_resuming) =
             (self.pick_leave_time(pattern), Instant::now(), id.is_some());
-        while self.should_stay(leave_at) && last.elapsed() < IDLE_MAX {
+        while self.should_stay(leave_at) && last.elapsed() < IDLE_TIMEOUT {
             let Some(block) = feed.read()? else { continue };
             last = Instant::now();
             if block.id.is_some() {

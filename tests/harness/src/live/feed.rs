@@ -10,7 +10,7 @@ use super::WORKLOAD;
 use crate::http::call_path;
 
 /// The timeout for connecting and for writing.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The read timeout. It is short, so that the client can do other work between reads.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -92,8 +92,8 @@ impl EventBlock {
 }
 
 pub(super) fn connect(node: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&node, CONNECT_MAX)?;
-    stream.set_write_timeout(Some(CONNECT_MAX))?;
+    let stream = TcpStream::connect_timeout(&node, CONNECT_TIMEOUT)?;
+    stream.set_write_timeout(Some(CONNECT_TIMEOUT))?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }

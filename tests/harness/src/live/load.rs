@@ -12,7 +12,7 @@ use super::clients::{ConnectionPattern, RoomClient, query};
 use super::history::RoomHistory;
 use super::{LiveStats, WORKLOAD, checker};
 use crate::clients::join_client;
-use crate::cluster::{Cluster, READY_MAX};
+use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::random::Random;
 use crate::until;
 
@@ -28,7 +28,7 @@ const SOCKET_CLIENTS: [ConnectionPattern; 3] =
     [ConnectionPattern::Steady, ConnectionPattern::Steady, ConnectionPattern::Churning];
 /// The deadline for a healthy cluster to report a closed socket (`docs/guides/websockets.md`), and to deliver
 /// the newest event.
-const DELIVERY_MAX: Duration = Duration::from_secs(60);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The first random stream for these clients. Other loads use streams from 0.
 const FIRST_STREAM: usize = 2_000;
 
@@ -117,7 +117,7 @@ impl LiveLoad {
             anyhow::Ok(())
         })?;
         ensure!(!stop.is_aborted.load(Ordering::SeqCst), "the load was aborted");
-        (history.count, history.notes) = until("the final state", READY_MAX, || self.state(room))?;
+        (history.count, history.notes) = until("the final state", READY_TIMEOUT, || self.state(room))?;
         // Check the history first, because an inconsistency is more informative than a timeout.
         checker::verify(&history)?;
         settled?;
@@ -128,7 +128,7 @@ impl LiveLoad {
     fn settle(&self, room: usize, cursors: &[AtomicU64]) -> Result<()> {
         until(
             "every disconnect to be reported, and every subscriber to have the newest event",
-            DELIVERY_MAX,
+            DELIVERY_TIMEOUT,
             || {
                 let (count, notes) = self.state(room)?;
                 checker::check_all_left(&notes)?;
@@ -161,7 +161,7 @@ impl LiveLoad {
 /// Finds a key that starts with `name` and is owned by `node`.
 pub fn find_room(cluster: &Cluster, node: usize, name: &str) -> Result<String> {
     let (id, mut number) = (cluster.id_of(node)?, 0);
-    until("a room owned by the node", READY_MAX, || {
+    until("a room owned by the node", READY_TIMEOUT, || {
         number += 1;
         let key = format!("{name}-{node}-{number}");
         let reply = cluster.call(node, WORKLOAD, &key, "get", b"")?.ensure_ok()?;

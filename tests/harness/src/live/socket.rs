@@ -7,7 +7,7 @@ use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Error, Message,
 
 use super::WORKLOAD;
 use super::feed::{READ_TIMEOUT, connect, is_timeout};
-use crate::http::{REPLY_MAX, call_path};
+use crate::http::{REPLY_TIMEOUT, call_path};
 
 /// A WebSocket to the method `talk`. Dropping it disconnects without a close frame.
 pub struct Socket(WebSocket<TcpStream>);
@@ -18,7 +18,7 @@ impl Socket {
         let address = format!("ws://{node}{}", call_path(WORKLOAD, room, "talk"));
         let request = ClientRequestBuilder::new(address.parse()?).with_header("x-topics", topics);
         let stream = connect(node)?;
-        stream.set_read_timeout(Some(REPLY_MAX))?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         let (socket, _) = tungstenite::client(request, stream).map_err(|error| anyhow!("{error}"))?;
         socket.get_ref().set_read_timeout(Some(READ_TIMEOUT))?;
         Ok(Self(socket))

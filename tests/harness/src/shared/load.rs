@@ -34,7 +34,7 @@ const HEALTHY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The call timeout on faulty nodes.
 const FAULTY_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an addition is retried.
-const RETRY_MAX: Duration = Duration::from_secs(90);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(90);
 /// The pause after a failed call. Without it, a dead node would flood the record with failures.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
@@ -273,7 +273,7 @@ impl<'a> SharedClient<'a> {
                     self.handle_failure(error_text);
                 }
             }
-            if !retries || started.elapsed() > RETRY_MAX {
+            if !retries || started.elapsed() > RETRY_TIMEOUT {
                 return outcome;
             }
             nodes = if self.retry_nodes.is_empty() { self.nodes } else { self.retry_nodes };

@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::Parser;
 use shardloom_sharding::protocol::rules::Rule;
 use shardloom_simulation::cluster::Mix;
-use shardloom_simulation::rules::WithoutRule;
+use shardloom_simulation::rules::RuleSet;
 use shardloom_simulation::{cluster, model};
 
 /// The length of a random walk. All proposals, writes and crashes of a configuration happen well within this
@@ -46,7 +46,7 @@ struct Arguments {
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let named = |rule: &Rule| Some(format!("{rule:?}")) == arguments.without;
-    let rules = WithoutRule(Rule::ALL.into_iter().find(named));
+    let rules = RuleSet(Rule::ALL.into_iter().find(named));
     if arguments.without.is_some() && rules.0.is_none() {
         anyhow::bail!("no such rule; there are {:?}", Rule::ALL);
     }
@@ -88,7 +88,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-fn search_worlds(arguments: &Arguments, rules: WithoutRule) -> Result<()> {
+fn search_worlds(arguments: &Arguments, rules: RuleSet) -> Result<()> {
     let wanted = |name: &str| arguments.world.as_ref().is_none_or(|world| world == name);
     for shape in model::configs().into_iter().filter(|shape| wanted(shape.name)) {
         let start = std::time::Instant::now();

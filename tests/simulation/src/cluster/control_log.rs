@@ -14,7 +14,7 @@ use shardloom_sharding::protocol::leader::WriteId;
 use shardloom_sharding::protocol::lease::LeaseBound;
 use shardloom_sharding::protocol::node::ChangedShards;
 
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 
 /// An entry of the control log.
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ pub(super) struct AppliedState {
     pub(super) members: Vec<Member>,
     /// The upper bound on lease durations.
     pub(super) leases: LeaseBound,
-    rules: WithoutRule,
+    rules: RuleSet,
 }
 
 /// The changes of an entry, other than to shards, that the leader core must be notified of.
@@ -80,7 +80,7 @@ pub(super) struct NonShardChanges {
 
 impl AppliedState {
     /// Returns the state at the start of the log.
-    pub(super) fn new(shard_count: u32, members: Vec<Member>, rules: WithoutRule) -> AppliedState {
+    pub(super) fn new(shard_count: u32, members: Vec<Member>, rules: RuleSet) -> AppliedState {
         AppliedState {
             index: 0,
             control: ShardControl::new(shard_count),
@@ -123,7 +123,7 @@ impl ControlLog {
         shard_count: u32,
         members: Vec<Member>,
         voters: BTreeSet<NodeId>,
-        rules: WithoutRule,
+        rules: RuleSet,
     ) -> ControlLog {
         ControlLog {
             entries: Vec::new(),

@@ -12,7 +12,7 @@ use super::control_log::AppliedState;
 use super::disk::{Disk, EntryValue};
 use super::oracle::Invocation;
 use super::queue::ClusterEvent;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 
 /// A write that is waiting for a quorum.
 #[derive(Clone, Debug)]
@@ -49,9 +49,9 @@ pub(super) struct ServedShard {
 #[derive(Clone, Debug)]
 pub(super) struct NodeProcess {
     /// The protocol core for the node role.
-    pub(super) core: NodeCore<WithoutRule>,
+    pub(super) core: NodeCore<RuleSet>,
     /// The protocol core for the leader role.
-    pub(super) leader: LeaderCore<WithoutRule>,
+    pub(super) leader: LeaderCore<RuleSet>,
     pub(super) applied: AppliedState,
     /// Whether control log entries are being applied.
     pub(super) applying: bool,

@@ -26,7 +26,7 @@ use super::node::{PendingWrite, ServedShard};
 use super::oracle::{Oracle, Violation};
 use super::queue::WireMessage;
 use super::simulation::member;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 use transcript::{Transcript, format_assignment, format_log, format_values, name};
 
 const SHARD: ShardId = ShardId(0);
@@ -84,7 +84,7 @@ impl ScriptedCluster {
     pub fn start(node_count: u64) -> Result<ScriptedCluster, Violation> {
         let members: Vec<Member> = (1..=node_count).map(|id| member(NodeId(id), DiskId(1))).collect();
         let new_node = |member: &Member| {
-            let applied = AppliedState::new(1, members.clone(), WithoutRule(None));
+            let applied = AppliedState::new(1, members.clone(), RuleSet(None));
             let replica = member.replica;
             (
                 replica.node,
@@ -95,7 +95,7 @@ impl ScriptedCluster {
         let replicas = members.iter().take(REPLICAS.into()).map(|member| member.replica).collect();
         let mut cluster = ScriptedCluster {
             now: Time(0),
-            log: ControlLog::new(1, members, nodes.keys().copied().collect(), WithoutRule(None)),
+            log: ControlLog::new(1, members, nodes.keys().copied().collect(), RuleSet(None)),
             nodes,
             oracle: Oracle::new(1),
             events: VecDeque::new(),

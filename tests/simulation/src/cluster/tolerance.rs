@@ -12,7 +12,7 @@ use super::control_log::{ControlWrite, LeaderDecision};
 use super::oracle::Violation;
 use super::simulation::{ClusterSimulation, MS};
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 
 /// How long a cluster may take to accept writes on all shards after a failure, in ms.
 const RECOVERY_MS: u64 = 20_000;
@@ -40,7 +40,7 @@ pub struct Coverage {
 
 /// Runs a cluster with random voters, replicas and zones through successive failures. Fails if a prediction
 /// is wrong or the protocol breaks a guarantee.
-pub fn run_failures(rules: WithoutRule, seed: u64, trace: bool) -> Result<Coverage, Violation> {
+pub fn run_failures(rules: RuleSet, seed: u64, trace: bool) -> Result<Coverage, Violation> {
     let mut random = Random::new(seed);
     let nodes = random.range(3, 7);
     let setup = SimulationConfig {

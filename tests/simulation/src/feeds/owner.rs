@@ -11,7 +11,7 @@ use shardloom_sharding::protocol::rules::{Rule, Rules};
 use super::{FeedPacket, NODES};
 use crate::cluster::Violation;
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 use crate::shard_log::{ShardLog, append_number, append_numbers, read_list};
 
 const KEY: &str = "b7";
@@ -46,7 +46,7 @@ struct PendingQuery {
 }
 
 pub(super) struct FeedOwner {
-    rules: WithoutRule,
+    rules: RuleSet,
     pub(super) log: ShardLog,
     random: Random,
     last_number: u64,
@@ -61,7 +61,7 @@ pub(super) struct FeedOwner {
 }
 
 impl FeedOwner {
-    pub(super) fn new(rules: WithoutRule, seed: u64) -> FeedOwner {
+    pub(super) fn new(rules: RuleSet, seed: u64) -> FeedOwner {
         let (call, queries, subscribed_nodes, gated) = Default::default();
         FeedOwner {
             rules,
@@ -121,7 +121,7 @@ impl FeedOwner {
         let new: Vec<u64> = (first..=self.last_number).collect();
         let (write, staged) = match call {
             FeedCall::Pay => return Ok((vec![append_number(rows, BALANCE, first)], None)),
-            FeedCall::EditState => (append_number(rows, NUMBERS, first), feed::staged_removal()),
+            FeedCall::EditState => (append_number(rows, NUMBERS, first), feed::staged_feed_removal()),
             FeedCall::Ban => {
                 let events = read_list(rows, NUMBERS).len() as u64;
                 (append_number(rows, BANS, events), feed::stage_entries(&[FeedEntry::Recheck("*".into())]))

@@ -54,7 +54,7 @@ impl MessageSimulation {
         for index in 0..self.random.range(1, 2) as u32 {
             self.last_message += 1;
             messages.push(TrackedMessage { number: self.last_message, from, to });
-            let body = vec![0; *self.random.pick(&[0, 0, 0, outbox::DELIVERY_MAX.1])].into();
+            let body = vec![0; *self.random.pick(&[0, 0, 0, outbox::DELIVERY_TIMEOUT.1])].into();
             let [from, to, method] = [from, to, self.last_message].map(|number| number.to_string());
             let row = encode(&SentMessage { from, to, method, body, known: self.control.index })?;
             writes.push(Write {

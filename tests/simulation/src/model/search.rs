@@ -5,7 +5,7 @@ use super::state::{ModelState, Transition};
 use super::system::Model;
 use super::visited::VisitedSet;
 use crate::random::Random;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 
 /// The result of a search or a random walk.
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ pub struct SearchResult {
 }
 
 /// Searches a model until it finds a violation, runs out of states, or exceeds `states_max`.
-pub fn search(config: &ModelConfig, rules: WithoutRule, states_max: usize) -> SearchResult {
+pub fn search(config: &ModelConfig, rules: RuleSet, states_max: usize) -> SearchResult {
     search_after(config, rules, &[], states_max)
 }
 
@@ -32,7 +32,7 @@ pub fn search(config: &ModelConfig, rules: WithoutRule, states_max: usize) -> Se
 /// If an item matches no possible step.
 pub fn search_after(
     config: &ModelConfig,
-    rules: WithoutRule,
+    rules: RuleSet,
     script: &[&str],
     states_max: usize,
 ) -> SearchResult {
@@ -101,13 +101,7 @@ pub fn search_after(
 
 /// Runs `walks` random walks of up to `steps_max` steps. They go deeper than a search, but are not
 /// exhaustive.
-pub fn walk(
-    config: &ModelConfig,
-    rules: WithoutRule,
-    seed: u64,
-    walks: usize,
-    steps_max: usize,
-) -> SearchResult {
+pub fn walk(config: &ModelConfig, rules: RuleSet, seed: u64, walks: usize, steps_max: usize) -> SearchResult {
     let model = Model::new(config.clone(), rules);
     let mut first = model.initial_state();
     model.canonicalize(&mut first);
@@ -146,8 +140,8 @@ pub fn walk(
     SearchResult { states, depth: steps_max, is_exhaustive: false, violation: None }
 }
 
-/// Picks a random step. With `by_kind`, picks the kind of step first, so that the many deliveries do not
-/// crowd out the few decisions.
+/// Picks a random step. With `by_kind`, picks the kind of step first, so that frequent kinds, such as message
+/// deliveries, do not crowd out rare ones.
 fn choose(random: &mut Random, steps: &[(Transition, ModelState)], by_kind: bool) -> usize {
     let index = random.range(0, steps.len() as u64 - 1) as usize;
     if !by_kind {

@@ -18,18 +18,18 @@ use super::disk::{CompactEntry, ModelDisk, SHARD};
 use super::message::{ModelMessage, NodeNumber, replica};
 use super::node::ModelNode;
 use super::state::{ControlEntry, ModelState, Observations};
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 
 /// A model configuration and the rules that are enabled.
 #[derive(Clone, Debug)]
 pub(super) struct Model {
     pub(super) config: ModelConfig,
-    pub(super) rules: WithoutRule,
+    pub(super) rules: RuleSet,
     pub(super) active: Vec<NodeNumber>,
 }
 
 impl Model {
-    pub(super) fn new(config: ModelConfig, rules: WithoutRule) -> Model {
+    pub(super) fn new(config: ModelConfig, rules: RuleSet) -> Model {
         let mut active: Vec<NodeNumber> = config.initial.1.to_vec();
         config.candidates.iter().for_each(|(_, replicas)| active.extend(*replicas));
         active.sort_unstable();
@@ -113,7 +113,7 @@ impl Model {
             .map_or(0, |index| index as u8 + 1)
     }
 
-    pub(super) fn context(&self, node: &ModelNode, id: NodeNumber) -> StepContext<WithoutRule> {
+    pub(super) fn context(&self, node: &ModelNode, id: NodeNumber) -> StepContext<RuleSet> {
         StepContext {
             me: replica(id),
             rules: self.rules,
@@ -128,7 +128,7 @@ impl Model {
         &self,
         state: &mut ModelState,
         id: NodeNumber,
-        step: impl FnOnce(&mut ShardCore, &StepContext<WithoutRule>, &ShardRow, &mut Vec<ShardEffect>),
+        step: impl FnOnce(&mut ShardCore, &StepContext<RuleSet>, &ShardRow, &mut Vec<ShardEffect>),
     ) {
         self.step_with(state, id, Vec::new(), step);
     }
@@ -138,7 +138,7 @@ impl Model {
         state: &mut ModelState,
         id: NodeNumber,
         snapshot: Vec<CompactEntry>,
-        step: impl FnOnce(&mut ShardCore, &StepContext<WithoutRule>, &ShardRow, &mut Vec<ShardEffect>),
+        step: impl FnOnce(&mut ShardCore, &StepContext<RuleSet>, &ShardRow, &mut Vec<ShardEffect>),
     ) {
         let mut effects = Vec::new();
         let node = state.node_mut(id);

@@ -11,7 +11,7 @@ use super::invariants::acknowledge;
 use super::message::{ModelMessage, NodeNumber, replica};
 use super::state::{ControlEntry, ModelState, Transition};
 use super::system::Model;
-use crate::rules::WithoutRule;
+use crate::rules::RuleSet;
 
 /// A callback that takes a transition and a function that applies it to a state.
 type Branch<'a> = &'a mut dyn FnMut(Transition, &mut dyn FnMut(&mut ModelState));
@@ -19,7 +19,7 @@ type Branch<'a> = &'a mut dyn FnMut(Transition, &mut dyn FnMut(&mut ModelState))
 impl Model {
     /// Returns whether a message can have any effect now. This cheap check avoids most of the work.
     pub(super) fn is_relevant(&self, state: &ModelState, message: &ModelMessage) -> bool {
-        if self.rules != WithoutRule(None) {
+        if self.rules != RuleSet(None) {
             return !matches!(message, ModelMessage::SealAck { .. } | ModelMessage::Confirm { .. });
         }
         match message {

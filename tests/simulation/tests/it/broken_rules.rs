@@ -4,7 +4,7 @@
 use shardloom_sharding::protocol::rules::Rule;
 use shardloom_simulation::cluster::{Mix, Violation, run, run_mix};
 use shardloom_simulation::model::{ModelConfig, configs, search, search_after, walk};
-use shardloom_simulation::rules::WithoutRule;
+use shardloom_simulation::rules::RuleSet;
 use shardloom_simulation::{
     deadlines, expiry, feeds, messages, objects, parts, queries, sockets, tasks, timers,
 };
@@ -197,7 +197,7 @@ fn first_failing_seed<T>(rule: Rule, run: impl Fn(u64) -> Result<T, Violation>) 
 fn every_disabled_rule_causes_violation() {
     let mut undetected = Vec::new();
     for (rule, detector) in TABLE {
-        let without = WithoutRule(Some(*rule));
+        let without = RuleSet(Some(*rule));
         let found = match detector {
             Search(name) => {
                 let result = search(&config_named(name), without, STATES_MAX);

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use shardloom_simulation::cluster::{Mix, run, run_mix};
-use shardloom_simulation::rules::WithoutRule;
+use shardloom_simulation::rules::RuleSet;
 use shardloom_simulation::{
     deadlines, expiry, feeds, messages, objects, parts, queries, sockets, tasks, timers,
 };
@@ -25,7 +25,7 @@ fn clusters_stay_safe_and_recover() {
     let start = Instant::now();
     let (mut seeds, mut slowest, mut replies) = (0, 0, 0);
     for seed in 1..=SEEDS_MAX {
-        let outcome = run(WithoutRule(None), seed, false).unwrap_or_else(|violation| {
+        let outcome = run(RuleSet(None), seed, false).unwrap_or_else(|violation| {
             panic!("seed {seed}: {}; cargo xtask simulate --seed {seed}", violation.0)
         });
         seeds = seed;
@@ -45,7 +45,7 @@ const MIX_SEEDS: u64 = 60;
 fn assert_no_violation(mixes: &[Mix]) {
     for mix in mixes {
         for seed in 1..=MIX_SEEDS {
-            let outcome = run_mix(WithoutRule(None), *mix, seed, false);
+            let outcome = run_mix(RuleSet(None), *mix, seed, false);
             assert!(outcome.is_ok(), "{mix:?}, seed {seed}: {outcome:?}");
         }
     }
@@ -74,7 +74,7 @@ fn safe_with_frozen_clocks() {
 #[test]
 fn task_churn_counts_calls_once() {
     for seed in 1..=SEEDS {
-        let outcome = tasks::run(WithoutRule(None), seed);
+        let outcome = tasks::run(RuleSet(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
@@ -82,7 +82,7 @@ fn task_churn_counts_calls_once() {
 #[test]
 fn timers_fire_once_never_early() {
     for seed in 1..=SEEDS {
-        let outcome = timers::run(WithoutRule(None), seed);
+        let outcome = timers::run(RuleSet(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
@@ -90,7 +90,7 @@ fn timers_fire_once_never_early() {
 #[test]
 fn messages_run_once_in_order() {
     for seed in 1..=SEEDS {
-        let outcome = messages::run(WithoutRule(None), seed);
+        let outcome = messages::run(RuleSet(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
@@ -98,7 +98,7 @@ fn messages_run_once_in_order() {
 #[test]
 fn expired_values_never_reappear() {
     for seed in 1..=SEEDS {
-        let outcome = expiry::run(WithoutRule(None), seed);
+        let outcome = expiry::run(RuleSet(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
@@ -106,7 +106,7 @@ fn expired_values_never_reappear() {
 #[test]
 fn queries_see_only_committed_calls() {
     for seed in 1..=SEEDS {
-        let outcome = queries::run(WithoutRule(None), seed);
+        let outcome = queries::run(RuleSet(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
@@ -114,7 +114,7 @@ fn queries_see_only_committed_calls() {
 #[test]
 fn subscribers_receive_each_event_once() {
     for seed in 1..=SEEDS {
-        let outcome = feeds::run(WithoutRule(None), seed);
+        let outcome = feeds::run(RuleSet(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
@@ -122,7 +122,7 @@ fn subscribers_receive_each_event_once() {
 #[test]
 fn socket_close_is_reported_once() {
     for seed in 1..=SEEDS {
-        let outcome = sockets::run(WithoutRule(None), seed);
+        let outcome = sockets::run(RuleSet(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
@@ -130,7 +130,7 @@ fn socket_close_is_reported_once() {
 #[test]
 fn undetected_disk_rollback_violates_safety() {
     let violation =
-        (1..=200).find_map(|seed| run_mix(WithoutRule(None), Mix::OldDiskUnnoticed, seed, false).err());
+        (1..=200).find_map(|seed| run_mix(RuleSet(None), Mix::OldDiskUnnoticed, seed, false).err());
     println!("{violation:?}");
     assert!(violation.is_some(), "that is what noticing it is for");
 }
@@ -138,7 +138,7 @@ fn undetected_disk_rollback_violates_safety() {
 #[test]
 fn multipart_values_stay_complete() {
     for seed in 1..=SEEDS {
-        let outcome = parts::run(WithoutRule(None), seed);
+        let outcome = parts::run(RuleSet(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
@@ -146,16 +146,15 @@ fn multipart_values_stay_complete() {
 #[test]
 fn objects_share_state_safely() {
     for seed in 1..=SEEDS {
-        let outcome = objects::run(WithoutRule(None), seed);
+        let outcome = objects::run(RuleSet(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }
 
 #[test]
 fn delayed_attempts_never_start_late() {
-    let run = |seed| {
-        deadlines::run(WithoutRule(None), seed).unwrap_or_else(|error| panic!("seed {seed}: {error:?}"))
-    };
+    let run =
+        |seed| deadlines::run(RuleSet(None), seed).unwrap_or_else(|error| panic!("seed {seed}: {error:?}"));
     let writes: usize = (1..=SEEDS).map(run).sum();
     assert!(writes as u64 > 5 * SEEDS, "only {writes} writes succeeded");
 }

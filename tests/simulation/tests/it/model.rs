@@ -1,7 +1,7 @@
 //! Small models uphold every invariant on every schedule.
 
 use shardloom_simulation::model::{configs, search, walk};
-use shardloom_simulation::rules::WithoutRule;
+use shardloom_simulation::rules::RuleSet;
 
 /// The maximum number of states per model in a normal test run. `simulate --model` explores more.
 const STATES_MAX: usize = 120_000;
@@ -13,7 +13,7 @@ const WALKS: usize = 100;
 fn search_finds_no_violation() {
     let (mut states, mut exhausted) = (0, 0);
     for config in configs() {
-        let result = search(&config, WithoutRule(None), STATES_MAX);
+        let result = search(&config, RuleSet(None), STATES_MAX);
         assert_eq!(result.violation, None, "{}", config.name);
         states += result.states;
         exhausted += usize::from(result.is_exhaustive);
@@ -26,7 +26,7 @@ fn search_finds_no_violation() {
 fn random_walks_find_no_violation() {
     let mut states = 0;
     for config in configs() {
-        let result = walk(&config, WithoutRule(None), 1, WALKS, 200);
+        let result = walk(&config, RuleSet(None), 1, WALKS, 200);
         assert_eq!(result.violation, None, "{}", config.name);
         states += result.states;
     }

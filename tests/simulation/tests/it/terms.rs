@@ -10,7 +10,7 @@ use shardloom_sharding::protocol::messages::{FromLeader, ShardEpoch, ToLeader};
 use shardloom_sharding::protocol::node::ChangedShards;
 use shardloom_sharding::protocol::rules::{AllRules, Rule};
 use shardloom_sharding::protocol::timing::{Time, Timing};
-use shardloom_simulation::rules::WithoutRule;
+use shardloom_simulation::rules::RuleSet;
 
 const SHARD: ShardId = ShardId(0);
 
@@ -33,7 +33,7 @@ fn leader(control: &ShardControl, term: u64, elected: Time) -> LeaderCore {
 }
 
 /// Returns whether the takeover commits while the old owner, which has not sealed, still holds a lease.
-fn is_taken_over_under_a_lease(rules: WithoutRule) -> bool {
+fn is_taken_over_under_a_lease(rules: RuleSet) -> bool {
     let change = |base, owner| Change {
         shard: SHARD,
         base: Epoch(base),
@@ -87,10 +87,10 @@ fn is_taken_over_under_a_lease(rules: WithoutRule) -> bool {
 
 #[test]
 fn commit_from_stale_term_is_ignored() {
-    assert!(!is_taken_over_under_a_lease(WithoutRule(None)));
+    assert!(!is_taken_over_under_a_lease(RuleSet(None)));
 }
 
 #[test]
 fn unchecked_term_allows_unsafe_takeover() {
-    assert!(is_taken_over_under_a_lease(WithoutRule(Some(Rule::CommitInItsTerm))));
+    assert!(is_taken_over_under_a_lease(RuleSet(Some(Rule::CommitInItsTerm))));
 }

@@ -2,15 +2,14 @@
 
 use shardloom_sharding::protocol::rules::Rule;
 use shardloom_simulation::cluster::{Coverage, run_failures};
-use shardloom_simulation::rules::WithoutRule;
+use shardloom_simulation::rules::RuleSet;
 
 const SEEDS: u64 = 400;
 
 #[test]
 fn predictions_hold() {
     let run = |seed| {
-        run_failures(WithoutRule(None), seed, false)
-            .unwrap_or_else(|error| panic!("seed {seed}: {}", error.0))
+        run_failures(RuleSet(None), seed, false).unwrap_or_else(|error| panic!("seed {seed}: {}", error.0))
     };
     let runs: Vec<Coverage> = (1..=SEEDS).map(run).collect();
     let total = |count: fn(&Coverage) -> usize| runs.iter().map(count).sum::<usize>();
@@ -25,7 +24,7 @@ fn predictions_hold() {
 
 #[test]
 fn hung_node_needs_stall_detection() {
-    let rules = WithoutRule(Some(Rule::RenewWithProgress));
+    let rules = RuleSet(Some(Rule::RenewWithProgress));
     let violation = (1..=SEEDS).find_map(|seed| run_failures(rules, seed, false).err()).unwrap();
     assert!(violation.0.contains("no recovery"), "{}", violation.0);
 }

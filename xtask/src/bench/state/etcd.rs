@@ -24,7 +24,7 @@ use super::{KEYS, Op, VALUE_BYTES};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that the members may take to elect a leader.
-const READY_MAX: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// A gRPC message starts with a flag and its length.
 const FRAME_HEAD_BYTES: usize = 5;
 
@@ -102,7 +102,7 @@ impl Etcd {
         }
         clients.iter().try_for_each(|address| wait_for(*address))?;
         let etcd = Etcd { direct, clients, servers, _directory: directory };
-        until("etcd to accept a write", READY_MAX, || {
+        until("etcd to accept a write", READY_TIMEOUT, || {
             EtcdClient::open(etcd.clients[0], Op::Put, 0)?.call(0)
         })?;
         Ok(Some(etcd))

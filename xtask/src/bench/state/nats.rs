@@ -19,7 +19,7 @@ use super::{KEYS, Op, VALUE_BYTES};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that the servers may take until they can create streams.
-const READY_MAX: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The names of the streams for values and for counters.
 const VALUES: &str = "values";
 const COUNTERS: &str = "counters";
@@ -63,7 +63,7 @@ impl Nats {
         for (name, counts) in [(VALUES, false), (COUNTERS, true)] {
             let stream = json!({ "name": name, "subjects": [format!("{name}.>")], "num_replicas": 3,
                                  "storage": "file", "max_msgs_per_subject": 1, "allow_msg_counter": counts });
-            until("NATS to create a stream", READY_MAX, || {
+            until("NATS to create a stream", READY_TIMEOUT, || {
                 let mut connection = NatsConnection::open(nats.clients[0])?;
                 let create =
                     connection.request(&format!("$JS.API.STREAM.CREATE.{name}"), &stream.to_string());

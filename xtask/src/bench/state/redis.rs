@@ -21,7 +21,7 @@ use super::{KEYS, Op, VALUE_BYTES};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that the replicas may take to catch up.
-const REPLICAS_MAX: Duration = Duration::from_secs(60);
+const REPLICAS_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a write may wait for a replica, in milliseconds.
 const WAIT_MS: &str = "5000";
 /// Redis Functions that do the same work as the Shardloom guests.
@@ -55,7 +55,7 @@ impl Redis {
         let redis = Redis { primary, servers, _directory: directory };
         let mut connection = RedisConnection::open(primary)?;
         connection.command(&["FUNCTION", "LOAD", LIBRARY])?;
-        until("two replicas in sync", REPLICAS_MAX, || {
+        until("two replicas in sync", REPLICAS_TIMEOUT, || {
             connection.command(&["SET", "probe", "1"])?;
             let acks = connection.command(&["WAIT", "2", "100"])?;
             ensure!(acks == b"2", "{} replicas", String::from_utf8_lossy(&acks));

@@ -25,7 +25,7 @@ const INSTALL: &str = "npm install --global @restatedev/restate-server-linux-x64
 /// The source of the virtual object.
 const SERVICE: &str = include_str!("restate.cjs");
 /// The time that the servers may take until they run calls.
-const READY_MAX: Duration = Duration::from_secs(120);
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Enough keys to reach each of Restate's 24 partitions.
 const PROBES: usize = 200;
 
@@ -73,10 +73,10 @@ impl Restate {
 
         // A repeated registration returns 200 instead of 201.
         let deployment = post("/deployments", &json!({ "uri": format!("http://{service}") }).to_string());
-        until("Restate to register the object", READY_MAX, || {
+        until("Restate to register the object", READY_TIMEOUT, || {
             Connection::open(nodes[0].admin)?.exchange(&deployment)
         })?;
-        until("Restate to run calls", READY_MAX, || {
+        until("Restate to run calls", READY_TIMEOUT, || {
             nodes.iter().try_for_each(|node| {
                 let mut connection = Connection::open(node.clients)?;
                 (0..PROBES).try_for_each(|key| connection.exchange(&post(&format!("/bench/p{key}/add"), "1")))

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use shardloom_harness::until;
 
 /// The time that a server may take to start listening.
-const READY_MAX: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running server, which is killed on drop.
 pub(crate) struct ServerProcess(Child);
@@ -56,5 +56,5 @@ pub(crate) fn free_address() -> Result<SocketAddr> {
 
 /// Waits until `address` accepts connections.
 pub(crate) fn wait_for(address: SocketAddr) -> Result<()> {
-    until("a server to listen", READY_MAX, || Ok(TcpStream::connect(address).map(drop)?))
+    until("a server to listen", READY_TIMEOUT, || Ok(TcpStream::connect(address).map(drop)?))
 }

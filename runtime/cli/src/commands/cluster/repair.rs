@@ -16,7 +16,7 @@ use crate::progress;
 use crate::table::{Align, Table};
 
 /// How long to wait for repaired shards to be served.
-const SERVED_WAIT_MAX: Duration = Duration::from_secs(60);
+const SERVED_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Recover shards that have lost a quorum of replicas.
@@ -145,7 +145,7 @@ fn table(damaged: Vec<Damage>) -> Table {
 
 /// Waits until the shards are served.
 fn wait_until_served(client: &Client, damaged: &[Damage]) -> anyhow::Result<()> {
-    let end = Instant::now() + SERVED_WAIT_MAX;
+    let end = Instant::now() + SERVED_TIMEOUT;
     let bar = progress::count("shards served", damaged.len() as u64);
     loop {
         let shards = client.request(&SHARDS, "", &ShardQuery::default(), &(), SHORT_TIMEOUT)?.value;
@@ -161,7 +161,7 @@ fn wait_until_served(client: &Client, damaged: &[Damage]) -> anyhow::Result<()> 
         if Instant::now() >= end {
             bar.finish_and_clear();
             bail!(
-                "{} of {} shard(s) are still unavailable after {SERVED_WAIT_MAX:?}; check `shardloom shards`, \
+                "{} of {} shard(s) are still unavailable after {SERVED_TIMEOUT:?}; check `shardloom shards`, \
                  then run this command again",
                 damaged.len() - count,
                 damaged.len()

@@ -7,7 +7,7 @@ use shardloom_control::level::LEVEL;
 use shardloom_control::operations::{ChangeSecrets, ChangeVersion, DeleteState, RaiseLevel, RemoveWorkload};
 use shardloom_control::{BootstrapConfig, Labels, RestoreChange, SealedValue, VersionChange};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::{SavedName, SavedVersion, SavedWorkload};
+use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState};
 use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_store::WalOptions;
 
@@ -75,7 +75,7 @@ impl TestOp {
                 };
                 ControlCommand::Restore(Box::new(RestoreChange::BeginPartial {
                     backup: Digest([2; 32]),
-                    names: BTreeMap::from([(name, SavedName::Deployed(saved))]),
+                    names: BTreeMap::from([(name, SavedWorkloadState::Deployed(saved))]),
                     undeployed_after: None,
                 }))
             }
@@ -125,8 +125,8 @@ proptest! {
 fn oversized_entry_becomes_rejection() {
     let deploy = |bytes| ControlCommand::deploy("w".into(), spec(bytes), 0, Labels::new());
     let fitting = deploy(ENTRY_BYTES_MAX as usize - 1024);
-    assert!(limit_entry(fitting.clone()) == fitting);
-    let entry = limit_entry(deploy(ENTRY_BYTES_MAX as usize));
+    assert!(reject_if_oversized(fitting.clone()) == fitting);
+    let entry = reject_if_oversized(deploy(ENTRY_BYTES_MAX as usize));
     assert!(encoded_bytes(&entry) < 1024);
     let (outcome, _) = ControlState::apply(&mut Some(bootstrapped()), 3, Term(1), entry);
     assert!(outcome.unwrap_err().to_string().contains("over the limit"));

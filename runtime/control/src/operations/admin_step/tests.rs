@@ -75,7 +75,7 @@ impl OperationLog {
         .map(|command| (command, None))
         .into();
         for id in first_index..=self.index {
-            let names = BTreeMap::from([(name(), SavedName::Rows)]);
+            let names = BTreeMap::from([(name(), SavedWorkloadState::Rows)]);
             let steps = [
                 AdminStep::Abort { operation: id }.into(),
                 AdminStep::RestoreConverted { operation: id, backup: BACKUP, names }.into(),
@@ -96,7 +96,7 @@ fn retain(token: u64) -> RetainForBackup {
 }
 
 fn partial() -> RestoreChange {
-    let names = BTreeMap::from([(NAME.to_owned(), SavedName::Rows)]);
+    let names = BTreeMap::from([(NAME.to_owned(), SavedWorkloadState::Rows)]);
     RestoreChange::BeginPartial { backup: BACKUP, names, undeployed_after: None }
 }
 

@@ -112,7 +112,7 @@ impl VersionCounters {
 }
 
 impl CallTracker {
-    /// Counts the call when its result is released.
+    /// Counts the call when its reply may be sent to the caller.
     pub fn record(&self, outcome: &CallOutcome) {
         let took = self.started_at.elapsed();
         self.recorder.record_outcome(outcome, self.failure.as_deref(), took);
@@ -173,8 +173,8 @@ mod tests {
             activation,
             spec,
             canary: None,
-            deployed: 0,
-            since: activation,
+            deployed_index: 0,
+            active_since_index: activation,
             retained,
             secrets: Arc::default(),
         }

@@ -92,7 +92,7 @@ impl CallContext<'_> {
     }
 
     /// Returns the cluster time in milliseconds since 1970, or 0 until this node knows it.
-    pub(super) fn now_or_zero(&self) -> u64 {
+    pub(super) fn cluster_time_ms_or_zero(&self) -> u64 {
         self.services.time.now().unwrap_or(0)
     }
 }

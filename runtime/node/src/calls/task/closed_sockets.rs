@@ -6,13 +6,13 @@ use shardloom_protocol::live::{ClosedSockets, FeedEntry};
 use super::call::AuthorizedCall;
 use super::reply::CallCompletion;
 use super::reply::empty_reply;
-use super::write::{CallChanges, SharedChange};
+use super::write::{CallChanges, SharedRowsChange};
 
 impl AuthorizedCall<'_> {
     /// Deletes the rows of closed sockets, and enqueues a message for each (rule 43).
     pub(super) async fn handle_closed_sockets(&self, closed: &ClosedSockets) -> CallCompletion {
-        let (key, now) = (self.key(), self.now_or_zero());
-        let shared: SharedChange<'_> = Box::new(move |view, shared| {
+        let (key, now) = (self.key(), self.cluster_time_ms_or_zero());
+        let shared: SharedRowsChange<'_> = Box::new(move |view, shared| {
             Ok(match closed {
                 ClosedSockets::Noticed(socket) => {
                     shared.track_change(view, sockets::notify_closed(view, key, &[*socket], now)?)?

@@ -56,21 +56,21 @@ pub(super) async fn finish(cx: &CallContext<'_>) -> Result<bool, ShardWriteError
         // Wait for the commit, so that other calls on the shard queue behind at most one step.
         cx.wait_for_commit(cx.handle.state.last()).await?;
         let mut shared = cx.handle.lock_shared_rows().await;
-        let Some(step) = erasure.step(&*cx.handle.view, cx.now_or_zero())? else { break };
-        let growth = cx.handle.view.unmetered_growth(&reply_writes(&step.writes))?;
+        let Some(step) = erasure.step(&*cx.handle.view, cx.cluster_time_ms_or_zero())? else { break };
+        let growth = cx.handle.view.quota_exempt_growth(&stored_reply_writes(&step.writes))?;
         let changes = CallChanges {
             writes: shared.track_change(&*cx.handle.view, step)?,
             is_auxiliary: true,
             ..CallChanges::default()
         };
         cx.write(changes, &empty_reply()).await.inspect_err(|_| shared.invalidate_counts())?;
-        cx.handle.view.add_unmetered(growth);
+        cx.handle.view.add_quota_exempt_bytes(growth);
     }
     Ok(true)
 }
 
 /// Returns the writes to idempotency records, which do not count towards the quota.
-pub(super) fn reply_writes(writes: &[Write]) -> Vec<Write> {
+pub(super) fn stored_reply_writes(writes: &[Write]) -> Vec<Write> {
     let is_reply = |write: &&Write| write.key.first().is_some_and(|kind| replies::KINDS.contains(kind));
     writes.iter().filter(is_reply).cloned().collect()
 }

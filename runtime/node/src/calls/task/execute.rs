@@ -176,7 +176,7 @@ async fn deduplicate(
         ) {
             Ok(None) => {}
             Ok(Some((outcome, upto))) => {
-                return Some(CallCompletion { outcome, wrote: LogEffect::Appended, upto });
+                return Some(CallCompletion { outcome, log_effect: LogEffect::Appended, upto });
             }
             // The shard's next owner can determine the outcome.
             Err(_) => return Some(CallCompletion::without_writes(CallOutcome::NotRun, Position(0))),
@@ -216,7 +216,14 @@ fn prepare_writes(
     if let CallKind::Socket(socket) = &cx.input.kind
         && let Some(method) = sockets::when_closed(reply)
     {
-        writes.extend(sockets::watch(AllRules, &*cx.handle.view, key, **socket, method, cx.now_or_zero())?);
+        writes.extend(sockets::watch(
+            AllRules,
+            &*cx.handle.view,
+            key,
+            **socket,
+            method,
+            cx.cluster_time_ms_or_zero(),
+        )?);
     }
     Ok(writes)
 }

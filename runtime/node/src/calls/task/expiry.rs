@@ -52,7 +52,7 @@ async fn expire(cx: &CallContext<'_>) -> Result<Option<u64>, ShardWriteError> {
     };
     let sweep = Sweep::new(cx.workload.spec.state_scope, cx.key(), values_max);
     // Nothing more expires until this node knows the cluster time.
-    let now = cx.now_or_zero();
+    let now = cx.cluster_time_ms_or_zero();
     loop {
         let step = sweep.step(AllRules, &*cx.handle.view, now)?;
         if step.is_empty() {

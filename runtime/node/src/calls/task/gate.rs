@@ -31,7 +31,7 @@ pub struct GatedReply {
     pub permit: CallPermit,
     pub outcome: CallOutcome,
     pub reply: oneshot::Sender<CallOutcome>,
-    pub wrote: LogEffect,
+    pub log_effect: LogEffect,
     /// The log position that must be committed first.
     pub upto: Position,
     pub tracker: CallTracker,
@@ -72,7 +72,7 @@ impl GatedReply {
     /// Has the call routed again, because only the log can tell whether its writes committed.
     fn abandon(self) {
         drop(self.permit);
-        let _ = self.reply.send(match self.wrote {
+        let _ = self.reply.send(match self.log_effect {
             LogEffect::Appended => CallOutcome::Lost,
             LogEffect::Unchanged => CallOutcome::NotRun,
         });

@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use crate::view::WorkloadRevision;
 
 /// How long an idle instance is retained: longer than the pauses of a workload that is in use.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// This node's idle instances, and the permits for running calls, by workload.
 #[derive(Debug)]
@@ -146,7 +146,7 @@ impl<I> InstancePool<I> {
         let mut dropped = Vec::new();
         self.workloads().retain(|workload, pool| {
             let stays = is_deployed(workload);
-            let old = pool.idle.partition_point(|idle| idle.since.elapsed() >= IDLE_MAX);
+            let old = pool.idle.partition_point(|idle| idle.since.elapsed() >= IDLE_TIMEOUT);
             dropped.extend(pool.idle.drain(..if stays { old } else { pool.idle.len() }));
             // Running and waiting calls hold references to the semaphores.
             stays || Arc::strong_count(&pool.call_permits) > 1 || Arc::strong_count(&pool.query_permits) > 1

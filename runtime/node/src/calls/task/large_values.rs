@@ -33,7 +33,7 @@ impl CallContext<'_> {
         }
         let mut staged = self.handle.view.stage();
         let written = async {
-            let mut wrote = LogEffect::Unchanged;
+            let mut log_effect = LogEffect::Unchanged;
             for batch in divided.batches(AllRules) {
                 match batch {
                     SplitBatch::Parts(rows) => {
@@ -44,11 +44,11 @@ impl CallContext<'_> {
                     }
                     SplitBatch::Call(writes) => {
                         let changes = CallChanges { writes, ..take(&mut changes) };
-                        wrote = self.write_unchunked(changes, reply).await?;
+                        log_effect = self.write_unchunked(changes, reply).await?;
                     }
                 }
             }
-            Ok(wrote)
+            Ok(log_effect)
         }
         .await;
         let unused = if written.is_ok() { &divided.replaced } else { &new };

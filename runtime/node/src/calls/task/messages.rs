@@ -21,7 +21,7 @@ use super::gate::LogEffect;
 use super::reply::CallCompletion;
 use super::reply::empty_reply;
 use super::timer::{StoredCallResult, stored_request};
-use super::write::{CallChanges, SharedChange};
+use super::write::{CallChanges, SharedRowsChange};
 use super::{ShardTask, TaskContext};
 use crate::access::{self, AccessError, AuthorizedRun, Identity, Trigger};
 use crate::calls::lookup::shard_of;
@@ -124,8 +124,8 @@ impl AuthorizedCall<'_> {
             let message = format!("there is no message {number} for {key:?}");
             return self.fail(Problem::new(Code::NotFound, message));
         }
-        let now = self.now_or_zero();
-        let shared: SharedChange<'_> = Box::new(move |view, shared| {
+        let now = self.cluster_time_ms_or_zero();
+        let shared: SharedRowsChange<'_> = Box::new(move |view, shared| {
             Ok(shared.track_change(view, inbox::apply_manual_action(view, key, command, now)?)?)
         });
         let changes = CallChanges { shared: Some(shared), ..CallChanges::default() };
@@ -148,7 +148,7 @@ impl ShardTask {
         let (number, message) = match inbox::next(AllRules, &*cx.handle.view, key) {
             Ok(Some(oldest)) => oldest,
             Ok(None) | Err(_) => {
-                let shared: SharedChange<'_> = Box::new(move |view, shared| {
+                let shared: SharedRowsChange<'_> = Box::new(move |view, shared| {
                     Ok(shared.track_change(view, inbox::skip_unreadable(view, key, now)?)?)
                 });
                 let changes = CallChanges { shared: Some(shared), ..CallChanges::default() };
@@ -168,7 +168,7 @@ impl ShardTask {
         let mut is_reusable = run == RunOutcome::Done || writes.is_empty();
         let (queued, now) = (&message, self.context.time.now().unwrap_or(now));
         let changes_for = |run, reason| {
-            let shared: SharedChange<'_> = Box::new(move |view, shared| {
+            let shared: SharedRowsChange<'_> = Box::new(move |view, shared| {
                 Ok(shared.track_change(
                     view,
                     inbox::record_attempt(view, key, number, queued, run, reason, now)?,

@@ -77,7 +77,7 @@ use crate::view::{View, Workload};
 
 /// The longest that a call waits for this node to learn the cluster time. Unresponsive members must not
 /// prevent it from serving calls.
-const TIME_WAIT_MAX: Duration = Duration::from_secs(1);
+const CLUSTER_TIME_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The services and state shared by all shard tasks of a node.
 pub struct TaskContext {
@@ -231,7 +231,7 @@ impl ShardTask {
             if view.format_level >= features::TIMERS && time.now().is_none() {
                 // This happens only in the first milliseconds after startup. Guests need the time to set
                 // timers.
-                let _ = tokio::time::timeout(TIME_WAIT_MAX, time.wait_until_known()).await;
+                let _ = tokio::time::timeout(CLUSTER_TIME_TIMEOUT, time.wait_until_known()).await;
             }
         };
         self.gate.release_while(pin!(ready)).await.1
@@ -277,9 +277,9 @@ impl ShardTask {
         let mut tracker = self.track_call(&workload, recorder);
         let cx = CallContext { services, call: &call, input, workload: &workload, handle: &handle };
         let mut gate = std::mem::take(&mut self.gate);
-        let (CallCompletion { outcome, wrote, upto }, mut released) =
+        let (CallCompletion { outcome, log_effect, upto }, mut released) =
             gate.release_while(pin!(self.execute(&cx, &view))).await;
-        if matches!(wrote, LogEffect::Appended) && !call.is_enqueue && handle.may_have_erasures() {
+        if matches!(log_effect, LogEffect::Appended) && !call.is_enqueue && handle.may_have_erasures() {
             let mut steps = Box::pin(erasure::try_finish(&cx));
             let (is_erased, finished) = gate.release_while(steps.as_mut()).await;
             released += finished;
@@ -303,7 +303,7 @@ impl ShardTask {
             since,
         );
         let gated =
-            GatedReply { permit: call.permit, outcome, reply: call.reply, wrote, upto, tracker, since };
+            GatedReply { permit: call.permit, outcome, reply: call.reply, log_effect, upto, tracker, since };
         lost + released + self.gate.push(gated)
     }
 

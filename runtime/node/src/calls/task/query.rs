@@ -118,7 +118,8 @@ impl AuthorizedCall<'_> {
                 ));
             }
             None => {
-                let (head, writes) = feed::create(AllRules, key, event_nonce(), self.now_or_zero())?;
+                let (head, writes) =
+                    feed::create(AllRules, key, event_nonce(), self.cluster_time_ms_or_zero())?;
                 self.submit(to_changes(with_index(view, writes)?), None, WriteOrder::Any).await?;
                 head
             }

@@ -20,7 +20,7 @@ const FULL_MOVE_WAIT: Duration = Duration::from_secs(5);
 /// The result of a call before it passes the output gate.
 pub(super) struct CallCompletion {
     pub(super) outcome: CallOutcome,
-    pub(super) wrote: LogEffect,
+    pub(super) log_effect: LogEffect,
     /// The log position that must be committed before the outcome is released.
     pub(super) upto: Position,
 }
@@ -28,7 +28,7 @@ pub(super) struct CallCompletion {
 impl CallCompletion {
     /// Creates the completion of a call that wrote nothing.
     pub(super) fn without_writes(outcome: CallOutcome, upto: Position) -> CallCompletion {
-        CallCompletion { outcome, wrote: LogEffect::Unchanged, upto }
+        CallCompletion { outcome, log_effect: LogEffect::Unchanged, upto }
     }
 }
 
@@ -42,13 +42,13 @@ impl CallContext<'_> {
         let (workload, epoch, upto) = (self.workload, self.epoch(), self.handle.state.last());
         let (version, nothing) = (workload.version, CallCompletion::without_writes);
         match (written, answer) {
-            (Ok(wrote), Ok(answer)) => CallCompletion {
+            (Ok(log_effect), Ok(answer)) => CallCompletion {
                 outcome: CallOutcome::Ran { epoch, version, given: ReplySource::Now, answer },
-                wrote,
+                log_effect,
                 upto,
             },
-            (Ok(wrote), Err(problem)) => {
-                CallCompletion { outcome: CallOutcome::Failed(problem.with_epoch(epoch)), wrote, upto }
+            (Ok(log_effect), Err(problem)) => {
+                CallCompletion { outcome: CallOutcome::Failed(problem.with_epoch(epoch)), log_effect, upto }
             }
             (Err(ShardWriteError::NotServed), _) => nothing(CallOutcome::NotRun, upto),
             (Err(ShardWriteError::Deleted), _) => {

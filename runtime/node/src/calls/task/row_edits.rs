@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use shardloom_host::{StateView, Write};
-use shardloom_objects::extract::{is_shared, replace_shared, replace_state};
+use shardloom_objects::extract::{is_shared_row, replace_shared, replace_state};
 use shardloom_objects::feed;
 use shardloom_objects::object::scope_writes;
 use shardloom_protocol::call::GuestReply;
@@ -12,11 +12,11 @@ use shardloom_protocol::objects::RowChanges;
 use shardloom_protocol::workload::StateScope;
 
 use super::call::AuthorizedCall;
-use super::erasure::reply_writes;
+use super::erasure::stored_reply_writes;
 use super::gate::LogEffect;
 use super::reply::CallCompletion;
 use super::reply::empty_reply;
-use super::write::{CallChanges, SharedChange};
+use super::write::{CallChanges, SharedRowsChange};
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 
@@ -35,23 +35,23 @@ impl AuthorizedCall<'_> {
         let too_many = "the object has too many rows to replace at once: restore its workload into another \
             cluster, and copy the object from there";
         let (shared, own): (Vec<Write>, Vec<Write>) =
-            to_writes(rows).into_iter().partition(|row| is_shared(&row.key));
+            to_writes(rows).into_iter().partition(|row| is_shared_row(&row.key));
         let shared: BTreeMap<Bytes, Bytes> =
             shared.into_iter().filter_map(|row| Some((row.key, row.value?))).collect();
         let writes = replace_state(&*self.handle.view, key, own).map_err(ShardWriteError::from);
         let writes =
             writes.and_then(|writes| writes.ok_or_else(|| ShardWriteError::TooLarge(too_many.into())));
-        let (now, mut growth) = (self.now_or_zero(), 0);
-        let change: SharedChange<'_> = Box::new(|view, counts| {
+        let (now, mut growth) = (self.cluster_time_ms_or_zero(), 0);
+        let change: SharedRowsChange<'_> = Box::new(|view, shared_rows| {
             let changed = replace_shared(view, key, &shared, now)?;
             let changed = changed.ok_or_else(|| ShardWriteError::TooLarge(too_many.into()))?;
-            growth = self.handle.view.unmetered_growth(&reply_writes(&changed.writes))?;
-            Ok(counts.track_change(view, changed)?)
+            growth = self.handle.view.quota_exempt_growth(&stored_reply_writes(&changed.writes))?;
+            Ok(shared_rows.track_change(view, changed)?)
         });
         let change = Some(change).filter(|_| !shared.is_empty());
         let completion = self.write_edit(writes, change, rows.len()).await;
-        if matches!(completion.wrote, LogEffect::Appended) {
-            self.handle.view.add_unmetered(growth);
+        if matches!(completion.log_effect, LogEffect::Appended) {
+            self.handle.view.add_quota_exempt_bytes(growth);
         }
         completion
     }
@@ -59,7 +59,7 @@ impl AuthorizedCall<'_> {
     async fn write_edit(
         &self,
         writes: Result<Vec<Write>, ShardWriteError>,
-        shared: Option<SharedChange<'_>>,
+        shared: Option<SharedRowsChange<'_>>,
         count: usize,
     ) -> CallCompletion {
         if let Some(rejection) = self.reject_shard_scope() {
@@ -68,7 +68,7 @@ impl AuthorizedCall<'_> {
         let reply = GuestReply { body: count.to_string().into(), ..empty_reply() };
         let written = match writes {
             Ok(mut writes) => {
-                writes.push(feed::staged_removal());
+                writes.push(feed::staged_feed_removal());
                 self.write(CallChanges { writes, shared, ..CallChanges::default() }, &reply).await
             }
             Err(error) => Err(error),

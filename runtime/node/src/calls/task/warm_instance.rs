@@ -92,7 +92,7 @@ impl WarmInstance {
 const REPLY_MARGIN: Duration = Duration::from_millis(100);
 
 /// How long a call may wait for a thread or for remote hosts, in addition to its compute time.
-const CALL_WAITS_MAX: Duration = Duration::from_secs(59);
+const CALL_WAIT_TIME_MAX: Duration = Duration::from_secs(59);
 
 /// The time limit of a query, which blocks its object's writes while it runs.
 pub const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -100,7 +100,7 @@ pub const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns the longest time that one call may occupy its shard. The caller's deadline is ignored here,
 /// because an impatient caller would otherwise discard the guest's memory for everyone.
 pub fn call_duration_max(workload: &Workload) -> Duration {
-    Duration::from_millis(guests::limits(&workload.spec.limits).deadline_ms.into()) + CALL_WAITS_MAX
+    Duration::from_millis(guests::limits(&workload.spec.limits).deadline_ms.into()) + CALL_WAIT_TIME_MAX
 }
 
 /// A guest's reply or failure, or the error that prevented one.

@@ -46,7 +46,7 @@ pub(super) struct CallChanges<'a> {
     /// The idempotency key under which the reply is stored.
     pub(super) idempotent: Option<IdempotentCall>,
     /// Additional changes to the rows that objects share.
-    pub(super) shared: Option<SharedChange<'a>>,
+    pub(super) shared: Option<SharedRowsChange<'a>>,
     /// Whether the call itself is stored in the state. Such a call may always send messages. Otherwise two
     /// shards with full outboxes for each other would deadlock.
     pub(super) is_stored: bool,
@@ -55,7 +55,7 @@ pub(super) struct CallChanges<'a> {
 }
 
 /// Computes writes from the workload's rows on the shard, while holding the shared rows lock.
-pub(super) type SharedChange<'a> =
+pub(super) type SharedRowsChange<'a> =
     Box<dyn FnOnce(&dyn StateView, &mut SharedRows) -> Result<Vec<Write>, ShardWriteError> + Send + 'a>;
 
 /// The ordering constraint for logging a batch.
@@ -149,9 +149,9 @@ impl CallContext<'_> {
         }
         if let Some(key) = erasure::requested_key(&writes) {
             self.handle.record_erasure()?;
-            let marker_rows = erasure::start_writes(&*self.handle.view, key, self.now_or_zero())?;
+            let marker_rows = erasure::start_writes(&*self.handle.view, key, self.cluster_time_ms_or_zero())?;
             writes.extend(marker_rows);
-            staged = Some(feed::staged_removal());
+            staged = Some(feed::staged_feed_removal());
         }
         let stored = staged.map(|staged| {
             feed::resolve_staged(AllRules, &*self.handle.view, self.key(), staged, event_nonce())
@@ -169,7 +169,7 @@ impl CallContext<'_> {
                 reply,
                 served,
             )?;
-            growth = self.handle.view.unmetered_growth(&stored)?;
+            growth = self.handle.view.quota_exempt_growth(&stored)?;
             changes.extend(stored);
         }
         if changes.is_empty() {
@@ -178,7 +178,7 @@ impl CallContext<'_> {
         self.submit(to_changes(changes), Some(encode_for_log(reply)), order).await?;
         if idempotent.is_some() {
             shared.aged_until += served;
-            self.handle.view.add_unmetered(growth);
+            self.handle.view.add_quota_exempt_bytes(growth);
         }
         if let Some(notification) = notification {
             let object = ObjectName { workload: self.call.workload.name.clone(), key: self.key().to_owned() };
@@ -237,7 +237,7 @@ impl CallContext<'_> {
                 Err(ShardWriteError::Conflict) => {}
                 written => {
                     written?;
-                    self.handle.view.add_unmetered(growth);
+                    self.handle.view.add_quota_exempt_bytes(growth);
                     self.services.follow_up.timer_queue.observe_changes(
                         self.handle.shard,
                         &self.call.workload.name,

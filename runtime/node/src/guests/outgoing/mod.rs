@@ -35,7 +35,7 @@ use self::cluster_addresses::ClusterAddresses;
 use crate::cluster::ClusterClient;
 
 /// Default connect timeout, including DNS resolution and the TLS handshake.
-const CONNECT_MAX: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of connections for all guests on a node. Each uses a file descriptor, which the node's own
 /// files and clients also need.
 const CONNECTIONS_MAX: usize = 256;
@@ -48,9 +48,9 @@ const LOOKUPS_MAX: usize = 16;
 /// other workloads.
 const WORKLOAD_LOOKUPS_MAX: usize = 4;
 /// Default timeout for the response head.
-const FIRST_BYTE_MAX: Duration = Duration::from_secs(30);
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Default timeout between frames of the response body.
-const BETWEEN_BYTES_MAX: Duration = Duration::from_secs(30);
+const BETWEEN_BYTES_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Concurrency limits on the outgoing requests of all guests on a node.
 #[derive(Debug)]
@@ -186,7 +186,7 @@ impl OutgoingHttp for GrantedHosts {
                 Arc::clone(semaphore).try_acquire_owned().map_err(|_| OutgoingError::TooMany)
             };
             let permit = [permit(&quota.connections)?, permit(&limiter.connections)?];
-            let until = Instant::now() + timeouts.connect.unwrap_or(CONNECT_MAX);
+            let until = Instant::now() + timeouts.connect.unwrap_or(CONNECT_TIMEOUT);
             let connected = timeout_at(until, connect(&target, &cluster, &limiter, &quota));
             let stream = connected.await.map_err(|_| OutgoingError::Timeout)??;
             if !target.tls {
@@ -320,13 +320,14 @@ where
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(protocol)?;
     let connection = connection.map(drop).boxed();
     let pending_response = sender.send_request(origin_form(request)?);
-    let pending_response = timeout(timeouts.first_byte.unwrap_or(FIRST_BYTE_MAX), pending_response).boxed();
+    let pending_response =
+        timeout(timeouts.first_byte.unwrap_or(FIRST_BYTE_TIMEOUT), pending_response).boxed();
     let (answer, driver) = match select(pending_response, connection).await {
         Either::Left((answer, connection)) => (answer, connection),
         Either::Right(((), pending_response)) => (pending_response.await, async {}.boxed()),
     };
     let response = answer.map_err(|_| OutgoingError::Timeout)?.map_err(protocol)?;
-    let between = timeouts.between_bytes.unwrap_or(BETWEEN_BYTES_MAX);
+    let between = timeouts.between_bytes.unwrap_or(BETWEEN_BYTES_TIMEOUT);
     let driver = async move {
         let _permit = permit;
         driver.await;

@@ -27,7 +27,7 @@ use crate::problem::{Code, Problem};
 use crate::view::View;
 
 /// Time allowed for another node to start its response. Short, because an operator is waiting.
-const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of a buffered response. Enough for ten minutes of traffic data for a hundred workloads.
 const REPLY_BYTES_MAX: usize = 8 << 20;
 /// Maximum line length in a streamed response. Guest log lines are shorter.
@@ -66,13 +66,13 @@ impl PeerApiClient {
             let body = body.map_err(|error| error.to_string())?.to_bytes();
             serde_json::from_slice(&body).map_err(|error| error.to_string())
         };
-        timeout(RESPONSE_WAIT_MAX, reply).await.unwrap_or_else(|_| Err("the request timed out".into()))
+        timeout(RESPONSE_TIMEOUT, reply).await.unwrap_or_else(|_| Err("the request timed out".into()))
     }
 
     /// Requests `target` from a node and streams the response line by line. Errors are human-readable
     /// messages.
     pub async fn lines(&self, view: &View, node: NodeId, target: &str) -> Result<ResponseLines, String> {
-        let response = timeout(RESPONSE_WAIT_MAX, self.send_get(view, node, target)).await;
+        let response = timeout(RESPONSE_TIMEOUT, self.send_get(view, node, target)).await;
         let PeerResponse { body, connection } =
             response.unwrap_or_else(|_| Err("the request timed out".into()))?;
         Ok(ResponseLines { body, connection, buffer: BytesMut::new() })

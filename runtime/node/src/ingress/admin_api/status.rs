@@ -117,7 +117,7 @@ fn weigher_alarm(view: &View) -> Option<String> {
 /// Returns the status of the workload's canary, if it has one.
 fn canary_row(server: &NodeServer, workload: &Workload) -> Option<Canary> {
     let canary = workload.canary.as_ref()?;
-    let since = canary.workload.since;
+    let since = canary.workload.active_since_index;
     Some(Canary {
         workload: workload.name.clone(),
         version: canary.workload.version,

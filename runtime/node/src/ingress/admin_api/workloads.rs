@@ -67,7 +67,10 @@ fn row(server: &NodeServer, view: &View, workload: &view::Workload, role: TokenR
     let canary = |canary: &view::Canary| WorkloadCanary {
         version: canary.workload.version,
         share: canary.share.to_string(),
-        since: Since::new(canary.workload.since, server.entry_time(canary.workload.since)),
+        since: Since::new(
+            canary.workload.active_since_index,
+            server.entry_time(canary.workload.active_since_index),
+        ),
         shards: None,
     };
     Workload {
@@ -77,7 +80,7 @@ fn row(server: &NodeServer, view: &View, workload: &view::Workload, role: TokenR
         require_labels: view.required_labels.get(&workload.name).cloned(),
         canary: workload.canary.as_ref().map(canary),
         paused: view.paused.contains(&workload.name),
-        since: Since::new(workload.since, server.entry_time(workload.since)),
+        since: Since::new(workload.active_since_index, server.entry_time(workload.active_since_index)),
     }
 }
 

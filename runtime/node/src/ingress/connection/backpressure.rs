@@ -29,7 +29,7 @@ const CHUNKS_MAX: usize = 8;
 
 tokio::task_local! {
     /// The chunk tracker for this task's response.
-    static OUT: Arc<ChunkTracker>;
+    static CHUNK_TRACKER: Arc<ChunkTracker>;
 }
 
 /// Runs the requests of one connection concurrently. They end when the connection does.
@@ -51,7 +51,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for StreamExecutor {
         let (tracker, idle_max) = (Arc::<ChunkTracker>::default(), self.idle_max);
         self.tasks.spawn(run_on_call_threads(async move {
             tokio::select! {
-                () = OUT.scope(Arc::clone(&tracker), stream) => {}
+                () = CHUNK_TRACKER.scope(Arc::clone(&tracker), stream) => {}
                 () = tracker.stalled(idle_max) => {}
             }
         }));
@@ -115,7 +115,11 @@ pub(crate) struct PacedBody<B> {
 impl<B: HttpBody<Data = Bytes>> PacedBody<B> {
     /// Wraps the response body of the current task.
     pub(crate) fn new(body: B) -> PacedBody<B> {
-        PacedBody { body, rest: Bytes::new(), tracker: OUT.try_with(Arc::clone).unwrap_or_default() }
+        PacedBody {
+            body,
+            rest: Bytes::new(),
+            tracker: CHUNK_TRACKER.try_with(Arc::clone).unwrap_or_default(),
+        }
     }
 
     /// Ready once at most `limit` chunks are outstanding.

@@ -58,7 +58,7 @@ const LOG_TARGET: &str = "shardloom::front::connection";
 
 /// Time for which a connection is still read after its last response, so that a client that is still sending
 /// receives it. Closing immediately would reset the connection and discard the response.
-const LINGER_MAX: Duration = Duration::from_secs(5);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The linger time during shutdown. Short, because clients keep idle connections open and do not notice the
 /// close.
 const SHUTDOWN_LINGER: Duration = Duration::from_millis(250);
@@ -359,7 +359,7 @@ async fn linger<I: AsyncRead + AsyncWrite + Unpin>(mut io: I, close: &Cancellati
         std::io::Result::Ok(())
     };
     let expired = async {
-        let _ = timeout(LINGER_MAX - SHUTDOWN_LINGER, close.cancelled()).await;
+        let _ = timeout(LINGER_TIMEOUT - SHUTDOWN_LINGER, close.cancelled()).await;
         sleep(SHUTDOWN_LINGER).await;
     };
     tokio::select! {

@@ -22,7 +22,7 @@ use crate::server::NodeServer;
 /// Number of concurrent queries: enough to hide network latency, but few enough not to compete with calls.
 const CONCURRENCY: usize = 16;
 /// Time that a page waits for unserved shards. Longer than a handover.
-const UNSERVED_WAIT_MAX: Duration = Duration::from_secs(3);
+const UNSERVED_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay before such a page is requested again.
 const UNSERVED_RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -81,7 +81,7 @@ pub fn lines(
 
 impl ObjectScan {
     async fn next_page(&mut self) -> Vec<String> {
-        let until = Instant::now() + UNSERVED_WAIT_MAX;
+        let until = Instant::now() + UNSERVED_TIMEOUT;
         loop {
             let (keys, unknown) = inspect::page(&self.server, &self.page).await;
             if !unknown.is_subset(&self.unanswered) && Instant::now() < until {

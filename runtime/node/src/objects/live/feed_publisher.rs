@@ -24,7 +24,7 @@ use crate::server::NodeServer;
 /// fetches them.
 const BYTES_MAX: usize = 4 << 20;
 /// Time that a response waits for commits. Anything still missing is requested again.
-const COMMIT_WAIT_MAX: Duration = Duration::from_millis(500);
+const COMMIT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Number of cursors read before yielding. Each read may hit the disk.
 const READS_PER_YIELD: usize = 16;
 
@@ -143,7 +143,7 @@ pub async fn events_after(
             tokio::task::yield_now().await;
         }
     }
-    let (until, mut results) = (Instant::now() + COMMIT_WAIT_MAX, Vec::with_capacity(found.len()));
+    let (until, mut results) = (Instant::now() + COMMIT_TIMEOUT, Vec::with_capacity(found.len()));
     for entry in found {
         results.push(match entry {
             Some((FeedBacklog::All(calls), ..)) if calls.is_empty() => Some(FeedBacklog::All(calls)),

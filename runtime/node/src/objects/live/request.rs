@@ -10,9 +10,9 @@ use tokio::time::Instant;
 use crate::server::NodeServer;
 
 /// Time allowed for a node to respond: about as long as the failover of a dead node's shards.
-const REPLY_WAIT_MAX: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends a request, through a relay if necessary, and returns the reply, if any.
 pub(super) async fn request<R: Rpc>(server: &NodeServer, node: NodeId, request: R) -> Option<R::Reply> {
-    server.rpc_with_relay(node, TrafficClass::Requests, request, Instant::now() + REPLY_WAIT_MAX).await.ok()
+    server.rpc_with_relay(node, TrafficClass::Requests, request, Instant::now() + REPLY_TIMEOUT).await.ok()
 }

@@ -16,7 +16,7 @@ use crate::server::NodeServer;
 use crate::view::View;
 
 /// Timeout for a node's reply. `status` omits nodes that do not reply in time.
-const REPLY_WAIT_MAX: Duration = Duration::from_millis(500);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum number of rows counted per workload and shard. An exact count above this is not useful.
 const COUNTED_ROWS_MAX: usize = 1_000;
 
@@ -27,7 +27,7 @@ pub async fn collect(server: &NodeServer, view: &View) -> Vec<String> {
     }
     let (nodes, local) = (view.live_nodes().collect(), || local_alerts(server));
     let replies =
-        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::TimerAlerts, REPLY_WAIT_MAX, local).await;
+        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::TimerAlerts, REPLY_TIMEOUT, local).await;
     let replies = skip_failures(replies, "failed to fetch timer status from a peer");
     let mut merged: BTreeMap<String, (u64, bool)> = BTreeMap::new();
     for TimerAlert { workload, given_up, stands_still } in replies.into_iter().flatten() {

@@ -33,7 +33,7 @@ const READS_MAX: usize = 8;
 /// Size of the rows in one part. A whole part is held in memory on two nodes.
 const PART_BYTES: usize = 1 << 20;
 /// Timeout for one part, including the commit and the transfer.
-const PART_WAIT_MAX: Duration = Duration::from_secs(20);
+const PART_TIMEOUT: Duration = Duration::from_secs(20);
 /// A read is aborted if no part is requested for this long, because its reader is gone or too slow.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of the shard log held in memory for one read. Without a limit, a slow read of a write-heavy
@@ -164,7 +164,7 @@ pub fn owner(server: &NodeServer, shard: ShardId) -> Result<NodeId, Problem> {
 
 /// Sends an idempotent request to a shard's owner.
 async fn send_to_owner<R: Rpc>(server: &NodeServer, owner: NodeId, request: R) -> Result<R::Reply, Problem> {
-    let reply = server.cluster.rpc(owner, TrafficClass::Bulk, request, Instant::now() + PART_WAIT_MAX).await;
+    let reply = server.cluster.rpc(owner, TrafficClass::Bulk, request, Instant::now() + PART_TIMEOUT).await;
     reply.map_err(|error| match error {
         RpcError::Unexpected(reply) => {
             Problem::new(Code::Internal, format!("unexpected reply from the shard's owner: {reply:?}"))

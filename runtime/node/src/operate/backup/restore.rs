@@ -12,7 +12,7 @@ use shardloom_control::operations::{AdminStep, FirstStep};
 use shardloom_control::{ControlCommand, Restore, RestoreChange, features};
 use shardloom_protocol::batch::WORKLOAD_BYTES_MAX;
 use shardloom_protocol::peer::{RestoreRows, TransferError, rpc};
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 use tokio::time::Instant;
 
 use super::INTERNAL_PREFIX;
@@ -26,19 +26,20 @@ use crate::server::NodeServer;
 use crate::view::View;
 
 /// How long to wait for [`features::RESTORE`]. A new cluster reaches it within seconds.
-const LEVEL_WAIT_MAX: Duration = Duration::from_secs(20);
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long an owner waits to apply the control log entry that started the restore.
-const APPLIED_WAIT_MAX: Duration = Duration::from_secs(5);
+const APPLIED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts or resumes the restore of a backup, and returns the restore's number. If the request lists
 /// workloads, only those are restored, and they are validated before any of their state is deleted.
 pub async fn begin(server: &NodeServer, by: &AuthorizedAction, request: Begin) -> Result<u64, Problem> {
     let Begin { backup, only, undeployed_after, invocation, operation } = request;
-    let names: BTreeMap<String, SavedName> = only.into_iter().map(|(name, saved)| (name, saved.0)).collect();
+    let names: BTreeMap<String, SavedWorkloadState> =
+        only.into_iter().map(|(name, saved)| (name, saved.0)).collect();
     if names.is_empty() {
         server
             .cluster
-            .view_when(|view| view.format_level >= features::RESTORE, Instant::now() + LEVEL_WAIT_MAX)
+            .view_when(|view| view.format_level >= features::RESTORE, Instant::now() + LEVEL_TIMEOUT)
             .await;
     } else {
         let is_reached = builds::wait_for_level(&server.cluster, features::PARTIAL).await;
@@ -76,17 +77,17 @@ pub async fn record_name(
     by: &AuthorizedAction,
     restore: u64,
     name: String,
-    saved: SavedName,
+    saved: SavedWorkloadState,
 ) -> Result<(), Problem> {
     validate_name(server, &name, &saved).await?;
     write(server, by, RestoreChange::Name { restore, name, kept: saved }).await.map(drop)
 }
 
-async fn validate_name(server: &NodeServer, name: &str, saved: &SavedName) -> Result<(), Problem> {
+async fn validate_name(server: &NodeServer, name: &str, saved: &SavedWorkloadState) -> Result<(), Problem> {
     if name.is_empty() || name.len() > WORKLOAD_BYTES_MAX || name.starts_with(INTERNAL_PREFIX) {
         return Err(Problem::new(Code::BadRequest, format!("invalid workload name {name:?}")));
     }
-    if let SavedName::Deployed(workload) = saved {
+    if let SavedWorkloadState::Deployed(workload) = saved {
         for version in workload.running() {
             deploy::validate_everywhere(server, name, &version.spec).await?;
         }
@@ -134,7 +135,7 @@ pub async fn write_rows(server: &NodeServer, rows: RestoreRows) -> Result<(), Pr
 pub async fn write_rows_local(server: &NodeServer, rows: RestoreRows) -> Result<(), TransferError> {
     let RestoreRows { shard, restore, rows } = rows;
     let batches = to_batches(rows)?;
-    server.cluster.view_when(|view| view.applied >= restore, Instant::now() + APPLIED_WAIT_MAX).await;
+    server.cluster.view_when(|view| view.applied >= restore, Instant::now() + APPLIED_TIMEOUT).await;
     let names: BTreeSet<String> = batches.iter().map(|batch| batch.workload.clone()).collect();
     let in_progress = |view: &View| {
         view.restores.running(restore).map_err(|rejection| rejection.to_string())?;

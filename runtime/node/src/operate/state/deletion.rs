@@ -22,7 +22,7 @@ use crate::server::NodeServer;
 /// How long a node works on one request. It then reports its progress and gets another request.
 const TIME_SLICE_MAX: Duration = Duration::from_secs(5);
 /// Extra time allowed for the reply, because a batch in flight must wait for its commit.
-const REPLY_WAIT_MAX: Duration = Duration::from_secs(15);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval between scans for leftover rows.
 const LEFTOVER_SCAN_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -37,7 +37,7 @@ pub async fn remove(server: &NodeServer, name: &str, deleted: u64) -> Result<u64
         let view = server.cluster.view();
         let (nodes, request) =
             (view.live_nodes().collect(), rpc::DeleteState { name: name.to_owned(), deleted });
-        let (timeout, local) = (TIME_SLICE_MAX + REPLY_WAIT_MAX, || remove_local(server, name, deleted));
+        let (timeout, local) = (TIME_SLICE_MAX + REPLY_TIMEOUT, || remove_local(server, name, deleted));
         for (node, reply) in server.cluster.fan_out(nodes, TrafficClass::Bulk, request, timeout, local).await
         {
             let progress = match reply {

@@ -33,7 +33,7 @@ const BATCH_ROWS: usize = 256;
 /// Bytes read from the shard to build one batch.
 const SCAN_BYTES: usize = 1 << 20;
 /// How long a removal waits for its commit. This is longer than a handover takes.
-const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the error for a deletion that took effect but left rows behind. It must not report `executed: no`,
 /// because clients would retry and could delete a workload that was deployed in the meantime.
@@ -152,7 +152,7 @@ pub async fn erase_shard(
         };
         let mut committed = state.committed();
         let reached = committed.wait_for(|upto| *upto >= position);
-        match timeout(COMMIT_WAIT_MAX, reached).await {
+        match timeout(COMMIT_TIMEOUT, reached).await {
             Ok(Ok(_)) => progress.rows += count,
             Ok(Err(_)) => return Ok(progress),
             Err(_) => return Err(format!("shard {shard}: timed out waiting for the deletion to commit")),

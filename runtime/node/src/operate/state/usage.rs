@@ -24,7 +24,7 @@ use crate::view::{View, Workload};
 const LOG_TARGET: &str = "shardloom::operate::state::survey";
 
 /// Timeout for an owner to report its state sizes.
-const REPLY_WAIT_MAX: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of shards listed in an error. The rest are only counted.
 const LISTED_MAX: usize = 5;
 
@@ -77,7 +77,7 @@ async fn check_no_state(
     spec: &WorkloadSpec,
     since: u64,
 ) -> Result<(), Problem> {
-    let view = server.cluster.view_when(|view| view.applied >= since, Instant::now() + REPLY_WAIT_MAX).await;
+    let view = server.cluster.view_when(|view| view.applied >= since, Instant::now() + REPLY_TIMEOUT).await;
     let Some((before, after)) = placement_change(&view, name, spec) else { return Ok(()) };
     let StateUsage { with_state, unknown, .. } = collect_usage_since(server, &view, name, since).await;
     if !with_state.is_empty() {
@@ -213,8 +213,8 @@ async fn request_sizes(
     name: &str,
     since: u64,
 ) -> Result<Vec<(ShardId, u64)>, RpcError> {
-    let (class, deadline) = (TrafficClass::Control, Instant::now() + REPLY_WAIT_MAX);
-    let wait_ms = u32::try_from(REPLY_WAIT_MAX.as_millis()).unwrap_or(u32::MAX);
+    let (class, deadline) = (TrafficClass::Control, Instant::now() + REPLY_TIMEOUT);
+    let wait_ms = u32::try_from(REPLY_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
     let await_applied = rpc::AwaitApplied { index: since, wait_ms };
     if since > 0 && server.cluster.rpc(node, class, await_applied, deadline).await? < since {
         return Ok(Vec::new());

@@ -12,7 +12,7 @@ use crate::view::View;
 use crate::view::remedies::sanitize;
 
 /// Timeout for a node's reply. `status` omits nodes that do not reply in time.
-const REPLY_WAIT_MAX: Duration = Duration::from_millis(500);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Collects shard function warnings from all live nodes.
 pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
@@ -21,10 +21,8 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
     }
     let (nodes, local) =
         (view.live_nodes().collect(), || async { server.router.failed_functions.alarms(view) });
-    let replies = server
-        .cluster
-        .fan_out(nodes, TrafficClass::Control, rpc::FunctionAlarms, REPLY_WAIT_MAX, local)
-        .await;
+    let replies =
+        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::FunctionAlarms, REPLY_TIMEOUT, local).await;
     let replies = skip_failures(replies, "failed to get shard function errors from node");
     let mut merged: BTreeMap<String, FunctionAlarm> = BTreeMap::new();
     for alarm in replies.into_iter().flatten() {

@@ -18,7 +18,7 @@ use crate::server::NodeServer;
 use crate::view::View;
 
 /// Timeout for a node's reply. `status` omits nodes that do not reply in time.
-const REPLY_WAIT_MAX: Duration = Duration::from_millis(500);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum number of shards listed in a warning. The rest are only counted.
 const LISTED_MAX: usize = 8;
 
@@ -26,10 +26,10 @@ const LISTED_MAX: usize = 8;
 pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
     // The task that reports this also writes to disk. A stalled disk must not block `status` for the operator
     // who is diagnosing it.
-    let local = || async { timeout(REPLY_WAIT_MAX, server.cluster.healing()).await.unwrap_or_default() };
+    let local = || async { timeout(REPLY_TIMEOUT, server.cluster.healing()).await.unwrap_or_default() };
     let nodes = view.live_nodes().collect();
     let replies =
-        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::Healing, REPLY_WAIT_MAX, local).await;
+        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::Healing, REPLY_TIMEOUT, local).await;
     let (mut warnings, mut laggards) = (Vec::new(), BTreeMap::new());
     for report in skip_failures(replies, "failed to get replication status from node") {
         warnings.extend(report.failing_moves.iter().map(format_stalled_move));

@@ -14,7 +14,7 @@ use crate::server::NodeServer;
 use crate::view::View;
 
 /// Timeout for an owner's reply. The shards of an owner that does not reply count as not served.
-const REPLY_WAIT_MAX: Duration = Duration::from_millis(500);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns, for each shard, whether its owner in `view` serves it.
 pub async fn collect(server: &NodeServer, view: &View) -> Vec<bool> {
@@ -22,7 +22,7 @@ pub async fn collect(server: &NodeServer, view: &View) -> Vec<bool> {
     let owners = view.live_nodes().filter(|node| view.map.owned(*node) > 0).collect();
     let local = || async { local_shards(server) };
     let replies =
-        server.cluster.fan_out(owners, TrafficClass::Control, rpc::Serving, REPLY_WAIT_MAX, local).await;
+        server.cluster.fan_out(owners, TrafficClass::Control, rpc::Serving, REPLY_TIMEOUT, local).await;
     for (node, reply) in replies {
         let shards = reply.unwrap_or_else(|error| {
             match error {

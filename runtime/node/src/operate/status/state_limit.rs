@@ -16,7 +16,7 @@ use crate::view::View;
 /// Fraction of the limit at which `status` warns.
 const WARNING_THRESHOLD: f64 = 0.8;
 /// Timeout for a node's reply. `status` omits nodes that do not reply in time.
-const REPLY_WAIT_MAX: Duration = Duration::from_millis(500);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the fraction of the state limit that is in use.
 pub fn used_fraction(fullest: &FullestShard) -> f64 {
@@ -45,7 +45,7 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
     let (nodes, local) =
         (view.live_nodes_supporting(features::FULLEST_SHARDS), || async { local_fullest(server) });
     let replies =
-        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::FullestShards, REPLY_WAIT_MAX, local).await;
+        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::FullestShards, REPLY_TIMEOUT, local).await;
     let replies = skip_failures(replies, "failed to get state usage from node");
     let near = fullest_per_workload(replies.into_iter().flatten())
         .into_iter()

@@ -14,7 +14,7 @@ use crate::view::{View, Workload};
 const LOG_TARGET: &str = "shardloom::operate::status::version_survey";
 
 /// Timeout for a node's reply. A node that does not reply in time is reported as missing.
-const REPLY_WAIT_MAX: Duration = Duration::from_millis(500);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Call counts summed over all nodes.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ pub async fn collect(server: &NodeServer, view: &View, workload: &Workload) -> V
     let local = || async { server.router.version_counts.read(&workload.name) };
     let mut stats = VersionStats::default();
     for (node, reply) in
-        server.cluster.fan_out(nodes, TrafficClass::Control, request, REPLY_WAIT_MAX, local).await
+        server.cluster.fan_out(nodes, TrafficClass::Control, request, REPLY_TIMEOUT, local).await
     {
         let counts = reply.unwrap_or_else(|error| {
             tracing::debug!(target: LOG_TARGET, %node, %error, "failed to get per-version call counts from node");

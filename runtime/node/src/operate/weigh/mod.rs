@@ -27,9 +27,9 @@ use crate::server::NodeServer;
 use crate::view::View;
 
 /// Timeout for a node to report its loads. The shards of a node that does not reply keep their weights.
-const LOADS_WAIT_MAX: Duration = Duration::from_secs(2);
+const LOADS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a whole run on the leader.
-const RUN_WAIT_MAX: Duration = Duration::from_secs(30);
+const RUN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A built-in or uploaded weigher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,7 +140,7 @@ pub async fn run(server: &NodeServer) -> Result<WeightsSummary, Problem> {
         }
         Some(leader) if leader == view.this_node => run_local(server).await,
         Some(leader) => {
-            let deadline = Instant::now() + RUN_WAIT_MAX;
+            let deadline = Instant::now() + RUN_TIMEOUT;
             let reply = server.cluster.rpc(leader, TrafficClass::Bulk, rpc::Weigh, deadline).await;
             reply.map_err(|error| match error {
                 RpcError::Unexpected(reply) => {
@@ -203,8 +203,8 @@ pub async fn state_sizes(server: &NodeServer, view: &View) -> Vec<Option<u64>> {
 }
 
 async fn with_timeout<T>(run: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    let late = || format!("the weigher timed out after {} s", RUN_WAIT_MAX.as_secs());
-    tokio::time::timeout(RUN_WAIT_MAX, run).await.unwrap_or_else(|_| Err(late()))
+    let late = || format!("the weigher timed out after {} s", RUN_TIMEOUT.as_secs());
+    tokio::time::timeout(RUN_TIMEOUT, run).await.unwrap_or_else(|_| Err(late()))
 }
 
 /// Returns the weigher's input and output for each shard.
@@ -259,7 +259,7 @@ pub async fn collect_loads(server: &NodeServer, view: &View) -> (Vec<host::Shard
     let mut reported = vec![false; loads.len()];
     let (nodes, local) = (view.live_nodes().collect(), || async { server.router.loads() });
     let replies =
-        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::Loads, LOADS_WAIT_MAX, local).await;
+        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::Loads, LOADS_TIMEOUT, local).await;
     for (node, reply) in replies {
         let reply =
             reply.inspect_err(|error| tracing::warn!(%node, %error, "failed to get shard loads from node"));

@@ -273,7 +273,9 @@ impl LeaderTerm {
             ToLeader::CatchingUp { shards } => {
                 shards.into_iter().for_each(|(at, progress)| self.moves.handle_progress(now, at, progress));
             }
-            ToLeader::Held { shards } => shards.into_iter().for_each(|at| self.moves.handle_held(now, at)),
+            ToLeader::Held { shards } => {
+                shards.into_iter().for_each(|at| self.moves.handle_calls_held(now, at))
+            }
             ToLeader::Leaving { boot } => {
                 if self.nodes.accept_boot(from, boot) {
                     self.last_scan.stale |= self.nodes.record_leaving(from, boot);

@@ -211,7 +211,7 @@ impl MoveScheduler {
     }
 
     /// Records that the owner is holding calls.
-    pub(super) fn handle_held(&mut self, now: Time, at: ShardEpoch) {
+    pub(super) fn handle_calls_held(&mut self, now: Time, at: ShardEpoch) {
         let holding = |planned: &&mut RunningMove| {
             planned.change.base == at.epoch && matches!(planned.phase, MovePhase::Holding { .. })
         };

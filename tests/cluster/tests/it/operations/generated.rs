@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_api::operations::{AdminOperation, OperationType};
 use shardloom_api::workloads::Workload;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::load::CounterLoad;
 use shardloom_harness::random::Random;
 use shardloom_harness::{ClusterOptions, artefacts, until};
@@ -52,7 +52,7 @@ fn overlapping_operations_match_the_model() {
     let number =
         |name, default| env::var(name).map_or(default, |text| text.parse().expect("the value is a number"));
     let (first, count) = (number("SHARDLOOM_SEED", 0), number("SHARDLOOM_RUNS", SEEDS_IN_CI));
-    check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("counter", "bystander", &[])?;
         let load = CounterLoad::new("bystander", vec![cluster.url(0, "")], 1, "load");

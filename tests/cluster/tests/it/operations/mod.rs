@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use shardloom_api::operations::{AdminOperation, OperationList, OperationType};
 use shardloom_api::workloads::Workload;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 
 use self::stepped::{DEADLINE, SteppedCommand};
 use crate::backup::{back_up, check_cli_fails};
@@ -23,7 +23,7 @@ fn running_operations(cluster: &Cluster) -> Result<Vec<AdminOperation>> {
 
 /// Runs a test on one node, where the key `ada` of `shop` has the value 5.
 fn with_shop(test: impl FnOnce(&mut Cluster) -> Result<()>) {
-    check(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 2, ..options }), |cluster| {
+    with_cluster(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 2, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         cluster.deploy("scripted", "shop", &[])?;
         script(cluster, "set ada 5")?;

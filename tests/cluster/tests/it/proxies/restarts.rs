@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::capability::Capability;
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::random::Random;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -71,7 +71,7 @@ fn check_rolling_restart(kinds: &[ProxyKind], clients: usize) {
     if !Capability::all_available(&[Capability::Proxies]) {
         return;
     }
-    check(ClusterOptions::new(3), |cluster| {
+    with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let runs = std::env::var("SHARDLOOM_RUNS").map_or(Ok(1), |runs| runs.parse::<usize>())?;
         let IpAddr::V4(first) = cluster.node(0).addresses.http.ip() else {

@@ -1,7 +1,7 @@
 //! A cluster's behaviour without a feature, while its format level is too low for that feature.
 
 use anyhow::{Result, ensure};
-use shardloom_harness::cluster::{Cluster, check};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts};
 
 use super::wait_for_level;
@@ -11,7 +11,7 @@ fn at_level(level: u64, nodes: usize, test: impl FnOnce(&mut Cluster) -> Result<
     let options = || {
         Ok(ClusterOptions { binary: Some(artefacts::binary_at_level(level)?), ..ClusterOptions::new(nodes)? })
     };
-    check(options(), |cluster| {
+    with_cluster(options(), |cluster| {
         wait_for_level(cluster, level)?;
         test(cluster)
     });
@@ -51,7 +51,7 @@ fn streamed_requests_redirect_to_owner() {
         let path = "/w/files/count?a=b%20c";
         cluster.wait(
             "one node to serve the call, and the others to name that node",
-            super::WAIT_MAX,
+            super::WAIT_TIMEOUT,
             |cluster| {
                 let send =
                     |node| cluster.request(node, "POST", path).header("x-key", "a").body("12345").send();

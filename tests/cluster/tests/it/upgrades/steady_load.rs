@@ -18,9 +18,9 @@ const KEYS: usize = 24;
 /// The interval between a client's calls, which gives 200 calls per second in total.
 const CALL_INTERVAL: Duration = Duration::from_millis(20);
 /// The timeout of one attempt.
-const CALL_MAX: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time allowed for a call including retries. It is longer than a lease takes to expire.
-const ANSWERED_MAX: Duration = Duration::from_secs(20);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause after a call has failed on every node.
 const PAUSE: Duration = Duration::from_millis(20);
 /// The timeout of [`SteadyProgress::wait_for_calls`].
@@ -118,10 +118,10 @@ fn call(
 ) -> Result<CounterReply> {
     let path = call_path("w", key, "add");
     let idempotency = format!("{number}-{sequence}");
-    let (deadline, mut last) = (Instant::now() + ANSWERED_MAX, String::new());
+    let (deadline, mut last) = (Instant::now() + RETRY_TIMEOUT, String::new());
     for tries in 1.. {
         let node = &nodes[(sequence + sequence / KEYS + tries) % nodes.len()];
-        let request = http.request("POST", format!("{node}{path}")).body("1").timeout(CALL_MAX);
+        let request = http.request("POST", format!("{node}{path}")).body("1").timeout(CALL_TIMEOUT);
         match request.header("idempotency-key", &idempotency).send() {
             Ok(reply) if reply.status == 200 => {
                 let version = reply.header("shardloom-workload-version").parse();
@@ -138,5 +138,5 @@ fn call(
             thread::sleep(PAUSE);
         }
     }
-    bail!("call {sequence} of client {number} got no reply within {ANSWERED_MAX:?}; last error: {last}")
+    bail!("call {sequence} of client {number} got no reply within {RETRY_TIMEOUT:?}; last error: {last}")
 }

@@ -15,7 +15,7 @@ use super::response::{BodyFraming, CallFailure, ResponseHead, end_of_chunks, par
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum idle time before reuse. A node closes idle connections after 10 s, and a request sent at that
 /// moment may be lost.
-const IDLE_MAX: Duration = Duration::from_secs(8);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The initial buffer size, which fits most responses.
 const BUFFER_BYTES: usize = 4 * 1024;
 /// The maximum size of a response head.
@@ -74,11 +74,16 @@ impl Connection {
         };
         // If the socket is readable, it was closed or has unsolicited data.
         let probe = stream.try_read(&mut [0]);
-        now < self.last_used + IDLE_MAX && probe.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        now < self.last_used + IDLE_TIMEOUT
+            && probe.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
     /// Sends a request and reads the whole response. On failure, the request may still have been executed.
-    pub(super) async fn exchange(&mut self, request: &[u8], head_only: bool) -> Result<ResponseHead, String> {
+    pub(super) async fn exchange(
+        &mut self,
+        request: &[u8],
+        is_head_request: bool,
+    ) -> Result<ResponseHead, String> {
         let sent = match &mut self.stream {
             Stream::Plain(stream) => stream.write_all(request).await,
             Stream::Tls(stream) => match stream.write_all(request).await {
@@ -88,7 +93,7 @@ impl Connection {
         };
         sent.map_err(|error| error.to_string())?;
         self.filled = 0;
-        let head = self.read_head(head_only).await?;
+        let head = self.read_head(is_head_request).await?;
         self.read_body(&head).await?;
         self.last_used = Instant::now();
         Ok(head)
@@ -105,10 +110,12 @@ impl Connection {
         std::str::from_utf8(bytes).unwrap_or_default()
     }
 
-    async fn read_head(&mut self, head_only: bool) -> Result<ResponseHead, String> {
+    async fn read_head(&mut self, is_head_request: bool) -> Result<ResponseHead, String> {
         loop {
             self.read().await?;
-            while let Some(head) = parse_head(self.bytes.get(..self.filled).unwrap_or_default(), head_only)? {
+            while let Some(head) =
+                parse_head(self.bytes.get(..self.filled).unwrap_or_default(), is_head_request)?
+            {
                 if head.status >= 200 {
                     return Ok(head);
                 }

@@ -242,7 +242,7 @@ impl LoadGenerator {
             (None, None) => return Err("the node does not advertise a usable address".into()),
         };
         sent.set(true);
-        let head = connection.exchange(request, self.requests.head_only(sample.method)).await?;
+        let head = connection.exchange(request, self.requests.is_head_request(sample.method)).await?;
         Ok((connection, head))
     }
 

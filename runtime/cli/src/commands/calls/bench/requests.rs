@@ -60,7 +60,7 @@ pub(super) struct RequestTemplates {
 struct MethodTemplate {
     pieces: Vec<TemplatePiece>,
     /// Whether the response has no body, regardless of its headers.
-    head_only: bool,
+    is_head_request: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -88,8 +88,8 @@ impl RequestTemplates {
     }
 
     /// Returns whether responses to this method have no body.
-    pub(super) fn head_only(&self, method: usize) -> bool {
-        self.methods.get(method).is_some_and(|method| method.head_only)
+    pub(super) fn is_head_request(&self, method: usize) -> bool {
+        self.methods.get(method).is_some_and(|method| method.is_head_request)
     }
 
     /// Replaces the contents of `out` with a request whose `host` header is `host`.
@@ -136,7 +136,7 @@ fn template(spec: &RequestSpec<'_>, method: &str) -> anyhow::Result<MethodTempla
             (verb, format!("/w/{workload}{path}"), body)
         }
     };
-    let head_only = verb == Method::HEAD;
+    let is_head_request = verb == Method::HEAD;
     let mut pieces = Vec::new();
     push(&mut pieces, &format!("{verb} "));
     push_with_key(&mut pieces, &target, || TemplatePiece::KeyEncoded);
@@ -152,7 +152,7 @@ fn template(spec: &RequestSpec<'_>, method: &str) -> anyhow::Result<MethodTempla
     }
     push(&mut pieces, "\r\n");
     pieces.push(TemplatePiece::Text(body.to_vec()));
-    Ok(MethodTemplate { pieces, head_only })
+    Ok(MethodTemplate { pieces, is_head_request })
 }
 
 /// Validates and normalizes a header line.

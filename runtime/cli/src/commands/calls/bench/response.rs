@@ -35,7 +35,7 @@ pub(super) enum BodyFraming {
 }
 
 /// Parses a response head. Returns `None` if it is incomplete, and an error if it is not HTTP.
-pub(super) fn parse_head(bytes: &[u8], head_only: bool) -> Result<Option<ResponseHead>, String> {
+pub(super) fn parse_head(bytes: &[u8], is_head_request: bool) -> Result<Option<ResponseHead>, String> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut response = httparse::Response::new(&mut headers);
     let length = match response.parse(bytes) {
@@ -56,7 +56,7 @@ pub(super) fn parse_head(bytes: &[u8], head_only: bool) -> Result<Option<Respons
     for header in response.headers.iter() {
         apply_header(&mut head, header, bytes);
     }
-    if head_only || status < 200 || status == 204 || status == 304 {
+    if is_head_request || status < 200 || status == 204 || status == 304 {
         head.body = BodyFraming::Length(0);
     }
     head.keep_alive &= head.body != BodyFraming::UntilClosed;
@@ -90,14 +90,14 @@ fn apply_header(head: &mut ResponseHead, header: &httparse::Header<'_>, bytes: &
 pub(super) fn end_of_chunks(bytes: &[u8], at: &mut usize) -> Result<Option<usize>, String> {
     loop {
         let rest = bytes.get(*at..).unwrap_or_default();
-        let (line, size) = match httparse::parse_chunk_size(rest) {
+        let (size_line_len, size) = match httparse::parse_chunk_size(rest) {
             Ok(httparse::Status::Complete(parsed)) => parsed,
             Ok(httparse::Status::Partial) => return Ok(None),
             Err(_) => return Err("invalid chunk size in the response".into()),
         };
         if size == 0 {
             // Trailers may follow; an empty line ends them.
-            let mut from = *at + line;
+            let mut from = *at + size_line_len;
             loop {
                 let rest = bytes.get(from..).unwrap_or_default();
                 let Some(end) = rest.windows(2).position(|two| two == b"\r\n") else { return Ok(None) };
@@ -108,7 +108,7 @@ pub(super) fn end_of_chunks(bytes: &[u8], at: &mut usize) -> Result<Option<usize
             }
         }
         let size = usize::try_from(size).unwrap_or(usize::MAX);
-        let next = at.saturating_add(line).saturating_add(size).saturating_add(2);
+        let next = at.saturating_add(size_line_len).saturating_add(size).saturating_add(2);
         if next > bytes.len() {
             return Ok(None);
         }

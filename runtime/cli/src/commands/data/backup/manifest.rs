@@ -22,7 +22,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use shardloom_api::spec_fields::SpecFields;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::{SavedName, SavedVersion, SavedWorkload, UndeployedWorkload};
+use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState, UndeployedWorkload};
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 /// The format that this version writes, and the newest that it reads.
@@ -141,30 +141,33 @@ impl BackupManifest {
     }
 
     /// Adds the cluster's workload metadata.
-    pub(crate) fn add_workloads(&mut self, names: BTreeMap<String, SavedName>) {
+    pub(crate) fn add_workloads(&mut self, names: BTreeMap<String, SavedWorkloadState>) {
         for (name, saved) in names {
             match saved {
-                SavedName::Deployed(saved) => {
+                SavedWorkloadState::Deployed(saved) => {
                     self.workloads.extend(WorkloadEntry::from_saved(name, saved));
                 }
-                SavedName::Undeployed(left) => drop(self.undeployed.insert(name, left)),
-                SavedName::ObjectsLeft(left) => drop(self.objects_left.insert(name, left)),
-                SavedName::Rows => {}
+                SavedWorkloadState::Undeployed(left) => drop(self.undeployed.insert(name, left)),
+                SavedWorkloadState::ObjectsLeft(left) => drop(self.objects_left.insert(name, left)),
+                SavedWorkloadState::Rows => {}
             }
         }
     }
 
     /// Returns the metadata of each workload in the backup.
-    pub(crate) fn names(&self) -> BTreeMap<String, SavedName> {
+    pub(crate) fn names(&self) -> BTreeMap<String, SavedWorkloadState> {
         let left = |names: &BTreeMap<String, UndeployedWorkload>, scope| {
-            let saved =
-                names.iter().map(|(name, left)| (name.clone(), SavedName::undeployed(left.clone(), scope)));
+            let saved = names
+                .iter()
+                .map(|(name, left)| (name.clone(), SavedWorkloadState::undeployed(left.clone(), scope)));
             saved.collect::<Vec<_>>()
         };
         let shards = left(&self.undeployed, StateScope::Shard);
         let objects = left(&self.objects_left, StateScope::Object);
-        let deployed =
-            self.workloads.iter().map(|entry| (entry.name.clone(), SavedName::Deployed(entry.to_saved())));
+        let deployed = self
+            .workloads
+            .iter()
+            .map(|entry| (entry.name.clone(), SavedWorkloadState::Deployed(entry.to_saved())));
         shards.into_iter().chain(objects).chain(deployed).collect()
     }
 
@@ -172,7 +175,7 @@ impl BackupManifest {
     pub(crate) fn required_components(&self) -> Vec<Digest> {
         let names = self.names();
         let mut needed: Vec<Digest> =
-            names.values().flat_map(SavedName::components).chain(self.weigher).collect();
+            names.values().flat_map(SavedWorkloadState::components).chain(self.weigher).collect();
         needed.sort_unstable();
         needed.dedup();
         needed
@@ -270,9 +273,9 @@ mod tests {
             ..BackupManifest::new("00000000000000a7".into(), 2, 1_700_000_000)
         };
         manifest.add_workloads(BTreeMap::from([
-            ("w".to_owned(), SavedName::Deployed(workload)),
-            ("gone".to_owned(), SavedName::Undeployed(left.clone())),
-            ("objects".to_owned(), SavedName::ObjectsLeft(left)),
+            ("w".to_owned(), SavedWorkloadState::Deployed(workload)),
+            ("gone".to_owned(), SavedWorkloadState::Undeployed(left.clone())),
+            ("objects".to_owned(), SavedWorkloadState::ObjectsLeft(left)),
         ]));
         manifest.settings.insert("move_rate".into(), "64MiB/s".into());
         manifest.built_in_weigher = Some("by-load".into());
@@ -304,7 +307,7 @@ mod tests {
     fn reads_first_release_manifest() {
         let first: BackupManifest = serde_json::from_str(FIRST).unwrap();
         let names = first.names();
-        let SavedName::Deployed(saved) = &names["w"] else { panic!("{names:?}") };
+        let SavedWorkloadState::Deployed(saved) = &names["w"] else { panic!("{names:?}") };
         let expected = SavedVersion { version: 2, before: None, spec: spec(2, Some(9)) };
         assert_eq!((saved.current, saved.newest, &saved.versions), (2, 2, &vec![expected]));
         assert_eq!(first.required_components(), [Digest([2; 32]), Digest([9; 32])]);

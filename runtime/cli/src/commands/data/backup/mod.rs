@@ -20,7 +20,7 @@ use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, Workload};
 use shardloom_api::{Code, restore, secrets, settings, weigher};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 
 use super::to_objects::plan::ConversionPlan;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
@@ -107,7 +107,7 @@ pub(crate) fn resume(global: &Global, client: &Client, operation: u64, path: &Pa
 pub(crate) fn write_backup(
     client: &Client,
     directory: &BackupDir,
-    overrides: BTreeMap<String, SavedName>,
+    overrides: BTreeMap<String, SavedWorkloadState>,
 ) -> anyhow::Result<BackupManifest> {
     let status = client.read(&STATUS)?.value;
     ensure!(status.shard_count > 0, "the node did not report the cluster's shard count");
@@ -154,7 +154,7 @@ fn save_shards(
     directory: &BackupDir,
     shards: u32,
     query: &BackupQuery,
-) -> anyhow::Result<(Vec<ShardEntry>, BTreeMap<String, SavedName>)> {
+) -> anyhow::Result<(Vec<ShardEntry>, BTreeMap<String, SavedWorkloadState>)> {
     for _ in 0..ATTEMPTS_MAX {
         let retained = Mutex::new(Instant::now());
         let guard = ConsistencyGuard::start(client, directory, query)?;
@@ -281,7 +281,7 @@ fn save_shard(client: &Client, directory: &BackupDir, shard: u32) -> anyhow::Res
 }
 
 /// Returns the cluster's metadata for each workload name.
-fn workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedName>> {
+fn workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedWorkloadState>> {
     match client.read(&NAMES) {
         Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
             legacy_workload_metadata(client)
@@ -291,12 +291,12 @@ fn workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedNa
 }
 
 /// Fallback for older nodes, which report only the currently deployed workloads.
-fn legacy_workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedName>> {
+fn legacy_workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedWorkloadState>> {
     let saved = client.read(&LIST)?.value.into_iter().map(|workload| {
         let Workload { name, version, spec, require_labels, .. } = workload;
         let mut saved = WorkloadEntry { name: name.clone(), version, spec, kept: None }.to_saved();
         saved.require_labels = require_labels.unwrap_or_default();
-        (name, SavedName::Deployed(saved))
+        (name, SavedWorkloadState::Deployed(saved))
     });
     Ok(saved.collect())
 }

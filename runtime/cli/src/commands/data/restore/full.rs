@@ -8,7 +8,7 @@ use shardloom_api::backup::{Kept, NAMES};
 use shardloom_api::operations::Invocation;
 use shardloom_api::restore::{self, Begin, Restores, Which};
 use shardloom_api::status::STATUS;
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 
 use super::config::{RestoredConfig, restore_config};
 use super::partial;
@@ -23,7 +23,7 @@ pub(crate) struct RestoreJob<'a> {
     pub(crate) client: &'a Client,
     pub(crate) backup: &'a VerifiedBackup,
     /// The workloads to restore, by name.
-    pub(crate) names: BTreeMap<String, SavedName>,
+    pub(crate) names: BTreeMap<String, SavedWorkloadState>,
     /// `None` if the cluster does not record operations.
     pub(crate) invocation: Option<Invocation>,
 }
@@ -79,7 +79,8 @@ impl RestoreJob<'_> {
         if !is_resumed && self.fetch_restores()?.under_way.is_none() {
             check_empty(&existing)?;
         }
-        let needed = self.names.values().flat_map(SavedName::components).chain(self.backup.manifest.weigher);
+        let needed =
+            self.names.values().flat_map(SavedWorkloadState::components).chain(self.backup.manifest.weigher);
         let needed = needed.collect();
         let upload =
             || with_retry("uploading components", || self.backup.upload(self.client, &needed, |_| true));
@@ -169,8 +170,10 @@ impl RestoreJob<'_> {
     /// deployed workloads, and they or their state differ from the backup.
     fn is_already_restored(&self) -> anyhow::Result<bool> {
         let existing = self.client.read(&NAMES)?.value.into_iter();
-        let existing: BTreeMap<String, SavedName> = existing.map(|(name, saved)| (name, saved.0)).collect();
-        let mut deployed = existing.iter().filter(|(_, saved)| matches!(saved, SavedName::Deployed(_)));
+        let existing: BTreeMap<String, SavedWorkloadState> =
+            existing.map(|(name, saved)| (name, saved.0)).collect();
+        let mut deployed =
+            existing.iter().filter(|(_, saved)| matches!(saved, SavedWorkloadState::Deployed(_)));
         let Some((first, _)) = deployed.clone().next() else { return Ok(false) };
         let conflict = |name: &str, but: &str| {
             format!(
@@ -182,8 +185,8 @@ impl RestoreJob<'_> {
         if let Some((name, _)) = deployed.find(|(name, saved)| self.names.get(*name) != Some(*saved)) {
             bail!(conflict(name, "and does not match the backup"));
         }
-        let known = |(name, saved): (&String, &SavedName)| {
-            *saved == SavedName::Rows || existing.get(name) == Some(saved)
+        let known = |(name, saved): (&String, &SavedWorkloadState)| {
+            *saved == SavedWorkloadState::Rows || existing.get(name) == Some(saved)
         };
         ensure!(self.names.iter().all(known), conflict(first, "but other workloads in the backup are not"));
         let bar = progress::count("shards compared", u64::from(self.backup.manifest.shard_count));

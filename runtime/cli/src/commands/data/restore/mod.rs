@@ -18,7 +18,7 @@ use serde_json::json;
 use shardloom_api::calendar;
 use shardloom_api::operations::OperationList;
 use shardloom_protocol::admission::AuthMode;
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::workload::StateScope;
 
 use crate::client::Client;
@@ -97,7 +97,7 @@ impl Restore {
         let mut names = backup.names();
         if self.no_deploy {
             for saved in names.values_mut() {
-                if let SavedName::Deployed(workload) = saved {
+                if let SavedWorkloadState::Deployed(workload) = saved {
                     *saved = workload.undeployed();
                 }
             }
@@ -133,7 +133,7 @@ impl Restore {
         global: &Global,
     ) -> anyhow::Result<()> {
         let scope = backup.names().remove(workload).map(|saved| match saved {
-            SavedName::Deployed(workload) => workload.undeployed().remaining_scope(),
+            SavedWorkloadState::Deployed(workload) => workload.undeployed().remaining_scope(),
             saved => saved.remaining_scope(),
         });
         ensure!(
@@ -257,11 +257,14 @@ fn warn_of_omitted(omitted: BTreeMap<String, Vec<u64>>) {
 }
 
 /// Describes each access restriction of a deployed workload that its restored versions lack.
-fn access_changes(client: &Client, names: &BTreeMap<String, SavedName>) -> anyhow::Result<BTreeSet<String>> {
+fn access_changes(
+    client: &Client,
+    names: &BTreeMap<String, SavedWorkloadState>,
+) -> anyhow::Result<BTreeSet<String>> {
     let mut changes = BTreeSet::new();
     for deployed in client.read(&shardloom_api::workloads::LIST)?.value {
         let (name, current) = (&deployed.name, &deployed.spec);
-        let Some(SavedName::Deployed(restored)) = names.get(name) else { continue };
+        let Some(SavedWorkloadState::Deployed(restored)) = names.get(name) else { continue };
         for spec in restored.running().map(|version| &version.spec) {
             if current.callers != AuthMode::Open && spec.callers != current.callers {
                 changes.insert(match spec.callers {

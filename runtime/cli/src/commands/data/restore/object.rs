@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use shardloom_api::Code;
 use shardloom_api::objects::{ObjectQuery, REPLACE, REPLACED_BYTES_MAX, RowPatchResult};
-use shardloom_objects::extract::{ObjectExtract, is_shared, shared_marker};
+use shardloom_objects::extract::{ObjectExtract, is_shared_row, shared_marker};
 use shardloom_objects::rows::RowKind;
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 
@@ -52,7 +52,7 @@ pub(crate) fn replace(client: &Client, workload: &str, key: &str, rows: &[StateR
     let marker = StateRow { key: marker_key, value };
     let restored = match send(client, workload, key, rows.iter().chain([&marker])) {
         Err(error) if is_level_9_rejection(&error) => {
-            let object_rows: Vec<&StateRow> = rows.iter().filter(|row| !is_shared(&row.key)).collect();
+            let object_rows: Vec<&StateRow> = rows.iter().filter(|row| !is_shared_row(&row.key)).collect();
             ensure!(
                 !object_rows.is_empty(),
                 "the backup has only messages for this object: upgrade all nodes to restore them"

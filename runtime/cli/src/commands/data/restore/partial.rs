@@ -9,7 +9,7 @@ use shardloom_api::operations::{Invocation, OperationState};
 use shardloom_api::restore::{BEGIN, Begin, SHOW};
 use shardloom_api::status::STATUS;
 use shardloom_objects::messages::sender_of_mark;
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 
 use super::steps::{RowSink, VerifiedBackup, end_restore, send_rows};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
@@ -25,7 +25,7 @@ pub(crate) type RowSource<'a> = dyn Fn(&ShardEntry, &mut RowSink<'_>) -> anyhow:
 pub(crate) fn restore(
     client: &Client,
     backup: &VerifiedBackup,
-    names: &BTreeMap<String, SavedName>,
+    names: &BTreeMap<String, SavedWorkloadState>,
     invocation: Option<Invocation>,
 ) -> anyhow::Result<u64> {
     let status = client.read(&STATUS)?.value;
@@ -47,7 +47,7 @@ pub(crate) fn restore(
 }
 
 /// Builds the request that starts the restore of these workloads.
-pub(crate) fn begin_request(backup: &VerifiedBackup, names: &BTreeMap<String, SavedName>) -> Begin {
+pub(crate) fn begin_request(backup: &VerifiedBackup, names: &BTreeMap<String, SavedWorkloadState>) -> Begin {
     let only = names.iter().map(|(name, saved)| (name.clone(), Kept(saved.clone()))).collect();
     Begin { backup: backup.digest, only, undeployed_after: None, invocation: None, operation: None }
 }

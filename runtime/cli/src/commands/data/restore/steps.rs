@@ -8,7 +8,7 @@ use shardloom_api::components::UploadQuery;
 use shardloom_api::restore::{self, ROWS, RestoredShard, Step, Which};
 use shardloom_api::secrets;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::SavedName;
+use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
@@ -69,10 +69,10 @@ impl VerifiedBackup {
     }
 
     /// Returns the metadata of each workload that has rows or was deployed.
-    pub(crate) fn names(&self) -> BTreeMap<String, SavedName> {
+    pub(crate) fn names(&self) -> BTreeMap<String, SavedWorkloadState> {
         // The first release did not save undeployed workloads, so only their rows exist.
         let with_rows = self.contents.iter().flat_map(|contents| &contents.names);
-        with_rows.map(|name| (name.clone(), SavedName::Rows)).chain(self.manifest.names()).collect()
+        with_rows.map(|name| (name.clone(), SavedWorkloadState::Rows)).chain(self.manifest.names()).collect()
     }
 
     /// Checks that the cluster has the same number of shards as the backup.
@@ -110,7 +110,11 @@ impl VerifiedBackup {
 
     /// Returns the manual steps that remain after restoring these workloads. Nodes too old to report pauses
     /// or secrets support neither.
-    pub(crate) fn follow_up(&self, client: &Client, names: &BTreeMap<String, SavedName>) -> RestoreFollowUp {
+    pub(crate) fn follow_up(
+        &self,
+        client: &Client,
+        names: &BTreeMap<String, SavedWorkloadState>,
+    ) -> RestoreFollowUp {
         let deployed =
             client.read(&shardloom_api::workloads::LIST).map(|list| list.value).unwrap_or_default();
         let paused =

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use shardloom_protocol::saved::{SavedName, SavedVersion, SavedWorkload};
+use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState};
 
 /// The JSON size of the versions in one request. A node accepts 2 MiB, and the request has other fields.
 const VERSIONS_BYTES_MAX: usize = (2 << 20) - (128 << 10);
@@ -14,13 +14,13 @@ const VERSIONS_BYTES_MAX: usize = (2 << 20) - (128 << 10);
 ///
 /// The workload with the largest history loses its oldest version first. Running versions always stay.
 pub(crate) fn trim<'a>(
-    names: impl IntoIterator<Item = (&'a String, &'a mut SavedName)>,
+    names: impl IntoIterator<Item = (&'a String, &'a mut SavedWorkloadState)>,
 ) -> BTreeMap<String, Vec<u64>> {
     let mut total = 0;
     let mut histories = Vec::new();
     for (name, saved) in names {
         total += json_bytes(saved);
-        if let SavedName::Deployed(workload) = saved {
+        if let SavedWorkloadState::Deployed(workload) = saved {
             histories.push((name, old_versions(workload), workload));
         }
     }

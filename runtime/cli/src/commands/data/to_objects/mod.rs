@@ -22,13 +22,13 @@ use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, SHOW, UNDEPLOY, UndeployQuery};
 use shardloom_api::{Code, timers};
 use shardloom_objects::feed::is_feed_row;
-use shardloom_objects::key_layout::split;
+use shardloom_objects::key_layout::split_bucket_and_key;
 use shardloom_objects::limits::WriteLimits;
 use shardloom_objects::object::KEY_BYTES_MAX;
 use shardloom_objects::replies;
 use shardloom_objects::scope_migration::ScopeMigration;
 use shardloom_protocol::grant::Grant;
-use shardloom_protocol::saved::{SavedName, SavedVersion, SavedWorkload};
+use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState};
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::key::shard_of_str;
@@ -161,7 +161,7 @@ impl ToObjects {
             operation_client::announce(id);
         }
         if directory.is_unfinished() {
-            let deployed = BTreeMap::from([(name.clone(), SavedName::Deployed(plan.kept))]);
+            let deployed = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(plan.kept))]);
             backup::write_backup(client, &directory, deployed).map_err(|error| match operation {
                 Some(id) => self.explain_failure(client, id, error),
                 None => error.context(format!(
@@ -176,7 +176,7 @@ impl ToObjects {
         if !plan.was_paused && operation.is_none() {
             client.request(&timers::RESUME, name, &(), &(), LONG_TIMEOUT)?;
         }
-        let follow_up = backup.follow_up(client, &BTreeMap::from([(name.clone(), SavedName::Rows)]));
+        let follow_up = backup.follow_up(client, &BTreeMap::from([(name.clone(), SavedWorkloadState::Rows)]));
         global.output().print(&json!({ "name": name, "version": version, "rows": rows, "paused": follow_up.paused }), || {
             format!(
                 "converted {name} to object scope as version {version}. Use --state-scope object in future \
@@ -321,13 +321,15 @@ impl ToObjects {
             "to-objects requires format level {REQUIRED_LEVEL}; upgrade all nodes first"
         );
         let mut names = client.read(&NAMES)?.value;
-        let Some(SavedName::Deployed(saved)) = names.remove(name).map(|saved| saved.0) else {
+        let Some(SavedWorkloadState::Deployed(saved)) = names.remove(name).map(|saved| saved.0) else {
             bail!("workload {name:?} not found; run `shardloom workloads` to list workloads");
         };
         ensure!(saved.canary.is_none(), "{name} has a canary: promote it or roll it back first");
         let grant = Grant::Call { workload: name.clone() };
         names.retain(|_, other| match &other.0 {
-            SavedName::Deployed(other) => current_spec(other).is_ok_and(|spec| spec.grants.contains(&grant)),
+            SavedWorkloadState::Deployed(other) => {
+                current_spec(other).is_ok_and(|spec| spec.grants.contains(&grant))
+            }
             _ => false,
         });
         let was_paused = client.read_resource(&SHOW, name)?.value.workload.paused;
@@ -351,7 +353,7 @@ impl ToObjects {
                 if workload != name {
                     return Ok(());
                 }
-                if split(&key).is_some() {
+                if split_bucket_and_key(&key).is_some() {
                     preview.objects.insert(mapper.object_key(shard, &key)?);
                 }
                 let converted =
@@ -387,7 +389,7 @@ impl ToObjects {
         replaces_state: bool,
     ) -> anyhow::Result<(u64, u64)> {
         let name = &self.name;
-        let Some(SavedName::Deployed(mut saved)) = backup.names().remove(name) else {
+        let Some(SavedWorkloadState::Deployed(mut saved)) = backup.names().remove(name) else {
             bail!("{} does not contain a backup of {name}", self.directory.display());
         };
         let mapper = self.row_mapper(&saved, backup.manifest.shard_count)?;
@@ -397,7 +399,7 @@ impl ToObjects {
         // Drop the old versions, because a rollback cannot return to shard scope.
         saved.versions = vec![SavedVersion { version, before: None, spec }];
         (saved.current, saved.newest) = (version, version);
-        let names = BTreeMap::from([(name.clone(), SavedName::Deployed(saved))]);
+        let names = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(saved))]);
         let rows_of: &RowSource<'_> = &|entry, sink| {
             let mut rescoping = ScopeMigration::default();
             backup.directory.rows(entry, |row| match row.split_key()? {
@@ -473,7 +475,7 @@ fn emit_rows(workload: &str, rows: Vec<(Bytes, Bytes)>, sink: &mut RowSink<'_>) 
 impl RowMapper<'_> {
     /// Returns the key of the object that a row on `shard` belongs to. Exactly one key must match.
     fn object_key(&self, shard: u32, row: &[u8]) -> anyhow::Result<String> {
-        let (bucket, name) = split(row).context("the row is not a state value")?;
+        let (bucket, name) = split_bucket_and_key(row).context("the row is not a state value")?;
         let by_bucket =
             bucket.iter().flat_map(|bucket| self.args.bucket.iter().flat_map(|one| one.keys(bucket)));
         let mut keys: BTreeSet<&str> = by_bucket.collect();

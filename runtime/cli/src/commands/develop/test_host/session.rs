@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail};
 use shardloom_objects::feed::check_ephemeral_event;
-use shardloom_objects::key_layout::split;
+use shardloom_objects::key_layout::split_bucket_and_key;
 use shardloom_objects::limits::{Rejection, WriteLimits};
 use shardloom_objects::messages::SentMessage;
 use shardloom_objects::object::KEY_BYTES_MAX;
@@ -26,8 +26,8 @@ pub(super) struct TestSession {
     /// The workload's name, which a test can override.
     name: String,
     call: Option<TestCall>,
-    /// Whether the current call is a query.
-    purpose: InvocationKind,
+    /// The kind of the current call: a regular call or a query.
+    invocation_kind: InvocationKind,
     /// The suspended call that sent the current query.
     parent_call: Option<TestCall>,
     /// Notifications sent to subscribers, as key, kind and event.
@@ -43,13 +43,13 @@ impl TestSession {
         let scope = spec.map(|spec| spec.state_scope).unwrap_or_default();
         let host = TestHost::new(scope, write_limits(spec));
         let name = project.as_ref().map_or(NAME_DEFAULT, |project| &project.name).to_owned();
-        let (key, method, purpose, notifications) = Default::default();
+        let (key, method, invocation_kind, notifications) = Default::default();
         TestSession {
             project,
             host,
             name,
             call: None,
-            purpose,
+            invocation_kind,
             parent_call: None,
             notifications,
             key,
@@ -86,7 +86,7 @@ impl TestSession {
             "begin" => self.begin(&args.next::<String>()?, args.next()?).map(|()| reply),
             "question" => {
                 self.begin(&args.next::<String>()?, args.next()?)?;
-                self.purpose = InvocationKind::ClientQuery;
+                self.invocation_kind = InvocationKind::ClientQuery;
                 Ok(reply)
             }
             "end" => self.end(&args.next::<String>()?),
@@ -98,7 +98,7 @@ impl TestSession {
             "next-timer" => {
                 self.expect_no_call()?;
                 let call = self.host.next_timer(args.next()?)?;
-                Ok(self.begin_stored(call))
+                Ok(self.begin_timer_or_message_call(call))
             }
             "try-messages-again" => {
                 self.host.retry_messages();
@@ -107,7 +107,7 @@ impl TestSession {
             "next-message" => {
                 self.expect_no_call()?;
                 let call = self.host.next_message()?;
-                Ok(self.begin_stored(call))
+                Ok(self.begin_timer_or_message_call(call))
             }
             "messages" => Ok(self.host.messages()?.into_iter().fold(
                 reply,
@@ -118,7 +118,8 @@ impl TestSession {
             )),
             "values" => {
                 let values = self.host.values(&self.key)?;
-                let values = values.iter().filter_map(|(row, value)| Some((split(row)?, value)));
+                let values =
+                    values.iter().filter_map(|(row, value)| Some((split_bucket_and_key(row)?, value)));
                 Ok(values.fold(reply, |reply, ((bucket, key), value)| {
                     reply.optional_bytes(bucket).bytes(key).bytes(value)
                 }))
@@ -158,14 +159,14 @@ impl TestSession {
         }
         self.call = Some(self.host.start_call(key)?);
         if self.spec().is_some_and(|spec| spec.read_only.contains(&method)) {
-            self.purpose = InvocationKind::ClientQuery;
+            self.invocation_kind = InvocationKind::ClientQuery;
         }
         (self.key, self.method) = (key.to_owned(), method);
         Ok(())
     }
 
     /// Starts the call of a timer or message, if there is one, and describes it in the reply.
-    fn begin_stored(&mut self, call: Option<TestCall>) -> LineBuilder {
+    fn begin_timer_or_message_call(&mut self, call: Option<TestCall>) -> LineBuilder {
         let Some((key, (method, body, sender))) =
             call.as_ref().and_then(|call| Some((&call.key, call.request()?)))
         else {
@@ -179,7 +180,7 @@ impl TestSession {
 
     fn end(&mut self, outcome: &str) -> anyhow::Result<LineBuilder> {
         let call = self.call.take().context("no call is in progress")?;
-        let purpose = std::mem::take(&mut self.purpose);
+        let invocation_kind = std::mem::take(&mut self.invocation_kind);
         self.call = self.parent_call.take();
         let run = match outcome {
             "done" => RunOutcome::Done,
@@ -191,7 +192,7 @@ impl TestSession {
         };
         let (method, writes) = (&self.method, run == RunOutcome::Done && !call.transaction.is_empty());
         let is_read_only = self.spec().is_some_and(|spec| spec.read_only.contains(method));
-        match purpose {
+        match invocation_kind {
             InvocationKind::Call => self.finish_call(call, run)?,
             _ if !writes => {}
             InvocationKind::ObjectQuery => {
@@ -228,7 +229,7 @@ impl TestSession {
     fn begin_query(&mut self, mut args: LineReader<'_>) -> anyhow::Result<LineBuilder> {
         let from = self.call.as_ref().context("cannot send a query: no call is in progress")?.key.clone();
         let (to, key) = (args.optional::<String>()?, args.next::<String>()?);
-        self.purpose.check_allowed("ask")?;
+        self.invocation_kind.check_allowed("ask")?;
         queries::check(&key, &args.next::<String>()?, &args.bytes()?)?;
         let own = self.name.clone();
         if let Some(to) = to.filter(|to| *to != own) {
@@ -242,7 +243,7 @@ impl TestSession {
             return Ok(LineBuilder::ok());
         }
         self.parent_call = self.call.replace(self.host.start_call(&key)?);
-        self.purpose = InvocationKind::ObjectQuery;
+        self.invocation_kind = InvocationKind::ObjectQuery;
         Ok(LineBuilder::ok()
             .optional(queries::sender(&QuerySource::Object(ObjectName { workload: own, key: from }))))
     }
@@ -250,7 +251,7 @@ impl TestSession {
     fn notify(&mut self, command: &str, mut args: LineReader<'_>) -> anyhow::Result<()> {
         let TestCall { key, transaction, .. } =
             self.call.as_mut().context("cannot notify subscribers: no call is in progress")?;
-        self.purpose.check_allowed(command)?;
+        self.invocation_kind.check_allowed(command)?;
         let event = FeedEvent { topic: args.next()?, data: args.optional()?.unwrap_or_default() };
         match command {
             "publish" => transaction.publish(key, FeedEntry::Event(event))?,
@@ -447,14 +448,14 @@ mod tests {
 
     #[test]
     fn applies_project_settings() {
-        let narrow = |spec: &mut WorkloadSpec| {
+        let restrict_spec = |spec: &mut WorkloadSpec| {
             spec.limits.value_bytes = Some(2);
             spec.read_only.insert("get".into());
         };
         let not_granted =
             r#"refused shop is not allowed to send to "mail": add "call:mail" to grants in shardloom.toml"#;
         check(
-            narrow,
+            restrict_spec,
             &[
                 ("begin ada get", "ok"),
                 ("set - k abc", "too-large the value has 3 bytes; value_bytes allows 2"),

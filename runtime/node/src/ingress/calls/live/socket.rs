@@ -41,7 +41,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// Time without any frame from the client after which the socket is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time allowed for the client to complete the closing handshake.
-const CLOSE_WAIT_MAX: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 type ClientWebSocket = WebSocketStream<Box<dyn Duplex>>;
 /// A queued message and its in-flight reservation.
@@ -88,7 +88,7 @@ pub(crate) async fn serve(io: Box<dyn Duplex>, buffered: Bytes, subscription: Su
             let _ = websocket.close(frame).await;
             while let Some(Ok(_)) = websocket.next().await {}
         };
-        let _ = timeout(CLOSE_WAIT_MAX, closed).await;
+        let _ = timeout(CLOSE_TIMEOUT, closed).await;
     };
     let execute_task = async {
         let is_watched = execute_messages(&stored, socket, messages, replies).await;

@@ -40,7 +40,7 @@ fn second(seconds: u64) -> Time {
     Time(0) + Duration::from_secs(seconds)
 }
 
-fn at(control: &ShardControl, shard: u32) -> ShardEpoch {
+fn shard_epoch(control: &ShardControl, shard: u32) -> ShardEpoch {
     ShardEpoch { shard: ShardId(shard), epoch: control.committed().epoch(ShardId(shard)) }
 }
 
@@ -72,7 +72,7 @@ fn concurrent_moves_are_limited_per_node() {
     assert_eq!(moves.waiting(), 4);
     moves.start_queued(second(1), &control, 2, &mut out);
     assert_eq!(take_learn_requests(&mut out), [0; 0], "nothing has changed");
-    moves.handle_caught_up(second(1), &control, at(&control, 1), &mut out);
+    moves.handle_caught_up(second(1), &control, shard_epoch(&control, 1), &mut out);
     moves.start_queued(second(1), &control, 2, &mut out);
     assert_eq!(take_learn_requests(&mut out), [2]);
 }
@@ -92,9 +92,9 @@ fn move_without_progress_is_aborted() {
     let control = control();
     let (mut moves, mut out) = start_moves(&control);
     let report = |sent_bytes| LearnProgress { sent_bytes, total_bytes: 1_000, ..LearnProgress::default() };
-    moves.handle_progress(second(0), at(&control, 1), report(1));
+    moves.handle_progress(second(0), shard_epoch(&control, 1), report(1));
     for minute in 1..10 {
-        moves.handle_progress(second(59 * minute), at(&control, 0), report(minute * 100));
+        moves.handle_progress(second(59 * minute), shard_epoch(&control, 0), report(minute * 100));
         moves.tick(second(59 * minute), &TIMING, &control, &mut out);
     }
     let remaining: Vec<_> =
@@ -135,8 +135,8 @@ fn stalled_move_backs_off_and_alerts() {
     assert_eq!(moves.stalled_moves(second(900)), []);
     request_move(&mut moves, &control);
     moves.start_queued(second(1_000), &control, 2, &mut out);
-    moves.handle_caught_up(second(1_001), &control, at(&control, 0), &mut out);
-    moves.handle_held(second(1_001), at(&control, 0));
+    moves.handle_caught_up(second(1_001), &control, shard_epoch(&control, 0), &mut out);
+    moves.handle_calls_held(second(1_001), shard_epoch(&control, 0));
     let due = moves.take_due(second(1_001), &TIMING);
     commit(&mut control, 2, &due);
     moves.handle_applied(&control, ShardId(0));
@@ -158,11 +158,11 @@ fn time_left_uses_observed_rate() {
     };
     let remaining = |moves: &MoveScheduler, now| moves.status(now)[0].remaining;
     assert_eq!(remaining(&moves, second(1)), None);
-    moves.handle_progress(second(1), at(&control, 0), report(100, 0));
-    moves.handle_progress(second(5), at(&control, 0), report(500, 0));
+    moves.handle_progress(second(1), shard_epoch(&control, 0), report(100, 0));
+    moves.handle_progress(second(5), shard_epoch(&control, 0), report(500, 0));
     assert_eq!(remaining(&moves, second(5)), Some(Duration::from_secs(5)));
     // The transfer restarts.
-    moves.handle_progress(second(6), at(&control, 0), report(10, 0));
+    moves.handle_progress(second(6), shard_epoch(&control, 0), report(10, 0));
     assert_eq!(remaining(&moves, second(6)), None);
 }
 
@@ -182,8 +182,8 @@ fn committed_and_superseded_moves_end() {
     let mut control = control();
     let (mut moves, mut out) = start_moves(&control);
     for shard in [0, 1] {
-        moves.handle_caught_up(second(1), &control, at(&control, shard), &mut out);
-        moves.handle_held(second(1), at(&control, shard));
+        moves.handle_caught_up(second(1), &control, shard_epoch(&control, shard), &mut out);
+        moves.handle_calls_held(second(1), shard_epoch(&control, shard));
     }
     let due = moves.take_due(second(1), &TIMING);
     assert_eq!(due.len(), 2);
@@ -204,7 +204,7 @@ fn committed_and_superseded_moves_end() {
 fn unwritten_proposal_aborts_move() {
     let control = control();
     let (mut moves, mut out) = start_moves(&control);
-    moves.handle_caught_up(second(1), &control, at(&control, 0), &mut out);
+    moves.handle_caught_up(second(1), &control, shard_epoch(&control, 0), &mut out);
     moves.tick(second(2), &TIMING, &control, &mut out);
     assert_eq!(moves.take_due(second(2), &TIMING).len(), 1, "the hold is best effort");
     moves.tick(second(2) + TIMING.retry * 2, &TIMING, &control, &mut out);
@@ -217,8 +217,8 @@ fn queued_move_stalls_only_when_its_sender_does() {
     let (mut moves, mut out) = start_moves(&control);
     for now in 1..600 {
         let progress = LearnProgress { sent_bytes: now, total_bytes: 1_000, ..LearnProgress::default() };
-        moves.handle_progress(second(now), at(&control, 0), progress);
-        moves.handle_progress(second(now), at(&control, 1), LearnProgress::default());
+        moves.handle_progress(second(now), shard_epoch(&control, 0), progress);
+        moves.handle_progress(second(now), shard_epoch(&control, 1), LearnProgress::default());
         moves.tick(second(now), &TIMING, &control, &mut out);
     }
     assert_eq!(moves.counters().totals().stalled, 0);
