@@ -32,7 +32,7 @@ impl DevProcess {
     fn new() -> Result<DevProcess> {
         // Start the port search at a different offset for each process and test.
         let before = u32::from(NODES_STARTED.fetch_add(NODES, Ordering::Relaxed));
-        let first_port = 12_000 + (std::process::id() + before) % 1_800 * 10;
+        let first_port = 12_000 + (std::process::id() * u32::from(NODES) + before) % 1_800 * 10;
         let first_port = u16::try_from(first_port)?;
         let port =
             (first_port..32_000).step_by(10).find(|port| ports_are_free(*port)).context("no free ports")?;
