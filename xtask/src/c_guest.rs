@@ -87,15 +87,15 @@ fn write_bindings(wit: &Path, world: &str, work: &Path) -> Result<Vec<PathBuf>> 
     let options =
         wit_bindgen_c::Opts { rename_world: Some(world.to_owned()), ..wit_bindgen_c::Opts::default() };
     options.build().generate(&mut resolve, id, &mut files)?;
-    let mut linked = Vec::new();
+    let mut link_inputs = Vec::new();
     for (name, bytes) in files.iter() {
         let path = work.join(name);
         fs::write(&path, bytes).with_context(|| path.display().to_string())?;
         if !name.ends_with(".h") {
-            linked.push(path);
+            link_inputs.push(path);
         }
     }
-    Ok(linked)
+    Ok(link_inputs)
 }
 
 /// The zig compiler, run through Python.
@@ -113,12 +113,12 @@ impl Zig {
         let candidates =
             [Zig { python: python.clone(), package: None }, Zig { python, package: Some(package) }];
         if let Some(zig) = candidates.iter().position(Zig::works) {
-            let [shared, own] = candidates;
-            return Ok(if zig == 0 { shared } else { own });
+            let [shared_path, own_path] = candidates;
+            return Ok(if zig == 0 { shared_path } else { own_path });
         }
-        let [_, own] = candidates;
-        own.fetch()?;
-        if own.works() { Ok(own) } else { bail!("{ZIG_PACKAGE} was fetched, but does not run") }
+        let [_, own_path] = candidates;
+        own_path.fetch()?;
+        if own_path.works() { Ok(own_path) } else { bail!("{ZIG_PACKAGE} was fetched, but does not run") }
     }
 
     fn fetch(&self) -> Result<()> {

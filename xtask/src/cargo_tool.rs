@@ -28,8 +28,8 @@ impl CargoTool {
         let Self { name, source_version, conda_version } = *self;
         let cargo_root = artefacts::workspace().join("target").join("tools");
         let conda_prefix = cargo_root.join(name);
-        let [built, prebuilt] = [&cargo_root, &conda_prefix].map(|root| root.join("bin").join(name));
-        for candidate in [PathBuf::from(name), prebuilt.clone(), built.clone()] {
+        let [built_path, prebuilt] = [&cargo_root, &conda_prefix].map(|root| root.join("bin").join(name));
+        for candidate in [PathBuf::from(name), prebuilt.clone(), built_path.clone()] {
             if step::program(&candidate, ["--version"]).succeeds() {
                 return Ok(candidate);
             }
@@ -47,6 +47,6 @@ impl CargoTool {
         step::cargo(["install", name, "--debug", "--locked", "--version", source_version, "--root", &root])
             .env("CARGO_PROFILE_DEV_DEBUG", "false")
             .run()?;
-        Ok(built)
+        Ok(built_path)
     }
 }

@@ -23,8 +23,8 @@ pub(crate) fn build(project: &Path, name: &str, out: &Path) -> Result<BuildStatu
     let mut shardloom = Command::new(artefacts::binary()?);
     shardloom.arg("build").arg(project).stdin(Stdio::null()).stdout(Stdio::null());
     run(with_go(&mut shardloom)?)?;
-    let built = project.join(name).with_extension("wasm");
-    std::fs::rename(&built, out).with_context(|| built.display().to_string())?;
+    let component = project.join(name).with_extension("wasm");
+    std::fs::rename(&component, out).with_context(|| component.display().to_string())?;
     Ok(BuildStatus::Component)
 }
 

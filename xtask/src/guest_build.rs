@@ -15,8 +15,8 @@ pub(crate) enum BuildStatus {
 /// Returns whether a component is newer than all its sources.
 pub(crate) fn is_newer(component: &Path, sources: &[PathBuf]) -> bool {
     let newest = sources.iter().filter_map(|source| newest(source)).max();
-    let modified = fs::metadata(component).and_then(|modified| modified.modified()).ok();
-    modified.is_some() && modified > newest
+    let modified_at = fs::metadata(component).and_then(|modified_at| modified_at.modified()).ok();
+    modified_at.is_some() && modified_at > newest
 }
 
 /// Returns the latest modification time of any file under `path`.

@@ -85,29 +85,29 @@ impl Guests {
 pub(crate) fn build_all(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
     check_list()?;
     // Run both in parallel, because most of their steps use a single core.
-    let (rust, others) = parallel::join(|| build_rust_and_foreign(toolchain), build_other_languages)?;
-    Ok([rust, others].concat())
+    let (rust, other_guests) = parallel::join(|| build_rust_and_foreign(toolchain), build_other_languages)?;
+    Ok([rust, other_guests].concat())
 }
 
 fn build_rust_and_foreign(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
-    let mut built = build_rust(toolchain)?;
+    let mut guests = build_rust(toolchain)?;
     let (_, components, build) = directories()?;
     for guest in &FOREIGN_GUESTS {
         let name = guest.name;
         let component = guest.build(toolchain, &build.join("foreign").join(name));
-        built.push(install(&components, name, &component.with_context(|| format!("building {name}"))?)?);
+        guests.push(install(&components, name, &component.with_context(|| format!("building {name}"))?)?);
     }
-    Ok(built)
+    Ok(guests)
 }
 
 fn build_other_languages() -> Result<Vec<PathBuf>> {
-    let mut built = Vec::new();
+    let mut guests = Vec::new();
     let (sources, components, build) = directories()?;
     for (name, world, flags) in C_GUESTS {
         let source = sources.join(name).join(format!("{name}.c"));
         let component = c_guest::build(&source, world, flags, &build.join("c").join(name))
             .with_context(|| format!("building the C guest {name}"))?;
-        built.push(install(&components, name, &component)?);
+        guests.push(install(&components, name, &component)?);
     }
     let include = repository().join("sdk/c").display().to_string();
     for (name, source) in C_EXAMPLES {
@@ -115,19 +115,19 @@ fn build_other_languages() -> Result<Vec<PathBuf>> {
         let work = build.join("c").join(name);
         let component = c_guest::build(&source, c_guest::SHARD_HANDLER, &["-I", &include], &work)
             .with_context(|| format!("building examples/{name}"))?;
-        built.push(install(&components, name, &component)?);
+        guests.push(install(&components, name, &component)?);
     }
     for (name, module) in PYTHON_EXAMPLES {
         let module = repository().join("examples").join(name).join(module);
         let out = components.join(format!("{name}.wasm"));
-        built.extend(build_example(name, out, |out| python_guest::build(&module, out))?);
+        guests.extend(build_example(name, out, |out| python_guest::build(&module, out))?);
     }
     for (name, module) in JAVASCRIPT_EXAMPLES {
         let module = repository().join("examples").join(name).join(module);
         let out = components.join(format!("{name}.wasm"));
-        built.extend(build_example(name, out, |out| javascript_guest::build(&module, out))?);
+        guests.extend(build_example(name, out, |out| javascript_guest::build(&module, out))?);
     }
-    Ok(built)
+    Ok(guests)
 }
 
 /// Builds an example. If its language's tools are missing, prints a notice and returns `None`.
@@ -147,11 +147,11 @@ fn build_example(
 
 /// Builds only the Rust guests, which need no C compiler. Returns the paths of the components.
 pub(crate) fn build_rust(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
-    let mut built = build_workspace(toolchain, &repository().join("guests"), &RUST_GUESTS)?;
+    let mut guests = build_workspace(toolchain, &repository().join("guests"), &RUST_GUESTS)?;
     for (directory, name) in STANDALONE_GUESTS {
-        built.extend(build_workspace(toolchain, &repository().join(directory), &[name])?);
+        guests.extend(build_workspace(toolchain, &repository().join(directory), &[name])?);
     }
-    Ok(built)
+    Ok(guests)
 }
 
 /// Builds the Cargo workspace in `sources`, and installs the components with these names.
@@ -160,13 +160,13 @@ pub(crate) fn build_workspace(toolchain: &Toolchain, sources: &Path, names: &[&s
     let mut cargo = toolchain.cargo();
     cargo.current_dir(sources).args(["build", "--release", "--locked", "--target", TARGET, "--target-dir"]);
     run(cargo.arg(&build)).with_context(|| format!("building {}", sources.display()))?;
-    let mut built = Vec::new();
+    let mut guests = Vec::new();
     for name in names {
         let file = build.join(TARGET).join("release").join(format!("{}.wasm", name.replace('-', "_")));
         let bytes = fs::read(&file).with_context(|| file.display().to_string())?;
-        built.push(install(&components, name, &bytes)?);
+        guests.push(install(&components, name, &bytes)?);
     }
-    Ok(built)
+    Ok(guests)
 }
 
 /// Returns the source, output and build directories.
@@ -184,9 +184,9 @@ fn check_list() -> Result<()> {
     for entry in fs::read_dir(&directory).with_context(|| directory.display().to_string())? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        let known =
+        let is_known =
             RUST_GUESTS.contains(&name.as_str()) || C_GUESTS.iter().any(|(guest, _, _)| *guest == name);
-        if entry.file_type()?.is_dir() && !known && name != "target" {
+        if entry.file_type()?.is_dir() && !is_known && name != "target" {
             bail!("guests/{name} is not in the lists of xtask/src/guests.rs");
         }
     }

@@ -46,8 +46,8 @@ pub(crate) fn build(module: &Path, out: &Path) -> Result<BuildStatus> {
 /// Runs `npm ci` in a package, unless its `node_modules` is newer than its lock file.
 pub(crate) fn install_packages(package: &Path) -> Result<()> {
     // npm writes this file last.
-    let installed = package.join("node_modules/.package-lock.json");
-    if guest_build::is_newer(&installed, &[package.join("package-lock.json")]) {
+    let lock_file = package.join("node_modules/.package-lock.json");
+    if guest_build::is_newer(&lock_file, &[package.join("package-lock.json")]) {
         return Ok(());
     }
     eprintln!("fetching the npm packages of {}", package.display());

@@ -79,6 +79,6 @@ pub(crate) fn install(packages: &[&str], directory: &Path) -> Result<()> {
 /// Returns `PATH` with these directories prepended.
 fn path_with(directories: Vec<PathBuf>) -> Result<OsString> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let all = directories.into_iter().chain(std::env::split_paths(&path));
-    std::env::join_paths(all).context("the search path")
+    let all_directories = directories.into_iter().chain(std::env::split_paths(&path));
+    std::env::join_paths(all_directories).context("the search path")
 }

@@ -23,14 +23,14 @@ impl Record {
             "SHARDLOOM_BIN must name the binary that was built from {}",
             self.commit
         );
-        let into = recordings().join(&self.commit);
-        record_pending_work(&into.join(PENDING_WORK))?;
+        let destination = recordings().join(&self.commit);
+        record_pending_work(&destination.join(PENDING_WORK))?;
         if !self.under_way {
-            record(&into)?;
-            record_features(&into.join(FEATURES))?;
-            record_components(&into)?;
+            record(&destination)?;
+            record_features(&destination.join(FEATURES))?;
+            record_components(&destination)?;
         }
-        println!("recorded in {}", into.display());
+        println!("recorded in {}", destination.display());
         Ok(())
     }
 }

@@ -85,21 +85,21 @@ impl Drop for PhaseTimes {
 
 /// Installs the tools that tests need: nftables for network partitions, dnsmasq for DNS, and nginx, HAProxy
 /// and Caddy as proxies. If one is unavailable, its tests report that they are skipped.
-fn install_tools(all: bool) {
-    if all {
+fn install_tools(include_all: bool) {
+    if include_all {
         package_checks::fetch();
     }
     if let Err(error) = go_guest::fetch() {
         eprintln!("tests that need Go are skipped: {error:#}");
     }
-    let needed = [
+    let required_tools = [
         ("nft", "--version", "nftables"),
         ("dnsmasq", "--version", "dnsmasq-base"),
         ("nginx", "-v", "nginx-light"),
         ("haproxy", "-v", "haproxy"),
         ("caddy", "version", "caddy"),
     ];
-    for (program, version, package) in needed {
+    for (program, version, package) in required_tools {
         if !wasm_target::succeeds(Command::new(program).arg(version))
             && let Err(error) = debian::install(package)
         {
@@ -127,8 +127,8 @@ fn test_dashboard() -> Result<()> {
 }
 
 /// Runs the tests in other languages. Prints a notice for each language that is not installed.
-fn test_other_languages(all: bool) -> Result<()> {
-    if !all {
+fn test_other_languages(include_all: bool) -> Result<()> {
+    if !include_all {
         // Both suites build and compile components. The conformance suite still covers both SDKs.
         eprintln!("skipping the tests of the JavaScript and Python handler SDKs: `--all` runs them");
     }
@@ -145,7 +145,7 @@ fn test_other_languages(all: bool) -> Result<()> {
         tests
     };
     if wasm_target::succeeds(Command::new("python3").arg("--version")) {
-        if all {
+        if include_all {
             python_guest::test(&artefacts::binary()?)?;
         }
         let mut tests = test_command("python3");
@@ -161,7 +161,7 @@ fn test_other_languages(all: bool) -> Result<()> {
     }
     if wasm_target::succeeds(Command::new("npm").arg("--version")) {
         let quick = ["client-javascript", "../examples/board", "../examples/booking"];
-        for directory in quick.into_iter().chain(all.then_some("javascript")) {
+        for directory in quick.into_iter().chain(include_all.then_some("javascript")) {
             let mut tests = test_command("npm");
             wasm_target::run(tests.current_dir(sdk.join(directory)).args(["test", "--silent"]))?;
         }

@@ -124,16 +124,16 @@ fn install_debian_packages() -> Result<()> {
     if succeeds(Command::new("dpkg").arg("-s").args(DEBIAN_PACKAGES)) {
         return Ok(());
     }
-    let wanted = DEBIAN_PACKAGES.join(" ");
+    let packages = DEBIAN_PACKAGES.join(" ");
     let root = output(Command::new("id").arg("-u"))? == "0";
     ensure!(
         root,
-        "to compile guests, run `rustup target add {TARGET}`, or as root `apt-get install {wanted}`"
+        "to compile guests, run `rustup target add {TARGET}`, or as root `apt-get install {packages}`"
     );
     if !succeeds(Command::new("apt-cache").args(["show", "rustc-web"])) {
         run(apt_get().args(["-qq", "update"]))?;
     }
-    eprintln!("installing {wanted}");
+    eprintln!("installing {packages}");
     // Use a private archive directory, because other apt runs may empty the shared one at any time.
     let archives = tools()?.join("apt");
     fs::create_dir_all(archives.join("partial"))?;
@@ -152,7 +152,7 @@ fn install_debian_packages() -> Result<()> {
     let result = run(install.args(DEBIAN_PACKAGES).stdout(Stdio::null()));
     fs::remove_dir_all(&archives)?;
     result.with_context(|| {
-        format!("to compile guests, `rustup target add {TARGET}` or {wanted} of Debian is needed")
+        format!("to compile guests, `rustup target add {TARGET}` or {packages} of Debian is needed")
     })
 }
 
@@ -167,8 +167,8 @@ fn apt_get() -> Command {
 fn build_std(cargo: &Path, rustc: &Path) -> Result<PathBuf> {
     let version = output(Command::new(rustc).arg("--version"))?;
     let sysroot = tools()?.join("wasm-sysroot");
-    let stamp = sysroot.join("built-by");
-    if fs::read_to_string(&stamp).is_ok_and(|built_by| built_by == version) {
+    let stamp_file = sysroot.join("built-by");
+    if fs::read_to_string(&stamp_file).is_ok_and(|built_by| built_by == version) {
         return Ok(sysroot);
     }
     eprintln!("compiling the standard library for {TARGET} with {version}");
@@ -202,7 +202,7 @@ fn build_std(cargo: &Path, rustc: &Path) -> Result<PathBuf> {
     );
     remove(&work)?;
     // Write the stamp last, because it marks the sysroot as complete.
-    fs::write(&stamp, version)?;
+    fs::write(&stamp_file, version)?;
     Ok(sysroot)
 }
 
@@ -225,8 +225,8 @@ pub(crate) fn tools() -> Result<PathBuf> {
 
 /// Returns the repository root.
 pub(crate) fn repository() -> &'static Path {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    own.parent().unwrap_or(own)
+    let manifest_directory = Path::new(env!("CARGO_MANIFEST_DIR"));
+    manifest_directory.parent().unwrap_or(manifest_directory)
 }
 
 pub(crate) fn host_triple(rustc: &Path) -> Result<String> {
@@ -244,8 +244,8 @@ fn remove(directory: &Path) -> Result<()> {
 
 /// Runs a command silently, and returns whether it succeeded.
 pub(crate) fn succeeds(command: &mut Command) -> bool {
-    let quiet = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    quiet.status().is_ok_and(|status| status.success())
+    let quiet_command = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    quiet_command.status().is_ok_and(|status| status.success())
 }
 
 /// Runs a command that must succeed.

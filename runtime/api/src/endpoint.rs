@@ -54,12 +54,12 @@ const WORKLOAD_PATH_PREFIX: &str = "/v1/workloads/{name}";
 
 const fn is_workload_path(path: &str) -> bool {
     let (path, prefix) = (path.as_bytes(), WORKLOAD_PATH_PREFIX.as_bytes());
-    let mut at = 0;
-    while at < prefix.len() {
-        if at == path.len() || path[at] != prefix[at] {
+    let mut offset = 0;
+    while offset < prefix.len() {
+        if offset == path.len() || path[offset] != prefix[offset] {
             return false;
         }
-        at += 1;
+        offset += 1;
     }
     true
 }
@@ -265,8 +265,8 @@ mod tests {
             Endpoint::new(Verb::Post, "/v1/things/{name}/turn", TokenRole::Admin, EndpointScope::Cluster, "");
         let target = endpoint.target("a/b", &Query { to: None, name: "x&y" });
         assert_eq!(target, "/v1/things/a%2Fb/turn?name=x%26y");
-        let plain: Endpoint = Endpoint::public(Verb::Get, "/healthz", "");
-        assert_eq!(plain.target("", &()), "/healthz");
-        assert!(endpoint.has_query() && !endpoint.has_body() && !plain.has_query());
+        let plain_endpoint: Endpoint = Endpoint::public(Verb::Get, "/healthz", "");
+        assert_eq!(plain_endpoint.target("", &()), "/healthz");
+        assert!(endpoint.has_query() && !endpoint.has_body() && !plain_endpoint.has_query());
     }
 }

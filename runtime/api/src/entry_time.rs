@@ -102,14 +102,14 @@ mod tests {
 
     #[test]
     fn displays_time_if_known() {
-        let at = |is_upper_bound| EntryTime {
+        let entry_time = |is_upper_bound| EntryTime {
             unix_ms: 5,
             text: "1970-01-01T00:00:00.005Z".into(),
             is_upper_bound,
         };
         assert_eq!(Since::new(7, None).display(), "entry 7");
-        assert_eq!(Since::new(7, Some(at(false))).display(), "1970-01-01T00:00:00.005Z");
-        assert_eq!(Since::new(7, Some(at(true))).display(), "1970-01-01T00:00:00.005Z or before");
+        assert_eq!(Since::new(7, Some(entry_time(false))).display(), "1970-01-01T00:00:00.005Z");
+        assert_eq!(Since::new(7, Some(entry_time(true))).display(), "1970-01-01T00:00:00.005Z or before");
     }
 
     #[test]

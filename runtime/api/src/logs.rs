@@ -51,9 +51,9 @@ impl LogQuery {
         let is_severe_enough =
             |min_level: LogLevel| LogLevel::from_name(level).is_none_or(|level| level >= min_level);
         let contains =
-            |wanted: &String| texts().any(|text| text.to_lowercase().contains(&wanted.to_lowercase()));
-        self.workload.as_deref().is_none_or(|wanted| wanted == workload)
-            && self.shard.is_none_or(|wanted| wanted == *shard)
+            |filter: &String| texts().any(|text| text.to_lowercase().contains(&filter.to_lowercase()));
+        self.workload.as_deref().is_none_or(|filter| filter == workload)
+            && self.shard.is_none_or(|filter| filter == *shard)
             && self.level.is_none_or(is_severe_enough)
             && self.containing.as_ref().is_none_or(contains)
     }
@@ -167,17 +167,17 @@ mod tests {
         let (workload, level, message) = ("w".into(), "warn".into(), "Disk FULL".into());
         let line = LogLine { workload, shard: 7, level, message, ..LogLine::default() };
         let is_match = |query: LogQuery| query.matches(&line);
-        let none = LogQuery::default;
-        assert!(is_match(none()));
-        assert!(is_match(LogQuery { workload: Some("w".into()), shard: Some(7), ..none() }));
+        let empty_query = LogQuery::default;
+        assert!(is_match(empty_query()));
+        assert!(is_match(LogQuery { workload: Some("w".into()), shard: Some(7), ..empty_query() }));
         assert!(is_match(LogQuery {
             level: Some(LogLevel::Warn),
             containing: Some("disk full".into()),
-            ..none()
+            ..empty_query()
         }));
-        assert!(!is_match(LogQuery { workload: Some("v".into()), ..none() }));
-        assert!(!is_match(LogQuery { shard: Some(8), ..none() }));
-        assert!(!is_match(LogQuery { level: Some(LogLevel::Error), ..none() }));
-        assert!(!is_match(LogQuery { containing: Some("empty".into()), ..none() }));
+        assert!(!is_match(LogQuery { workload: Some("v".into()), ..empty_query() }));
+        assert!(!is_match(LogQuery { shard: Some(8), ..empty_query() }));
+        assert!(!is_match(LogQuery { level: Some(LogLevel::Error), ..empty_query() }));
+        assert!(!is_match(LogQuery { containing: Some("empty".into()), ..empty_query() }));
     }
 }

@@ -104,8 +104,8 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for FieldSplitter<A> {
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
         while let Some(key) = self.map.next_key::<String>()? {
-            let known = FIELD_NAMES.iter().find(|name| **name == key);
-            let name = *known.ok_or_else(|| Error::unknown_field(&key, &FIELD_NAMES))?;
+            let known_name = FIELD_NAMES.iter().find(|name| **name == key);
+            let name = *known_name.ok_or_else(|| Error::unknown_field(&key, &FIELD_NAMES))?;
             if self.seen.contains(&name) {
                 return Err(Error::duplicate_field(name));
             }

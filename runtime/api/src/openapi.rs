@@ -76,7 +76,7 @@ impl Schemas {
         if let Some(content) = self.reply(operation) {
             success["content"] = content;
         }
-        let mut described = json!({
+        let mut description = json!({
             "operationId": operation_id(operation, method),
             "summary": operation.summary,
             "parameters": self.parameters(operation),
@@ -86,22 +86,22 @@ impl Schemas {
             },
         });
         if let Some(body) = self.body(operation) {
-            described["requestBody"] = body;
+            description["requestBody"] = body;
         }
         if operation.path == CALL.path {
             let text = json!({ "schema": { "type": "string" } });
             let names = REPLY_HEADERS.map(|name| (name.to_owned(), text.clone()));
-            described["responses"]["2XX"]["headers"] = Value::Object(names.into_iter().collect());
+            description["responses"]["2XX"]["headers"] = Value::Object(names.into_iter().collect());
         }
         if operation.path == WEB.path {
             let redirect =
                 "The workload streams bodies. Resend the request to the shard's owner at `location`";
-            described["responses"]["307"] = json!({ "description": redirect });
+            description["responses"]["307"] = json!({ "description": redirect });
         }
         if let Some(role) = operation.role {
-            described["security"] = json!([{ "token": [role.name()] }]);
+            description["security"] = json!([{ "token": [role.name()] }]);
         }
-        described
+        description
     }
 
     fn parameters(&mut self, operation: &Operation) -> Vec<Value> {
@@ -160,24 +160,25 @@ impl Schemas {
 
     /// Returns the named schemas.
     fn replies(&mut self) -> Map<String, Value> {
-        let mut named = self.replies.take_definitions(true);
+        let mut definitions = self.replies.take_definitions(true);
         // Add the string enums that only requests use.
         let request_enums =
             self.requests.definitions().iter().filter(|(_, schema)| schema.get("enum").is_some());
-        let missing = request_enums.filter(|(name, _)| !named.contains_key(*name));
-        named.extend(missing.map(|(name, schema)| (name.clone(), schema.clone())).collect::<Vec<_>>());
-        named.values_mut().for_each(|schema| {
+        let missing_enums = request_enums.filter(|(name, _)| !definitions.contains_key(*name));
+        definitions
+            .extend(missing_enums.map(|(name, schema)| (name.clone(), schema.clone())).collect::<Vec<_>>());
+        definitions.values_mut().for_each(|schema| {
             if let Ok(schema) = <&mut Schema>::try_from(schema) {
                 WithoutDefaults.transform(schema);
             }
         });
-        named
+        definitions
     }
 
     fn request(&mut self, schema_fn: SchemaFn) -> Value {
         let schema = schema_fn(&mut self.requests).to_value();
-        let named = schema["$ref"].as_str().and_then(|name| name.rsplit('/').next());
-        let definition = named.and_then(|name| self.requests.definitions().get(name).cloned());
+        let schema_name = schema["$ref"].as_str().and_then(|name| name.rsplit('/').next());
+        let definition = schema_name.and_then(|name| self.requests.definitions().get(name).cloned());
         let mut schema = Schema::try_from(definition.unwrap_or(schema)).unwrap_or_default();
         WithoutNull.transform(&mut schema);
         schema.to_value()
@@ -270,8 +271,8 @@ mod tests {
         let status = &paths["/v1/status"]["get"]["responses"]["2XX"]["content"]["application/json"]["schema"];
         assert_eq!(status["$ref"], "#/components/schemas/Status");
         let schemas = &api["components"]["schemas"];
-        let since = &schemas["Canary"]["properties"]["since"]["type"];
-        assert_eq!((since, &schemas["NodeState"]["type"]), (&json!("integer"), &json!("string")));
+        let since_type = &schemas["Canary"]["properties"]["since"]["type"];
+        assert_eq!((since_type, &schemas["NodeState"]["type"]), (&json!("integer"), &json!("string")));
         let deploy = &paths["/v1/workloads/{name}"]["put"]["requestBody"];
         assert_eq!(deploy["required"], true);
         let schema = &deploy["content"]["application/json"]["schema"];

@@ -60,15 +60,15 @@ fn escape_controls(text: &str, is_allowed: impl Fn(char) -> bool) -> Cow<'_, str
     if text.chars().all(is_safe) {
         return Cow::Borrowed(text);
     }
-    let mut escaped = String::with_capacity(text.len());
+    let mut escaped_text = String::with_capacity(text.len());
     for character in text.chars() {
         if is_safe(character) {
-            escaped.push(character);
+            escaped_text.push(character);
         } else {
-            escaped.extend(character.escape_default());
+            escaped_text.extend(character.escape_default());
         }
     }
-    Cow::Owned(escaped)
+    Cow::Owned(escaped_text)
 }
 
 /// Strips the characters that editors, shells and web pages add around a saved or typed token or secret.
@@ -88,11 +88,12 @@ mod tests {
     #[test]
     fn decodes_all_supported_encodings() {
         const TEXT: &str = "name = 'grün'\r\n";
-        let marked = format!("{BOM}{TEXT}");
-        let units =
-            |to_bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
+        let text_with_bom = format!("{BOM}{TEXT}");
+        let units = |to_bytes: fn(u16) -> [u8; 2]| {
+            text_with_bom.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>()
+        };
         let utf_16 = [units(u16::to_le_bytes), units(u16::to_be_bytes)];
-        for bytes in [TEXT.as_bytes(), marked.as_bytes(), &utf_16[0], &utf_16[1]] {
+        for bytes in [TEXT.as_bytes(), text_with_bom.as_bytes(), &utf_16[0], &utf_16[1]] {
             assert_eq!(decode(bytes), Ok(TEXT.to_owned()));
         }
         assert_eq!(decode(b""), Ok(String::new()));

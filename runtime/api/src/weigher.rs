@@ -78,8 +78,8 @@ impl FromStr for BuiltInWeigher {
     type Err = ParseWeigherError;
 
     fn from_str(text: &str) -> Result<BuiltInWeigher, ParseWeigherError> {
-        let named = BuiltInWeigher::ALL.into_iter().find(|weigher| weigher.name() == text);
-        named.ok_or_else(|| ParseWeigherError(text.to_owned()))
+        let matching_weigher = BuiltInWeigher::ALL.into_iter().find(|weigher| weigher.name() == text);
+        matching_weigher.ok_or_else(|| ParseWeigherError(text.to_owned()))
     }
 }
 

@@ -37,9 +37,9 @@ impl Agents {
     /// Creates agents that trust the certificates in the given PEM file, or [`system_tls_config`] if there is
     /// none.
     pub(crate) fn new(ca_file: Option<&Path>) -> Result<Agents, ClientError> {
-        let trusted = ca_file.map(tls_config_from_pem).transpose()?;
+        let tls_config = ca_file.map(tls_config_from_pem).transpose()?;
         Ok(Agents {
-            trusted,
+            trusted: tls_config,
             plain: agent(TlsConfig::default(), None),
             https: Default::default(),
             local: None,
@@ -64,8 +64,8 @@ impl Agents {
             Some((local, agent)) if local == server => agent,
             _ if !server.starts_with("https://") => &self.plain,
             _ => {
-                let trusted = || self.trusted.clone().unwrap_or_else(system_tls_config);
-                let build = || [agent(trusted(), None), agent(trusted(), proxy())];
+                let tls_config = || self.trusted.clone().unwrap_or_else(system_tls_config);
+                let build = || [agent(tls_config(), None), agent(tls_config(), proxy())];
                 &self.https.get_or_init(build)[usize::from(!is_loopback(server))]
             }
         }
@@ -104,13 +104,15 @@ fn proxy() -> Option<Proxy> {
             .find_map(|name| std::env::var(name).ok().filter(|text| !text.is_empty()))
     };
     // ureq's own lookup would prefer `ALL_PROXY`.
-    let configured = Proxy::new(&env_var("HTTPS_PROXY")?).ok()?;
-    if !matches!(configured.protocol(), ProxyProtocol::Http | ProxyProtocol::Https) {
+    let configured_proxy = Proxy::new(&env_var("HTTPS_PROXY")?).ok()?;
+    if !matches!(configured_proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https) {
         return None;
     }
-    let mut proxy = Proxy::builder(configured.protocol()).host(configured.host()).port(configured.port());
-    if let Some(user) = configured.username() {
-        proxy = proxy.username(user).password(configured.password().unwrap_or_default());
+    let mut proxy = Proxy::builder(configured_proxy.protocol())
+        .host(configured_proxy.host())
+        .port(configured_proxy.port());
+    if let Some(user) = configured_proxy.username() {
+        proxy = proxy.username(user).password(configured_proxy.password().unwrap_or_default());
     }
     let exceptions = env_var("NO_PROXY").unwrap_or_default();
     exceptions
@@ -146,19 +148,19 @@ pub fn system_tls_config() -> TlsConfig {
 
 /// Returns a TLS config that trusts only the certificates in a PEM file.
 fn tls_config_from_pem(path: &Path) -> Result<TlsConfig, ClientError> {
-    let failed = |reason: String| ClientError::Trust { path: path.display().to_string(), reason };
-    let pem = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
+    let trust_error = |reason: String| ClientError::Trust { path: path.display().to_string(), reason };
+    let pem = std::fs::read(path).map_err(|error| trust_error(error.to_string()))?;
     let certificates: Vec<Certificate<'static>> = ureq::tls::parse_pem(&normalize(&pem))
         .filter_map(|item| match item {
             Ok(PemItem::Certificate(certificate)) => Some(Ok(certificate)),
             Ok(_) => None,
-            Err(_) => Some(Err(failed(
+            Err(_) => Some(Err(trust_error(
                 "the file contains a malformed certificate; check that it was copied in full".into(),
             ))),
         })
         .collect::<Result<_, _>>()?;
     if certificates.is_empty() {
-        return Err(failed(missing_block_message(&pem, "certificate")));
+        return Err(trust_error(missing_block_message(&pem, "certificate")));
     }
     Ok(TlsConfig::builder().root_certs(RootCerts::new_with_certs(&certificates)).build())
 }

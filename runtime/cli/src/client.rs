@@ -111,7 +111,7 @@ impl Client {
     }
 
     fn with_agents(agents: Agents, servers: Vec<String>, token: Option<String>) -> Result<Self, ClientError> {
-        let (token, others) = match token {
+        let (token, other_servers) = match token {
             Some(token) => (Some(token), Vec::new()),
             None => match Credentials::for_current_user() {
                 Ok(credentials) => match credentials.find_cluster(&servers)? {
@@ -126,7 +126,7 @@ impl Client {
             servers,
             explicit_count,
             first: OnceLock::new(),
-            others,
+            others: other_servers,
             token,
             plain_http: PlainHttp::Warn,
             agents,
@@ -141,8 +141,8 @@ impl Client {
     /// Adds the cluster's other nodes from the user's credentials, as fallbacks if none of the specified
     /// servers responds.
     pub fn with_fallback_nodes(mut self) -> Self {
-        let others = std::mem::take(&mut self.others);
-        let fallbacks = others.into_iter().filter(|other| !self.servers.contains(other));
+        let other_servers = std::mem::take(&mut self.others);
+        let fallbacks = other_servers.into_iter().filter(|other| !self.servers.contains(other));
         self.servers.extend(fallbacks.collect::<Vec<_>>());
         self
     }
@@ -222,7 +222,7 @@ impl Client {
     /// Sends a request to the first server that accepts it. Fails if no server responds, or if the last one
     /// tried rejects the request.
     pub fn send(&self, outgoing: OutgoingRequest<'_>) -> Result<RawResponse, ClientError> {
-        let mut tried = Vec::new();
+        let mut failed_attempts = Vec::new();
         let (mut rejection, mut hint) = (None, NO_NODE_HINT);
         let in_flight = self.track_request(&outgoing);
         for (index, server) in self.in_order() {
@@ -241,25 +241,25 @@ impl Client {
                 },
                 Err(error) if not_sent(&error) || outgoing.method == Method::GET => {
                     hint = transport_hint(&error);
-                    tried.push(format!("{server}: {error}"));
+                    failed_attempts.push(format!("{server}: {error}"));
                 }
                 Err(error) => {
                     return Err(ClientError::Lost { server: server.clone(), reason: error.to_string() });
                 }
             }
         }
-        Err(rejection.unwrap_or_else(|| ClientError::Unreachable { tried: tried.join("; "), hint }))
+        Err(rejection.unwrap_or_else(|| ClientError::Unreachable { tried: failed_attempts.join("; "), hint }))
     }
 
-    /// Streams a response body to `into`. There is no total timeout, only `idle_timeout`. On failure, part of
+    /// Streams a response body to `output`. There is no total timeout, only `idle_timeout`. On failure, part of
     /// the body may have been written.
     pub fn download(
         &self,
         path: &str,
         idle_timeout: Duration,
-        into: &mut impl Write,
+        output: &mut impl Write,
     ) -> Result<(), ClientError> {
-        self.stream(OutgoingRequest::new(Method::GET, path), idle_timeout, into)
+        self.stream(OutgoingRequest::new(Method::GET, path), idle_timeout, output)
     }
 
     /// Like [`Client::download`], for any request that is safe to send twice.
@@ -267,10 +267,10 @@ impl Client {
         &self,
         outgoing: OutgoingRequest<'_>,
         idle_timeout: Duration,
-        into: &mut impl Write,
+        output: &mut impl Write,
     ) -> Result<(), ClientError> {
         let outgoing = OutgoingRequest { deadline: None, idle_timeout: Some(idle_timeout), ..outgoing };
-        let (mut tried, mut rejection, mut hint) = (Vec::new(), None, NO_NODE_HINT);
+        let (mut failed_attempts, mut rejection, mut hint) = (Vec::new(), None, NO_NODE_HINT);
         let in_flight = self.track_request(&outgoing);
         for (_, server) in self.in_order() {
             in_flight.set_server(server);
@@ -284,29 +284,29 @@ impl Client {
                     Ok(error) => return Err(error),
                     Err(error) => {
                         hint = transport_hint(&error);
-                        tried.push(format!("{server}: {error}"));
+                        failed_attempts.push(format!("{server}: {error}"));
                         continue;
                     }
                 },
                 Err(error) => {
                     hint = transport_hint(&error);
-                    tried.push(format!("{server}: {error}"));
+                    failed_attempts.push(format!("{server}: {error}"));
                     continue;
                 }
             };
             drop(in_flight);
-            return copy_body(server, reply, into);
+            return copy_body(server, reply, output);
         }
-        Err(rejection.unwrap_or_else(|| ClientError::Unreachable { tried: tried.join("; "), hint }))
+        Err(rejection.unwrap_or_else(|| ClientError::Unreachable { tried: failed_attempts.join("; "), hint }))
     }
 
-    /// Streams the response body from one server to `into`, until it ends or a timeout expires.
+    /// Streams the response body from one server to `output`, until it ends or a timeout expires.
     pub fn follow(
         &self,
         server: &str,
         path: &str,
         timeouts: StreamTimeouts,
-        into: &mut impl Write,
+        output: &mut impl Write,
     ) -> Result<(), ClientError> {
         let unreachable = |error: ureq::Error| ClientError::Unreachable {
             tried: format!("{server}: {error}"),
@@ -323,7 +323,7 @@ impl Client {
         if reply.status().as_u16() >= 400 {
             return Err(error_from_reply(&read_response(server, reply).map_err(unreachable)?));
         }
-        copy_body(server, reply, into)
+        copy_body(server, reply, output)
     }
 
     /// Returns the servers with their indices. The order starts after any server that hangs, because a paused
@@ -334,11 +334,11 @@ impl Client {
                 OutgoingRequest::for_endpoint(&HEALTHZ, "", &()).without_token().deadline(PROBE_TIMEOUT);
             let candidates = self.servers[..self.explicit_count.saturating_sub(1)].iter();
             let errors = candidates.map_while(|server| self.send_to(server, &probe).err());
-            let hanging = errors.enumerate().filter(|(_, error)| matches!(error, ureq::Error::Timeout(_)));
-            hanging.last().map_or(0, |(index, _)| index + 1)
+            let timeouts = errors.enumerate().filter(|(_, error)| matches!(error, ureq::Error::Timeout(_)));
+            timeouts.last().map_or(0, |(index, _)| index + 1)
         });
-        let all = || self.servers.iter().enumerate();
-        all().skip(first).chain(all().take(first))
+        let indexed_servers = || self.servers.iter().enumerate();
+        indexed_servers().skip(first).chain(indexed_servers().take(first))
     }
 
     /// Starts monitoring a request, to report the cause if it is slow.
@@ -434,16 +434,16 @@ fn read_response(server: &str, reply: Response<Body>) -> Result<RawResponse, ure
     })
 }
 
-/// Copies a response body to `into` as it arrives.
-fn copy_body(server: &str, reply: Response<Body>, into: &mut impl Write) -> Result<(), ClientError> {
+/// Copies a response body to `output` as it arrives.
+fn copy_body(server: &str, reply: Response<Body>, output: &mut impl Write) -> Result<(), ClientError> {
     let mut body = reply.into_body();
     let (mut reader, mut buffer) = (body.as_reader(), vec![0; CHUNK_BYTES]);
     loop {
-        let lost =
+        let lost_error =
             |error: io::Error| ClientError::Lost { server: server.to_owned(), reason: error.to_string() };
-        match reader.read(&mut buffer).map_err(lost)? {
+        match reader.read(&mut buffer).map_err(lost_error)? {
             0 => return Ok(()),
-            count => into.write_all(&buffer[..count]).map_err(ClientError::Write)?,
+            count => output.write_all(&buffer[..count]).map_err(ClientError::Write)?,
         }
     }
 }
@@ -455,8 +455,8 @@ struct ProgressReader<'a> {
 }
 
 impl Read for ProgressReader<'_> {
-    fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
-        let count = self.remaining.read(into)?;
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let count = self.remaining.read(buffer)?;
         if let Some(bar) = self.bar {
             bar.inc(count as u64);
         }

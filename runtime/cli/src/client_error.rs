@@ -81,11 +81,11 @@ pub fn as_json(error: &anyhow::Error) -> Value {
 
 fn describe(problem: &Problem) -> String {
     let message = if problem.detail.is_empty() { &problem.title } else { &problem.detail };
-    let executed = match problem.executed.as_str() {
+    let executed_suffix = match problem.executed.as_str() {
         "" | "no" => String::new(),
         other => format!(", executed: {other}"),
     };
-    format!("{} ({} {}{executed})", escape_line(message), problem.status, problem.code)
+    format!("{} ({} {}{executed_suffix})", escape_line(message), problem.status, problem.code)
 }
 
 /// Parses a response with an error status.

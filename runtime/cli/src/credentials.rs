@@ -57,10 +57,11 @@ impl Credential {
 impl CredentialsFile {
     /// Returns a cluster's entry, creating it if needed, and moves `servers` to it from any other entry.
     fn upsert(&mut self, cluster_id: &str, servers: &[String], token: &str) -> &mut Credential {
-        let is_listed =
-            |known: &String| servers.iter().any(|server| canonical_url(server) == canonical_url(known));
+        let is_listed = |known_server: &String| {
+            servers.iter().any(|server| canonical_url(server) == canonical_url(known_server))
+        };
         for cluster in &mut self.clusters {
-            cluster.servers.retain(|known| !is_listed(known));
+            cluster.servers.retain(|known_server| !is_listed(known_server));
         }
         self.clusters.retain(|cluster| !cluster.servers.is_empty() || cluster.cluster_id == cluster_id);
         let index = self.clusters.iter().position(|cluster| cluster.cluster_id == cluster_id);
@@ -71,8 +72,8 @@ impl CredentialsFile {
         });
         let cluster = &mut self.clusters[index];
         let is_first = |position: usize| {
-            let named = canonical_url(&servers[position]);
-            servers[..position].iter().all(|server| canonical_url(server) != named)
+            let server_url = canonical_url(&servers[position]);
+            servers[..position].iter().all(|server| canonical_url(server) != server_url)
         };
         let unique = (0..servers.len()).filter(|position| is_first(*position));
         cluster.servers.splice(0..0, unique.map(|position| normalize_url(&servers[position])));
@@ -147,15 +148,17 @@ impl Credentials {
         servers: &[String],
     ) -> Result<(), CredentialsError> {
         let contents = self.read()?;
-        let Some(known) = contents.clusters.iter().find(|cluster| cluster.cluster_id == cluster_id) else {
+        let Some(known_cluster) = contents.clusters.iter().find(|cluster| cluster.cluster_id == cluster_id)
+        else {
             return Ok(());
         };
-        let are_known =
-            |servers: &[String]| servers.iter().all(|server| known.has_server(&canonical_url(server)));
+        let are_known = |servers: &[String]| {
+            servers.iter().all(|server| known_cluster.has_server(&canonical_url(server)))
+        };
         if !are_known(reported_by) || are_known(servers) {
             return Ok(());
         }
-        let token = known.token.clone();
+        let token = known_cluster.token.clone();
         self.save_keeping_token(cluster_id, servers, &token)
     }
 
@@ -165,32 +168,33 @@ impl Credentials {
     }
 
     fn read(&self) -> Result<CredentialsFile, CredentialsError> {
-        let malformed = |reason: String| CredentialsError::Malformed { path: self.path.clone(), reason };
+        let malformed_error =
+            |reason: String| CredentialsError::Malformed { path: self.path.clone(), reason };
         match fs::metadata(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(CredentialsFile::default()),
             Err(error) => return Err(self.io_error(error)),
             Ok(file_metadata) if file_metadata.len() > FILE_BYTES_MAX => {
-                return Err(malformed("too large".into()));
+                return Err(malformed_error("too large".into()));
             }
             Ok(_) => {}
         }
         let text = fs::read(&self.path).map_err(|error| self.io_error(error))?;
-        let text = decode(&text).map_err(|error| malformed(error.to_string()))?;
+        let text = decode(&text).map_err(|error| malformed_error(error.to_string()))?;
         toml::from_str(&text)
-            .map_err(|error| malformed(format!("{}{}", error.message(), confusable_hint(&text))))
+            .map_err(|error| malformed_error(format!("{}{}", error.message(), confusable_hint(&text))))
     }
 
     /// Reads, modifies and atomically replaces the file, under an inter-process lock.
     fn edit(&self, change: impl FnOnce(&mut CredentialsFile)) -> Result<(), CredentialsError> {
         let directory = self.path.parent().unwrap_or(Path::new("."));
-        let failed = |source| self.io_error(source);
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(failed)?;
-        let lock = File::create(self.path.with_extension("lock")).map_err(failed)?;
-        lock.lock().map_err(failed)?;
+        let to_error = |source| self.io_error(source);
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(to_error)?;
+        let lock = File::create(self.path.with_extension("lock")).map_err(to_error)?;
+        lock.lock().map_err(to_error)?;
 
         let mut contents = self.read()?;
         change(&mut contents);
-        let text = toml::to_string(&contents).map_err(|error| failed(io::Error::other(error)))?;
+        let text = toml::to_string(&contents).map_err(|error| to_error(io::Error::other(error)))?;
 
         let temp_path = self.path.with_extension("new");
         let mut file = OpenOptions::new()
@@ -199,9 +203,9 @@ impl Credentials {
             .truncate(true)
             .mode(0o600)
             .open(&temp_path)
-            .map_err(failed)?;
-        file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
-        fs::rename(&temp_path, &self.path).map_err(failed)
+            .map_err(to_error)?;
+        file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(to_error)?;
+        fs::rename(&temp_path, &self.path).map_err(to_error)
     }
 
     fn io_error(&self, source: io::Error) -> CredentialsError {
@@ -272,10 +276,10 @@ mod tests {
     #[test]
     fn deduplicates_server_aliases() {
         let (_directory, credentials) = temp_credentials();
-        let named = ["http://localhost:1", "http://127.0.0.1:1", "http://b:1"].map(str::to_owned);
-        credentials.save("c", &named, "t").unwrap();
-        let known = credentials.find_cluster(&named).unwrap().unwrap();
-        assert_eq!(known.servers, ["http://localhost:1", "http://b:1"]);
+        let aliases = ["http://localhost:1", "http://127.0.0.1:1", "http://b:1"].map(str::to_owned);
+        credentials.save("c", &aliases, "t").unwrap();
+        let known_cluster = credentials.find_cluster(&aliases).unwrap().unwrap();
+        assert_eq!(known_cluster.servers, ["http://localhost:1", "http://b:1"]);
     }
 
     #[test]

@@ -140,15 +140,15 @@ impl DeployOptions {
     /// Merges `overrides` into these options. Lists and tables are extended, and other values are replaced.
     /// Fails if an option does not round-trip through JSON.
     pub(crate) fn merge(self, overrides: DeployOptions) -> anyhow::Result<DeployOptions> {
-        let mut all = serde_json::to_value(self)?;
+        let mut merged_json = serde_json::to_value(self)?;
         for (name, value) in serde_json::Map::deserialize(serde_json::to_value(overrides)?)? {
-            match (&mut all[name], value) {
+            match (&mut merged_json[name], value) {
                 (Value::Array(list), Value::Array(more)) => list.extend(more),
                 (Value::Object(table), Value::Object(more)) => table.extend(more),
                 (slot, value) => *slot = value,
             }
         }
-        Ok(DeployOptions::deserialize(all)?)
+        Ok(DeployOptions::deserialize(merged_json)?)
     }
 
     /// Builds the workload spec for `component`. Fails on an unknown limit, or if a `wasi:http` option is set
@@ -190,11 +190,11 @@ mod tests {
         let file: DeployOptions = toml::from_str(file).unwrap();
         let line = ["deploy", "--callers", "open", "--host-only", "b"];
         let flags = DeployOptions::augment_args(Command::new("deploy")).get_matches_from(line);
-        let all = file.merge(DeployOptions::from_arg_matches(&flags).unwrap()).unwrap();
-        assert!(all.allow_missing_imports);
+        let merged_options = file.merge(DeployOptions::from_arg_matches(&flags).unwrap()).unwrap();
+        assert!(merged_options.allow_missing_imports);
         let host_only = ["a", "b"].map(str::to_owned).into();
         let expected = WorkloadSpec { host_only, timeout_ms: Some(1_000), ..WorkloadSpec::default() };
-        assert_eq!(all.into_spec(Digest::default()).unwrap(), expected);
+        assert_eq!(merged_options.into_spec(Digest::default()).unwrap(), expected);
     }
 
     #[test]
@@ -226,11 +226,11 @@ mod tests {
         let unknown_limit =
             DeployOptions { limits: [("patience".to_owned(), 1)].into(), ..DeployOptions::default() };
         assert!(format!("{:#}", unknown_limit.into_spec(component).unwrap_err()).contains("patience"));
-        let reused = DeployOptions { reuse: true, ..DeployOptions::default() };
-        assert!(reused.into_spec(component).is_err());
-        let streamed = DeployOptions { stream: true, ..DeployOptions::default() };
-        assert!(streamed.clone().into_spec(component).is_err());
-        let keyed = DeployOptions { key_from: Some("path:1".parse().unwrap()), ..streamed };
-        assert_eq!(keyed.into_spec(component).unwrap().http.unwrap().bodies, BodyMode::Streamed);
+        let reuse_options = DeployOptions { reuse: true, ..DeployOptions::default() };
+        assert!(reuse_options.into_spec(component).is_err());
+        let stream_options = DeployOptions { stream: true, ..DeployOptions::default() };
+        assert!(stream_options.clone().into_spec(component).is_err());
+        let keyed_options = DeployOptions { key_from: Some("path:1".parse().unwrap()), ..stream_options };
+        assert_eq!(keyed_options.into_spec(component).unwrap().http.unwrap().bodies, BodyMode::Streamed);
     }
 }

@@ -28,9 +28,13 @@ pub(crate) fn list(client: &Client) -> Result<OperationList, ClientError> {
 }
 
 /// Describes a command for the cluster. Returns `None` if the cluster does not record operations.
-pub(crate) fn invocation(seen: &OperationList, directory: &Path, options: Vec<String>) -> Option<Invocation> {
+pub(crate) fn invocation(
+    known_operations: &OperationList,
+    directory: &Path,
+    options: Vec<String>,
+) -> Option<Invocation> {
     let directory = path::absolute(directory).ok().and_then(|path| path.into_os_string().into_string().ok());
-    seen.index.map(|since| Invocation { since, directory, options })
+    known_operations.index.map(|since| Invocation { since, directory, options })
 }
 
 /// Returns a random token that JSON parsers with 53-bit integers read exactly.
@@ -77,8 +81,8 @@ pub(crate) fn confirm_and_abort(
     }
     let rows_deleted = abort(client, id)?.value.rows_deleted;
     // The operation may have advanced since it was listed.
-    let after = list(client).unwrap_or_default();
-    let operation = after.get(id).unwrap_or(operation);
+    let operations_after = list(client).unwrap_or_default();
+    let operation = operations_after.get(id).unwrap_or(operation);
     let reply = json!({ "rows_deleted": rows_deleted, "operation": operation });
     global.output().print(&reply, || format!("Aborted operation {id}. {}", consequence(operation)))
 }

@@ -40,15 +40,15 @@ impl Output {
         text: impl FnOnce() -> String,
         tone: impl Fn(&str) -> LineStyle,
     ) -> anyhow::Result<()> {
-        let mut rendered = if self.json {
+        let mut output_text = if self.json {
             serde_json::to_string_pretty(value)?
         } else {
             colorize(&escape_multiline(&text()), tone)
         };
-        if !rendered.is_empty() && !rendered.ends_with('\n') {
-            rendered.push('\n');
+        if !output_text.is_empty() && !output_text.ends_with('\n') {
+            output_text.push('\n');
         }
-        self.print_bytes(rendered.as_bytes())
+        self.print_bytes(output_text.as_bytes())
     }
 
     /// Prints a workload's reply: as sanitized text on a terminal, and unchanged otherwise.
@@ -80,12 +80,12 @@ pub fn print_stdout(message: impl Display) {
 
 /// Prints the reason for exiting to stderr. A stalled reader does not keep the process from exiting.
 pub fn print_final(message: String) {
-    let (done, written) = sync_channel(1);
+    let (done_sender, done_receiver) = sync_channel(1);
     std::thread::spawn(move || {
         print_stderr(message);
-        let _ = done.send(());
+        let _ = done_sender.send(());
     });
-    let _ = written.recv_timeout(FINAL_MESSAGE_WAIT);
+    let _ = done_receiver.recv_timeout(FINAL_MESSAGE_WAIT);
 }
 
 /// Returns whether a command failed only because its output was closed, as with `| head`.

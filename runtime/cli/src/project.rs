@@ -78,10 +78,10 @@ impl Project {
 /// Checks that `name` is valid as a workload, package and file name.
 pub(crate) fn check_name(name: &str) -> anyhow::Result<()> {
     const NAME_BYTES_MAX: usize = 64;
-    let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if name.len() > NAME_BYTES_MAX
         || !name.starts_with(|c: char| c.is_ascii_lowercase())
-        || !name.chars().all(plain)
+        || !name.chars().all(is_allowed)
     {
         bail!(
             "invalid project name {name:?}: use at most {NAME_BYTES_MAX} lowercase letters, digits and \

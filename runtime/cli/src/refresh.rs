@@ -65,17 +65,17 @@ fn render_frame(text: &str, TerminalSize { columns, rows }: TerminalSize) -> Str
     // One row shows the number of omitted lines.
     let available_rows =
         if total_rows > available_rows { available_rows.saturating_sub(1) } else { available_rows };
-    let (mut frame, mut used_rows, mut omitted) = (CURSOR_HOME.to_owned(), 0, 0);
+    let (mut frame, mut used_rows, mut omitted_lines) = (CURSOR_HOME.to_owned(), 0, 0);
     for line in text.lines() {
         used_rows += height(line);
         if used_rows > available_rows {
-            omitted += 1;
+            omitted_lines += 1;
         } else {
             frame.push_str(&format!("{line}{CLEAR_LINE_END}\n"));
         }
     }
-    if omitted > 0 {
-        frame.push_str(&format!("({omitted} more lines){CLEAR_LINE_END}\n"));
+    if omitted_lines > 0 {
+        frame.push_str(&format!("({omitted_lines} more lines){CLEAR_LINE_END}\n"));
     }
     frame + CLEAR_BELOW
 }
@@ -86,11 +86,14 @@ mod tests {
 
     #[test]
     fn counts_lines_that_do_not_fit() {
-        let plain = |rows| {
+        let render_plain = |rows| {
             let frame = render_frame("a\nb\nlong\nd\n", TerminalSize { columns: 3, rows });
             [CURSOR_HOME, CLEAR_LINE_END, CLEAR_BELOW].iter().fold(frame, |text, code| text.replace(code, ""))
         };
-        assert_eq!([plain(None), plain(Some(6))], ["a\nb\nlong\nd\n", "a\nb\nlong\nd\n"]);
-        assert_eq!([plain(Some(5)), plain(Some(2))], ["a\nb\n(2 more lines)\n", "(4 more lines)\n"]);
+        assert_eq!([render_plain(None), render_plain(Some(6))], ["a\nb\nlong\nd\n", "a\nb\nlong\nd\n"]);
+        assert_eq!(
+            [render_plain(Some(5)), render_plain(Some(2))],
+            ["a\nb\n(2 more lines)\n", "(4 more lines)\n"]
+        );
     }
 }

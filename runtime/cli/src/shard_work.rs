@@ -27,28 +27,31 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Retries `attempt` while it fails with transient errors, such as after an owner dies. Returns the first
 /// permanent error, or the last transient one.
-pub(crate) fn with_retry<T>(what: &str, mut attempt: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let (end, mut interrupted) = (Instant::now() + RETRY_FOR, 0);
+pub(crate) fn with_retry<T>(
+    description: &str,
+    mut attempt: impl FnMut() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let (end, mut interruptions) = (Instant::now() + RETRY_FOR, 0);
     let mut wait = None;
     loop {
         let started = Instant::now();
-        let done = attempt();
-        let late = Instant::now() >= end;
-        match done {
-            Err(error) if is_transient(&error) && !late => {
+        let attempt_result = attempt();
+        let is_past_deadline = Instant::now() >= end;
+        match attempt_result {
+            Err(error) if is_transient(&error) && !is_past_deadline => {
                 wait.get_or_insert_with(|| {
-                    WaitReporter::new(format!("{what}: retrying after error: {error:#}"))
+                    WaitReporter::new(format!("{description}: retrying after error: {error:#}"))
                 });
                 thread::sleep(RETRY_DELAY);
             }
             Err(error)
                 if is_transient(&error)
                     && started.elapsed() >= LONG_ATTEMPT_MIN
-                    && interrupted < INTERRUPTED_MAX =>
+                    && interruptions < INTERRUPTED_MAX =>
             {
-                interrupted += 1;
+                interruptions += 1;
             }
-            done => return done.with_context(|| what.to_owned()),
+            attempt_result => return attempt_result.with_context(|| description.to_owned()),
         }
     }
 }
@@ -70,25 +73,25 @@ pub(crate) fn map_shards<T: Send, S: Send>(
 ) -> anyhow::Result<Vec<T>> {
     // Set to `None` after a failure.
     let remaining = Mutex::new(Some(shards.into_iter().enumerate()));
-    let done: Mutex<Vec<(usize, anyhow::Result<T>)>> = Mutex::default();
+    let results: Mutex<Vec<(usize, anyhow::Result<T>)>> = Mutex::default();
     let next = || remaining.lock().as_mut()?.next();
     thread::scope(|scope| {
         for _ in 0..CONCURRENCY {
             scope.spawn(|| {
                 while let Some((number, shard)) = next() {
                     let result = work(shard);
-                    let failed = result.is_err();
-                    done.lock().push((number, result));
-                    if failed {
+                    let has_failed = result.is_err();
+                    results.lock().push((number, result));
+                    if has_failed {
                         *remaining.lock() = None;
                     }
                 }
             });
         }
     });
-    let mut done = done.into_inner();
-    done.sort_by_key(|(number, _)| *number);
-    done.into_iter().map(|(_, result)| result).collect()
+    let mut results = results.into_inner();
+    results.sort_by_key(|(number, _)| *number);
+    results.into_iter().map(|(_, result)| result).collect()
 }
 
 #[cfg(test)]
@@ -103,12 +106,12 @@ mod tests {
         // Large enough that the other threads cannot finish while the failing one is descheduled.
         const MANY: u32 = 100_000_000;
         let started = Mutex::new(0);
-        let failed = map_shards(0..MANY, |shard| {
+        let map_result = map_shards(0..MANY, |shard| {
             *started.lock() += 1;
             ensure!(shard != 3, "three");
             Ok(())
         });
-        assert_eq!(failed.unwrap_err().to_string(), "three");
+        assert_eq!(map_result.unwrap_err().to_string(), "three");
         assert!(*started.lock() < MANY);
     }
 }

@@ -53,8 +53,8 @@ fn find_problem(
     {
         let status: Status = serde_json::from_str(&status).unwrap_or_default();
         let is_down = status.health == Health::Down || status.leader.is_none();
-        let worst = status.warnings.into_iter().next();
-        return Ok(is_down.then(|| worst.unwrap_or_else(|| "the cluster has no leader".to_owned())));
+        let top_warning = status.warnings.into_iter().next();
+        return Ok(is_down.then(|| top_warning.unwrap_or_else(|| "the cluster has no leader".to_owned())));
     }
     match probe(READYZ.path)? {
         (503, reason) => Ok(Some(reason.trim().to_owned())),

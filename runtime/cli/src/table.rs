@@ -38,12 +38,12 @@ impl Table {
     /// Adds a row. Empty cells are shown as a dash.
     pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
         debug_assert_eq!(N, self.columns.len());
-        let dashed = |cell: String| match escape_line(&cell) {
+        let format_cell = |cell: String| match escape_line(&cell) {
             Cow::Borrowed("") => "-".to_owned(),
             Cow::Borrowed(_) => cell,
             Cow::Owned(escaped) => escaped,
         };
-        self.rows.push(cells.into_iter().map(dashed).collect());
+        self.rows.push(cells.into_iter().map(format_cell).collect());
     }
 }
 

@@ -59,16 +59,16 @@ pub(crate) fn colorize(text: &str, style: impl Fn(&str) -> LineStyle) -> String 
 }
 
 fn apply_styles(text: &str, style: impl Fn(&str) -> LineStyle) -> String {
-    let mut styled = String::with_capacity(text.len());
+    let mut styled_text = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
         let (content, end) = line.strip_suffix('\n').map_or((line, ""), |content| (content, "\n"));
         match style(content) {
-            LineStyle::Plain => styled.push_str(content),
-            style => styled.push_str(&format!("{}{content}\x1b[0m", style.code())),
+            LineStyle::Plain => styled_text.push_str(content),
+            style => styled_text.push_str(&format!("{}{content}\x1b[0m", style.code())),
         }
-        styled.push_str(end);
+        styled_text.push_str(end);
     }
-    styled
+    styled_text
 }
 
 impl LineStyle {

@@ -48,7 +48,7 @@ impl WaitReporter {
 
     /// Starts a wait. `diagnose` returns the reason for it within the given timeout.
     pub(crate) fn with_diagnosis(mut reason: impl FnMut(Duration) -> WaitReason + Send + 'static) -> Self {
-        let (alive, ended) = sync_channel(1);
+        let (alive, done_receiver) = sync_channel(1);
         let reason = move |probe_timeout| {
             let reason = reason(probe_timeout);
             IS_BLOCKED.store(matches!(reason, WaitReason::ClusterProblem(_)), Ordering::Relaxed);
@@ -56,7 +56,7 @@ impl WaitReporter {
         };
         spawn_reporter(
             REPORT_DELAY,
-            move |pause| ended.recv_timeout(pause) != Err(RecvTimeoutError::Timeout),
+            move |pause| done_receiver.recv_timeout(pause) != Err(RecvTimeoutError::Timeout),
             reason,
         );
         Self { _alive: alive }
@@ -66,21 +66,21 @@ impl WaitReporter {
 /// Reports the progress of a hidden bar until it finishes. A problem that blocks the underlying request takes
 /// precedence.
 pub(crate) fn report_hidden_bar(bar: WeakProgressBar) {
-    let watched = bar.clone();
+    let watched_bar = bar.clone();
     let is_over = move |pause| {
         thread::sleep(pause);
         bars::upgrade_if_active(&bar).is_none()
     };
     spawn_reporter(REPORT_DELAY + FIRST_PROBE_TIMEOUT, is_over, move |_| {
-        let Some(bar) = bars::upgrade_if_active(&watched).filter(|_| !IS_BLOCKED.load(Ordering::Relaxed))
+        let Some(bar) = bars::upgrade_if_active(&watched_bar).filter(|_| !IS_BLOCKED.load(Ordering::Relaxed))
         else {
             return WaitReason::Suppressed;
         };
-        let (what, done) = (bar.message(), bar.position());
+        let (message, position) = (bar.message(), bar.position());
         WaitReason::Cause(match bar.length() {
-            Some(all) if done == all => format!("{what}, {all} of {all}; awaiting the response"),
-            Some(all) => format!("{what}, {done} of {all}"),
-            None => what,
+            Some(all) if position == all => format!("{message}, {all} of {all}; awaiting the response"),
+            Some(all) => format!("{message}, {position} of {all}"),
+            None => message,
         })
     });
 }

@@ -42,48 +42,51 @@ fn main() {
 
 async fn measure(nodes: usize, shards: u32) {
     let all_nodes: Vec<usize> = (0..nodes).collect();
-    let before = resident_kib();
-    let mut world = SharedRuntimeCluster::new(shards, REPLICAS);
+    let resident_kib_before = resident_kib();
+    let mut cluster = SharedRuntimeCluster::new(shards, REPLICAS);
     let start_time = Instant::now();
     for index in 0..nodes {
-        world.add_node().await;
+        cluster.add_node().await;
         eprintln!("node {} of {nodes} joined after {:.1?}", index + 1, start_time.elapsed());
     }
-    world.until_balanced(&all_nodes).await;
+    cluster.until_balanced(&all_nodes).await;
     println!("{nodes} nodes joined one after another, shares level: {:>8.2?}", start_time.elapsed());
-    let memory = (resident_kib() - before) / nodes as u64;
+    let memory = (resident_kib() - resident_kib_before) / nodes as u64;
 
-    world.stop_all().await;
+    cluster.stop_all().await;
     let start_time = Instant::now();
-    world.start_all().await;
+    cluster.start_all().await;
     let started = start_time.elapsed();
     let leader =
-        world.until("a leader", || world.leader(0).map(|_| ()).ok_or_else(|| "none".to_owned())).await;
-    let served = world.until_served(&all_nodes).await;
+        cluster.until("a leader", || cluster.leader(0).map(|_| ()).ok_or_else(|| "none".to_owned())).await;
+    let time_to_serve = cluster.until_served(&all_nodes).await;
     println!("all started from disk (with the search for a leader): {:>8.2?}", started);
-    println!("first map after that: leader {leader:>8.2?}, every shard served {:>8.2?}", leader + served);
-    print_map_sizes(&world);
+    println!(
+        "first map after that: leader {leader:>8.2?}, every shard served {:>8.2?}",
+        leader + time_to_serve
+    );
+    print_map_sizes(&cluster);
     println!("memory of a node (resident, its part of the process): {memory} KiB");
 
-    world.until_balanced(&all_nodes).await;
+    cluster.until_balanced(&all_nodes).await;
     let mut deaths = Vec::new();
     for run in 0..3 {
-        let leader = world.leader(0).expect("a leader");
+        let leader = cluster.leader(0).expect("a leader");
         let victim = (leader + 1 + run) % nodes;
-        let others: Vec<usize> = all_nodes.iter().copied().filter(|index| *index != victim).collect();
-        world.cut(victim);
-        deaths.push(world.until_served(&others).await);
-        world.heal(victim);
-        world.until_balanced(&all_nodes).await;
+        let other_nodes: Vec<usize> = all_nodes.iter().copied().filter(|index| *index != victim).collect();
+        cluster.cut(victim);
+        deaths.push(cluster.until_served(&other_nodes).await);
+        cluster.heal(victim);
+        cluster.until_balanced(&all_nodes).await;
     }
     deaths.sort_unstable();
     println!("a node cut off until every shard is served again: {deaths:.2?}");
-    world.stop_all().await;
+    cluster.stop_all().await;
 }
 
 /// Prints the encoded size of a proposal for every shard, and of the whole map.
-fn print_map_sizes(world: &SharedRuntimeCluster) {
-    let handle = world.handle(0);
+fn print_map_sizes(cluster: &SharedRuntimeCluster) {
+    let handle = cluster.handle(0);
     let applied = handle.applied().read();
     let map = applied.control.as_ref().expect("a control state").shards.committed();
     let change = |shard: ShardId| Change {

@@ -24,11 +24,11 @@ const SHARDS: u32 = 1024;
 const ENTRIES: u32 = 100;
 
 /// Writes values sequentially, waiting for each to commit. Returns the latencies.
-async fn run_caller(state: Arc<ServedState>, caller: u32, until: Instant) -> Vec<Duration> {
+async fn run_caller(state: Arc<ServedState>, caller: u32, deadline: Instant) -> Vec<Duration> {
     let (mut latencies, mut committed) = (Vec::new(), state.committed());
     let value = "v".repeat(128);
     let mut number = 0_u32;
-    while Instant::now() < until {
+    while Instant::now() < deadline {
         let started = Instant::now();
         number += 1;
         let key = format!("key {caller} {}", number % 100);
@@ -40,29 +40,29 @@ async fn run_caller(state: Arc<ServedState>, caller: u32, until: Instant) -> Vec
     latencies
 }
 
-async fn measure(world: &TestCluster, callers: u32, shards: u32, span: Duration) {
+async fn measure(cluster: &TestCluster, callers: u32, shards: u32, span: Duration) {
     let mut tasks = JoinSet::new();
     let started = Instant::now();
     for caller in 0..callers {
-        let (_, state) = world.owner(ShardId(caller % shards)).await;
+        let (_, state) = cluster.owner(ShardId(caller % shards)).await;
         tasks.spawn(run_caller(state, caller, started + span));
     }
     let mut latencies: Vec<Duration> = tasks.join_all().await.into_iter().flatten().collect();
     let rate = latencies.len() as f64 / started.elapsed().as_secs_f64();
     latencies.sort();
-    let at = |percent: usize| latencies[(latencies.len() - 1) * percent / 100];
+    let percentile = |percent: usize| latencies[(latencies.len() - 1) * percent / 100];
     println!(
         "{callers:>4} callers over {shards:>4} shards: {rate:>8.0} writes/s, p50 {:>8.2?}, p99 {:>8.2?}",
-        at(50),
-        at(99)
+        percentile(50),
+        percentile(99)
     );
 }
 
 /// Appends entries to every shard's log.
-async fn fill(world: &TestCluster) {
+async fn fill(cluster: &TestCluster) {
     let mut tasks = JoinSet::new();
     for shard in (0..SHARDS).map(ShardId) {
-        let (_, state) = world.owner(shard).await;
+        let (_, state) = cluster.owner(shard).await;
         tasks.spawn(async move {
             let value = "v".repeat(128);
             for number in 0..ENTRIES {
@@ -78,16 +78,17 @@ async fn fill(world: &TestCluster) {
 }
 
 /// Kills a node that owns shards, and waits until all shards are served again.
-async fn failover(world: &mut TestCluster) {
-    fill(world).await;
-    let owned =
-        (0..SHARDS).filter(|shard| world.served(ShardId(*shard)).is_some_and(|(node, _)| node == 2)).count();
+async fn failover(cluster: &mut TestCluster) {
+    fill(cluster).await;
+    let owned_shards = (0..SHARDS)
+        .filter(|shard| cluster.served(ShardId(*shard)).is_some_and(|(node, _)| node == 2))
+        .count();
     let started = Instant::now();
-    world.kill(2).await;
+    cluster.kill(2).await;
     println!("killed after {:.2?}", started.elapsed());
-    world.wait_until_served().await;
+    cluster.wait_until_served().await;
     println!(
-        "{owned} of {SHARDS} shards are served elsewhere {:.2?} after their owner was killed",
+        "{owned_shards} of {SHARDS} shards are served elsewhere {:.2?} after their owner was killed",
         started.elapsed()
     );
 }
@@ -97,14 +98,14 @@ fn main() {
     let seconds = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(5);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
-        let mut world = TestCluster::start(3, SHARDS).await;
+        let mut cluster = TestCluster::start(3, SHARDS).await;
         // With a duration of zero, only the failover is measured.
         for (callers, shards) in [(1, 1), (16, SHARDS), (64, SHARDS), (256, SHARDS), (64, 1), (256, 1)]
             .into_iter()
             .filter(|_| seconds > 0)
         {
-            measure(&world, callers, shards, Duration::from_secs(seconds)).await;
+            measure(&cluster, callers, shards, Duration::from_secs(seconds)).await;
         }
-        failover(&mut world).await;
+        failover(&mut cluster).await;
     });
 }

@@ -30,8 +30,8 @@ struct BootRecord {
 
 impl BootRecord {
     fn stopping_since(self) -> Option<Time> {
-        let (stopping, since) = self.stopping?;
-        self.renewed.is_none_or(|(boot, _)| boot <= stopping).then_some(since)
+        let (stopping_boot, announced_at) = self.stopping?;
+        self.renewed.is_none_or(|(boot, _)| boot <= stopping_boot).then_some(announced_at)
     }
 }
 
@@ -53,16 +53,16 @@ impl BootTracker {
     /// Records that this boot is shutting down.
     pub fn record_stopping(&self, node: NodeId, boot: Boot) {
         let mut nodes = self.lock_nodes();
-        let stopping = &mut nodes.entry(node).or_default().stopping;
-        if stopping.is_none_or(|(known, _)| known < boot) {
-            *stopping = Some((boot, clock::now()));
+        let stop_record = &mut nodes.entry(node).or_default().stopping;
+        if stop_record.is_none_or(|(known, _)| known < boot) {
+            *stop_record = Some((boot, clock::now()));
         }
     }
 
     /// Returns the node's live boot, if any.
     pub fn live_boot(&self, node: NodeId) -> Option<Boot> {
-        let (boot, at) = self.lock_nodes().get(&node)?.renewed?;
-        (clock::now().since(at) < self.lease).then_some(boot)
+        let (boot, renewed_at) = self.lock_nodes().get(&node)?.renewed?;
+        (clock::now().since(renewed_at) < self.lease).then_some(boot)
     }
 
     /// Returns whether the node is shutting down or has shut down, and has not restarted since.
@@ -86,10 +86,10 @@ mod tests {
         boots.record_renewal(node, Boot(3));
         assert!(!boots.is_stopping(node));
         boots.record_stopping(node, Boot(3));
-        let since = boots.last_stop_announced();
+        let announced_at = boots.last_stop_announced();
         boots.record_stopping(node, Boot(3));
         boots.record_renewal(node, Boot(3));
-        assert!(boots.is_stopping(node) && boots.last_stop_announced() == since);
+        assert!(boots.is_stopping(node) && boots.last_stop_announced() == announced_at);
         boots.record_renewal(node, Boot(4));
         boots.record_stopping(node, Boot(3));
         assert!(!boots.is_stopping(node) && boots.last_stop_announced().is_none(), "that was the one before");

@@ -100,7 +100,7 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
     let name = || "w".to_owned();
     let change = |base, change| ControlCommand::ChangeVersion(ChangeVersion { name: name(), base, change });
     let canary = VersionChange::Canary { spec: Box::new(spec(2)), share: "25%".parse().unwrap() };
-    let founding = BootstrapConfig {
+    let bootstrap_config = BootstrapConfig {
         ca_certificate: "certificate".into(),
         ca_key: "key".into(),
         admin_token: Digest([6; 32]),
@@ -111,7 +111,7 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
     let weigher = Digest([4; 32]);
     let shards = vec![ShardId(0), ShardId(2)];
     vec![
-        ("found", ControlCommand::Found(Box::new(founding)).by(Author::Node(NodeId(1)))),
+        ("found", ControlCommand::Found(Box::new(bootstrap_config)).by(Author::Node(NodeId(1)))),
         ("create-token", ControlCommand::CreateToken(CreateToken { token, life_s: 900 })),
         ("add-member", ControlCommand::AddMember(AddMember { member: member(2), token })),
         (
@@ -232,8 +232,8 @@ fn message<T: serde::Serialize>(kind: MessageKind, body: &T) -> Vec<u8> {
 
 /// Returns everything that this crate encodes at level 1, by name.
 fn encodings() -> Vec<(String, Vec<u8>)> {
-    let mut written = Vec::new();
-    let mut add = |name: &str, bytes: Vec<u8>| written.push((name.to_owned(), bytes));
+    let mut encodings = Vec::new();
+    let mut add = |name: &str, bytes: Vec<u8>| encodings.push((name.to_owned(), bytes));
     for (name, entry) in entries() {
         add(&format!("entry-{name}"), encode_entry(&entry).unwrap().to_vec());
     }
@@ -272,8 +272,8 @@ fn encodings() -> Vec<(String, Vec<u8>)> {
         "raft-snapshot",
         message(MessageKind::Raft, &RaftRpc::Snapshot { vote, meta, data: vec![1, 2, 3].into() }),
     );
-    let answer: Result<AppendEntriesResponse<NodeId>, String> = Ok(AppendEntriesResponse::Conflict);
-    add("raft-append-reply", message(MessageKind::RaftReply, &answer));
+    let response: Result<AppendEntriesResponse<NodeId>, String> = Ok(AppendEntriesResponse::Conflict);
+    add("raft-append-reply", message(MessageKind::RaftReply, &response));
     add("write", message(MessageKind::Write, &drop_token));
     let replies: [Result<ControlReply, WriteError>; 6] = [
         Ok(ControlReply { index: 7, outcome: Ok(ControlOutcome::Deployed { version: 3 }) }),
@@ -289,7 +289,7 @@ fn encodings() -> Vec<(String, Vec<u8>)> {
     add("write-replies", replies.iter().flat_map(|reply| message(MessageKind::WriteReply, reply)).collect());
     let join = JoinRequest { secret: vec![1; 4], member: member(3), signing_request: vec![2; 4] };
     add("join", message(MessageKind::Join, &join));
-    let joined = JoinResponse {
+    let join_response = JoinResponse {
         cluster: ClusterId(7),
         certificate_pem: "certificate".into(),
         ca_pem: "authority".into(),
@@ -301,7 +301,7 @@ fn encodings() -> Vec<(String, Vec<u8>)> {
         JoinRejection::Duplicate,
         JoinRejection::Removed,
     ];
-    add("joined", message(MessageKind::JoinReply, &Ok::<JoinResponse, JoinRejection>(joined)));
+    add("joined", message(MessageKind::JoinReply, &Ok::<JoinResponse, JoinRejection>(join_response)));
     let rejection =
         |refusal: &JoinRejection| message(MessageKind::AttachReply, &Err::<(), &JoinRejection>(refusal));
     add("attach-refusals", refusals.iter().flat_map(rejection).collect());
@@ -319,7 +319,7 @@ fn encodings() -> Vec<(String, Vec<u8>)> {
     for (name, message) in shard_messages() {
         add(&format!("shard-{name}"), self::message(MessageKind::Shard, &message));
     }
-    written
+    encodings
 }
 
 /// Returns one shard protocol message of each kind.
@@ -336,7 +336,7 @@ fn shard_messages() -> Vec<(&'static str, PeerMessage)> {
     let progress = LearnProgress { sent_bytes: 1, total_bytes: 2, reached: Position(3), tail: Position(4) };
     let learners = Learners { owner: NodeId(1), replicas: [replica].into_iter().collect() };
     let shards = vec![shard];
-    let to = [
+    let to_leader = [
         ("renew", ToLeader::Renew { boot, disk, number }),
         (
             "seal-ack",
@@ -350,26 +350,26 @@ fn shard_messages() -> Vec<(&'static str, PeerMessage)> {
         ("space", ToLeader::Space { boot, number, space: DiskState::Full }),
         ("learning", ToLeader::CatchingUp { shards: vec![(shard, progress)] }),
     ];
-    let behind = SealVerdict::Behind { current: Epoch(301) };
-    let from = [
+    let behind_verdict = SealVerdict::Behind { current: Epoch(301) };
+    let from_leader = [
         ("grant", FromLeader::Grant { boot, number, proposal: Epoch(300) }),
-        ("seal-answer", FromLeader::SealReply { term: Term(1), boot, number, verdict: behind }),
+        ("seal-answer", FromLeader::SealReply { term: Term(1), boot, number, verdict: behind_verdict }),
         ("recover", FromLeader::Recover { shards: vec![(shard, Some(replica)), (shard, None)] }),
         ("learn", FromLeader::Learn { shards: vec![(shard, learners)] }),
         ("hold", FromLeader::Hold { shards }),
     ];
-    let matched = Appended { shard, outcome: AppendOutcome::Matched(Position(1_002)) };
+    let matched_reply = Appended { shard, outcome: AppendOutcome::Matched(Position(1_002)) };
     let mismatch = Appended { shard, outcome: AppendOutcome::Mismatch(LogIndex::default()) };
     let append = Append { shard, previous: tail, entries: entries.clone(), commit: Position(7) };
-    let to = to.into_iter().map(|(name, message)| (name, PeerMessage::ToLeader(message)));
-    let from = from.into_iter().map(|(name, message)| (name, PeerMessage::FromLeader(message)));
+    let to_leader = to_leader.into_iter().map(|(name, message)| (name, PeerMessage::ToLeader(message)));
+    let from_leader = from_leader.into_iter().map(|(name, message)| (name, PeerMessage::FromLeader(message)));
     let owners = [
         ("append", PeerMessage::Append(vec![append])),
-        ("appended", PeerMessage::Appended { disk, replies: vec![matched, mismatch] }),
+        ("appended", PeerMessage::Appended { disk, replies: vec![matched_reply, mismatch] }),
         ("fetch", PeerMessage::Fetch(vec![Fetch { shard, disk, log: LogIndex::default() }])),
         ("fetched", PeerMessage::Fetched(vec![Fetched { shard, previous: tail, entries, tail }])),
     ];
-    to.chain(from).chain(owners).collect()
+    to_leader.chain(from_leader).chain(owners).collect()
 }
 
 fn line(name: &str, bytes: &[u8]) -> String {
@@ -377,14 +377,14 @@ fn line(name: &str, bytes: &[u8]) -> String {
     format!("{name} {hex}")
 }
 
-/// Asserts that `written` matches the output of a released build.
-fn assert_golden(golden: &str, written: &[(String, Vec<u8>)]) {
+/// Asserts that `encodings` matches the output of a released build.
+fn assert_golden(golden: &str, encodings: &[(String, Vec<u8>)]) {
     let golden: Vec<&str> = golden.lines().collect();
-    let written: Vec<String> = written.iter().map(|(name, bytes)| line(name, bytes)).collect();
-    for line in written.iter().filter(|line| !golden.contains(&line.as_str())) {
+    let encodings: Vec<String> = encodings.iter().map(|(name, bytes)| line(name, bytes)).collect();
+    for line in encodings.iter().filter(|line| !golden.contains(&line.as_str())) {
         println!("{line}");
     }
-    assert!(written == golden, "these lines are others than in the file, or it has others beside");
+    assert!(encodings == golden, "these lines are others than in the file, or it has others beside");
 }
 
 #[test]

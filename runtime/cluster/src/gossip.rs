@@ -75,15 +75,15 @@ impl Gossip {
         seeds: Vec<String>,
         timing: GossipTiming,
     ) -> Result<Gossip, ClusterError> {
-        let failed = |reason: String| ClusterError::Gossip { listen, reason };
-        let advertised = resolve(&me.addresses.gossip, listen).await.next().ok_or_else(|| {
-            failed(format!(
+        let gossip_error = |reason: String| ClusterError::Gossip { listen, reason };
+        let advertised_address = resolve(&me.addresses.gossip, listen).await.next().ok_or_else(|| {
+            gossip_error(format!(
                 "cannot resolve the advertised address {}; check --advertise-gossip",
                 me.addresses.gossip
             ))
         })?;
         let config = ChitchatConfig {
-            chitchat_id: ChitchatId::new(me.node.to_string(), me.boot.0, advertised),
+            chitchat_id: ChitchatId::new(me.node.to_string(), me.boot.0, advertised_address),
             cluster_id: me.cluster.to_string(),
             gossip_interval: timing.interval,
             listen_addr: listen,
@@ -100,13 +100,14 @@ impl Gossip {
             extra_liveness_predicate: None,
             protocol_version: ProtocolVersion::V1,
         };
-        let own = vec![
+        let own_entries = vec![
             (KEY_HTTP.to_owned(), me.addresses.http.clone()),
             (KEY_PEER.to_owned(), me.addresses.peer.clone()),
             (KEY_GOSSIP.to_owned(), me.addresses.gossip.clone()),
         ];
-        let handle =
-            spawn_chitchat(config, own, &UdpTransport).await.map_err(|error| failed(format!("{error:#}")))?;
+        let handle = spawn_chitchat(config, own_entries, &UdpTransport)
+            .await
+            .map_err(|error| gossip_error(format!("{error:#}")))?;
         let live = handle.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
         Ok(Gossip { handle: Arc::new(handle), live, listen })
     }
@@ -167,10 +168,12 @@ fn parse_node_state(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, Addre
 /// Resolves `host:port` to the addresses that a socket bound to `listen` can reach. A name may have both IPv4
 /// and IPv6 addresses.
 async fn resolve(address: &str, listen: SocketAddr) -> impl Iterator<Item = SocketAddr> + use<> {
-    let found = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(address)).await;
-    let found: Vec<SocketAddr> = found.into_iter().flatten().flatten().collect();
-    let any = listen.ip() == IpAddr::from(Ipv6Addr::UNSPECIFIED);
-    found.into_iter().filter(move |candidate| any || candidate.is_ipv4() == listen.is_ipv4())
+    let resolved_addresses = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(address)).await;
+    let resolved_addresses: Vec<SocketAddr> = resolved_addresses.into_iter().flatten().flatten().collect();
+    let is_dual_stack = listen.ip() == IpAddr::from(Ipv6Addr::UNSPECIFIED);
+    resolved_addresses
+        .into_iter()
+        .filter(move |candidate| is_dual_stack || candidate.is_ipv4() == listen.is_ipv4())
 }
 
 /// Sends gossip to members that are missing from it. Needed when a whole cluster moves, because no node

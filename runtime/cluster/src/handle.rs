@@ -161,10 +161,14 @@ impl ClusterHandle {
         self.writer.write(command).await
     }
 
-    /// Creates a join token that is valid for `life`, in whole seconds. Only the digest of its secret is
+    /// Creates a join token that is valid for `lifetime`, in whole seconds. Only the digest of its secret is
     /// stored.
-    pub async fn create_token(&self, by: Author, life: Duration) -> Result<JoinToken, CreateTokenError> {
-        create_join_token(&self.writer, &self.applied, &self.tokens, by, life).await
+    pub async fn create_token(
+        &self,
+        author: Author,
+        lifetime: Duration,
+    ) -> Result<JoinToken, CreateTokenError> {
+        create_join_token(&self.writer, &self.applied, &self.tokens, author, lifetime).await
     }
 
     /// Previews the leader's plan for the current or a hypothetical situation. Fails if this node is not the
@@ -290,9 +294,9 @@ impl Cluster {
     }
 
     async fn hand_shards_over(&self, deadline: Instant) {
-        let mut changed = self.serving.changed();
+        let mut changes = self.serving.changed();
         while self.owns_shards() {
-            if tokio::time::timeout_at(deadline, changed.changed()).await.is_err() {
+            if tokio::time::timeout_at(deadline, changes.changed()).await.is_err() {
                 tracing::info!(
                     "shard handover timed out; the remaining shards will fail over when the lease expires"
                 );
@@ -324,8 +328,8 @@ impl Cluster {
         self.gossip.close().await;
         self.peers.net().close().await;
         let wal = self.wal.clone();
-        let closed = tokio::task::spawn_blocking(move || wal.close()).await;
-        if let Ok(Err(error)) = closed {
+        let close_result = tokio::task::spawn_blocking(move || wal.close()).await;
+        if let Ok(Err(error)) = close_result {
             tracing::warn!(%error, "write-ahead log did not close cleanly");
         }
     }

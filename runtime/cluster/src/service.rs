@@ -89,9 +89,11 @@ impl PeerHandler for Dispatcher {
         })
     }
 
-    fn tunnel(&self, from: NodeId, tunnel: Tunnel) -> BoxFuture<'static, ()> {
+    fn tunnel(&self, sender: NodeId, tunnel: Tunnel) -> BoxFuture<'static, ()> {
         match self.services.server.get() {
-            Some(server) if !self.services.admission.is_fully_removed(from) => server.tunnel(from, tunnel),
+            Some(server) if !self.services.admission.is_fully_removed(sender) => {
+                server.tunnel(sender, tunnel)
+            }
             // Close without a response. The peer retries.
             _ => Box::pin(std::future::ready(())),
         }
@@ -117,8 +119,8 @@ impl Services {
             (_, None) => Ok(Bytes::new()),
             (MessageKind::Attach, Some(from)) => self.attach(from, &body).await,
             (MessageKind::Write, Some(from)) if self.admission.is_fully_removed(from) => {
-                let why = "this node was removed from the cluster: send the request to another node";
-                envelope::encode(MessageKind::WriteReply, &Err::<(), _>(WriteError::Unknown(why.into())))
+                let reason = "this node was removed from the cluster: send the request to another node";
+                envelope::encode(MessageKind::WriteReply, &Err::<(), _>(WriteError::Unknown(reason.into())))
             }
             (kind, Some(from)) if self.admission.is_fully_removed(from) => {
                 tracing::warn!(%from, ?kind, "ignoring request from a removed node");
@@ -178,12 +180,12 @@ impl Services {
 
     /// Admits an unjoined node, or forwards its request to the leader. Only requests that come directly from
     /// an unjoined node are forwarded.
-    async fn join(&self, from: Option<NodeId>, body: Bytes) -> Result<Bytes, envelope::EnvelopeError> {
+    async fn join(&self, sender: Option<NodeId>, body: Bytes) -> Result<Bytes, envelope::EnvelopeError> {
         let verdict: Result<JoinResponse, JoinRejection> = match self.writer.leader() {
             Some(leader) if leader == self.me => {
                 self.admission.join(envelope::decode(MessageKind::Join, &body)?).await
             }
-            Some(leader) if from.is_none() => {
+            Some(leader) if sender.is_none() => {
                 match self
                     .peers
                     .request_control(leader, body, crate::control_log::writer::WRITE_TIMEOUT)
@@ -201,28 +203,28 @@ impl Services {
     /// Returns a permanent rejection if a node that lost its logs should not wait for a leader.
     fn check_unrecoverable(
         &self,
-        from: NodeId,
+        sender: NodeId,
         body: &Bytes,
     ) -> Result<Option<JoinRejection>, envelope::EnvelopeError> {
         let request: AttachRequest = envelope::decode(MessageKind::Attach, body)?;
-        Ok(if request.logs == LogStatus::Lost { self.admission.reject_if_sole_voter(from) } else { None })
+        Ok(if request.logs == LogStatus::Lost { self.admission.reject_if_sole_voter(sender) } else { None })
     }
 
-    async fn attach(&self, from: NodeId, body: &Bytes) -> Result<Bytes, envelope::EnvelopeError> {
+    async fn attach(&self, sender: NodeId, body: &Bytes) -> Result<Bytes, envelope::EnvelopeError> {
         let verdict: Result<(), JoinRejection> = if self.writer.leader() == Some(self.me) {
-            let alive = self.boots.live_boot(from);
+            let alive = self.boots.live_boot(sender);
             let request: AttachRequest = envelope::decode(MessageKind::Attach, body)?;
             let send_vote =
                 request.logs == LogStatus::Lost && join::supports_vote_in_response(&request.member);
             // Raft membership and removals need a linearizable read, because another leader may have changed
             // them.
-            let needs_fresh_read = request.logs == LogStatus::Lost || !self.admission.is_member(from);
+            let needs_fresh_read = request.logs == LogStatus::Lost || !self.admission.is_member(sender);
             if needs_fresh_read && self.raft.ensure_linearizable().await.is_err() {
                 Err(JoinRejection::NotNow(
                     "the contacted node is not the leader or cannot reach a quorum".into(),
                 ))
             } else {
-                match self.admission.attach(from, request, alive).await {
+                match self.admission.attach(sender, request, alive).await {
                     Ok(()) if send_vote => {
                         let vote = self.raft.metrics().borrow().vote;
                         return envelope::encode(MessageKind::AttachReply, &Ok::<_, JoinRejection>(vote));
@@ -230,7 +232,7 @@ impl Services {
                     verdict => verdict,
                 }
             }
-        } else if let Some(rejection) = self.check_unrecoverable(from, body)? {
+        } else if let Some(rejection) = self.check_unrecoverable(sender, body)? {
             Err(rejection)
         } else {
             Err(JoinRejection::NotNow("the contacted node is not the leader".into()))

@@ -179,11 +179,11 @@ pub async fn start_with(options: ClusterOptions, state: StateOptions) -> Result<
     }
     let secret = storage.identity.endpoint_secret()?;
     let net = PeerNet::bind_with_secret(options.listen_peer, secret, PeerOptions::default())?;
-    let assembled = assemble(&options, state, storage, net.clone(), first).await;
-    if assembled.is_err() {
+    let assemble_result = assemble(&options, state, storage, net.clone(), first).await;
+    if assemble_result.is_err() {
         net.close().await;
     }
-    assembled
+    assemble_result
 }
 
 fn check_cluster(identity: &IdentityStore, start_mode: &StartMode) -> Result<(), ClusterError> {
@@ -230,11 +230,11 @@ async fn assemble(
     if let StartMode::Bootstrap { .. } = options.start_mode
         && identity.cluster().is_none()
     {
-        let signed = bootstrap::bootstrap_cluster(options, &group, &identity, &member).await?;
-        net.set_identity(&identity.become_member(signed)?)?;
+        let signed_certificates = bootstrap::bootstrap_cluster(options, &group, &identity, &member).await?;
+        net.set_identity(&identity.become_member(signed_certificates)?)?;
     }
     let cluster = identity.cluster().ok_or(ClusterError::NoCluster)?;
-    let serving = Arc::new(ServingTable::default());
+    let serving_table = Arc::new(ServingTable::default());
     let status = Arc::new(StatusCell::default());
     let tokens = Arc::new(JoinTokenTracker::default());
     let leavers = Arc::new(PendingEvictions::default());
@@ -242,7 +242,7 @@ async fn assemble(
         node,
         group.startup_log_index,
         group.applied.clone(),
-        serving.clone(),
+        serving_table.clone(),
         status.clone(),
     );
     let writer = group.writer();
@@ -293,7 +293,7 @@ async fn assemble(
         boots: group.boots.clone(),
         server: server.clone(),
     })))?;
-    let (applied, links) = (group.applied.clone(), serving.clone());
+    let (applied, links) = (group.applied.clone(), serving_table.clone());
     let membership =
         MembershipMonitor::new(member, recovery.boot, peers.clone(), links, applied, writer.clone());
     let shard_count = tokio::select! {
@@ -301,7 +301,7 @@ async fn assemble(
         // A new node that is removed before it receives the control log would wait forever.
         removed = membership.run() => return Err(removed),
     };
-    serving.init(shard_count);
+    serving_table.init(shard_count);
     let gossip = start_gossip(options, cluster, node, recovery.boot, &identity, &group.applied).await?;
     let mut tasks = JoinSet::new();
     let seals = Arc::new(Seals::read(&wal, shard_count)?);
@@ -326,7 +326,7 @@ async fn assemble(
         ShellLinks {
             state,
             seals,
-            serving: serving.clone(),
+            serving: serving_table.clone(),
             status: status.clone(),
             space: space.clone(),
             outbox: Outbox::new(peers.clone()),
@@ -361,8 +361,8 @@ async fn assemble(
         Ok(())
     });
     tasks.spawn(group.quota.measure());
-    let outdated = group.outdated.clone();
-    tasks.spawn(async move { Err(outdated.wait().await.into()) });
+    let outdated_signal = group.outdated.clone();
+    tasks.spawn(async move { Err(outdated_signal.wait().await.into()) });
     let (step_down_handle, data) = (step_down.clone(), options.data.clone());
     tasks.spawn(async move {
         step_down_handle.wait_for_stale_log().await;
@@ -394,7 +394,7 @@ async fn assemble(
         applied: group.applied,
         builds: group.builds,
         outdated: group.outdated,
-        serving,
+        serving: serving_table,
         states,
         log_ends,
         status,
@@ -430,12 +430,12 @@ struct RaftGroupParts {
 }
 
 fn group_parts(me: NodeId, group: &RaftGroup) -> RaftGroupParts {
-    let leading = LeaderDriver::new(me, group.peers.clone(), group.ledger.clone());
+    let leader_driver = LeaderDriver::new(me, group.peers.clone(), group.ledger.clone());
     RaftGroupParts {
         raft: group.raft.clone(),
         pause: group.pause.clone(),
         applied: group.applied.clone(),
-        leading,
+        leading: leader_driver,
     }
 }
 
@@ -464,7 +464,7 @@ fn make_shell(
         applied.control.as_ref().map_or(1, |state| state.founding.replicas)
     };
     let state = links.state;
-    let (logs, stored) =
+    let (logs, stored_shards) =
         ShardLogs::open(wal.clone(), links.seals, state.db.clone(), state.unflushed.clone())?;
     let timing = options.timing;
     let plan = PlanSettings {
@@ -474,7 +474,7 @@ fn make_shell(
     };
     let settings = LeaderSettings { timing, plan, moves_in_flight: MOVES_IN_FLIGHT };
     Ok(Shell::new(ShellParts {
-        node: NodeCore::new(me, boot, timing, shard_count, stored),
+        node: NodeCore::new(me, boot, timing, shard_count, stored_shards),
         leader: LeaderCore::new(settings),
         logs,
         state,

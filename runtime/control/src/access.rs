@@ -87,8 +87,8 @@ impl FromStr for TokenRole {
     type Err = ParseRoleError;
 
     fn from_str(text: &str) -> Result<TokenRole, ParseRoleError> {
-        let named = TokenRole::ALL.into_iter().find(|role| role.name() == text);
-        named.ok_or_else(|| ParseRoleError { text: text.chars().take(40).collect() })
+        let matching_role = TokenRole::ALL.into_iter().find(|role| role.name() == text);
+        matching_role.ok_or_else(|| ParseRoleError { text: text.chars().take(40).collect() })
     }
 }
 
@@ -193,8 +193,8 @@ impl AccessTokens {
 
     /// Returns the limits of all tokens that have any.
     pub fn limits(&self) -> BTreeMap<String, TokenLimits> {
-        let limited = self.by_name.iter().filter(|(_, token)| !token.limits.is_unrestricted());
-        limited.map(|(name, token)| (name.clone(), TokenLimits::clone(&token.limits))).collect()
+        let limited_tokens = self.by_name.iter().filter(|(_, token)| !token.limits.is_unrestricted());
+        limited_tokens.map(|(name, token)| (name.clone(), TokenLimits::clone(&token.limits))).collect()
     }
 
     /// Sets the limits of the named tokens.
@@ -219,13 +219,13 @@ impl AccessTokens {
 
     /// Removes a token. Fails if it is the last permanent admin token.
     pub fn revoke(&mut self, name: &str) -> Result<(), AccessError> {
-        let truncated = |name: &str| name.chars().take(ACCESS_NAME_BYTES_MAX).collect();
+        let truncate = |name: &str| name.chars().take(ACCESS_NAME_BYTES_MAX).collect();
         let Some(token) = self.by_name.get(name) else {
-            return Err(AccessError::Unknown { name: truncated(name) });
+            return Err(AccessError::Unknown { name: truncate(name) });
         };
         let permanent_admins = self.by_name.values().filter(|token| token.is_permanent_admin()).count();
         if token.is_permanent_admin() && permanent_admins == 1 {
-            return Err(AccessError::LastAdmin { name: truncated(name) });
+            return Err(AccessError::LastAdmin { name: truncate(name) });
         }
         self.by_name.remove(name);
         Ok(())
@@ -233,8 +233,8 @@ impl AccessTokens {
 }
 
 fn is_valid_name(name: &str) -> bool {
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
-    !name.is_empty() && name.len() <= ACCESS_NAME_BYTES_MAX && name.chars().all(plain)
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
+    !name.is_empty() && name.len() <= ACCESS_NAME_BYTES_MAX && name.chars().all(is_allowed)
 }
 
 #[cfg(test)]
@@ -249,12 +249,12 @@ mod tests {
     fn lookup_requires_exact_digest() {
         let mut tokens = bootstrapped();
         tokens.create("ci".into(), TokenRole::Deployer, Digest([2; 32]), 7).unwrap();
-        let found = |digest| tokens.find_by_digest(&digest).map(|(name, token)| (name, token.role));
-        assert_eq!(found([1; 32]), Some((FOUNDER, TokenRole::Admin)));
-        assert_eq!(found([2; 32]), Some(("ci", TokenRole::Deployer)));
+        let look_up = |digest| tokens.find_by_digest(&digest).map(|(name, token)| (name, token.role));
+        assert_eq!(look_up([1; 32]), Some((FOUNDER, TokenRole::Admin)));
+        assert_eq!(look_up([2; 32]), Some(("ci", TokenRole::Deployer)));
         let mut close = [2; 32];
         close[31] = 3;
-        assert_eq!(found(close), None);
+        assert_eq!(look_up(close), None);
     }
 
     #[test]
@@ -290,12 +290,12 @@ mod tests {
     #[test]
     fn expiring_token_is_not_permanent_admin() {
         let mut tokens = bootstrapped();
-        let ends = TokenLimits { ends_at_unix_ms: Some(5), ..TokenLimits::default() };
+        let expiring_limits = TokenLimits { ends_at_unix_ms: Some(5), ..TokenLimits::default() };
         for (name, since) in [("today", 2), ("later", 3)] {
             tokens.create(name.into(), TokenRole::Admin, Digest([since as u8; 32]), since).unwrap();
         }
-        tokens.set_limits([("today".to_owned(), ends.clone())].into());
-        assert_eq!(tokens.limits(), [("today".to_owned(), ends)].into());
+        tokens.set_limits([("today".to_owned(), expiring_limits.clone())].into());
+        assert_eq!(tokens.limits(), [("today".to_owned(), expiring_limits)].into());
         tokens.revoke("later").unwrap();
         assert!(matches!(tokens.revoke(FOUNDER), Err(AccessError::LastAdmin { .. })));
         // A newer token has reused the name, or the token has no expiry.

@@ -140,8 +140,8 @@ pub enum OperationError {
     Invalid { reason: String },
 }
 
-fn describe(ending: Option<EndReason>) -> &'static str {
-    match ending {
+fn describe(end_reason: Option<EndReason>) -> &'static str {
+    match end_reason {
         None => "is not running: list running operations with `shardloom operations`",
         Some(EndReason::Completed) => "has already completed",
         Some(EndReason::Aborted) => "was aborted",
@@ -208,17 +208,17 @@ impl AdminOperation {
     pub fn locked_error(&self) -> OperationError {
         const NAMES_LISTED_MAX: usize = 5;
         let names = self.kind.workloads();
-        let mut listed = names[..names.len().min(NAMES_LISTED_MAX)].join(", ");
+        let mut name_list = names[..names.len().min(NAMES_LISTED_MAX)].join(", ");
         if names.len() > NAMES_LISTED_MAX {
-            listed.push_str(&format!(" and {} more", names.len() - NAMES_LISTED_MAX));
+            name_list.push_str(&format!(" and {} more", names.len() - NAMES_LISTED_MAX));
         }
         let activity = match &self.kind {
             OperationKind::Backup { .. } => "the cluster is being backed up".to_owned(),
             OperationKind::Restore { workloads: None, .. } => {
                 "a backup is being restored into this cluster".to_owned()
             }
-            OperationKind::Restore { .. } => format!("a backup is being restored into {listed}"),
-            OperationKind::ToObjects(_) => format!("{listed} is being converted to objects"),
+            OperationKind::Restore { .. } => format!("a backup is being restored into {name_list}"),
+            OperationKind::ToObjects(_) => format!("{name_list} is being converted to objects"),
         };
         OperationError::Locked { id: self.id, activity }
     }
@@ -290,8 +290,8 @@ impl AdminOperations {
         if let Some(holder) = self.running().find(blocks) {
             return Err(holder.locked_error());
         }
-        let locking = self.running().filter(|other| !other.kind.is_backup()).count();
-        if !kind.is_backup() && locking >= LOCKING_OPERATIONS_MAX {
+        let locking_count = self.running().filter(|other| !other.kind.is_backup()).count();
+        if !kind.is_backup() && locking_count >= LOCKING_OPERATIONS_MAX {
             let reason = format!(
                 "the limit of {LOCKING_OPERATIONS_MAX} running operations has been reached: list them with \
                  `shardloom operations`, then resume or abort some"
@@ -325,7 +325,7 @@ impl AdminOperations {
     }
 
     /// Ends an operation at the entry `index`, and releases its locks.
-    pub(crate) fn end(&mut self, id: u64, index: u64, ending: EndReason) {
+    pub(crate) fn end(&mut self, id: u64, index: u64, end_reason: EndReason) {
         let Some(mut operation) = self.running.remove(&id) else { return };
         if let OperationKind::ToObjects(conversion) = &mut operation.kind {
             conversion.original = None;
@@ -335,6 +335,6 @@ impl AdminOperations {
         while self.ended.len() >= ENDED_MAX || names(self) > ENDED_NAMES_MAX {
             self.ended.pop_front();
         }
-        self.ended.push_back(EndedOperation { operation, index, ending });
+        self.ended.push_back(EndedOperation { operation, index, ending: end_reason });
     }
 }

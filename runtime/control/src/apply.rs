@@ -20,7 +20,7 @@ impl ControlState {
         term: Term,
         command: ControlCommand,
     ) -> (Result<ControlOutcome, ControlRejection>, ChangedShards) {
-        let (by, command) = match command {
+        let (attribution, command) = match command {
             ControlCommand::Audited(audited) => (Some((audited.by, audited.at_unix_ms)), audited.command),
             command => (None, command),
         };
@@ -41,10 +41,10 @@ impl ControlState {
             (None, _) => Err(ControlRejection::NotFounded),
             (Some(state), command) => state.execute(command, &mut context),
         };
-        if let (Some(state), Some((by, at_unix_ms)), Some((what, digest))) =
-            (state, by, command.operation().audit_summary())
+        if let (Some(state), Some((attribution, at_unix_ms)), Some((what, digest))) =
+            (state, attribution, command.operation().audit_summary())
         {
-            state.audit.add(AuditEntry::new(index, by, at_unix_ms, what, digest, &outcome));
+            state.audit.add(AuditEntry::new(index, attribution, at_unix_ms, what, digest, &outcome));
         }
         (outcome, context.changed)
     }
@@ -54,10 +54,10 @@ impl ControlState {
         command: &ControlCommand,
         context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
-        let (needs, active) = (command.level(), self.level());
+        let (required_level, active) = (command.level(), self.level());
         // Writers never propose such a command. `RaiseLevel` does its own check.
-        if needs > active && !matches!(command, ControlCommand::RaiseLevel(_)) {
-            return Err(ControlRejection::LevelAhead { needs, active });
+        if required_level > active && !matches!(command, ControlCommand::RaiseLevel(_)) {
+            return Err(ControlRejection::LevelAhead { needs: required_level, active });
         }
         if let Some(name) = command.operation().workload() {
             self.admin_operations.check_unlocked(name)?;
@@ -144,9 +144,9 @@ mod tests {
         let spec = WorkloadSpec::new(Digest([1; 32]));
         let change =
             |base, change| ControlCommand::ChangeVersion(ChangeVersion { name: "w".into(), base, change });
-        let back = || VersionChange::RollBack { to: None };
+        let roll_back = || VersionChange::RollBack { to: None };
         assert!(matches!(
-            apply(&mut state, 2, change(0, back())),
+            apply(&mut state, 2, change(0, roll_back())),
             Err(ControlRejection::UnknownWorkload { .. })
         ));
         let deploy = |replaces| {
@@ -162,11 +162,11 @@ mod tests {
         let workload = &state.as_ref().unwrap().workloads["w"];
         assert_eq!((workload.canary.as_ref().unwrap().shards.len(), workload.activation), (2, 5));
         assert!(matches!(
-            apply(&mut state, 6, change(3, back())),
+            apply(&mut state, 6, change(3, roll_back())),
             Err(ControlRejection::DeployConflict { .. })
         ));
         assert!(matches!(apply(&mut state, 6, deploy(5)), Err(ControlRejection::Version { .. })));
-        assert_eq!(apply(&mut state, 7, change(5, back())), Ok(ControlOutcome::Deployed { version: 1 }));
+        assert_eq!(apply(&mut state, 7, change(5, roll_back())), Ok(ControlOutcome::Deployed { version: 1 }));
         apply(&mut state, 8, ControlCommand::RemoveWorkload(RemoveWorkload { name: "w".into() })).unwrap();
         assert_eq!(
             apply(&mut state, 9, deploy(0)),
@@ -228,19 +228,19 @@ mod tests {
                 (entry.index, entry.by.to_string(), entry.outcome.as_ref().err().map(String::as_str))
             })
             .collect();
-        let by = |name: &str| name.to_owned();
+        let author = |name: &str| name.to_owned();
         assert_eq!(
             entries,
             [
-                (1, by("node 0000000000000001"), None),
-                (2, by("ci"), None),
+                (1, author("node 0000000000000001"), None),
+                (2, author("ci"), None),
                 (
                     3,
-                    by("ci"),
+                    author("ci"),
                     Some("no node 0000000000000009 in this cluster: list nodes with `shardloom nodes`")
                 ),
-                (4, by("ci"), None),
-                (5, by("ci"), Some("nobody else can")),
+                (4, author("ci"), None),
+                (5, author("ci"), Some("nobody else can")),
             ]
         );
     }

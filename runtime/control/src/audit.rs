@@ -67,12 +67,13 @@ impl AuditLog {
     /// retained audit entries. The two are equal if the entry itself was audited.
     pub fn times_around(&self, index: u64) -> (Option<u64>, Option<u64>) {
         let next = self.entries.partition_point(|entry| entry.index <= index);
-        let at =
-            |position: usize| self.entries.get(position).map(|entry| entry.at_unix_ms).filter(|at| *at > 0);
+        let time_at = |position: usize| {
+            self.entries.get(position).map(|entry| entry.at_unix_ms).filter(|time_at| *time_at > 0)
+        };
         let before = next.checked_sub(1);
         let is_itself = before.is_some_and(|position| self.entries[position].index == index);
-        let before = before.and_then(at);
-        (before, if is_itself { before } else { at(next) })
+        let before = before.and_then(time_at);
+        (before, if is_itself { before } else { time_at(next) })
     }
 
     /// Returns the number of entries evicted to make space for newer ones.
@@ -85,14 +86,14 @@ impl AuditEntry {
     /// Creates an entry from a command's author, time, description, related digest and outcome.
     pub fn new(
         index: u64,
-        by: Author,
+        author: Author,
         at_unix_ms: u64,
-        what: String,
+        summary: String,
         digest: Option<Digest>,
         outcome: &Result<ControlOutcome, ControlRejection>,
     ) -> AuditEntry {
         let outcome = outcome.as_ref().copied().map_err(|rejection| truncate(rejection.to_string()));
-        AuditEntry { index, at_unix_ms, by, what: truncate(what), digest, outcome, times: 1 }
+        AuditEntry { index, at_unix_ms, by: author, what: truncate(summary), digest, outcome, times: 1 }
     }
 
     fn is_repeat_of(&self, other: &AuditEntry) -> bool {
@@ -120,9 +121,9 @@ pub(crate) fn truncate(mut text: String) -> String {
 mod tests {
     use super::*;
 
-    fn entry(index: u64, what: &str) -> AuditEntry {
-        let by = Author::Token("ci".into());
-        AuditEntry::new(index, by, 1_000 * index, what.to_owned(), None, &Ok(ControlOutcome::Done))
+    fn entry(index: u64, summary: &str) -> AuditEntry {
+        let author = Author::Token("ci".into());
+        AuditEntry::new(index, author, 1_000 * index, summary.to_owned(), None, &Ok(ControlOutcome::Done))
     }
 
     #[test]
@@ -131,8 +132,11 @@ mod tests {
         for index in [3, 5, 9] {
             log.add(entry(index, &format!("do {index}")));
         }
-        let after = |index| log.after(index).map(|entry| entry.index).collect::<Vec<_>>();
-        assert_eq!((after(0), after(3), after(4), after(9)), (vec![3, 5, 9], vec![5, 9], vec![5, 9], vec![]));
+        let indexes_after = |index| log.after(index).map(|entry| entry.index).collect::<Vec<_>>();
+        assert_eq!(
+            (indexes_after(0), indexes_after(3), indexes_after(4), indexes_after(9)),
+            (vec![3, 5, 9], vec![5, 9], vec![5, 9], vec![])
+        );
     }
 
     #[test]
@@ -171,10 +175,10 @@ mod tests {
 
     #[test]
     fn records_rejection_and_truncates_text() {
-        let by = Author::Token("ci".into());
-        let long = "ü".repeat(AUDIT_TEXT_BYTES_MAX);
-        let rejection = Err(ControlRejection::UnknownWorkload { name: long.clone() });
-        let entry = AuditEntry::new(1, by, 7, long, None, &rejection);
+        let author = Author::Token("ci".into());
+        let long_text = "ü".repeat(AUDIT_TEXT_BYTES_MAX);
+        let rejection = Err(ControlRejection::UnknownWorkload { name: long_text.clone() });
+        let entry = AuditEntry::new(1, author, 7, long_text, None, &rejection);
         assert!(entry.what.len() <= AUDIT_TEXT_BYTES_MAX + '…'.len_utf8());
         assert!(entry.outcome.unwrap_err().starts_with("no workload"));
     }

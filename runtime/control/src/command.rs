@@ -131,8 +131,8 @@ impl ControlCommand {
     /// Wraps the command with its author, for the audit log. The leader adds the time when it writes the
     /// entry.
     #[must_use]
-    pub fn by(self, by: Author) -> ControlCommand {
-        ControlCommand::Audited(Box::new(AuditedCommand { by, at_unix_ms: 0, command: self }))
+    pub fn by(self, author: Author) -> ControlCommand {
+        ControlCommand::Audited(Box::new(AuditedCommand { by: author, at_unix_ms: 0, command: self }))
     }
 
     /// Returns the entry to write in place of this command if it exceeds a limit. That entry changes only the
@@ -142,19 +142,33 @@ impl ControlCommand {
         if let ControlCommand::Audited(audited) = self {
             return audited.command.rejected(reason).by(audited.by);
         }
-        let (what, digest) =
+        let (summary, digest) =
             self.operation().audit_summary().unwrap_or_else(|| ("write an entry".into(), None));
-        ControlCommand::Note(Note { what: audit::truncate(what), digest, refused: Some(reason) })
+        ControlCommand::Note(Note { what: audit::truncate(summary), digest, refused: Some(reason) })
     }
 
-    /// Returns the command that deploys a workload. `replaces` is the workload's current activation, or 0 if
+    /// Returns the command that deploys a workload. `replaced_activation` is the workload's current activation, or 0 if
     /// it is not deployed.
-    pub fn deploy(name: String, spec: WorkloadSpec, replaces: u64, labels: Labels) -> ControlCommand {
+    pub fn deploy(
+        name: String,
+        spec: WorkloadSpec,
+        replaced_activation: u64,
+        labels: Labels,
+    ) -> ControlCommand {
         if labels.is_empty() {
             // Every format level supports this variant.
-            return ControlCommand::DeployWorkload(DeployWorkload { name, spec, replaces });
+            return ControlCommand::DeployWorkload(DeployWorkload {
+                name,
+                spec,
+                replaces: replaced_activation,
+            });
         }
-        ControlCommand::DeployOnLabels(DeployOnLabels { name, spec: Box::new(spec), replaces, labels })
+        ControlCommand::DeployOnLabels(DeployOnLabels {
+            name,
+            spec: Box::new(spec),
+            replaces: replaced_activation,
+            labels,
+        })
     }
 
     /// Returns the member that this command removes, if any.

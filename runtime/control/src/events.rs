@@ -345,8 +345,9 @@ mod tests {
     #[test]
     fn adjacent_shards_form_one_range() {
         let shards = [0, 1, 2, 5, 7, 8].map(ShardId);
-        let merged: Vec<_> = ranges(shards).iter().map(|range| (range.first.0, range.last.0)).collect();
-        assert_eq!(merged, [(0, 2), (5, 5), (7, 8)]);
+        let merged_ranges: Vec<_> =
+            ranges(shards).iter().map(|range| (range.first.0, range.last.0)).collect();
+        assert_eq!(merged_ranges, [(0, 2), (5, 5), (7, 8)]);
         assert!(ranges([]).is_empty());
     }
 
@@ -368,9 +369,9 @@ mod tests {
     #[test]
     fn range_count_is_limited() {
         let mut ring = EventRing::default();
-        let scattered = ranges((0..10_000).map(|number| ShardId(2 * number)));
+        let scattered_ranges = ranges((0..10_000).map(|number| ShardId(2 * number)));
         for index in 1..=100 {
-            ring.add(index, Event::ShardsProposed { epoch: Epoch(index), shards: scattered.clone() });
+            ring.add(index, Event::ShardsProposed { epoch: Epoch(index), shards: scattered_ranges.clone() });
         }
         let page = ring.after(0, usize::MAX);
         assert_eq!((page.events.len(), page.gap), (EVENT_RANGES_MAX / 10_000, Some(97)));

@@ -122,10 +122,10 @@ impl Exclusions {
             return Err(QuarantineError::LongReason);
         }
         let active = members.values().filter(|member| member.standing == MembershipState::Active);
-        let others = active.clone().filter(|member| self.quarantined.contains_key(&member.node));
-        let (quarantined, active) = (others.count() + 1, active.count());
-        if !may_be_quarantined(quarantined, active) {
-            return Err(QuarantineError::TooMany { node, quarantined, active });
+        let quarantined_members = active.clone().filter(|member| self.quarantined.contains_key(&member.node));
+        let (quarantined_count, active) = (quarantined_members.count() + 1, active.count());
+        if !may_be_quarantined(quarantined_count, active) {
+            return Err(QuarantineError::TooMany { node, quarantined: quarantined_count, active });
         }
         self.quarantined.insert(node, QuarantineRecord { since: index, reason });
         Ok(())
@@ -168,17 +168,25 @@ impl Exclusions {
         labels: &Labels,
         members: &BTreeMap<NodeId, Member>,
     ) -> Result<(), LabelsError> {
-        let fits = |(key, value): (&String, &String)| key.len() + value.len() <= REQUIRED_LABEL_BYTES_MAX;
-        if labels.len() > REQUIRED_LABELS_MAX || !labels.iter().all(fits) {
+        let is_within_limit =
+            |(key, value): (&String, &String)| key.len() + value.len() <= REQUIRED_LABEL_BYTES_MAX;
+        if labels.len() > REQUIRED_LABELS_MAX || !labels.iter().all(is_within_limit) {
             return Err(LabelsError::TooMuch);
         }
-        let mut proposed = self.clone();
-        proposed.set_required_labels(workload, labels.clone());
+        let mut proposed_exclusions = self.clone();
+        proposed_exclusions.set_required_labels(workload, labels.clone());
         let active = members.values().filter(|member| member.standing == MembershipState::Active);
-        match active.into_iter().any(|member| proposed.missing_labels(&member.labels).next().is_none()) {
+        match active
+            .into_iter()
+            .any(|member| proposed_exclusions.missing_labels(&member.labels).next().is_none())
+        {
             true => Ok(()),
             false => Err(LabelsError::Nobody {
-                labels: proposed.required().map(|label| label.to_string()).collect::<Vec<_>>().join(", "),
+                labels: proposed_exclusions
+                    .required()
+                    .map(|label| label.to_string())
+                    .collect::<Vec<_>>()
+                    .join(", "),
             }),
         }
     }
@@ -268,10 +276,10 @@ mod tests {
         assert!(rejection(apply(&mut state, 5, quarantine(9))).contains("no node"));
         let release = |node| ControlCommand::Release(Release { node: NodeId(node) });
         assert!(rejection(apply(&mut state, 6, release(2))).contains("not quarantined"));
-        let long =
+        let long_reason_command =
             ControlCommand::Quarantine(operations::Quarantine { node: NodeId(2), reason: "x".repeat(513) });
         apply(&mut state, 7, release(1)).unwrap();
-        assert!(rejection(apply(&mut state, 8, long)).contains("512 bytes"));
+        assert!(rejection(apply(&mut state, 8, long_reason_command)).contains("512 bytes"));
     }
 
     #[test]
@@ -290,8 +298,9 @@ mod tests {
         };
         let ineligible = |state: &Option<ControlState>| {
             let state = state.as_ref().unwrap();
-            let lacks = |member: &&Member| state.exclusions.missing_labels(&member.labels).next().is_some();
-            state.members.values().filter(lacks).map(|member| member.node.0).collect::<Vec<_>>()
+            let lacks_labels =
+                |member: &&Member| state.exclusions.missing_labels(&member.labels).next().is_some();
+            state.members.values().filter(lacks_labels).map(|member| member.node.0).collect::<Vec<_>>()
         };
         let rejection = apply(&mut state, 2, deploy("w", 0, label("disk", "tape"))).unwrap_err().to_string();
         assert!(
@@ -303,12 +312,12 @@ mod tests {
         assert_eq!(ineligible(&state), [1, 3]);
         // No node has the labels of both workloads.
         apply(&mut state, 4, deploy("x", 0, label("disk", "ssd"))).unwrap_err();
-        let plain = |replaces| {
+        let plain_deploy = |replaces| {
             ControlCommand::DeployWorkload(DeployWorkload { name: "w".into(), spec: spec.clone(), replaces })
         };
-        apply(&mut state, 5, plain(9)).unwrap_err();
+        apply(&mut state, 5, plain_deploy(9)).unwrap_err();
         assert_eq!(ineligible(&state), [1, 3], "that deploy was refused");
-        apply(&mut state, 6, plain(3)).unwrap();
+        apply(&mut state, 6, plain_deploy(3)).unwrap();
         assert!(ineligible(&state).is_empty(), "it asks for nothing any more");
         apply(&mut state, 7, deploy("w", 6, label("disk", "nvme"))).unwrap();
         apply(&mut state, 8, ControlCommand::RemoveWorkload(RemoveWorkload { name: "w".into() })).unwrap();

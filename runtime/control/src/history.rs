@@ -154,8 +154,13 @@ impl ShardHistory {
 
 /// Returns the nodes that have a replica in `assignment` but not in `other`.
 fn replica_difference(assignment: &Assignment, other: &Assignment) -> Vec<NodeId> {
-    let others: BTreeSet<NodeId> = other.replicas.iter().map(|replica| replica.node).collect();
-    assignment.replicas.iter().map(|replica| replica.node).filter(|node| !others.contains(node)).collect()
+    let other_nodes: BTreeSet<NodeId> = other.replicas.iter().map(|replica| replica.node).collect();
+    assignment
+        .replicas
+        .iter()
+        .map(|replica| replica.node)
+        .filter(|node| !other_nodes.contains(node))
+        .collect()
 }
 
 /// Returns the reasons for changing a shard from one assignment to another.
@@ -170,25 +175,25 @@ pub(crate) fn reasons(
     if context.repair {
         return vec![ChangeReason::Repaired];
     }
-    let departing = before.replicas.iter().filter(|replica| !after.has_replica(**replica));
-    let mut departing: Vec<Replica> = departing.copied().collect();
+    let departing_replicas = before.replicas.iter().filter(|replica| !after.has_replica(**replica));
+    let mut departing_replicas: Vec<Replica> = departing_replicas.copied().collect();
     let owner = before.owner.filter(|_| before.owner != after.owner);
-    let owned = before.replicas.iter().filter(|replica| Some(replica.node) == owner);
-    departing.extend(owned);
+    let owner_replicas = before.replicas.iter().filter(|replica| Some(replica.node) == owner);
+    departing_replicas.extend(owner_replicas);
     let mut reasons: BTreeSet<ChangeReason> =
-        departing.iter().filter_map(|replica| departure_reason(*replica, context)).collect();
+        departing_replicas.iter().filter_map(|replica| departure_reason(*replica, context)).collect();
     if !reasons.is_empty() {
         return reasons.into_iter().collect();
     }
-    let gained = replica_difference(after, before);
-    let receivers = gained.iter().copied().chain(after.owner.filter(|_| owner.is_some()));
+    let gained_replicas = replica_difference(after, before);
+    let receivers = gained_replicas.iter().copied().chain(after.owner.filter(|_| owner.is_some()));
     // A newcomer neither owns a shard nor holds a replica.
     reasons.extend(receivers.filter(|node| context.newcomers.contains(node)).map(ChangeReason::Newcomer));
     let (count_after, count_before) = (after.replicas.len(), before.replicas.len());
     let extra = match count_after.cmp(&count_before) {
         Ordering::Greater => Some(ChangeReason::TooFew),
         Ordering::Less => Some(ChangeReason::TooMany),
-        Ordering::Equal if owner.is_none() && gained.is_empty() => Some(ChangeReason::Anew),
+        Ordering::Equal if owner.is_none() && gained_replicas.is_empty() => Some(ChangeReason::Anew),
         Ordering::Equal => reasons.is_empty().then_some(ChangeReason::Levelled),
     };
     reasons.extend(extra);
@@ -266,27 +271,33 @@ mod tests {
     #[test]
     fn departing_node_is_primary_reason() {
         let change = || [assignment(1, &[1, 2, 3]), assignment(2, &[2, 3, 4])];
-        let nothing = |_: &mut BTreeMap<NodeId, Member>| {};
-        assert_eq!(why(change(), &[(1, AbsenceReason::Silent)], nothing), [ChangeReason::Silent(NodeId(1))]);
+        let no_change = |_: &mut BTreeMap<NodeId, Member>| {};
         assert_eq!(
-            why(change(), &[(1, AbsenceReason::Leaving)], nothing),
+            why(change(), &[(1, AbsenceReason::Silent)], no_change),
+            [ChangeReason::Silent(NodeId(1))]
+        );
+        assert_eq!(
+            why(change(), &[(1, AbsenceReason::Leaving)], no_change),
             [ChangeReason::Leaving(NodeId(1))]
         );
-        assert_eq!(why(change(), &[(1, AbsenceReason::Full)], nothing), [ChangeReason::Full(NodeId(1))]);
-        let gone = |members: &mut BTreeMap<NodeId, Member>| drop(members.remove(&NodeId(1)));
-        assert_eq!(why(change(), &[(1, AbsenceReason::Silent)], gone), [ChangeReason::Removed(NodeId(1))]);
-        let drained = |members: &mut BTreeMap<NodeId, Member>| {
+        assert_eq!(why(change(), &[(1, AbsenceReason::Full)], no_change), [ChangeReason::Full(NodeId(1))]);
+        let remove_member = |members: &mut BTreeMap<NodeId, Member>| drop(members.remove(&NodeId(1)));
+        assert_eq!(
+            why(change(), &[(1, AbsenceReason::Silent)], remove_member),
+            [ChangeReason::Removed(NodeId(1))]
+        );
+        let drain_member = |members: &mut BTreeMap<NodeId, Member>| {
             members.get_mut(&NodeId(1)).unwrap().standing = MembershipState::Draining;
         };
-        assert_eq!(why(change(), &[], drained), [ChangeReason::Draining(NodeId(1))]);
-        let another = |members: &mut BTreeMap<NodeId, Member>| {
+        assert_eq!(why(change(), &[], drain_member), [ChangeReason::Draining(NodeId(1))]);
+        let replace_disk = |members: &mut BTreeMap<NodeId, Member>| {
             members.get_mut(&NodeId(1)).unwrap().disk = DiskId(900);
         };
-        assert_eq!(why(change(), &[], another), [ChangeReason::NewDisk(NodeId(1))]);
+        assert_eq!(why(change(), &[], replace_disk), [ChangeReason::NewDisk(NodeId(1))]);
         // Only the ownership moves. The log stays where it is.
         let owner = [assignment(1, &[1, 2, 3]), assignment(2, &[1, 2, 3])];
         assert_eq!(
-            why(owner, &[(1, AbsenceReason::Silent), (3, AbsenceReason::Silent)], nothing),
+            why(owner, &[(1, AbsenceReason::Silent), (3, AbsenceReason::Silent)], no_change),
             [ChangeReason::Silent(NodeId(1))]
         );
     }
@@ -300,14 +311,17 @@ mod tests {
 
     #[test]
     fn other_changes_cite_newcomer_or_balance() {
-        let why = |before, after| why([before, after], &[], |_| {});
-        let three = || assignment(1, &[1, 2, 3]);
-        assert_eq!(why(three(), assignment(4, &[2, 3, 4])), [ChangeReason::Newcomer(NodeId(4))]);
-        assert_eq!(why(three(), assignment(2, &[1, 2, 3])), [ChangeReason::Levelled]);
-        assert_eq!(why(assignment(1, &[1, 2]), three()), [ChangeReason::TooFew]);
-        assert_eq!(why(three(), assignment(1, &[1, 2])), [ChangeReason::TooMany]);
-        assert_eq!(why(three(), three()), [ChangeReason::Anew]);
-        assert_eq!(why(Assignment::default(), three()), [ChangeReason::First]);
+        let reasons_for = |before, after| why([before, after], &[], |_| {});
+        let three_replicas = || assignment(1, &[1, 2, 3]);
+        assert_eq!(
+            reasons_for(three_replicas(), assignment(4, &[2, 3, 4])),
+            [ChangeReason::Newcomer(NodeId(4))]
+        );
+        assert_eq!(reasons_for(three_replicas(), assignment(2, &[1, 2, 3])), [ChangeReason::Levelled]);
+        assert_eq!(reasons_for(assignment(1, &[1, 2]), three_replicas()), [ChangeReason::TooFew]);
+        assert_eq!(reasons_for(three_replicas(), assignment(1, &[1, 2])), [ChangeReason::TooMany]);
+        assert_eq!(reasons_for(three_replicas(), three_replicas()), [ChangeReason::Anew]);
+        assert_eq!(reasons_for(Assignment::default(), three_replicas()), [ChangeReason::First]);
     }
 
     #[test]

@@ -103,11 +103,14 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
 }
 
 /// Returns the level that is required to restore a workload from a backup.
-pub fn required_by_saved(kept: &SavedWorkloadState) -> FormatLevel {
-    match kept {
-        SavedWorkloadState::Deployed(workload) => {
-            workload.versions.iter().map(|kept| required_by_spec(&kept.spec)).max().unwrap_or(LEVEL_MIN)
-        }
+pub fn required_by_saved(saved_name: &SavedWorkloadState) -> FormatLevel {
+    match saved_name {
+        SavedWorkloadState::Deployed(workload) => workload
+            .versions
+            .iter()
+            .map(|saved_name| required_by_spec(&saved_name.spec))
+            .max()
+            .unwrap_or(LEVEL_MIN),
         SavedWorkloadState::ObjectsLeft(_) => FormatLevel(5),
         SavedWorkloadState::Undeployed(_) | SavedWorkloadState::Rows => LEVEL_MIN,
     }
@@ -167,9 +170,9 @@ mod tests {
 
     #[test]
     fn format_label_round_trips() {
-        let own =
+        let own_labels =
             BTreeMap::from([("disk".to_owned(), "nvme".to_owned()), (LABEL.to_owned(), "9".to_owned())]);
-        let labels = with_label(own, LEVEL);
+        let labels = with_label(own_labels, LEVEL);
         assert_eq!(from_labels(&labels), LEVEL);
         assert_eq!(without_label(labels), BTreeMap::from([("disk".to_owned(), "nvme".to_owned())]));
         assert_eq!(from_labels(&BTreeMap::new()), FormatLevel(1));

@@ -19,9 +19,11 @@ impl ControlState {
 
     /// Returns whether this node has already joined with this key, and is retrying with its original token or
     /// another valid one.
-    pub fn has_joined(&self, node: NodeId, by: &JoinCredentials) -> bool {
-        let known = self.joined.get(&node).filter(|known| known.key == by.key);
-        known.is_some_and(|known| known.token == by.token || self.tokens.contains_key(&by.token))
+    pub fn has_joined(&self, node: NodeId, credentials: &JoinCredentials) -> bool {
+        let known_join = self.joined.get(&node).filter(|known_join| known_join.key == credentials.key);
+        known_join.is_some_and(|known_join| {
+            known_join.token == credentials.token || self.tokens.contains_key(&credentials.token)
+        })
     }
 
     /// Returns whether a token could admit the node. That is the case if it is not a member, or if it joined
@@ -46,9 +48,9 @@ impl ControlState {
 
     pub(crate) fn update_member(&mut self, member: Member) -> Result<(), ControlRejection> {
         self.check_format_support(&member)?;
-        let known = self.member_mut(member.node)?;
-        let standing = known.standing;
-        *known = Member { standing, ..member };
+        let known_member = self.member_mut(member.node)?;
+        let membership_state = known_member.standing;
+        *known_member = Member { standing: membership_state, ..member };
         Ok(())
     }
 
@@ -91,19 +93,20 @@ impl ControlState {
     /// Returns the number of shards that are being moved to this node alone, and that would lose the replicas
     /// on other members if the node were removed.
     pub(crate) fn shards_moving_only_to(&self, node: NodeId) -> u32 {
-        let stays = |replica: Replica| replica.node != node && self.members.contains_key(&replica.node);
-        let lost = self.shards.pending_proposals().filter(|(shard, pending)| {
-            let held = self.shards.committed().replicas(*shard).any(stays);
-            held && !pending.replicas.iter().copied().any(stays)
+        let is_staying = |replica: Replica| replica.node != node && self.members.contains_key(&replica.node);
+        let lost_proposals = self.shards.pending_proposals().filter(|(shard, pending)| {
+            let has_other_replica = self.shards.committed().replicas(*shard).any(is_staying);
+            has_other_replica && !pending.replicas.iter().copied().any(is_staying)
         });
-        lost.count() as u32
+        lost_proposals.count() as u32
     }
 
     /// Removes the changes that assign a shard to a drained member. A copy to that member may have been in
     /// flight when the drain started, and operators have since been told that the node can be stopped.
     pub(crate) fn drop_changes_to_drained(&self, changes: &mut Vec<Change>) {
-        let draining = self.members.values().filter(|member| member.standing == MembershipState::Draining);
-        for member in draining {
+        let draining_members =
+            self.members.values().filter(|member| member.standing == MembershipState::Draining);
+        for member in draining_members {
             if self.level() >= features::STAYS_DRAINED
                 && self.committed_or_pending_replica_count(member.node) == 0
             {
@@ -117,12 +120,12 @@ impl ControlState {
     pub(crate) fn assigns_only_members(&self, change: &Change) -> bool {
         let is_member = |node: NodeId| self.members.contains_key(&node);
         let map = self.shards.committed();
-        let has = |replica: &Replica| {
+        let is_assigned = |replica: &Replica| {
             change.shard.0 < map.shard_count() && map.replicas(change.shard).any(|held| held == *replica)
         };
-        let known = |replica: &Replica| is_member(replica.node) || has(replica);
+        let is_known = |replica: &Replica| is_member(replica.node) || is_assigned(replica);
         self.level() < features::MEMBER_CHECKS
-            || (is_member(change.owner) && change.replicas.iter().all(known))
+            || (is_member(change.owner) && change.replicas.iter().all(is_known))
     }
 }
 
@@ -150,8 +153,8 @@ mod tests {
     impl MembershipLog {
         fn new(level: FormatLevel, nodes: &[u64]) -> MembershipLog {
             let mut log = MembershipLog { state: None, index: 0 };
-            let founding = BootstrapConfig { founder: member(1), ..BootstrapConfig::example() };
-            log.write(ControlCommand::Found(Box::new(founding))).unwrap();
+            let bootstrap_config = BootstrapConfig { founder: member(1), ..BootstrapConfig::example() };
+            log.write(ControlCommand::Found(Box::new(bootstrap_config))).unwrap();
             if level > FormatLevel(1) {
                 log.write(ControlCommand::RaiseLevel(RaiseLevel { level, proven: vec![NodeId(1)] })).unwrap();
             }
@@ -176,9 +179,12 @@ mod tests {
         fn set_status(
             &mut self,
             node: u64,
-            standing: MembershipState,
+            membership_state: MembershipState,
         ) -> Result<ControlOutcome, ControlRejection> {
-            self.write(ControlCommand::SetStanding(SetMemberStatus { node: NodeId(node), standing }))
+            self.write(ControlCommand::SetStanding(SetMemberStatus {
+                node: NodeId(node),
+                standing: membership_state,
+            }))
         }
 
         fn remove(&mut self, node: u64, force: bool) -> Result<ControlOutcome, ControlRejection> {
@@ -310,8 +316,8 @@ mod tests {
         log.write(join(next, key)).unwrap();
         let state = log.state.as_ref().unwrap();
         assert!(state.tokens.is_empty(), "a token lets one node in");
-        let joined = state.events.after(0, 99).events;
-        assert_eq!(joined.iter().filter(|(_, event)| event.name() == "member-joined").count(), 1);
+        let join_events = state.events.after(0, 99).events;
+        assert_eq!(join_events.iter().filter(|(_, event)| event.name() == "member-joined").count(), 1);
         log.remove(2, false).unwrap();
         assert_eq!(log.write(join(next, key)), duplicate, "it was removed");
     }

@@ -58,6 +58,6 @@ pub(crate) trait Operation {
 }
 
 /// Returns the audit summary of an operation that refers to no component.
-pub(crate) fn plain_summary(what: impl Into<String>) -> Option<AuditSummary> {
-    Some((what.into(), None))
+pub(crate) fn plain_summary(summary: impl Into<String>) -> Option<AuditSummary> {
+    Some((summary.into(), None))
 }

@@ -15,7 +15,7 @@ impl ControlState {
     /// Returns the metadata that a backup saves for each workload name.
     pub fn saved_names(&self) -> BTreeMap<String, SavedWorkloadState> {
         let labels = |name: &String| self.exclusions.required_by(name).cloned().unwrap_or_default();
-        let deployed = self.workloads.iter().map(|(name, workload)| {
+        let deployed_names = self.workloads.iter().map(|(name, workload)| {
             (name.clone(), SavedWorkloadState::Deployed(workload.to_saved(labels(name))))
         });
         let undeployed = self.left_by.iter().map(|(name, function)| {
@@ -24,10 +24,10 @@ impl ControlState {
             let undeployed = UndeployedWorkload { newest, shard_function: *function, key_from };
             (name.clone(), SavedWorkloadState::undeployed(undeployed, self.undeployed_scope(name)))
         });
-        let converting = self.admin_operations.converting();
-        let converting =
-            converting.map(|(name, original)| (name.clone(), SavedWorkloadState::Deployed(original.clone())));
-        undeployed.chain(converting).chain(deployed).collect()
+        let converting_names = self.admin_operations.converting();
+        let converting_names = converting_names
+            .map(|(name, original)| (name.clone(), SavedWorkloadState::Deployed(original.clone())));
+        undeployed.chain(converting_names).chain(deployed_names).collect()
     }
 }
 
@@ -35,10 +35,10 @@ impl Workload {
     /// Converts the workload to its saved form. Control log indexes are omitted, because they are meaningless
     /// in another cluster.
     pub(crate) fn to_saved(&self, require_labels: Labels) -> SavedWorkload {
-        let version = |retained: Arc<WorkloadVersion>| SavedVersion {
-            version: retained.version,
-            before: retained.before,
-            spec: retained.spec.clone(),
+        let version = |retained_version: Arc<WorkloadVersion>| SavedVersion {
+            version: retained_version.version,
+            before: retained_version.before,
+            spec: retained_version.spec.clone(),
         };
         let canary = self.canary.as_ref().map(|canary| SavedCanary {
             version: canary.tried.version,

@@ -129,8 +129,8 @@ mod tests {
         set(&mut secrets, "a", 10).unwrap();
         let before = secrets.clone();
         assert!(set(&mut secrets, "b", SECRETS_BYTES_MAX).is_err());
-        let gone = BTreeSet::from(["a".to_owned(), "x".to_owned()]);
-        assert!(secrets.change("w", 8, BTreeMap::new(), &gone).is_err());
+        let removed_names = BTreeSet::from(["a".to_owned(), "x".to_owned()]);
+        assert!(secrets.change("w", 8, BTreeMap::new(), &removed_names).is_err());
         assert_eq!(secrets, before);
         secrets.change("w", 8, BTreeMap::new(), &BTreeSet::from(["a".to_owned()])).unwrap();
         assert_eq!(secrets, Secrets::default());

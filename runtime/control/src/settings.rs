@@ -186,8 +186,8 @@ impl Setting {
 
     /// Returns the setting with this name.
     pub fn from_name(name: &str) -> Result<Setting, SettingError> {
-        let named = Setting::ALL.into_iter().find(|setting| setting.name() == name);
-        named.ok_or_else(|| SettingError::Unknown { name: name.to_owned() })
+        let matching_setting = Setting::ALL.into_iter().find(|setting| setting.name() == name);
+        matching_setting.ok_or_else(|| SettingError::Unknown { name: name.to_owned() })
     }
 
     /// Parses a human-readable value, and checks its range.
@@ -223,9 +223,10 @@ impl Setting {
         if self.unit() == SettingUnit::Switch {
             return if value == 0 { "off" } else { "on" }.to_owned();
         }
-        let fitting =
+        let fitting_suffix =
             self.unit().suffixes().iter().find(|(_, factor)| value > 0 && value.is_multiple_of(*factor));
-        fitting.map_or_else(|| value.to_string(), |(suffix, factor)| format!("{}{suffix}", value / factor))
+        fitting_suffix
+            .map_or_else(|| value.to_string(), |(suffix, factor)| format!("{}{suffix}", value / factor))
     }
 }
 
@@ -271,11 +272,12 @@ impl SettingUnit {
 
     /// Returns the multiplier for a suffix. A number without a suffix is in the base unit.
     fn factor(self, suffix: &str) -> Option<u64> {
-        let named = |(known, factor): &(&str, u64)| {
-            let short = known.trim_end_matches("/s");
-            (suffix == *known || (self == SettingUnit::BytesPerSecond && suffix == short)).then_some(*factor)
+        let match_suffix = |(known_suffix, factor): &(&str, u64)| {
+            let short_suffix = known_suffix.trim_end_matches("/s");
+            (suffix == *known_suffix || (self == SettingUnit::BytesPerSecond && suffix == short_suffix))
+                .then_some(*factor)
         };
-        if suffix.is_empty() { Some(1) } else { self.suffixes().iter().find_map(named) }
+        if suffix.is_empty() { Some(1) } else { self.suffixes().iter().find_map(match_suffix) }
     }
 
     /// Returns a hint that shows an example value.
@@ -407,8 +409,8 @@ mod tests {
     #[test]
     fn set_is_atomic() {
         let mut settings = Settings::bootstrap(3);
-        let bad = settings.set(&[(Setting::Replicas, 5), (Setting::MovesInFlight, 0)]);
-        assert_eq!(bad, Err(SettingError::OutOfRange { setting: Setting::MovesInFlight, value: 0 }));
+        let set_result = settings.set(&[(Setting::Replicas, 5), (Setting::MovesInFlight, 0)]);
+        assert_eq!(set_result, Err(SettingError::OutOfRange { setting: Setting::MovesInFlight, value: 0 }));
         assert_eq!(settings.replicas(), 3);
         assert_eq!(settings.set(&[(Setting::Replicas, 5), (Setting::MovesInFlight, 2)]), Ok(()));
         assert_eq!((settings.replicas(), settings.moves_in_flight()), (5, 2));

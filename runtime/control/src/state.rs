@@ -139,8 +139,8 @@ pub struct ControlState {
 pub type ChangedShards = Vec<ShardId>;
 
 impl ControlState {
-    pub(crate) fn bootstrap(index: u64, founding: BootstrapConfig) -> ControlState {
-        let founder = founding.founder.clone();
+    pub(crate) fn bootstrap(index: u64, bootstrap_config: BootstrapConfig) -> ControlState {
+        let founder = bootstrap_config.founder.clone();
         ControlState {
             level: FormatLevel::default(),
             members: BTreeMap::from([(founder.node, founder)]),
@@ -157,11 +157,11 @@ impl ControlState {
             movable: BTreeMap::new(),
             secrets: Secrets::default(),
             weigher: None,
-            weights: vec![1; founding.shard_count as usize],
-            shards: ShardControl::new(founding.shard_count),
+            weights: vec![1; bootstrap_config.shard_count as usize],
+            shards: ShardControl::new(bootstrap_config.shard_count),
             exclusions: Exclusions::default(),
             leases: LeaseBound::default(),
-            settings: Settings::bootstrap(founding.replicas),
+            settings: Settings::bootstrap(bootstrap_config.replicas),
             left_by: BTreeMap::new(),
             keys_left_by: BTreeMap::new(),
             objects_left: BTreeSet::new(),
@@ -170,11 +170,11 @@ impl ControlState {
             messages_retained_until: 0,
             restores: Arc::default(),
             admin_operations: Arc::default(),
-            access: AccessTokens::bootstrap(founding.admin_token, index),
+            access: AccessTokens::bootstrap(bootstrap_config.admin_token, index),
             audit: AuditLog::default(),
             events: EventRing::default(),
             history: ShardHistory::default(),
-            founding,
+            founding: bootstrap_config,
         }
     }
 
@@ -191,10 +191,10 @@ impl ControlState {
     }
 
     /// Decodes the shard changes of an entry, and drops any that would assign a shard to a non-member.
-    pub(crate) fn decode_valid_changes(&self, encoded: &[u8]) -> Result<Vec<Change>, ControlRejection> {
-        let malformed =
+    pub(crate) fn decode_valid_changes(&self, bytes: &[u8]) -> Result<Vec<Change>, ControlRejection> {
+        let malformed_error =
             |error: &dyn std::fmt::Display| ControlRejection::Malformed { reason: error.to_string() };
-        let mut changes = decode_changes(encoded).map_err(|error| malformed(&error))?;
+        let mut changes = decode_changes(bytes).map_err(|error| malformed_error(&error))?;
         changes.retain(|change| self.assigns_only_members(change));
         Ok(changes)
     }
@@ -203,14 +203,14 @@ impl ControlState {
     /// them.
     pub(crate) fn record_change_reasons(
         &mut self,
-        changed: &[ShardId],
+        changed_shards: &[ShardId],
         absent: &BTreeMap<NodeId, AbsenceReason>,
         repair: bool,
     ) {
         let newcomers = history::newcomers(&self.members, self.shards.committed());
         let (members, exclusions) = (&self.members, &self.exclusions);
         let context = ProposalContext { members, newcomers: &newcomers, absent, exclusions, repair };
-        for shard in changed {
+        for shard in changed_shards {
             let row = self.shards.row(*shard);
             if let Some(pending) = &row.pending {
                 self.history.record_proposal(*shard, history::reasons(&row.committed, pending, &context));

@@ -86,9 +86,9 @@ impl FromStr for WorkloadPattern {
     type Err = ParsePatternError;
 
     fn from_str(text: &str) -> Result<WorkloadPattern, ParsePatternError> {
-        let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
         let name = text.strip_suffix('*').unwrap_or(text);
-        if text.is_empty() || text.len() > NAME_BYTES_MAX || !name.chars().all(plain) {
+        if text.is_empty() || text.len() > NAME_BYTES_MAX || !name.chars().all(is_allowed) {
             return Err(ParsePatternError(text.chars().take(NAME_BYTES_MAX).collect()));
         }
         Ok(WorkloadPattern(text.to_owned()))
@@ -126,9 +126,9 @@ mod tests {
             ends_at_unix_ms: None,
         };
         let some = limits(&["shop", "preview-*"]);
-        let found =
+        let coverage =
             ["shop", "shop2", "preview-", "preview-7", "preview", "bank"].map(|name| some.covers(name));
-        assert_eq!(found, [true, false, true, true, false, false]);
+        assert_eq!(coverage, [true, false, true, true, false, false]);
         assert!(
             !some.is_cluster_wide() && !limits(&["*"]).is_cluster_wide() && limits(&["*"]).covers("bank")
         );

@@ -123,12 +123,12 @@ pub enum VersionError {
     },
 }
 
-fn describe_rollback_targets(retained: &[u64]) -> String {
-    if retained.is_empty() {
+fn describe_rollback_targets(retained_versions: &[u64]) -> String {
+    if retained_versions.is_empty() {
         return "there is no other version to roll back to".into();
     }
-    let retained: Vec<String> = retained.iter().map(u64::to_string).collect();
-    format!("--to accepts one of {}", retained.join(", "))
+    let retained_versions: Vec<String> = retained_versions.iter().map(u64::to_string).collect();
+    format!("--to accepts one of {}", retained_versions.join(", "))
 }
 
 /// Checks that a version can run as a canary alongside the current one. Fails if it would place keys
@@ -206,31 +206,45 @@ impl Workload {
 
     /// Returns the version that a rollback would make current. If the rollback ends a canary, that is the
     /// current version. Fails if the target is already current on all shards, or is not retained.
-    pub fn rollback_target(&self, name: &str, to: Option<u64>) -> Result<Arc<WorkloadVersion>, VersionError> {
+    pub fn rollback_target(
+        &self,
+        name: &str,
+        target_version: Option<u64>,
+    ) -> Result<Arc<WorkloadVersion>, VersionError> {
         let (current, name) = (&self.current, name.to_owned());
         if self.canary.is_some() {
-            return match to.is_none_or(|to| to == current.version) {
+            return match target_version.is_none_or(|target_version| target_version == current.version) {
                 true => Ok(Arc::clone(current)),
                 false => self.check_no_canary(&name).map(|()| Arc::clone(current)),
             };
         }
-        if to == Some(current.version) {
+        if target_version == Some(current.version) {
             return Err(VersionError::IsCurrent { name, version: current.version });
         }
-        let found = to.or(current.before).and_then(|to| self.others.get(&to));
-        found.cloned().ok_or_else(|| {
-            let what = match to.or(current.before) {
+        let target =
+            target_version.or(current.before).and_then(|target_version| self.others.get(&target_version));
+        target.cloned().ok_or_else(|| {
+            let description = match target_version.or(current.before) {
                 Some(version) => format!("no version {version}"),
                 None => format!("no version before version {}", current.version),
             };
-            VersionError::NotRetained { name, what, retained: self.others.keys().copied().collect() }
+            VersionError::NotRetained {
+                name,
+                what: description,
+                retained: self.others.keys().copied().collect(),
+            }
         })
     }
 
     /// Ends the canary, or rolls back to an earlier version, and returns the resulting current version. Fails
     /// in the same cases as [`Workload::rollback_target`].
-    pub fn roll_back(&mut self, name: &str, index: u64, to: Option<u64>) -> Result<u64, VersionError> {
-        let target = self.rollback_target(name, to)?;
+    pub fn roll_back(
+        &mut self,
+        name: &str,
+        index: u64,
+        target_version: Option<u64>,
+    ) -> Result<u64, VersionError> {
+        let target = self.rollback_target(name, target_version)?;
         if let Some(canary) = self.canary.take() {
             self.others.insert(canary.tried.version, canary.tried);
             self.activation = index;
@@ -245,10 +259,10 @@ impl Workload {
     /// Returns all retained versions, in ascending order.
     pub fn retained_versions(&self) -> Vec<Arc<WorkloadVersion>> {
         let canary_version = self.canary.as_ref().map(|canary| &canary.tried);
-        let mut retained: Vec<_> =
+        let mut versions: Vec<_> =
             self.others.values().chain([&self.current]).chain(canary_version).cloned().collect();
-        retained.sort_unstable_by_key(|retained| retained.version);
-        retained
+        versions.sort_unstable_by_key(|versions| versions.version);
+        versions
     }
 
     fn check_no_canary(&self, name: &str) -> Result<(), VersionError> {
@@ -262,8 +276,8 @@ impl Workload {
 
     fn new_version(&mut self, index: u64, spec: WorkloadSpec) -> Arc<WorkloadVersion> {
         self.newest += 1;
-        let before = Some(self.current.version);
-        Arc::new(WorkloadVersion { version: self.newest, deployed: index, before, spec })
+        let previous_version = Some(self.current.version);
+        Arc::new(WorkloadVersion { version: self.newest, deployed: index, before: previous_version, spec })
     }
 
     fn make_current(&mut self, index: u64, next: Arc<WorkloadVersion>) {
@@ -275,8 +289,8 @@ impl Workload {
 
     /// Drops the oldest versions that exceed the limit, but never the default rollback target.
     fn prune_versions(&mut self) {
-        let running = 1 + usize::from(self.canary.is_some());
-        while self.others.len() + running > VERSIONS_RETAINED_MAX {
+        let running_count = 1 + usize::from(self.canary.is_some());
+        while self.others.len() + running_count > VERSIONS_RETAINED_MAX {
             let oldest = self.others.keys().find(|version| Some(**version) != self.current.before);
             let Some(oldest) = oldest.copied() else { return };
             self.others.remove(&oldest);
@@ -383,13 +397,13 @@ mod tests {
             ..spec(1)
         };
         let key_from = |text: &str| text.parse::<KeyFrom>().unwrap();
-        let plain = http(key_from("path:1"), InstanceReuse::Never);
-        assert_eq!(check_canary("w", &plain, &http(key_from("path:1"), InstanceReuse::Always)), Ok(()));
+        let plain_spec = http(key_from("path:1"), InstanceReuse::Never);
+        assert_eq!(check_canary("w", &plain_spec, &http(key_from("path:1"), InstanceReuse::Always)), Ok(()));
         let function = WorkloadSpec { shard_function: Some(Digest([9; 32])), ..spec(1) };
         for (current, candidate) in [
             (&spec(1), &function),
-            (&plain, &http(key_from("path:2"), InstanceReuse::Never)),
-            (&spec(1), &plain),
+            (&plain_spec, &http(key_from("path:2"), InstanceReuse::Never)),
+            (&spec(1), &plain_spec),
         ] {
             assert!(matches!(check_canary("w", current, candidate), Err(VersionError::MovesKeys { .. })));
         }

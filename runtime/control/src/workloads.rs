@@ -19,7 +19,7 @@ impl ControlState {
         context: &ApplyContext,
         name: &str,
         spec: &WorkloadSpec,
-        replaces: u64,
+        replaced_activation: u64,
         labels: Labels,
     ) -> Result<ControlOutcome, ControlRejection> {
         self.restores.check_deploy(name)?;
@@ -28,24 +28,25 @@ impl ControlState {
             self.exclusions.check_required_labels(name, &labels, &self.members)?;
         }
         let index = context.index;
-        let existing = self.workloads.get(name);
-        let activation = existing.as_ref().map_or(0, |workload| workload.activation);
-        if activation != replaces {
-            let version = existing.map_or(0, |workload| workload.current.version);
+        let existing_workload = self.workloads.get(name);
+        let activation = existing_workload.as_ref().map_or(0, |workload| workload.activation);
+        if activation != replaced_activation {
+            let version = existing_workload.map_or(0, |workload| workload.current.version);
             return Err(ControlRejection::DeployConflict { name: name.to_owned(), version });
         }
         self.check_key_placement(name, spec, context.movable_since)?;
         self.check_hosts_available(name, spec)?;
         let version = match self.workloads.get_mut(name) {
             Some(workload) => {
-                let deployed = workload.deploy(name, index, spec.clone());
-                deployed.map_err(|rejection| ControlRejection::Version { reason: rejection.to_string() })?
+                let deploy_result = workload.deploy(name, index, spec.clone());
+                deploy_result
+                    .map_err(|rejection| ControlRejection::Version { reason: rejection.to_string() })?
             }
             None => {
                 self.clear_undeployed_placement(name);
-                let created = Workload::new(self.retired.remove(name).unwrap_or(0), index, spec.clone());
-                let version = created.newest;
-                self.workloads.insert(name.to_owned(), created);
+                let new_workload = Workload::new(self.retired.remove(name).unwrap_or(0), index, spec.clone());
+                let version = new_workload.newest;
+                self.workloads.insert(name.to_owned(), new_workload);
                 version
             }
         };
@@ -86,14 +87,18 @@ impl ControlState {
         if self.level() < features::UNIQUE_HOSTS {
             return Ok(());
         }
-        let held = self.workloads.get(name).map(|own| &own.current.spec.hosts);
-        for host in spec.hosts.iter().filter(|host| held.is_none_or(|held| !held.contains(*host))) {
-            let serves = |workload: &Workload| {
+        let current_hosts = self.workloads.get(name).map(|own| &own.current.spec.hosts);
+        for host in spec
+            .hosts
+            .iter()
+            .filter(|host| current_hosts.is_none_or(|current_hosts| !current_hosts.contains(*host)))
+        {
+            let serves_host = |workload: &Workload| {
                 let canary = workload.canary.iter().map(|canary| &canary.tried);
                 canary.chain([&workload.current]).any(|version| version.spec.hosts.contains(host))
             };
-            let mut others = self.workloads.iter().filter(|(other, _)| *other != name);
-            if let Some((other, _)) = others.find(|(_, workload)| serves(workload)) {
+            let mut other_workloads = self.workloads.iter().filter(|(other, _)| *other != name);
+            if let Some((other, _)) = other_workloads.find(|(_, workload)| serves_host(workload)) {
                 let reason = format!(
                     "hostname {host} is in use by {other}: redeploy that workload without this --host first"
                 );
@@ -101,11 +106,11 @@ impl ControlState {
             }
             // An operation deploys these when it ends, and must not fail at that point.
             let restores = self.restores.under_way.iter().flat_map(|restore| &restore.names);
-            let restored = restores.filter_map(|(other, saved)| match saved {
+            let restored_workloads = restores.filter_map(|(other, saved)| match saved {
                 SavedWorkloadState::Deployed(workload) => Some((other, workload)),
                 _ => None,
             });
-            for (other, workload) in restored.chain(self.admin_operations.converting()) {
+            for (other, workload) in restored_workloads.chain(self.admin_operations.converting()) {
                 if workload.running().any(|version| version.spec.hosts.contains(host)) {
                     let reason =
                         format!("hostname {host} is in use by {other}, which is being restored or converted");
@@ -209,39 +214,60 @@ mod tests {
                 ControlCommand::RaiseLevel(RaiseLevel { level: FormatLevel(level), proven: vec![NodeId(1)] });
             apply(&mut state, level.into(), raise).unwrap();
         }
-        let by = |function: u8, replaces| {
+        let deploy_with_function = |function: u8, replaces| {
             let ControlCommand::DeployWorkload(mut deploy) = deploy() else { unreachable!() };
             deploy.spec.shard_function = Some(Digest([function; 32]));
             ControlCommand::DeployWorkload(DeployWorkload { replaces, ..deploy })
         };
         let set = |movable| ControlCommand::SetMovable(SetMovable { name: "w".into(), movable });
-        let moving =
+        let move_keys =
             |movable_since, change| ControlCommand::MoveKeys(Box::new(MoveKeys { movable_since, change }));
         let stay = || Err(ControlRejection::KeysStay { name: "w".into() });
         assert!(matches!(apply(&mut state, 9, set(true)), Err(ControlRejection::UnknownWorkload { .. })));
-        apply(&mut state, 10, by(2, 0)).unwrap();
-        assert_eq!(apply(&mut state, 11, by(3, 10)), stay(), "nobody has looked for state");
+        apply(&mut state, 10, deploy_with_function(2, 0)).unwrap();
+        assert_eq!(apply(&mut state, 11, deploy_with_function(3, 10)), stay(), "nobody has looked for state");
 
         apply(&mut state, 12, set(true)).unwrap();
         apply(&mut state, 13, set(false)).unwrap();
-        assert_eq!(apply(&mut state, 14, moving(12, by(3, 10))), stay(), "a call was about to write");
+        assert_eq!(
+            apply(&mut state, 14, move_keys(12, deploy_with_function(3, 10))),
+            stay(),
+            "a call was about to write"
+        );
 
         apply(&mut state, 15, set(true)).unwrap();
         apply(&mut state, 16, set(true)).unwrap();
-        assert_eq!(apply(&mut state, 17, moving(15, by(3, 10))), stay(), "another deploy has looked since");
-        assert_eq!(apply(&mut state, 18, moving(16, by(3, 10))), Ok(ControlOutcome::Deployed { version: 2 }));
+        assert_eq!(
+            apply(&mut state, 17, move_keys(15, deploy_with_function(3, 10))),
+            stay(),
+            "another deploy has looked since"
+        );
+        assert_eq!(
+            apply(&mut state, 18, move_keys(16, deploy_with_function(3, 10))),
+            Ok(ControlOutcome::Deployed { version: 2 })
+        );
 
-        let back = |base| {
+        let roll_back = |base| {
             let change = crate::versions::VersionChange::RollBack { to: None };
             ControlCommand::ChangeVersion(ChangeVersion { name: "w".into(), base, change })
         };
-        assert_eq!(apply(&mut state, 19, moving(16, back(18))), stay(), "that was for the deploy");
+        assert_eq!(apply(&mut state, 19, move_keys(16, roll_back(18))), stay(), "that was for the deploy");
         apply(&mut state, 20, set(true)).unwrap();
-        assert_eq!(apply(&mut state, 21, moving(20, back(18))), Ok(ControlOutcome::Deployed { version: 1 }));
+        assert_eq!(
+            apply(&mut state, 21, move_keys(20, roll_back(18))),
+            Ok(ControlOutcome::Deployed { version: 1 })
+        );
 
         apply(&mut state, 22, ControlCommand::RemoveWorkload(RemoveWorkload { name: "w".into() })).unwrap();
-        assert_eq!(apply(&mut state, 23, by(3, 0)), stay(), "what it has left is where the function put it");
-        assert_eq!(apply(&mut state, 24, by(2, 0)), Ok(ControlOutcome::Deployed { version: 3 }));
+        assert_eq!(
+            apply(&mut state, 23, deploy_with_function(3, 0)),
+            stay(),
+            "what it has left is where the function put it"
+        );
+        assert_eq!(
+            apply(&mut state, 24, deploy_with_function(2, 0)),
+            Ok(ControlOutcome::Deployed { version: 3 })
+        );
     }
 
     #[test]
@@ -255,11 +281,11 @@ mod tests {
         apply(&mut state, 4, deploy()).unwrap();
 
         assert_eq!(apply(&mut state, 5, delete()), Ok(ControlOutcome::Done));
-        let found = state.as_ref().unwrap();
-        assert!(found.workloads.is_empty() && found.left_by.is_empty());
-        assert_eq!(found.erasures.namespace("w"), "w:5");
-        let undeployed = (5, Event::Undeployed { name: "w".into() });
-        assert_eq!(found.events.after(4, usize::MAX).events, [undeployed]);
+        let control_state = state.as_ref().unwrap();
+        assert!(control_state.workloads.is_empty() && control_state.left_by.is_empty());
+        assert_eq!(control_state.erasures.namespace("w"), "w:5");
+        let undeployed_event = (5, Event::Undeployed { name: "w".into() });
+        assert_eq!(control_state.events.after(4, usize::MAX).events, [undeployed_event]);
 
         // Deleting again, with nothing deployed, affects only the state and emits no event.
         apply(&mut state, 6, delete()).unwrap();
@@ -268,9 +294,9 @@ mod tests {
             Ok(ControlOutcome::Deployed { version: 2 }),
             "none comes twice"
         );
-        let found = state.as_ref().unwrap();
-        assert_eq!(found.erasures.namespace("w"), "w:6");
-        assert_eq!(found.events.after(5, usize::MAX).events.len(), 1);
+        let control_state = state.as_ref().unwrap();
+        assert_eq!(control_state.erasures.namespace("w"), "w:6");
+        assert_eq!(control_state.events.after(5, usize::MAX).events.len(), 1);
     }
 
     #[test]
@@ -283,19 +309,22 @@ mod tests {
             let raise = RaiseLevel { level: FormatLevel(level), proven: vec![NodeId(1)] };
             apply(&mut state, level.into(), ControlCommand::RaiseLevel(raise)).unwrap();
         }
-        let plain = WorkloadSpec::new(Digest([1; 32]));
-        let hosted = WorkloadSpec { hosts: ["shop.example".parse().unwrap()].into(), ..plain.clone() };
+        let plain_spec = WorkloadSpec::new(Digest([1; 32]));
+        let spec_with_host =
+            WorkloadSpec { hosts: ["shop.example".parse().unwrap()].into(), ..plain_spec.clone() };
         let deploy = |name: &str, spec: &WorkloadSpec, replaces| {
             ControlCommand::DeployWorkload(DeployWorkload { name: name.into(), spec: spec.clone(), replaces })
         };
         let change = |name: &str, base, change| {
             ControlCommand::ChangeVersion(ChangeVersion { name: name.into(), base, change })
         };
-        let canary =
-            || VersionChange::Canary { spec: Box::new(hosted.clone()), share: "50%".parse().unwrap() };
-        apply(&mut state, 20, deploy("old", &hosted, 0)).unwrap();
-        apply(&mut state, 21, deploy("old", &plain, 20)).unwrap();
-        apply(&mut state, 22, deploy("new", &plain, 0)).unwrap();
+        let canary = || VersionChange::Canary {
+            spec: Box::new(spec_with_host.clone()),
+            share: "50%".parse().unwrap(),
+        };
+        apply(&mut state, 20, deploy("old", &spec_with_host, 0)).unwrap();
+        apply(&mut state, 21, deploy("old", &plain_spec, 20)).unwrap();
+        apply(&mut state, 22, deploy("new", &plain_spec, 0)).unwrap();
 
         // "new" holds the host first as a canary, then as the current version.
         for (index, step) in
@@ -303,7 +332,7 @@ mod tests {
         {
             apply(&mut state, index, step).unwrap();
             let rollback = change("old", 21, VersionChange::RollBack { to: None });
-            let claims = [deploy("old", &hosted, 21), change("old", 21, canary()), rollback];
+            let claims = [deploy("old", &spec_with_host, 21), change("old", 21, canary()), rollback];
             for (index, claim) in (index + 1..).zip(claims) {
                 let rejection = apply(&mut state, index, claim).unwrap_err().to_string();
                 assert!(rejection.contains("is in use by new"), "{rejection}");

@@ -39,20 +39,20 @@ impl LanDiscovery {
 
     /// Processes pending announcements, and returns the addresses of the group's nodes discovered so far.
     pub(crate) fn poll_addresses(&self) -> Vec<SocketAddr> {
-        let mut discovered = self.discovered.lock();
+        let mut discovered_peers = self.discovered.lock();
         while let Ok(event) = self.events.try_recv() {
             match event {
                 ServiceEvent::ServiceResolved(service)
                     if service.txt_properties.get_property_val_str(GROUP) == Some(self.group.as_str()) =>
                 {
                     let addresses = service.addresses.iter().map(|ip| (ip.to_ip_addr(), service.port).into());
-                    discovered.insert(service.fullname.clone(), addresses.collect());
+                    discovered_peers.insert(service.fullname.clone(), addresses.collect());
                 }
-                ServiceEvent::ServiceRemoved(_, name) => drop(discovered.remove(&name)),
+                ServiceEvent::ServiceRemoved(_, name) => drop(discovered_peers.remove(&name)),
                 _ => {}
             }
         }
-        discovered.values().flatten().copied().collect()
+        discovered_peers.values().flatten().copied().collect()
     }
 }
 

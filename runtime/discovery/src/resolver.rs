@@ -51,16 +51,16 @@ impl SeedResolver {
 
     /// Looks up all sources.
     pub async fn resolve(&self) -> ResolvedSeeds {
-        let mut resolved = ResolvedSeeds::default();
+        let mut resolved_seeds = ResolvedSeeds::default();
         // Look up concurrently, because a restarting node waits for this.
         let lookups = self.sources.iter().map(|source| timeout(LOOKUP_TIMEOUT, self.resolve_source(source)));
         for (source, result) in self.sources.iter().zip(join_all(lookups).await) {
             match result.unwrap_or_else(|_| Err("timed out".to_owned())) {
-                Ok(addresses) => resolved.addresses.extend(addresses),
-                Err(reason) => resolved.failed.push(format!("{source}: {reason}")),
+                Ok(addresses) => resolved_seeds.addresses.extend(addresses),
+                Err(reason) => resolved_seeds.failed.push(format!("{source}: {reason}")),
             }
         }
-        resolved
+        resolved_seeds
     }
 
     /// Keeps this node discoverable on the local network, until the future is dropped. Other nodes'

@@ -99,21 +99,21 @@ mod tests {
 
     #[test]
     fn seed_sources_parse_and_format() {
-        let read = |text: &str| text.parse::<SeedSource>();
-        assert_eq!(read("node-1"), host("node-1", None));
-        assert_eq!(read(" node-1.example:7081 "), host("node-1.example", Some(7081)));
-        assert_eq!(read("dns:nodes.example"), host("nodes.example", None));
-        assert_eq!(read("dns:nodes.example:9"), host("nodes.example", Some(9)));
-        assert_eq!(read("10.0.0.1:9"), host("10.0.0.1", Some(9)));
-        assert_eq!(read("::1"), host("::1", None));
-        assert_eq!(read("[::1]:9"), host("::1", Some(9)));
+        let parse = |text: &str| text.parse::<SeedSource>();
+        assert_eq!(parse("node-1"), host("node-1", None));
+        assert_eq!(parse(" node-1.example:7081 "), host("node-1.example", Some(7081)));
+        assert_eq!(parse("dns:nodes.example"), host("nodes.example", None));
+        assert_eq!(parse("dns:nodes.example:9"), host("nodes.example", Some(9)));
+        assert_eq!(parse("10.0.0.1:9"), host("10.0.0.1", Some(9)));
+        assert_eq!(parse("::1"), host("::1", None));
+        assert_eq!(parse("[::1]:9"), host("::1", Some(9)));
         assert_eq!(
-            read("srv:_shardloom._udp.example"),
+            parse("srv:_shardloom._udp.example"),
             Ok(SeedSource::Service("_shardloom._udp.example".into()))
         );
-        assert_eq!(read("lan"), Ok(SeedSource::Lan));
+        assert_eq!(parse("lan"), Ok(SeedSource::Lan));
         for text in ["node-1", "n:9", "[::1]:9", "srv:x", "lan"] {
-            assert_eq!(read(text).unwrap().to_string(), text);
+            assert_eq!(parse(text).unwrap().to_string(), text);
         }
     }
 

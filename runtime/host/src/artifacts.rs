@@ -101,12 +101,19 @@ impl Artifacts {
         code_metadata: &CodeMetadata,
         code: &[u8],
     ) -> io::Result<()> {
-        let encoded = postcard::to_stdvec(code_metadata).map_err(io::Error::other)?;
-        let length = u32::try_from(encoded.len()).map_err(io::Error::other)?.to_le_bytes();
-        let sum: [u8; 32] =
-            Sha256::new().chain_update(length).chain_update(&encoded).chain_update(code).finalize().into();
+        let metadata_bytes = postcard::to_stdvec(code_metadata).map_err(io::Error::other)?;
+        let length = u32::try_from(metadata_bytes.len()).map_err(io::Error::other)?.to_le_bytes();
+        let sum: [u8; 32] = Sha256::new()
+            .chain_update(length)
+            .chain_update(&metadata_bytes)
+            .chain_update(code)
+            .finalize()
+            .into();
         let path = self.code_path(&code_metadata.digest, fingerprint);
-        self.write_atomic(&path, &[CODE_MAGIC, &CODE_VERSION.to_le_bytes(), &sum, &length, &encoded, code])
+        self.write_atomic(
+            &path,
+            &[CODE_MAGIC, &CODE_VERSION.to_le_bytes(), &sum, &length, &metadata_bytes, code],
+        )
     }
 
     /// Reads compiled code and its metadata. Returns `None` unless the file exists and is safe to run.
@@ -181,9 +188,9 @@ impl Artifacts {
 
     /// Returns the components that were last uploaded at least `age` ago.
     pub(crate) fn unused_for(&self, age: Duration) -> io::Result<Vec<Digest>> {
-        let mut unused = self.digests()?;
-        unused.retain(|digest| is_older(&self.component_path(digest), age));
-        Ok(unused)
+        let mut unused_digests = self.digests()?;
+        unused_digests.retain(|digest| is_older(&self.component_path(digest), age));
+        Ok(unused_digests)
     }
 
     /// Deletes code compiled for other engines once the code for one of `fingerprints` is `age` old. Until
@@ -231,9 +238,9 @@ impl Artifacts {
         let number = self.temp_counter.fetch_add(1, Ordering::Relaxed);
         let part = self.directory.join(format!("{}-{number}.part", std::process::id()));
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&part)?;
-        let written =
+        let write_result =
             parts.iter().try_for_each(|bytes| file.write_all(bytes)).and_then(|()| file.sync_data());
-        let result = written.and_then(|()| fs::rename(&part, path));
+        let result = write_result.and_then(|()| fs::rename(&part, path));
         if result.is_err() {
             // Report the original error. A leftover temporary file is deleted on the next start.
             let _ = fs::remove_file(&part);
@@ -258,8 +265,8 @@ fn make_private(path: &Path, mode: u32) -> io::Result<bool> {
 /// Returns whether the file exists and was last modified at least `age` ago. This uses the wall clock, so
 /// setting the clock back keeps the file longer.
 fn is_older(path: &Path, age: Duration) -> bool {
-    let written = fs::metadata(path).and_then(|metadata| metadata.modified());
-    written.is_ok_and(|written| written.elapsed().is_ok_and(|elapsed| elapsed >= age))
+    let modified_at = fs::metadata(path).and_then(|metadata| metadata.modified());
+    modified_at.is_ok_and(|modified_at| modified_at.elapsed().is_ok_and(|elapsed| elapsed >= age))
 }
 
 fn is_owned_by_us(metadata: &fs::Metadata) -> bool {
@@ -269,14 +276,14 @@ fn is_owned_by_us(metadata: &fs::Metadata) -> bool {
 fn decode_code(mut bytes: Vec<u8>) -> Option<(CodeMetadata, Vec<u8>)> {
     let (magic, rest) = bytes.split_first_chunk::<8>()?;
     let (version, rest) = rest.split_first_chunk::<4>()?;
-    let (sum, summed) = rest.split_first_chunk::<32>()?;
+    let (sum, checksummed_bytes) = rest.split_first_chunk::<32>()?;
     if magic != CODE_MAGIC
         || u32::from_le_bytes(*version) != CODE_VERSION
-        || Sha256::digest(summed)[..] != sum[..]
+        || Sha256::digest(checksummed_bytes)[..] != sum[..]
     {
         return None;
     }
-    let (length, rest) = summed.split_first_chunk::<4>()?;
+    let (length, rest) = checksummed_bytes.split_first_chunk::<4>()?;
     let metadata_bytes = u32::from_le_bytes(*length) as usize;
     let code_metadata = postcard::from_bytes(rest.get(..metadata_bytes)?).ok()?;
     let code = bytes.split_off(CODE_HEADER_BYTES + metadata_bytes);
@@ -335,14 +342,14 @@ mod tests {
         let digest = Digest::compute(b"abc");
         artifacts.write_code(7, &test_metadata(digest), b"code").unwrap();
         let path = artifacts.code_path(&digest, 7);
-        let good = fs::read(&path).unwrap();
-        for bit in 0..good.len() * 8 {
-            let mut bad = good.clone();
-            bad[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(decode_code(bad), None, "bit {bit}");
+        let intact_bytes = fs::read(&path).unwrap();
+        for bit in 0..intact_bytes.len() * 8 {
+            let mut corrupt_bytes = intact_bytes.clone();
+            corrupt_bytes[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(decode_code(corrupt_bytes), None, "bit {bit}");
         }
-        for length in 0..good.len() {
-            assert_eq!(decode_code(good[..length].to_vec()), None, "cut to {length}");
+        for length in 0..intact_bytes.len() {
+            assert_eq!(decode_code(intact_bytes[..length].to_vec()), None, "cut to {length}");
         }
     }
 
@@ -403,8 +410,8 @@ mod tests {
         assert_eq!(artifacts.unused_for(day).unwrap(), [digests[1]]);
         age(artifacts.code_path(&digests[0], 8));
         artifacts.remove_stale_code(&[8], day).unwrap();
-        let left = digests.map(|digest| artifacts.read_code(&digest, 7).unwrap().is_some());
-        assert_eq!(left, [false, true]);
+        let has_code = digests.map(|digest| artifacts.read_code(&digest, 7).unwrap().is_some());
+        assert_eq!(has_code, [false, true]);
         assert!(artifacts.read_code(&digests[0], 8).unwrap().is_some());
     }
 }

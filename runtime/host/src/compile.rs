@@ -203,17 +203,18 @@ async fn read_all(pipe: impl AsyncRead + Unpin, max: u64) -> io::Result<Vec<u8>>
 }
 
 fn decode_response(output: Vec<u8>) -> Result<CompileOutput, CompileError> {
-    let truncated = || CompileError::Crashed("its output is truncated".to_owned());
-    let (length, rest) = output.split_first_chunk::<4>().ok_or_else(truncated)?;
-    let (message, _) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(truncated)?;
-    let compiled = postcard::from_bytes::<CompileResponse>(message).map_err(|_| truncated())??;
+    let truncated_error = || CompileError::Crashed("its output is truncated".to_owned());
+    let (length, rest) = output.split_first_chunk::<4>().ok_or_else(truncated_error)?;
+    let (message, _) =
+        rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(truncated_error)?;
+    let compiled_info = postcard::from_bytes::<CompileResponse>(message).map_err(|_| truncated_error())??;
     let code_start = length.len() + message.len();
     let mut code = Bytes::from(output).split_off(code_start);
-    if compiled.code_bytes.checked_add(compiled.functions_bytes) != Some(code.len() as u64) {
-        return Err(truncated());
+    if compiled_info.code_bytes.checked_add(compiled_info.functions_bytes) != Some(code.len() as u64) {
+        return Err(truncated_error());
     }
-    let functions = code.split_off(compiled.code_bytes as usize);
-    Ok(CompileOutput { info: compiled, code, functions })
+    let functions = code.split_off(compiled_info.code_bytes as usize);
+    Ok(CompileOutput { info: compiled_info, code, functions })
 }
 
 fn format_seconds(duration: Duration) -> String {

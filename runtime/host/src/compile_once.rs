@@ -29,8 +29,8 @@ pub(crate) async fn deduplicate<E>(
     let cell = {
         let mut in_flight = IN_FLIGHT.lock();
         in_flight.retain(|_, cell| cell.strong_count() > 0);
-        let shared = in_flight.get(&job).and_then(Weak::upgrade);
-        shared.unwrap_or_else(|| {
+        let shared_job = in_flight.get(&job).and_then(Weak::upgrade);
+        shared_job.unwrap_or_else(|| {
             let cell = Arc::default();
             in_flight.insert(job, Arc::downgrade(&cell));
             cell
@@ -61,14 +61,15 @@ mod tests {
             deduplicate(job(), async {
                 let number = attempts.fetch_add(1, Ordering::Relaxed);
                 sleep(Duration::from_millis(50)).await;
-                let compiled = CompiledInfo {
+                let compiled_info = CompiledInfo {
                     world: World::ShardHandler,
                     engine: EngineKind::Handler,
                     imports: Vec::new(),
                     code_bytes: 0,
                     functions_bytes: 0,
                 };
-                let output = CompileOutput { info: compiled, code: Bytes::new(), functions: Bytes::new() };
+                let output =
+                    CompileOutput { info: compiled_info, code: Bytes::new(), functions: Bytes::new() };
                 if number == 0 { Err("the first one fails") } else { Ok(Arc::new(output)) }
             })
         };

@@ -103,9 +103,9 @@ impl CpuClock {
         let mut call = pin!(call);
         poll_fn(|context| {
             self.resume();
-            let polled = call.as_mut().poll(context);
+            let poll_result = call.as_mut().poll(context);
             self.suspend();
-            polled
+            poll_result
         })
         .await
     }
@@ -192,8 +192,9 @@ mod tests {
 
     /// Returns `Pending` once, like an import that waits for the host.
     async fn wait() {
-        let mut waited = false;
-        poll_fn(|_| if std::mem::replace(&mut waited, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+        let mut has_waited = false;
+        poll_fn(|_| if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending })
+            .await;
     }
 
     #[test]
@@ -207,11 +208,11 @@ mod tests {
             limiter.expired()
         }));
         assert!(poll(&mut call).is_pending());
-        let other = std::thread::spawn(move || {
+        let other_thread = std::thread::spawn(move || {
             burn(RUN_MAX * 2);
             poll(&mut call)
         });
-        assert_eq!(other.join().unwrap(), Poll::Ready(None));
+        assert_eq!(other_thread.join().unwrap(), Poll::Ready(None));
     }
 
     #[test]

@@ -40,14 +40,14 @@ impl FromStr for Digest {
     type Err = ParseDigestError;
 
     fn from_str(text: &str) -> Result<Self, ParseDigestError> {
-        let bad = || ParseDigestError { text: text.chars().take(80).collect() };
+        let parse_error = || ParseDigestError { text: text.chars().take(80).collect() };
         if text.len() != 64 || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
-            return Err(bad());
+            return Err(parse_error());
         }
         let mut bytes = [0; 32];
         for (byte, pair) in bytes.iter_mut().zip(text.as_bytes().chunks(2)) {
-            let pair = std::str::from_utf8(pair).map_err(|_| bad())?;
-            *byte = u8::from_str_radix(pair, 16).map_err(|_| bad())?;
+            let pair = std::str::from_utf8(pair).map_err(|_| parse_error())?;
+            *byte = u8::from_str_radix(pair, 16).map_err(|_| parse_error())?;
         }
         Ok(Digest(bytes))
     }

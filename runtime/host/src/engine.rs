@@ -51,8 +51,8 @@ impl EngineKind {
     /// Returns a faster engine to try first, if one applies. That engine rejects components with async
     /// functions.
     pub(crate) fn faster_for(outline: &Outline) -> Option<EngineKind> {
-        let fits = outline.world == World::ShardHandler && !imports_wasi_0_3(&outline.imports);
-        fits.then_some(EngineKind::SyncHandler)
+        let is_eligible = outline.world == World::ShardHandler && !imports_wasi_0_3(&outline.imports);
+        is_eligible.then_some(EngineKind::SyncHandler)
     }
 
     /// Creates the engine. `stack_bytes` applies to handlers and does not affect compiled code.

@@ -22,12 +22,12 @@ impl wit::Host for Guest {
 
     fn hint(&mut self, topic: String, data: String) -> FeedResult {
         let event = FeedEvent { topic, data };
-        let checked = self
+        let validation = self
             .purpose
             .check_allowed("hint")
             .and(check_feed_key(&self.key))
             .and(check_ephemeral_event(&event));
-        let result = to_feed_result(self.transaction.with(|_| Ok(checked))?);
+        let result = to_feed_result(self.transaction.with(|_| Ok(validation))?);
         if let (Ok(()), Some(gateway)) = (&result, &self.gateway) {
             let object = ObjectName { workload: self.info.workload.to_string(), key: self.key.clone() };
             gateway.send_ephemeral(self.info.shard, self.info.epoch, object, event);
@@ -38,9 +38,10 @@ impl wit::Host for Guest {
 
 impl Guest {
     fn stage_feed_entry(&self, operation: &str, entry: FeedEntry) -> FeedResult {
-        let allowed = self.purpose.check_allowed(operation);
+        let permission_check = self.purpose.check_allowed(operation);
         Ok(to_feed_result(
-            self.transaction.with(|call| Ok(allowed.and_then(|()| call.publish(&self.key, entry))))?,
+            self.transaction
+                .with(|call| Ok(permission_check.and_then(|()| call.publish(&self.key, entry))))?,
         ))
     }
 }

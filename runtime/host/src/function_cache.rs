@@ -63,8 +63,8 @@ impl FunctionCache {
     /// The contents are leaked, so only call this in a process that exits after compiling.
     pub(crate) fn read(files: &[PathBuf]) -> FunctionCache {
         let contents = files.iter().filter_map(|file| fs::read(file).ok());
-        let known = contents.filter_map(|bytes| decode(bytes.leak())).flatten().collect();
-        FunctionCache { loaded: known, new: Mutex::default() }
+        let stored_functions = contents.filter_map(|bytes| decode(bytes.leak())).flatten().collect();
+        FunctionCache { loaded: stored_functions, new: Mutex::default() }
     }
 
     /// Returns the newly added functions as a cache file, or an empty vector if there are none.
@@ -103,23 +103,24 @@ impl CacheStore for FunctionCache {
         if let Some(code) = self.loaded.get(name) {
             return Some(Cow::Borrowed(code));
         }
-        let new = self.lock_new();
+        let new_entries = self.lock_new();
         let (_, code) =
-            postcard::from_bytes::<CacheEntry<'_>>(new.file.get(*new.offsets.get(name)?..)?).ok()?;
+            postcard::from_bytes::<CacheEntry<'_>>(new_entries.file.get(*new_entries.offsets.get(name)?..)?)
+                .ok()?;
         Some(Cow::Owned(code.to_vec()))
     }
 
     fn insert(&self, name: &[u8], code: Vec<u8>) -> bool {
-        let mut new = self.lock_new();
-        let offset = new.file.len();
+        let mut new_entries = self.lock_new();
+        let offset = new_entries.file.len();
         if (offset + name.len() + code.len()) as u64 > BYTES_MAX {
             return false;
         }
-        let file = std::mem::take(&mut new.file);
+        let file = std::mem::take(&mut new_entries.file);
         // Writing to a `Vec` cannot fail.
         let Ok(file) = postcard::to_extend(&(name, &code[..]), file) else { return false };
-        new.file = file;
-        new.offsets.insert(name.to_owned(), offset);
+        new_entries.file = file;
+        new_entries.offsets.insert(name.to_owned(), offset);
         true
     }
 }

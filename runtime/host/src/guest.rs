@@ -127,8 +127,8 @@ impl WasiView for Guest {
 
 impl WasiHttpView for Guest {
     fn http(&mut self) -> WasiHttpCtxView<'_> {
-        let purpose = self.purpose;
-        self.wasi().http(purpose)
+        let invocation_kind = self.purpose;
+        self.wasi().http(invocation_kind)
     }
 }
 

@@ -129,10 +129,10 @@ impl PreparedHandler {
         let component_type = component.component_type();
         link(world, &mut linker, component_type.imports(engine).map(|(name, _)| name))?;
         missing_imports::link(world, &mut linker, component, engine)?;
-        let linked = linker.instantiate_pre(component)?;
+        let instance_pre = linker.instantiate_pre(component)?;
         let pre = match world {
-            World::HttpHandler => HandlerPre::Http(HttpPre::new(linked)?),
-            _ => HandlerPre::Shard(wit::ShardHandlerKeyvaluePre::new(linked)?),
+            World::HttpHandler => HandlerPre::Http(HttpPre::new(instance_pre)?),
+            _ => HandlerPre::Shard(wit::ShardHandlerKeyvaluePre::new(instance_pre)?),
         };
         Ok(PreparedHandler { digest, pre, engine: engine.clone(), ticker, stack_bytes })
     }
@@ -163,7 +163,7 @@ impl HandlerInstance {
                 instances_max()
             ))
         })?;
-        let InstanceContext { info: place, config, log, outgoing, clock, recipients, gateway: others, spans } =
+        let InstanceContext { info: place, config, log, outgoing, clock, recipients, gateway, spans } =
             context;
         let guest = Guest {
             info: place,
@@ -175,7 +175,7 @@ impl HandlerInstance {
             buckets: Buckets::new(limits),
             key: String::new(),
             purpose: InvocationKind::Call,
-            gateway: others,
+            gateway,
             clock,
             recipients,
             saw_transient_error: false,
@@ -200,16 +200,17 @@ impl HandlerInstance {
         let _ticking = handler.ticker.keep_ticking();
         let clock = store.data_mut().time_limiter.start(None);
         store.set_epoch_deadline(1);
-        let instantiated = async {
+        let instantiation = async {
             match &handler.pre {
                 HandlerPre::Shard(pre) => pre.instantiate_async(&mut store).await.map(HandlerExports::Shard),
                 HandlerPre::Http(pre) => pre.instantiate(&mut store).await.map(HandlerExports::Http),
             }
         };
-        let Ok(instantiated) = tokio::time::timeout(START_TIMEOUT, clock.measure(instantiated)).await else {
+        let Ok(instantiation) = tokio::time::timeout(START_TIMEOUT, clock.measure(instantiation)).await
+        else {
             return Err(InstantiateError::Timeout(TimeoutKind::Deadline));
         };
-        match instantiated {
+        match instantiation {
             Ok(exports) => Ok(HandlerInstance {
                 _slot: slot,
                 store,
@@ -307,8 +308,8 @@ impl HandlerInstance {
             }
         };
         // Ticks do not enforce the deadline while the guest waits for a timer or a response.
-        let timed = tokio::time::timeout_at(deadline.into(), clock.measure(pin!(invocation))).await;
-        let (outcome, usable) = match timed {
+        let timed_result = tokio::time::timeout_at(deadline.into(), clock.measure(pin!(invocation))).await;
+        let (outcome, usable) = match timed_result {
             Err(_) => (Err(CallError::Timeout(TimeoutKind::Deadline)), false),
             Ok(Ok(GuestOutcome { result, usable })) => (result, usable),
             Ok(Err(error)) => {

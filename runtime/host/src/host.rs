@@ -133,9 +133,10 @@ impl Host {
     /// # Cancel safety
     /// Dropping the future kills the child. At most the compiled code is stored.
     pub async fn admit(&self, bytes: &[u8]) -> Result<AdmittedComponent, AdmitError> {
-        let owned = bytes.to_vec();
-        let inspected = self.blocking(move |_| inspect(&owned)).await.map_err(AdmitError::Directory)?;
-        match inspected.map(|inspection| inspection.rejection) {
+        let owned_bytes = bytes.to_vec();
+        let inspect_result =
+            self.blocking(move |_| inspect(&owned_bytes)).await.map_err(AdmitError::Directory)?;
+        match inspect_result.map(|inspection| inspection.rejection) {
             Ok(None) => self.admit_with_missing_imports(bytes).await,
             Ok(Some(rejection)) | Err(rejection) => Err(CompileError::from(rejection).into()),
         }
@@ -149,11 +150,15 @@ impl Host {
     pub async fn admit_with_missing_imports(&self, bytes: &[u8]) -> Result<AdmittedComponent, AdmitError> {
         let digest = Digest::compute(bytes);
         if let Some(admitted) = self.admitted(&digest).await.map_err(AdmitError::Directory)? {
-            let touched = self.blocking(move |inner| inner.artifacts.touch(&digest)).await;
-            return touched.and_then(|touched| touched).map(|()| admitted).map_err(AdmitError::Directory);
+            let touch_result = self.blocking(move |inner| inner.artifacts.touch(&digest)).await;
+            return touch_result
+                .and_then(|touch_result| touch_result)
+                .map(|()| admitted)
+                .map_err(AdmitError::Directory);
         }
-        let cached = self.blocking(move |inner| inner.read_code(&digest)).await.and_then(|cached| cached);
-        let (metadata, code, output) = match cached.map_err(AdmitError::Directory)? {
+        let cached_code =
+            self.blocking(move |inner| inner.read_code(&digest)).await.and_then(|cached_code| cached_code);
+        let (metadata, code, output) = match cached_code.map_err(AdmitError::Directory)? {
             Some((metadata, code)) => (metadata, code.into(), None),
             None => {
                 let (metadata, output) = self.compile(&digest, bytes).await?;
@@ -271,22 +276,25 @@ impl Host {
         link: impl FnOnce(&HostInner, &CodeMetadata, &Component) -> wasmtime::Result<T> + Send + 'static,
     ) -> Result<T, LoadError> {
         let digest = *digest;
-        let read = self.blocking(move |inner| {
+        let read_result = self.blocking(move |inner| {
             let is_stored = inner.artifacts.has_component(&digest)?;
             if is_stored { inner.read_code(&digest).map(Ok) } else { Ok(Err(LoadError::Unknown(digest))) }
         });
-        let (metadata, code) = match read.await.and_then(|read| read).map_err(LoadError::Directory)?? {
-            Some((metadata, code)) => (metadata, code.into()),
-            None => {
-                let bytes = self.component(&digest).await?;
-                let (metadata, output) =
-                    self.compile(&digest, &bytes).await.map_err(|error| LoadError::Compile(digest, error))?;
-                let store = move |inner: &HostInner| {
-                    inner.store_output(&metadata, &output).map(|()| (metadata, output.code))
-                };
-                self.blocking(store).await.and_then(|stored| stored).map_err(LoadError::Directory)?
-            }
-        };
+        let (metadata, code) =
+            match read_result.await.and_then(|read_result| read_result).map_err(LoadError::Directory)?? {
+                Some((metadata, code)) => (metadata, code.into()),
+                None => {
+                    let bytes = self.component(&digest).await?;
+                    let (metadata, output) = self
+                        .compile(&digest, &bytes)
+                        .await
+                        .map_err(|error| LoadError::Compile(digest, error))?;
+                    let store = move |inner: &HostInner| {
+                        inner.store_output(&metadata, &output).map(|()| (metadata, output.code))
+                    };
+                    self.blocking(store).await.and_then(|stored| stored).map_err(LoadError::Directory)?
+                }
+            };
         if !expected.contains(&metadata.world) {
             return Err(LoadError::WrongWorld { digest, expected: expected[0], found: metadata.world });
         }

@@ -108,7 +108,7 @@ async fn call_p2(
     let mut view = store.data_mut().http();
     let request = view.new_incoming_request(scheme, request)?;
     let outparam = view.new_response_outparam(sender)?;
-    let buffered = Box::pin(async {
+    let buffered_response = Box::pin(async {
         match receiver.await {
             Ok(Ok(response)) => buffer_response(response, options).await,
             Ok(Err(code)) => no_response(error_code_message(&code)),
@@ -117,7 +117,7 @@ async fn call_p2(
     });
     let handler = proxy.wasi_http_incoming_handler();
     let invocation = Box::pin(handler.call_handle(&mut *store, request, outparam));
-    let buffered = match select(buffered, invocation).await {
+    let buffered_response = match select(buffered_response, invocation).await {
         // Do not wait for a component whose response is too large. Drop it instead.
         Either::Left((result @ Err(CallError::Limit(_)), _)) => {
             return Ok(GuestOutcome { result, usable: false });
@@ -126,19 +126,19 @@ async fn call_p2(
             invocation.await?;
             return Ok(GuestOutcome { result, usable: true });
         }
-        Either::Right((invocation, buffered)) => {
+        Either::Right((invocation, buffered_response)) => {
             invocation?;
-            buffered
+            buffered_response
         }
     };
     // The component has returned, so all of its output is available. This poll must bypass the task's coop
     // budget, because an exhausted budget would make a finished body look open.
-    let mut buffered = tokio::task::unconstrained(buffered);
-    if let Some(result) = poll_once(&mut buffered).await {
+    let mut buffered_response = tokio::task::unconstrained(buffered_response);
+    if let Some(result) = poll_once(&mut buffered_response).await {
         return Ok(GuestOutcome { result, usable: true });
     }
     drop_resources(store);
-    let result = match poll_once(&mut buffered).await {
+    let result = match poll_once(&mut buffered_response).await {
         Some(result) => result.and_then(check_content_length),
         None => no_response(format!("{INCOMPLETE_BODY}: the component left it open")),
     };
@@ -153,12 +153,13 @@ fn drop_resources(store: &mut Store<Guest>) {
 
 /// Accepts a body that the component did not finish, unless its length differs from `content-length`.
 fn check_content_length(reply: Reply) -> Result<Reply, CallError> {
-    let declared = reply.headers.iter().find(|(name, _)| name == "content-length");
-    let declared = declared.and_then(|(_, length)| length.parse::<usize>().ok());
-    match declared.filter(|declared| *declared != reply.body.len()) {
-        Some(declared) => {
-            no_response(format!("{INCOMPLETE_BODY}: received {} of {declared} bytes", reply.body.len()))
-        }
+    let declared_length = reply.headers.iter().find(|(name, _)| name == "content-length");
+    let declared_length = declared_length.and_then(|(_, length)| length.parse::<usize>().ok());
+    match declared_length.filter(|declared_length| *declared_length != reply.body.len()) {
+        Some(declared_length) => no_response(format!(
+            "{INCOMPLETE_BODY}: received {} of {declared_length} bytes",
+            reply.body.len()
+        )),
         None => Ok(reply),
     }
 }

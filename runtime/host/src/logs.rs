@@ -178,8 +178,8 @@ impl GuestLog {
         match self.credit_bytes.checked_sub(cost) {
             Some(rest) => {
                 self.credit_bytes = rest;
-                let dropped = std::mem::take(&mut self.dropped);
-                (self.sink.0)(GuestLine { level, context, message, dropped });
+                let dropped_count = std::mem::take(&mut self.dropped);
+                (self.sink.0)(GuestLine { level, context, message, dropped: dropped_count });
             }
             None => self.dropped += 1,
         }
@@ -189,9 +189,9 @@ impl GuestLog {
         let rate = u64::from(self.bytes_per_s);
         let elapsed_ms =
             u64::try_from(now.saturating_duration_since(self.refilled_at).as_millis()).unwrap_or(u64::MAX);
-        let earned = rate.saturating_mul(elapsed_ms) / 1_000;
-        if earned > 0 {
-            self.credit_bytes = self.credit_bytes.saturating_add(earned).min(rate);
+        let new_tokens = rate.saturating_mul(elapsed_ms) / 1_000;
+        if new_tokens > 0 {
+            self.credit_bytes = self.credit_bytes.saturating_add(new_tokens).min(rate);
             self.refilled_at = now;
         }
     }
@@ -211,8 +211,9 @@ mod tests {
     #[test]
     fn excess_lines_are_dropped_and_counted() {
         let lines = Arc::new(Mutex::new(Vec::new()));
-        let seen = Arc::clone(&lines);
-        let sink = LogSink::new(move |line| seen.lock().push((line.message.to_owned(), line.dropped)));
+        let captured_lines = Arc::clone(&lines);
+        let sink =
+            LogSink::new(move |line| captured_lines.lock().push((line.message.to_owned(), line.dropped)));
         let limits = Limits { log_bytes_per_s: 10, log_line_bytes: 4, ..Limits::default() };
         let mut log = GuestLog::new(sink, &limits);
         let start = Instant::now();

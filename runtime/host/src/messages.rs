@@ -18,11 +18,12 @@ impl wit::Host for Guest {
         body: Vec<u8>,
     ) -> wasmtime::Result<Result<(), MessageError>> {
         let workload = workload.as_deref().unwrap_or(&self.info.workload);
-        let sent = SentMessage { from: self.key.clone(), to: key, method, body: body.into(), known: 0 };
+        let sent_message =
+            SentMessage { from: self.key.clone(), to: key, method, body: body.into(), known: 0 };
         let control_index = self.recipients.check(workload);
         self.saw_transient_error |= matches!(control_index, Err(RecipientError::NotDeployed(_)));
         let control_index = control_index.map_err(|error| error.to_string());
-        Ok(match self.transaction.with(|call| call.send(workload, sent, control_index))? {
+        Ok(match self.transaction.with(|call| call.send(workload, sent_message, control_index))? {
             Ok(Ok(())) => Ok(()),
             Ok(Err(Rejection::Invalid(message))) => Err(MessageError::Invalid(message)),
             Ok(Err(Rejection::NotGranted(message))) => Err(MessageError::Refused(message)),

@@ -26,18 +26,23 @@ pub(crate) fn link(
         let is_missing = !world.is_granted(name);
         match import.ty {
             ComponentItem::ComponentInstance(instance) => {
-                let mut linked = if is_missing { Some(linker.instance(name)?) } else { None };
+                let mut linker_instance = if is_missing { Some(linker.instance(name)?) } else { None };
                 for (item, export) in instance.exports(engine) {
-                    match (export.ty, &mut linked) {
-                        (ComponentItem::Resource(resource), linked) if !resources.contains(&resource) => {
+                    match (export.ty, &mut linker_instance) {
+                        (ComponentItem::Resource(resource), linker_instance)
+                            if !resources.contains(&resource) =>
+                        {
                             resources.push(resource);
-                            if let Some(linked) = linked {
-                                linked
-                                    .resource(item, ResourceType::host::<MissingResource>(), |_, _| Ok(()))?;
+                            if let Some(linker_instance) = linker_instance {
+                                linker_instance.resource(
+                                    item,
+                                    ResourceType::host::<MissingResource>(),
+                                    |_, _| Ok(()),
+                                )?;
                             }
                         }
-                        (ComponentItem::ComponentFunc(function), Some(linked)) => {
-                            define_trap(linked, item, &function, format!("{name}#{item}"))?;
+                        (ComponentItem::ComponentFunc(function), Some(linker_instance)) => {
+                            define_trap(linker_instance, item, &function, format!("{name}#{item}"))?;
                         }
                         _ => {}
                     }
@@ -54,16 +59,16 @@ pub(crate) fn link(
 
 /// Defines a function that traps.
 fn define_trap(
-    linked: &mut LinkerInstance<'_, Guest>,
+    linker_instance: &mut LinkerInstance<'_, Guest>,
     item: &str,
     function: &ComponentFunc,
     name: String,
 ) -> wasmtime::Result<()> {
     if function.async_() {
-        return linked.func_new_concurrent(item, move |_, _, _, _| {
+        return linker_instance.func_new_concurrent(item, move |_, _, _, _| {
             let name = name.clone();
             Box::pin(async move { bail!("import `{name}` is not available") })
         });
     }
-    linked.func_new(item, move |_, _, _, _| bail!("import `{name}` is not available"))
+    linker_instance.func_new(item, move |_, _, _, _| bail!("import `{name}` is not available"))
 }

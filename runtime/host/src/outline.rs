@@ -43,13 +43,13 @@ pub struct Inspection {
 pub fn inspect(bytes: &[u8]) -> Result<Inspection, ComponentRejection> {
     check_kind(bytes)?;
     let (imports, exports) = read_names(bytes)?;
-    let outlined = outline(bytes);
-    let world = match &outlined {
+    let outline_result = outline(bytes);
+    let world = match &outline_result {
         Ok(outline) => Some(outline.world),
         Err(ComponentRejection::ImportNotGranted { world, .. }) => Some(*world),
         Err(_) => None,
     };
-    let rejection = world.and_then(|world| reject_missing_imports(world, &imports)).or(outlined.err());
+    let rejection = world.and_then(|world| reject_missing_imports(world, &imports)).or(outline_result.err());
     let status = |import: &String| match world {
         Some(world) if !world.is_granted(import) => ImportStatus::Unavailable,
         Some(_) if outgoing_http(std::slice::from_ref(import)).is_some() => ImportStatus::NeedsGrant,
@@ -93,10 +93,15 @@ pub(crate) fn outline(bytes: &[u8]) -> Result<Outline, ComponentRejection> {
 
 /// Returns a rejection if `world` does not grant all of `imports`.
 fn reject_missing_imports(world: World, imports: &[String]) -> Option<ComponentRejection> {
-    let mut missing = missing_imports(world, imports).into_iter().map(str::to_owned);
-    let (import, others) = (missing.next()?, missing.collect());
-    let granted: Vec<_> = world.grants().map(|grant| grant.trim_end_matches('.')).collect();
-    Some(ComponentRejection::ImportNotGranted { import, others, world, granted: granted.join(", ") })
+    let mut missing_names = missing_imports(world, imports).into_iter().map(str::to_owned);
+    let (import, other_imports) = (missing_names.next()?, missing_names.collect());
+    let grant_names: Vec<_> = world.grants().map(|grant| grant.trim_end_matches('.')).collect();
+    Some(ComponentRejection::ImportNotGranted {
+        import,
+        others: other_imports,
+        world,
+        granted: grant_names.join(", "),
+    })
 }
 
 /// Returns the sorted import and export names of the outermost component. Type-only imports are omitted.
@@ -188,7 +193,7 @@ mod tests {
 
     #[test]
     fn type_only_imports_are_ignored() {
-        let importing = |call: &str| {
+        let component_importing = |call: &str| {
             let text = format!(
                 r#"(component
                     (type $code (enum "closed"))
@@ -202,9 +207,9 @@ mod tests {
             );
             inspect(&wat::parse_str(text).unwrap()).unwrap()
         };
-        let types = importing("");
+        let types = component_importing("");
         assert_eq!((types.rejection, types.imports), (None, Vec::new()));
-        let called = importing(r#"(export "handle" (func))"#);
+        let called = component_importing(r#"(export "handle" (func))"#);
         assert!(
             matches!(called.rejection, Some(ComponentRejection::ImportNotGranted { .. })),
             "{:?}",

@@ -81,14 +81,15 @@ fn candidate(exports: &str) -> &'static str {
 }
 
 /// Formats the remaining unavailable imports.
-fn nor(others: &[String]) -> String {
+fn nor(other_imports: &[String]) -> String {
     const NAMED_MAX: usize = 3;
-    let named: Vec<_> = others.iter().take(NAMED_MAX).map(|import| format!("`{import}`")).collect();
-    match others.len() {
+    let quoted_names: Vec<_> =
+        other_imports.iter().take(NAMED_MAX).map(|import| format!("`{import}`")).collect();
+    match other_imports.len() {
         0 => String::new(),
-        1 => format!(", nor is {}", named[0]),
-        count if count <= NAMED_MAX => format!(", nor are {}", named.join(" and ")),
-        count => format!(", nor are {} and {} more", named.join(", "), count - NAMED_MAX),
+        1 => format!(", nor is {}", quoted_names[0]),
+        count if count <= NAMED_MAX => format!(", nor are {}", quoted_names.join(" and ")),
+        count => format!(", nor are {} and {} more", quoted_names.join(", "), count - NAMED_MAX),
     }
 }
 
@@ -118,8 +119,8 @@ mod tests {
 
     #[test]
     fn remedy_suggests_available_version() {
-        let granted = "wasi:io/*@0.2, wasi:http/types@0.2, wasi:http/types@0.3";
-        let remedy = |import, world| remedy(import, world, granted);
+        let grants = "wasi:io/*@0.2, wasi:http/types@0.2, wasi:http/types@0.3";
+        let remedy = |import, world| remedy(import, world, grants);
         assert!(remedy("wasi:http/types@0.1.0", World::HttpHandler).contains("`wasi:http/types@0.3`"));
         assert!(remedy("wasi:io/poll@0.3.0", World::HttpHandler).contains("`wasi:io/*@0.2`"));
         assert!(remedy("wasi:nn/graph@0.2.0", World::HttpHandler).contains("--allow-missing-imports"));
@@ -128,9 +129,9 @@ mod tests {
 
     #[test]
     fn long_import_list_is_abbreviated() {
-        let others = ["a", "b", "c", "d", "e"].map(str::to_owned);
-        assert_eq!(nor(&others[..1]), ", nor is `a`");
-        assert_eq!(nor(&others[..2]), ", nor are `a` and `b`");
-        assert_eq!(nor(&others), ", nor are `a`, `b`, `c` and 2 more");
+        let other_imports = ["a", "b", "c", "d", "e"].map(str::to_owned);
+        assert_eq!(nor(&other_imports[..1]), ", nor is `a`");
+        assert_eq!(nor(&other_imports[..2]), ", nor are `a` and `b`");
+        assert_eq!(nor(&other_imports), ", nor are `a`, `b`, `c` and 2 more");
     }
 }

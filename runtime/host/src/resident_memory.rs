@@ -16,8 +16,8 @@ pub(crate) async fn memory_exceeded(child: Option<u32>, bytes_max: u64) {
     let child = child.map_or_else(|| "self".to_owned(), |pid| pid.to_string());
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let combined = resident_bytes("self").unwrap_or(0) + resident_bytes(&child).unwrap_or(0);
-        if combined > bytes_max {
+        let total_bytes = resident_bytes("self").unwrap_or(0) + resident_bytes(&child).unwrap_or(0);
+        if total_bytes > bytes_max {
             return;
         }
     }

@@ -116,7 +116,7 @@ impl Scheduler {
     /// # Cancel safety
     /// Dropping the future loses the position in the queue, but never a permit.
     async fn acquire(&self, rank: Option<u64>) -> Option<CpuPermit> {
-        let waiting = {
+        let waiter = {
             let mut queue = self.queue();
             if queue.try_acquire() {
                 return Some(CpuPermit { since: Instant::now() });
@@ -124,7 +124,7 @@ impl Scheduler {
             queue.wait(rank)
         };
         // The queue is never dropped, so a permit eventually arrives.
-        waiting.await.ok()
+        waiter.await.ok()
     }
 }
 
@@ -173,8 +173,8 @@ impl TimeSlice {
     }
 
     fn release(&self) {
-        let released = self.lock_permit().take();
-        drop(released);
+        let permit = self.lock_permit().take();
+        drop(permit);
     }
 
     fn lock_permit(&self) -> MutexGuard<'_, Option<CpuPermit>> {
@@ -209,20 +209,20 @@ mod tests {
     fn alternates_new_and_oldest_calls() {
         let mut queue = WaitQueue::new(1);
         assert!(queue.try_acquire() && !queue.try_acquire());
-        let mut waiting = vec![("gone", queue.wait(Some(1)))];
-        waiting.clear();
+        let mut waiters = vec![("gone", queue.wait(Some(1)))];
+        waiters.clear();
         for (name, rank) in
             [("third", Some(9)), ("new", None), ("first", Some(3)), ("newer", None), ("second", Some(5))]
         {
-            waiting.push((name, queue.wait(rank)));
+            waiters.push((name, queue.wait(rank)));
         }
-        let mut served = Vec::new();
+        let mut served_order = Vec::new();
         for _ in 0..5 {
             queue.next().unwrap().send(()).unwrap();
-            let index = waiting.iter_mut().position(|(_, receiver)| receiver.try_recv().is_ok()).unwrap();
-            served.push(waiting.remove(index).0);
+            let index = waiters.iter_mut().position(|(_, receiver)| receiver.try_recv().is_ok()).unwrap();
+            served_order.push(waiters.remove(index).0);
         }
-        assert_eq!(served, ["first", "new", "second", "newer", "third"]);
+        assert_eq!(served_order, ["first", "new", "second", "newer", "third"]);
         assert!(queue.next().is_none() && queue.try_acquire(), "the permit must be released");
     }
 }

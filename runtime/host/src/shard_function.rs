@@ -161,11 +161,15 @@ impl ShardFunction {
     ) -> Result<u32, ShardFunctionError> {
         let ShardFunctionInstance { store, exports } = instance;
         store.data_mut().clear_hit();
-        let answer = store
+        let result = store
             .set_fuel(self.0.fuel)
             .and_then(|()| exports.call_shard_of(&mut *store, key, count))
             .map_err(|error| self.classify_error(&error, store.data()))?;
-        if answer < count { Ok(answer) } else { Err(ShardFunctionError::OutOfRange { answer, count }) }
+        if result < count {
+            Ok(result)
+        } else {
+            Err(ShardFunctionError::OutOfRange { answer: result, count })
+        }
     }
 
     fn instantiate(&self) -> Result<ShardFunctionInstance, ShardFunctionError> {

@@ -19,11 +19,11 @@ const CHARS_MAX: usize = 1_000;
 /// the specification requires.
 fn span_context(call: &CallTrace) -> SpanContext {
     let parts: Vec<&str> = call.traceparent.as_deref().unwrap_or_default().split('-').collect();
-    let (trace, span, sampled) = match parts[..] {
+    let (trace, span, is_sampled) = match parts[..] {
         [_, trace, span, flags] => (trace.to_owned(), span.to_owned(), flags.ends_with(['1', '3'])),
         _ => ("0".repeat(32), "0".repeat(16), false),
     };
-    let trace_flags = if sampled { TraceFlags::SAMPLED } else { TraceFlags::default() };
+    let trace_flags = if is_sampled { TraceFlags::SAMPLED } else { TraceFlags::default() };
     SpanContext { trace_id: trace, span_id: span, trace_flags, is_remote: true, trace_state: Vec::new() }
 }
 
@@ -178,8 +178,8 @@ pub(crate) fn link(instance: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result
 impl Guest {
     fn record_span(&mut self, span: SpanData) {
         let (Some(sink), Some(traceparent)) = (&self.spans.0, &self.trace.traceparent) else { return };
-        let Some(left) = self.trace.spans_left.checked_sub(1) else { return };
-        self.trace.spans_left = left;
+        let Some(spans_left) = self.trace.spans_left.checked_sub(1) else { return };
+        self.trace.spans_left = spans_left;
         let truncate = |text: String| text.chars().take(CHARS_MAX).collect::<String>();
         let attributes = span.attributes.into_iter().take(ATTRIBUTES_MAX);
         sink(GuestSpan {
@@ -201,6 +201,6 @@ impl Guest {
 
 fn to_system_time(time: Datetime) -> SystemTime {
     // Clamp the time, because the guest can pass any value.
-    let since = Duration::new(time.seconds.min(u64::from(u32::MAX)), time.nanoseconds.min(999_999_999));
-    SystemTime::UNIX_EPOCH + since
+    let since_epoch = Duration::new(time.seconds.min(u64::from(u32::MAX)), time.nanoseconds.min(999_999_999));
+    SystemTime::UNIX_EPOCH + since_epoch
 }

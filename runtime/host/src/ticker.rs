@@ -36,10 +36,10 @@ pub(crate) struct TickGuard<'a>(&'a TickerState);
 impl Ticker {
     pub(crate) fn start(engines: Vec<Engine>, tick: Duration) -> io::Result<Ticker> {
         let state = Arc::new(TickerState::default());
-        let shared = Arc::clone(&state);
+        let shared_state = Arc::clone(&state);
         let handle = thread::Builder::new()
             .name("guest-clock".to_owned())
-            .spawn(move || run(&engines, tick, &shared))?;
+            .spawn(move || run(&engines, tick, &shared_state))?;
         Ok(Ticker { state, thread: handle.thread().clone(), handle: Some(handle) })
     }
 

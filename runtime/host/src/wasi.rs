@@ -81,8 +81,8 @@ impl WasiState {
         WasiCtxView { ctx: &mut self.ctx, table: &mut self.table }
     }
 
-    pub(crate) fn http(&mut self, purpose: InvocationKind) -> WasiHttpCtxView<'_> {
-        self.hooks.purpose = purpose;
+    pub(crate) fn http(&mut self, invocation_kind: InvocationKind) -> WasiHttpCtxView<'_> {
+        self.hooks.purpose = invocation_kind;
         WasiHttpCtxView { ctx: &mut self.http, table: &mut self.table, hooks: &mut self.hooks }
     }
 }
@@ -107,7 +107,7 @@ impl LogStream {
     fn append(&self, bytes: &[u8]) {
         let mut partial_line = self.partial_line.lock();
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
-            let (line, ends) = match part.strip_suffix(b"\n") {
+            let (line, has_newline) = match part.strip_suffix(b"\n") {
                 Some(line) => (line, true),
                 None => (part, false),
             };
@@ -117,7 +117,7 @@ impl LogStream {
                 }
                 partial_line.extend_from_slice(piece);
             }
-            if ends {
+            if has_newline {
                 self.write_line(&mut partial_line);
             }
         }
@@ -213,19 +213,19 @@ mod tests {
 
     #[test]
     fn splits_lines_and_flushes_on_drop() {
-        let logged = Arc::new(Mutex::new(Vec::new()));
+        let logged_lines = Arc::new(Mutex::new(Vec::new()));
         let sink = {
-            let logged = Arc::clone(&logged);
-            LogSink::new(move |line| logged.lock().push(line.message.to_owned()))
+            let logged_lines = Arc::clone(&logged_lines);
+            LogSink::new(move |line| logged_lines.lock().push(line.message.to_owned()))
         };
         let limits = Limits { log_line_bytes: 4, ..Limits::default() };
         let log = InstanceLog::new(SharedLog::new(sink, &limits));
         let lines = LogStream::new("stdout", &log, &limits);
         lines.append(b"a\nb");
         lines.clone().append(b"c\r\n\nlonger\nre");
-        assert_eq!(*logged.lock(), ["a", "bc", "", "long", "er"]);
+        assert_eq!(*logged_lines.lock(), ["a", "bc", "", "long", "er"]);
         drop(lines);
-        assert_eq!(logged.lock().last().unwrap(), "re");
+        assert_eq!(logged_lines.lock().last().unwrap(), "re");
     }
 
     #[test]
@@ -237,11 +237,11 @@ mod tests {
         assert!(lines.write(payload(capacity)).is_ok());
         assert!(matches!(lines.write(payload(capacity + 1)), Err(StreamError::Trap(_))));
         let mut context = Context::from_waker(std::task::Waker::noop());
-        let mut accepted = Poll::Pending;
-        while accepted.is_pending() {
-            accepted =
+        let mut write_poll = Poll::Pending;
+        while write_poll.is_pending() {
+            write_poll =
                 Pin::new(&mut lines).poll_write(&mut context, &vec![b'x'; 64 << 20]).map(Result::unwrap);
         }
-        assert_eq!(accepted, Poll::Ready(capacity));
+        assert_eq!(write_poll, Poll::Ready(capacity));
     }
 }

@@ -182,14 +182,14 @@ pub(crate) fn imports_wasi_0_3(imports: &[String]) -> bool {
 }
 
 fn matches_pattern(grant: &str, import: &str) -> bool {
-    let (Some((name, version)), Some((imported, imported_version))) =
+    let (Some((name, version)), Some((imported_name, imported_version))) =
         (grant.split_once('@'), import.split_once('@'))
     else {
         return false;
     };
     let name_matches = match name.strip_suffix('*') {
-        Some(package) => imported.starts_with(package),
-        None => imported == name,
+        Some(package) => imported_name.starts_with(package),
+        None => imported_name == name,
     };
     // A release candidate is a different interface from the release.
     let is_release =

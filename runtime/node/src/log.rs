@@ -110,9 +110,9 @@ fn canonical_level(name: &str) -> &str {
 
 impl Drop for LogGuard {
     fn drop(&mut self) {
-        let (done, written) = sync_channel(1);
-        if self.0.queue.try_send(LogQueueItem::Flush(done)).is_ok() {
-            let _ = written.recv_timeout(FLUSH_TIMEOUT);
+        let (flush_sender, flush_receiver) = sync_channel(1);
+        if self.0.queue.try_send(LogQueueItem::Flush(flush_sender)).is_ok() {
+            let _ = flush_receiver.recv_timeout(FLUSH_TIMEOUT);
         }
     }
 }
@@ -145,8 +145,8 @@ impl Write for QueueWriter {
     /// Queues one event's text, or drops it if the queue is full.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let queued_bytes = self.bytes.fetch_add(line.len(), Ordering::Relaxed) + line.len();
-        let fits = queued_bytes <= QUEUED_BYTES_MAX;
-        if !fits || self.queue.try_send(LogQueueItem::Line(line.to_vec())).is_err() {
+        let has_capacity = queued_bytes <= QUEUED_BYTES_MAX;
+        if !has_capacity || self.queue.try_send(LogQueueItem::Line(line.to_vec())).is_err() {
             self.bytes.fetch_sub(line.len(), Ordering::Relaxed);
             DROPPED.inc();
         }
@@ -167,7 +167,7 @@ impl<'a> MakeWriter<'a> for QueueWriter {
 }
 
 fn write_out(receiver: &Receiver<LogQueueItem>, bytes: &AtomicUsize, mut out: impl Write) {
-    let mut reported = DROPPED.get();
+    let mut reported_count = DROPPED.get();
     while let Ok(next) = receiver.recv() {
         match next {
             LogQueueItem::Line(line) => {
@@ -180,10 +180,13 @@ fn write_out(receiver: &Receiver<LogQueueItem>, bytes: &AtomicUsize, mut out: im
                 let _ = done.try_send(());
             }
         }
-        let dropped = DROPPED.get();
-        if dropped > reported && bytes.load(Ordering::Relaxed) == 0 {
-            tracing::warn!(lines = dropped - reported, "dropped log lines because the reader fell behind");
-            reported = dropped;
+        let dropped_count = DROPPED.get();
+        if dropped_count > reported_count && bytes.load(Ordering::Relaxed) == 0 {
+            tracing::warn!(
+                lines = dropped_count - reported_count,
+                "dropped log lines because the reader fell behind"
+            );
+            reported_count = dropped_count;
         }
     }
 }
@@ -209,20 +212,23 @@ mod tests {
 
     #[test]
     fn drops_lines_instead_of_blocking() {
-        let (read, signal) = sync_channel(8);
-        let (written, lengths) = sync_channel(8);
-        let mut lines = QueueWriter::spawn(StalledReader(signal, written));
-        let before = DROPPED.get();
-        let long = vec![b'x'; QUEUED_BYTES_MAX / 4];
+        let (read_sender, signal) = sync_channel(8);
+        let (length_sender, lengths) = sync_channel(8);
+        let mut lines = QueueWriter::spawn(StalledReader(signal, length_sender));
+        let dropped_before = DROPPED.get();
+        let long_line = vec![b'x'; QUEUED_BYTES_MAX / 4];
         for _ in 0..8 {
-            lines.write_all(&long).unwrap();
+            lines.write_all(&long_line).unwrap();
         }
-        let dropped = DROPPED.get() - before;
-        assert!((3..=4).contains(&dropped), "{dropped} dropped: one may be in the writer's hands");
-        drop(read);
+        let dropped_count = DROPPED.get() - dropped_before;
+        assert!(
+            (3..=4).contains(&dropped_count),
+            "{dropped_count} dropped: one may be in the writer's hands"
+        );
+        drop(read_sender);
         assert_eq!(
-            lengths.iter().take(8 - dropped as usize).sum::<usize>(),
-            (8 - dropped as usize) * long.len()
+            lengths.iter().take(8 - dropped_count as usize).sum::<usize>(),
+            (8 - dropped_count as usize) * long_line.len()
         );
         lines.write_all(b"next").unwrap();
         assert_eq!(lengths.recv().unwrap(), 4, "there is room again");

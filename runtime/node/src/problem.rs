@@ -176,7 +176,7 @@ mod tests {
         let response = Problem::new(Code::NoLeader, "").into_response();
         assert_eq!(response.headers()[header::RETRY_AFTER], "1");
         assert_eq!(response.headers()[header::CONTENT_TYPE], "application/problem+json");
-        let limited = Problem::new(Code::TooManyCalls, "").retry_after(30);
-        assert_eq!(limited.into_response().headers()[header::RETRY_AFTER], "30");
+        let rate_limit_problem = Problem::new(Code::TooManyCalls, "").retry_after(30);
+        assert_eq!(rate_limit_problem.into_response().headers()[header::RETRY_AFTER], "30");
     }
 }

@@ -65,10 +65,12 @@ impl Calendar {
     /// Returns the first due time after `time`, or `None` beyond the year 9999.
     pub fn next_after(&self, time: u64) -> Option<u64> {
         let (zone, time) = (TimeZone::get(&self.zone).ok()?, i64::try_from(time).ok()?);
-        let since = u64::try_from(time.saturating_sub(self.nth_due_time(&zone, 0)?)).unwrap_or(0);
+        let elapsed_ms = u64::try_from(time.saturating_sub(self.nth_due_time(&zone, 0)?)).unwrap_or(0);
         // Step back by one, because the zone's clocks may have been set back in between.
-        let past = (since / self.every_ms().max(1)).saturating_sub(1);
-        let next = (past..).map_while(|number| self.nth_due_time(&zone, number)).find(|date| *date > time)?;
+        let past_intervals = (elapsed_ms / self.every_ms().max(1)).saturating_sub(1);
+        let next = (past_intervals..)
+            .map_while(|number| self.nth_due_time(&zone, number))
+            .find(|date| *date > time)?;
         u64::try_from(next).ok()
     }
 
@@ -103,8 +105,8 @@ fn parse_interval(text: &str) -> Result<Interval, String> {
     if !is_iso && text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
         return Err(format!("{text:?} is ambiguous: write `months` or `minutes` instead of `M`"));
     }
-    let normalized = text.trim().to_lowercase();
-    let span = normalized.parse().or_else(|_| format!("1 {normalized}").parse());
+    let normalized_text = text.trim().to_lowercase();
+    let span = normalized_text.parse().or_else(|_| format!("1 {normalized_text}").parse());
     let span: Span = span.ok().filter(|span: &Span| span.is_positive()).ok_or_else(|| {
         format!("invalid interval {text:?}: use a value such as 1 day, 2 weeks, 3 months or 90 minutes")
     })?;
@@ -132,16 +134,16 @@ mod tests {
     const NOW: u64 = 1_894_708_800_000;
 
     /// Checks the next due times after `NOW`, in UTC.
-    fn assert_due_times(every: &str, first: &str, zone: &str, expected: &[&str]) {
-        let calendar = Calendar::new(CalendarSpec { every, first, zone }, NOW).unwrap();
+    fn assert_due_times(interval: &str, first: &str, zone: &str, expected: &[&str]) {
+        let calendar = Calendar::new(CalendarSpec { every: interval, first, zone }, NOW).unwrap();
         let spec = std::iter::successors(calendar.next_after(NOW), |date| calendar.next_after(*date));
         let format_utc =
             |date| Timestamp::from_millisecond(date as i64).unwrap().strftime("%F %R").to_string();
         assert_eq!(spec.take(expected.len()).map(format_utc).collect::<Vec<_>>(), expected);
     }
 
-    fn parse_error(every: &str, first: &str, zone: &str) -> String {
-        Calendar::new(CalendarSpec { every, first, zone }, NOW).unwrap_err()
+    fn parse_error(interval: &str, first: &str, zone: &str) -> String {
+        Calendar::new(CalendarSpec { every: interval, first, zone }, NOW).unwrap_err()
     }
 
     #[test]

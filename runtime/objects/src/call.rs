@@ -104,8 +104,8 @@ impl Transaction {
         method: String,
         body: Bytes,
     ) -> ImportResult<()> {
-        let checked = check_timer_key(key).and(check_name(name)).and(check_method("timer", &method));
-        let timer = match checked.and_then(|()| build_timer(due, now, method, body)) {
+        let validation = check_timer_key(key).and(check_name(name)).and(check_method("timer", &method));
+        let timer = match validation.and_then(|()| build_timer(due, now, method, body)) {
             Ok(timer) => timer,
             Err(message) => return Ok(Err(Rejection::Invalid(message))),
         };
@@ -158,26 +158,31 @@ impl Transaction {
     pub fn send(
         &mut self,
         workload: &str,
-        mut sent: SentMessage,
+        mut sent_message: SentMessage,
         known: Result<u64, String>,
     ) -> ImportResult<()> {
-        let keys = check_key("the message's key", &sent.to, "messages");
-        let keys = keys.and(check_key("the call's key", &sent.from, "messages"));
-        let checked = keys.and(check_method("message", &sent.method)).map_err(Rejection::Invalid);
-        sent.known = match checked.and(known.map_err(Rejection::NotGranted)) {
+        let keys = check_key("the message's key", &sent_message.to, "messages");
+        let keys = keys.and(check_key("the call's key", &sent_message.from, "messages"));
+        let validation = keys.and(check_method("message", &sent_message.method)).map_err(Rejection::Invalid);
+        sent_message.known = match validation.and(known.map_err(Rejection::NotGranted)) {
             Ok(known) => known,
             Err(rejection) => return Ok(Err(rejection)),
         };
         let number = self.sent.to_be_bytes();
-        let result = self.set_record(&KeySpace::outbox(workload), &number, encode(&sent)?, &sent.body)?;
+        let result = self.set_record(
+            &KeySpace::outbox(workload),
+            &number,
+            encode(&sent_message)?,
+            &sent_message.body,
+        )?;
         self.sent += u32::from(result.is_ok());
         Ok(result)
     }
 }
 
-fn decode_utf8(bytes: Bytes, what: &str) -> Result<String, StateError> {
+fn decode_utf8(bytes: Bytes, label: &str) -> Result<String, StateError> {
     String::from_utf8(bytes.into())
-        .map_err(|_| StateError::new(format!("corrupt state: {what} is not valid UTF-8")))
+        .map_err(|_| StateError::new(format!("corrupt state: {label} is not valid UTF-8")))
 }
 
 fn build_timer(due: TimerSpec<'_>, now: u64, method: String, body: Bytes) -> Result<Timer, String> {
@@ -211,13 +216,15 @@ fn check_timer_key(key: &str) -> Result<(), String> {
 }
 
 /// Checks that a key can have messages, queries or subscribers.
-pub(crate) fn check_key(what: &str, key: &str, has: &str) -> Result<(), String> {
+pub(crate) fn check_key(label: &str, key: &str, feature: &str) -> Result<(), String> {
     if key.len() > KEY_BYTES_MAX {
         let bytes = key.len();
-        return Err(format!("{what} is {bytes} bytes; {has} require a key of at most {KEY_BYTES_MAX} bytes"));
+        return Err(format!(
+            "{label} is {bytes} bytes; {feature} require a key of at most {KEY_BYTES_MAX} bytes"
+        ));
     }
     if key.contains('\0') {
-        return Err(format!("{what} contains a zero byte; {has} do not support such keys"));
+        return Err(format!("{label} contains a zero byte; {feature} do not support such keys"));
     }
     Ok(())
 }

@@ -219,16 +219,16 @@ impl DeliveryScheduler {
         };
         self.free_slots += 1;
         self.free_retry_slots += usize::from(is_retry);
-        let since = self.blocked.remove(&channel).map_or(now, |blockage| blockage.since);
+        let blocked_since = self.blocked.remove(&channel).map_or(now, |blockage| blockage.since);
         match outcome {
             Ok(DeliveryProgress::Empty) if !write_notified => {}
             Ok(_) => self.enqueue(channel),
             Err(reason) => {
                 let is_slow_retry = matches!(reason.waits_for(), WaitReason::Deploy | WaitReason::Upgrade)
                     && !deploy_notified;
-                let until = now + if is_slow_retry { SLOW_RETRY_MS } else { RETRY_MS };
-                self.blocked.insert(channel.clone(), Blockage { since, reason });
-                self.pauses.insert((until, channel.clone()));
+                let retry_time = now + if is_slow_retry { SLOW_RETRY_MS } else { RETRY_MS };
+                self.blocked.insert(channel.clone(), Blockage { since: blocked_since, reason });
+                self.pauses.insert((retry_time, channel.clone()));
                 self.phases.insert(channel, ChannelPhase::Paused);
             }
         }
@@ -259,8 +259,8 @@ mod tests {
     use super::*;
 
     fn channel_id(shard: u32) -> ChannelId {
-        let from = WorkloadShard { shard: ShardId(shard), workload: Arc::from("w") };
-        ChannelId { from, to: Arc::from("w"), shard: ShardId(9) }
+        let source = WorkloadShard { shard: ShardId(shard), workload: Arc::from("w") };
+        ChannelId { from: source, to: Arc::from("w"), shard: ShardId(9) }
     }
 
     #[test]

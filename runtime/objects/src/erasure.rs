@@ -94,9 +94,9 @@ impl<'a> Erasure<'a> {
             let page = view.scan_keys(&start, Some(&rows.end), STEP.0, STEP.1)?;
             let Some((last, _)) = page.last() else { continue };
             self.from = next_key(last);
-            let waiting = if last[0] == PENDING { -(page.len() as isize) } else { 0 };
+            let pending_delta = if last[0] == PENDING { -(page.len() as isize) } else { 0 };
             let writes = page.into_iter().map(|(key, _)| Write { key, value: None }).collect();
-            return Ok(Some(InboxUpdate { writes, pending_delta: waiting }));
+            return Ok(Some(InboxUpdate { writes, pending_delta }));
         }
         let mut writes = replies::strip_replies(view, key, u64::from_be_bytes(*reply))?;
         writes.extend([
@@ -168,18 +168,18 @@ mod tests {
 
     /// Runs up to `limit` steps as a new owner would. Returns the number of pending messages removed.
     fn run_steps(rows: &mut MemoryState, key: &str, limit: usize) -> isize {
-        let (mut erasure, mut waiting) = (Erasure::new(key), 0);
+        let (mut erasure, mut pending_delta) = (Erasure::new(key), 0);
         for _ in 0..limit {
             let Some(step) = erasure.step(rows, 9).unwrap() else { break };
-            waiting += step.pending_delta;
+            pending_delta += step.pending_delta;
             write(rows, step.writes);
         }
-        -waiting
+        -pending_delta
     }
 
     fn count(rows: &MemoryState, word: &str) -> usize {
-        let has = |bytes: &Bytes| bytes.windows(word.len()).any(|part| part == word.as_bytes());
-        rows.0.iter().filter(|(key, value)| has(key) || has(value)).count()
+        let contains_word = |bytes: &Bytes| bytes.windows(word.len()).any(|part| part == word.as_bytes());
+        rows.0.iter().filter(|(key, value)| contains_word(key) || contains_word(value)).count()
     }
 
     #[test]
@@ -203,17 +203,17 @@ mod tests {
 
     #[test]
     fn partly_erased_object_is_not_extracted() {
-        let extracted = |rows: &MemoryState| {
+        let extract_rows = |rows: &MemoryState| {
             let mut extract = crate::extract::ObjectExtract::new("ada");
             rows.0.iter().for_each(|(row, value)| extract.add_row(row.clone(), value.clone()).unwrap());
             extract.into_rows().unwrap().len()
         };
         let mut rows = MemoryState::default();
         fill(&mut rows, "ada", "secret");
-        assert!(extracted(&rows) > 0);
+        assert!(extract_rows(&rows) > 0);
         let begun = start_writes(&rows, "ada", 0).unwrap();
         write(&mut rows, begun.into());
-        assert_eq!(extracted(&rows), 0);
+        assert_eq!(extract_rows(&rows), 0);
     }
 
     #[test]

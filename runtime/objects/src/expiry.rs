@@ -36,8 +36,8 @@ impl ExpiryWatermark {
     pub fn read(view: &dyn StateView, object: &str) -> Result<Option<ExpiryWatermark>, StateError> {
         let Some(row) = view.get(&ExpiryWatermark::row(object))? else { return Ok(None) };
         let corrupt = || StateError::new("a TTL expiry record is corrupt");
-        let (until, rest) = row.split_first_chunk().ok_or_else(corrupt)?;
-        Ok(Some(ExpiryWatermark { until: u64::from_be_bytes(*until), resume_at: row.slice_ref(rest) }))
+        let (expiry_bytes, rest) = row.split_first_chunk().ok_or_else(corrupt)?;
+        Ok(Some(ExpiryWatermark { until: u64::from_be_bytes(*expiry_bytes), resume_at: row.slice_ref(rest) }))
     }
 
     /// Returns the write that sets or removes an object's watermark.
@@ -54,8 +54,8 @@ impl ExpiryWatermark {
 
 /// Whether the state has any TTL rows.
 pub fn is_used(view: &dyn StateView) -> Result<bool, StateError> {
-    let has = |kind: u8| Ok(!view.scan(&[EXPIRY, kind], Some(&[EXPIRY, kind + 1]), 1, 0)?.is_empty());
-    Ok(has(BY_KEY)? || has(EXPIRY_WATERMARK[1])?)
+    let has_rows = |kind: u8| Ok(!view.scan(&[EXPIRY, kind], Some(&[EXPIRY, kind + 1]), 1, 0)?.is_empty());
+    Ok(has_rows(BY_KEY)? || has_rows(EXPIRY_WATERMARK[1])?)
 }
 
 /// Returns the key of the row that stores a value's expiry time.
@@ -94,9 +94,9 @@ pub fn expired_range(object: &str, time: u64) -> Range<Bytes> {
 
 /// Parses an index row into the expiry time and the value's key within the object.
 pub fn parse_index_row(object: &str, row: &Bytes) -> Option<(u64, Bytes)> {
-    let skipped = index_prefix(object).len();
-    let (time, _) = row.get(skipped..)?.split_first_chunk()?;
-    Some((u64::from_be_bytes(*time), row.slice(skipped + size_of::<u64>()..)))
+    let prefix_len = index_prefix(object).len();
+    let (time, _) = row.get(prefix_len..)?.split_first_chunk()?;
+    Some((u64::from_be_bytes(*time), row.slice(prefix_len + size_of::<u64>()..)))
 }
 
 fn index_prefix(object: &str) -> BytesMut {
@@ -118,9 +118,9 @@ mod tests {
         let row = index_row("a", 258, b"\0k");
         assert_eq!(row, b"\x0f\x01a\0\0\0\0\0\0\0\x01\x02\0k"[..]);
         assert_eq!(parse_index_row("a", &row), Some((258, Bytes::from_static(b"\0k"))));
-        let expired = |object, time| expired_range(object, time).contains(&row);
+        let is_expired = |object, time| expired_range(object, time).contains(&row);
         assert_eq!(
-            [expired("a", 257), expired("a", 258), expired("a", u64::MAX), expired("", u64::MAX)],
+            [is_expired("a", 257), is_expired("a", 258), is_expired("a", u64::MAX), is_expired("", u64::MAX)],
             [false, true, true, false]
         );
     }

@@ -18,11 +18,11 @@ pub fn with_expiry(view: &dyn StateView, writes: Vec<Write>) -> Result<Vec<Write
     for write in &writes {
         let Some((object, key)) = split_value_row(&write.key) else { continue };
         let row = ttl_row(&write.key);
-        let before = view.get(&row)?.as_deref().and_then(decode_expiry);
+        let old_expiry = view.get(&row)?.as_deref().and_then(decode_expiry);
         let set = times.iter().find(|time| time.key == row);
         let now = set.and_then(|set| decode_expiry(set.value.as_deref()?));
-        if let Some(before) = before {
-            changes.push(Write { key: index_row(object, before, key), value: None });
+        if let Some(old_expiry) = old_expiry {
+            changes.push(Write { key: index_row(object, old_expiry, key), value: None });
         }
         match now {
             Some(now) => {
@@ -34,7 +34,7 @@ pub fn with_expiry(view: &dyn StateView, writes: Vec<Write>) -> Result<Vec<Write
                 changes.push(Write { key: row, value: Some(Bytes::copy_from_slice(&now.to_be_bytes())) });
                 first = first.min(Some((now, object))).or(Some((now, object)));
             }
-            None if before.is_some() => changes.push(Write { key: row, value: None }),
+            None if old_expiry.is_some() => changes.push(Write { key: row, value: None }),
             None => {}
         }
     }
@@ -63,8 +63,8 @@ pub fn reschedule_sweep(view: &dyn StateView, object: &str) -> Result<Write, Sta
     if let Some(watermark) = ExpiryWatermark::read(view, object)? {
         return name.write(Some(&Timer::internal(watermark.until)));
     }
-    let all = expired_range(object, u64::MAX);
-    let next = view.scan(&all.start, Some(&all.end), 1, 0)?;
+    let index_range = expired_range(object, u64::MAX);
+    let next = view.scan(&index_range.start, Some(&index_range.end), 1, 0)?;
     let next = next.first().and_then(|(row, _)| parse_index_row(object, row));
     name.write(next.map(|(time, _)| Timer::internal(time)).as_ref())
 }

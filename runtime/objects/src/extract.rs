@@ -60,10 +60,10 @@ impl<'a> ObjectExtract<'a> {
 
     /// Adds a row if it belongs to the object. Fails if such a row is corrupt.
     pub fn add_row(&mut self, row: Bytes, value: Bytes) -> Result<(), StateError> {
-        let named = parts::parse_manifest_key(&row);
-        let row_object = object::object_of(named.or(parse_ttl_row(&row)).unwrap_or(&row));
+        let manifest_target = parts::parse_manifest_key(&row);
+        let row_object = object::object_of(manifest_target.or(parse_ttl_row(&row)).unwrap_or(&row));
         let is_own = row_object == Some(self.key);
-        if is_own && named.is_some() {
+        if is_own && manifest_target.is_some() {
             self.parts.extend(parts::part_keys(&value)?);
         }
         if is_own
@@ -90,18 +90,18 @@ impl<'a> ObjectExtract<'a> {
         if self.rows.0.contains_key(&self.erasure_marker) {
             return Ok(Vec::new());
         }
-        let skipped = object::prefix(self.key).len();
+        let prefix_len = object::prefix(self.key).len();
         let mut rows = Vec::new();
         for (row, value) in &self.rows.0 {
             match (RowKind::from_row(row), parse_ttl_row(row)) {
                 (Some(RowKind::ObjectValue), _) => {
-                    let whole = parts::read_split_value(&|row| self.rows.get(row), row)?;
-                    rows.push((row.slice(skipped..), whole.unwrap_or_default()));
+                    let full_value = parts::read_split_value(&|row| self.rows.get(row), row)?;
+                    rows.push((row.slice(prefix_len..), full_value.unwrap_or_default()));
                 }
                 (Some(RowKind::Timer | RowKind::MessagePending | RowKind::MessageDeadLetter), _) => {
                     rows.push((row.clone(), value.clone()))
                 }
-                (_, Some(row)) => rows.push((ttl_row(&row[skipped..]), value.clone())),
+                (_, Some(row)) => rows.push((ttl_row(&row[prefix_len..]), value.clone())),
                 _ => {}
             }
         }
@@ -179,8 +179,8 @@ pub fn replace_shared(
     let ranges = [PENDING, DEAD_LETTER]
         .map(|kind| messages::inbox_prefix(kind, key)..messages::row(kind, key, u64::MAX));
     let Some(mut writes) = removals(view, ranges)? else { return Ok(None) };
-    let removed = writes.keys().filter(|row| row[0] == PENDING).count() as isize;
-    let (mut number, mut added) = (inbox::next_number(view)?, 0);
+    let removed_count = writes.keys().filter(|row| row[0] == PENDING).count() as isize;
+    let (mut number, mut added_count) = (inbox::next_number(view)?, 0);
     // Pending messages sort before those in flight, which preserves the order of each channel.
     for (row, value) in rows {
         let kind = match RowKind::from_row(row) {
@@ -191,14 +191,14 @@ pub fn replace_shared(
         };
         writes.insert(messages::row(kind, key, number), Some(value.clone()));
         number += 1;
-        added += isize::from(kind == PENDING);
+        added_count += isize::from(kind == PENDING);
         writes.insert(Bytes::from_static(&NEXT), Some(number.to_be_bytes().to_vec().into()));
     }
     let mut writes: Vec<Write> = writes.into_iter().map(|(key, value)| Write { key, value }).collect();
-    let timer = (added > 0).then(|| Timer::internal(now));
+    let timer = (added_count > 0).then(|| Timer::internal(now));
     writes.push(TimerName { key, name: MESSAGES }.write(timer.as_ref())?);
     writes.extend(RecordOwner::new(key).restore(view, rows)?);
-    Ok(Some(InboxUpdate { writes, pending_delta: added - removed }))
+    Ok(Some(InboxUpdate { writes, pending_delta: added_count - removed_count }))
 }
 
 /// Whether the shard has accepted a message that was in flight during the backup.

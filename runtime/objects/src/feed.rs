@@ -112,8 +112,9 @@ pub fn is_staged(write: &Write) -> bool {
 }
 
 /// Decodes the entries of a staged row.
-pub fn decode_entries(staged: &[u8]) -> Result<Vec<FeedEntry>, StateError> {
-    postcard::from_bytes(staged).map_err(|error| StateError::new(format!("cannot decode events: {error}")))
+pub fn decode_entries(staged_bytes: &[u8]) -> Result<Vec<FeedEntry>, StateError> {
+    postcard::from_bytes(staged_bytes)
+        .map_err(|error| StateError::new(format!("cannot decode events: {error}")))
 }
 
 /// Returns the ID of the newest entry, or `None` if the object has no feed.
@@ -139,12 +140,12 @@ pub fn resolve_staged(
     rules: impl Rules,
     view: &dyn StateView,
     key: &str,
-    staged: Write,
+    staged_write: Write,
     nonce: u32,
 ) -> Result<(Vec<Write>, Option<FeedNotification>), StateError> {
-    debug_assert!(is_staged(&staged), "the write is not a staged feed row");
+    debug_assert!(is_staged(&staged_write), "the write is not a staged feed row");
     let head = head(view, key)?;
-    let Some(entries) = staged.value else {
+    let Some(entries) = staged_write.value else {
         let calls = 1..=head.map_or(0, |head| head.call.min(CALLS_RETAINED));
         let rows = calls.map(|call| call_row(key, call)).chain(head.map(|_| head_row(key)));
         let timer_write = view.get(&cleanup_timer(key).row())?.map(|_| cleanup_timer(key).row());
@@ -158,12 +159,12 @@ pub fn resolve_staged(
         return Ok((Vec::new(), None));
     };
     let last = EventId { call: after.call + 1, number, word: effective_nonce(rules, nonce) };
-    let published = PublishedEntries { after, last, entries };
+    let published_entries = PublishedEntries { after, last, entries };
     let writes = vec![
         Write { key: head_row(key), value: Some(encode(&last)?.into()) },
-        Write { key: call_row(key, last.call), value: Some(encode(&published)?.into()) },
+        Write { key: call_row(key, last.call), value: Some(encode(&published_entries)?.into()) },
     ];
-    Ok((writes, Some(FeedNotification::Published(published))))
+    Ok((writes, Some(FeedNotification::Published(published_entries))))
 }
 
 /// Reads the entries after a cursor. Batches may be logged concurrently, which is safe because each row names
@@ -175,26 +176,29 @@ pub fn read_backlog(
     cursor: EventId,
 ) -> Result<FeedBacklog, StateError> {
     let Some(head) = head(view, key)? else { return Ok(FeedBacklog::Gap) };
-    let read = |call| view.get(&call_row(key, call))?.map(|row| decode::<PublishedEntries>(&row)).transpose();
+    let read_entries =
+        |call| view.get(&call_row(key, call))?.map(|row| decode::<PublishedEntries>(&row)).transpose();
     if cursor == head {
         return Ok(FeedBacklog::All(Vec::new()));
     }
     if !rules.holds(Rule::EventsFromPlace) {
         return Ok(FeedBacklog::All(Vec::from_iter(
-            read(head.call)?.map(|call| PublishedEntries { after: cursor, ..call }),
+            read_entries(head.call)?.map(|call| PublishedEntries { after: cursor, ..call }),
         )));
     }
     let is_within = |call: &PublishedEntries| {
         (call.last.call, call.last.word) == (cursor.call, cursor.word) && cursor.number < call.last.number
     };
-    let rest = read(cursor.call)?.filter(is_within).map(|PublishedEntries { last, mut entries, .. }| {
-        entries.drain(..=cursor.number as usize);
-        PublishedEntries { after: cursor, last, entries }
-    });
+    let rest =
+        read_entries(cursor.call)?.filter(is_within).map(|PublishedEntries { last, mut entries, .. }| {
+            entries.drain(..=cursor.number as usize);
+            PublishedEntries { after: cursor, last, entries }
+        });
     let mut position = rest.as_ref().map_or(cursor, |rest| rest.last);
     let (mut calls, mut bytes) = (Vec::from_iter(rest), 0);
     while position != head && bytes < BACKLOG_BYTES_MAX {
-        let Some(next) = read(position.call.wrapping_add(1))?.filter(|next| next.after == position) else {
+        let Some(next) = read_entries(position.call.wrapping_add(1))?.filter(|next| next.after == position)
+        else {
             break;
         };
         (position, bytes) = (next.last, bytes + next.bytes());
@@ -307,8 +311,8 @@ mod tests {
         FeedEntry::Event(FeedEvent { topic: topic.into(), data: data.into() })
     }
 
-    fn write(rows: &mut MemoryState, staged: Write) -> Option<FeedNotification> {
-        let (writes, notification) = resolve_staged(AllRules, rows, "b7", staged, 7).unwrap();
+    fn write(rows: &mut MemoryState, staged_write: Write) -> Option<FeedNotification> {
+        let (writes, notification) = resolve_staged(AllRules, rows, "b7", staged_write, 7).unwrap();
         rows.apply(with_index(rows, writes).unwrap());
         notification
     }
@@ -329,13 +333,13 @@ mod tests {
     fn resumes_mid_call_until_overwritten() {
         let (mut rows, first) = new_feed();
         write(&mut rows, stage_entries(&[event("a", "1"), event("a", "2")]));
-        let (within, last) =
+        let (mid_call_id, last) =
             (EventId { call: 1, number: 0, word: 7 }, EventId { call: 1, number: 1, word: 7 });
-        let rest = PublishedEntries { after: within, last, entries: vec![event("a", "2")] };
-        assert_eq!(read_backlog(AllRules, &rows, "b7", within), Ok(FeedBacklog::All(vec![rest])));
+        let rest = PublishedEntries { after: mid_call_id, last, entries: vec![event("a", "2")] };
+        assert_eq!(read_backlog(AllRules, &rows, "b7", mid_call_id), Ok(FeedBacklog::All(vec![rest])));
         for wrong in [
-            EventId { word: 8, ..within },
-            EventId { number: 2, ..within },
+            EventId { word: 8, ..mid_call_id },
+            EventId { number: 2, ..mid_call_id },
             EventId { call: u64::MAX, ..last },
         ] {
             assert_eq!(read_backlog(AllRules, &rows, "b7", wrong), Ok(FeedBacklog::Gap), "{wrong}");
@@ -344,7 +348,7 @@ mod tests {
             write(&mut rows, stage_entries(&[event("a", "3")]));
         }
         let is_retained = |cursor| read_backlog(AllRules, &rows, "b7", cursor) != Ok(FeedBacklog::Gap);
-        assert_eq!([first, within, last].map(is_retained), [false, false, true]);
+        assert_eq!([first, mid_call_id, last].map(is_retained), [false, false, true]);
     }
 
     #[test]

@@ -38,9 +38,9 @@ impl OutgoingMessage {
         if !matches!(row.first(), Some(&(OUTBOX | RETAINED))) {
             return None;
         }
-        let (to, name) = Channel::from_row(row).filter(|(to, _)| to.shard != UNROUTABLE)?;
-        let row = Channel { workload: sender, shard, origin: to.origin }.mark();
-        let mark = MarkLocation { shard: to.shard, workload: to.workload.to_owned(), row };
+        let (channel, name) = Channel::from_row(row).filter(|(channel, _)| channel.shard != UNROUTABLE)?;
+        let row = Channel { workload: sender, shard, origin: channel.origin }.mark();
+        let mark = MarkLocation { shard: channel.shard, workload: channel.workload.to_owned(), row };
         Some(OutgoingMessage { mark, name })
     }
 
@@ -53,15 +53,16 @@ impl OutgoingMessage {
         value: &[u8],
     ) -> Result<Option<(Bytes, Bytes)>, StateError> {
         // An unreadable message is never delivered, so it belongs to no object.
-        let (Some((sender, _)), Ok(sent)) = (sender_of_mark(&self.mark.row), decode::<SentMessage>(value))
+        let (Some((sender, _)), Ok(sent_message)) =
+            (sender_of_mark(&self.mark.row), decode::<SentMessage>(value))
         else {
             return Ok(None);
         };
-        if self.mark.workload != workload || sent.to != key {
+        if self.mark.workload != workload || sent_message.to != key {
             return Ok(None);
         }
         let row = [&self.mark.row[..], &self.name.to_bytes()].concat();
-        Ok(Some((row.into(), encode(&inbox::to_incoming(sender, sent).1)?.into())))
+        Ok(Some((row.into(), encode(&inbox::to_incoming(sender, sent_message).1)?.into())))
     }
 
     /// Whether both messages use the same channel.

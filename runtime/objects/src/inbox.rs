@@ -42,30 +42,35 @@ pub struct InboxUpdate {
 /// Returns the destination keys of a delivery. The delivery is accepted only if all of them belong to the
 /// shard. The sender may have used a different shard function, and resends the messages whose shard changed.
 pub fn destination_keys(delivery: &Delivery) -> Result<BTreeSet<String>, StateError> {
-    delivery.messages.iter().map(|(_, sent)| decode(sent).map(|sent: SentMessage| sent.to)).collect()
+    delivery
+        .messages
+        .iter()
+        .map(|(_, sent_message)| decode(sent_message).map(|sent_message: SentMessage| sent_message.to))
+        .collect()
 }
 
 /// Returns the messages of a delivery that have not arrived before (rule 35), and the write that advances the
-/// delivery mark. Messages for which `wanted` returns false are dropped.
+/// delivery mark. Messages for which `is_wanted` returns false are dropped.
 pub fn accept_delivery(
     rules: impl Rules,
     view: &dyn StateView,
     delivery: &Delivery,
-    wanted: impl Fn(&SentMessage) -> bool,
+    is_wanted: impl Fn(&SentMessage) -> bool,
 ) -> Result<(Vec<IncomingMessage>, Option<Write>), StateError> {
     let channel = Channel { workload: &delivery.from, shard: delivery.from_shard, origin: delivery.origin };
     let mark = view.get(&channel.mark())?.as_deref().and_then(MessageName::from_bytes);
-    let (mut new, mut last) = (Vec::new(), None);
+    let (mut new_messages, mut last) = (Vec::new(), None);
     for (name, sent) in delivery.messages.iter().filter(|(name, _)| name.is_new(rules, mark)) {
         last = Some(name);
-        new.extend(Some(decode(sent)?).filter(&wanted).map(|sent| to_incoming(&delivery.from, sent)));
+        new_messages
+            .extend(Some(decode(sent)?).filter(&is_wanted).map(|sent| to_incoming(&delivery.from, sent)));
     }
     debug_assert!(
         !rules.holds(Rule::MessageArrivesOnce) || last.is_none_or(|name| Some(*name) > mark),
         "the delivery mark must only advance"
     );
     let mark = last.map(|name| Write { key: channel.mark(), value: Some(name.to_bytes().to_vec().into()) });
-    Ok((new, mark))
+    Ok((new_messages, mark))
 }
 
 /// Returns the log position that the receiver must commit before it confirms a delivery. `last` is the end of
@@ -141,10 +146,10 @@ pub fn skip_unreadable(view: &dyn StateView, key: &str, now: u64) -> Result<Inbo
             pending_delta: 0,
         });
     };
-    let moved = [(PENDING, None), (DEAD_LETTER, Some(message))];
-    let moved = moved.map(|(kind, value)| Write { key: row(kind, key, number), value });
+    let move_writes = [(PENDING, None), (DEAD_LETTER, Some(message))];
+    let move_writes = move_writes.map(|(kind, value)| Write { key: row(kind, key, number), value });
     Ok(InboxUpdate {
-        writes: moved.into_iter().chain(advance_timer(view, key, Some(number), now)?).collect(),
+        writes: move_writes.into_iter().chain(advance_timer(view, key, Some(number), now)?).collect(),
         pending_delta: -1,
     })
 }
@@ -217,16 +222,16 @@ pub fn apply_manual_action(
     Ok(InboxUpdate { writes, pending_delta: -1 })
 }
 
-/// Updates a key's timer after the message `finished` left the queue. The timer is removed with the last
+/// Updates a key's timer after the message `finished_number` left the queue. The timer is removed with the last
 /// message.
 fn advance_timer(
     view: &dyn StateView,
     key: &str,
-    finished: Option<u64>,
+    finished_number: Option<u64>,
     now: u64,
 ) -> Result<Option<Write>, StateError> {
-    let start =
-        finished.map_or_else(|| inbox_prefix(PENDING, key), |number| next_key(&row(PENDING, key, number)));
+    let start = finished_number
+        .map_or_else(|| inbox_prefix(PENDING, key), |number| next_key(&row(PENDING, key, number)));
     if view.scan(&start, Some(&inbox_end(key)), 1, 0)?.is_empty() {
         return inbox_timer(key).write(None).map(Some);
     }
@@ -271,9 +276,11 @@ mod tests {
     }
 
     /// Applies an action, and returns the next message's number and whether it runs immediately.
-    fn after_action(number: u64, act: MessageAction) -> (u64, bool) {
+    fn after_action(number: u64, action: MessageAction) -> (u64, bool) {
         let mut rows = blocked_inbox();
-        rows.apply(apply_manual_action(&rows, "k", MessageCommand { number, act }, 1).unwrap().writes);
+        rows.apply(
+            apply_manual_action(&rows, "k", MessageCommand { number, act: action }, 1).unwrap().writes,
+        );
         let timer = inbox_timer("k").read(&rows).unwrap().unwrap();
         (next(AllRules, &rows, "k").unwrap().unwrap().0, timer.fires(AllRules, MESSAGES, 1))
     }

@@ -71,10 +71,10 @@ impl KeySpace {
 
     /// Converts a guest's key to a state key.
     pub fn key(&self, key: &[u8]) -> Bytes {
-        let mut whole = BytesMut::with_capacity(self.0.len() + key.len());
-        whole.put_slice(&self.0);
-        whole.put_slice(key);
-        whole.freeze()
+        let mut full_key = BytesMut::with_capacity(self.0.len() + key.len());
+        full_key.put_slice(&self.0);
+        full_key.put_slice(key);
+        full_key.freeze()
     }
 
     /// Returns the exclusive upper bound of this key space, for keys of any length.
@@ -128,11 +128,11 @@ mod tests {
         ];
         for part in &parts {
             for key in [&b""[..], b"\0", b"b", b"\xff\xff\xff"] {
-                let whole = part.key(key);
-                let within: Vec<&KeySpace> =
-                    parts.iter().filter(|part| part.key(b"") <= whole && whole < part.end()).collect();
-                assert_eq!(within, [part]);
-                assert_eq!(part.guest_key(&whole), key);
+                let full_key = part.key(key);
+                let containing_spaces: Vec<&KeySpace> =
+                    parts.iter().filter(|part| part.key(b"") <= full_key && full_key < part.end()).collect();
+                assert_eq!(containing_spaces, [part]);
+                assert_eq!(part.guest_key(&full_key), key);
             }
         }
         assert_eq!(KeySpace::bucket(&"z".repeat(256)), None);

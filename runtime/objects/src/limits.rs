@@ -66,14 +66,14 @@ impl Default for WriteLimits {
 
 impl WriteLimits {
     /// Returns a deploy's limits, with defaults for those it does not set.
-    pub fn from_workload(configured: &WorkloadLimits) -> WriteLimits {
+    pub fn from_workload(workload_limits: &WorkloadLimits) -> WriteLimits {
         let default = WriteLimits::default();
         WriteLimits {
-            key_bytes: configured.key_bytes.unwrap_or(default.key_bytes),
-            value_bytes: configured.value_bytes.unwrap_or(default.value_bytes),
-            changes: configured.changes.unwrap_or(default.changes),
-            batch_bytes: configured.batch_bytes.unwrap_or(default.batch_bytes),
-            state_bytes: configured.state_bytes.unwrap_or(default.state_bytes),
+            key_bytes: workload_limits.key_bytes.unwrap_or(default.key_bytes),
+            value_bytes: workload_limits.value_bytes.unwrap_or(default.value_bytes),
+            changes: workload_limits.changes.unwrap_or(default.changes),
+            batch_bytes: workload_limits.batch_bytes.unwrap_or(default.batch_bytes),
+            state_bytes: workload_limits.state_bytes.unwrap_or(default.state_bytes),
         }
     }
 

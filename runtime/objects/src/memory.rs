@@ -35,9 +35,11 @@ impl StateView for MemoryState {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let from = self.0.range::<[u8], _>((Included(start), Unbounded));
+        let rows_from_start = self.0.range::<[u8], _>((Included(start), Unbounded));
         let (mut page, mut sum) = (Vec::new(), 0);
-        for (key, value) in from.take_while(|(key, _)| end.is_none_or(|end| &key[..] < end)).take(rows) {
+        for (key, value) in
+            rows_from_start.take_while(|(key, _)| end.is_none_or(|end| &key[..] < end)).take(rows)
+        {
             sum += key.len() + value.len();
             page.push((key.clone(), value.clone()));
             if sum >= bytes {

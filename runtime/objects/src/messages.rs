@@ -264,16 +264,19 @@ mod tests {
         assert_eq!(Channel::from_row(&CHANNEL.row(name())), Some((CHANNEL, name())));
         assert_eq!(row(PENDING, "ada", 258), b"\x09ada\0\0\0\0\0\0\0\x01\x02"[..]);
         assert_eq!(parse_inbox_row(&row(DEAD_LETTER, "", 258)), Some(("", 258)));
-        let sent = SentMessage {
+        let sent_message = SentMessage {
             from: "a".into(),
             to: "b".into(),
             method: "m".into(),
             body: "x".into(),
             known: 300,
         };
-        let bytes = encode(&sent).unwrap();
-        assert_eq!((&bytes[..], decode(&bytes)), (&b"\x01\x01a\x01b\x01m\x01x\xac\x02"[..], Ok(sent)));
-        let arrived = InboxMessage {
+        let bytes = encode(&sent_message).unwrap();
+        assert_eq!(
+            (&bytes[..], decode(&bytes)),
+            (&b"\x01\x01a\x01b\x01m\x01x\xac\x02"[..], Ok(sent_message))
+        );
+        let inbox_message = InboxMessage {
             from: Some(("w".into(), "a".into())),
             method: "m".into(),
             headers: vec![("h".into(), "1".into())],
@@ -281,28 +284,31 @@ mod tests {
             ticket: Some(9),
             trouble: None,
         };
-        let bytes = encode(&arrived).unwrap();
+        let bytes = encode(&inbox_message).unwrap();
         let golden = b"\x01\x01\x01w\x01a\x01m\x01\x01h\x011\x01x\x01\x09\x00";
-        assert_eq!((&bytes[..], decode(&bytes)), (&golden[..], Ok(arrived)));
+        assert_eq!((&bytes[..], decode(&bytes)), (&golden[..], Ok(inbox_message)));
         assert!(decode::<SentMessage>(b"\x02").is_err());
     }
 
     #[test]
     fn channel_ranges_are_disjoint() {
-        let other = Channel { origin: u64::MAX, ..CHANNEL };
+        let other_channel = Channel { origin: u64::MAX, ..CHANNEL };
         let next = Channel { shard: ShardId(4), ..CHANNEL };
         let of = |channel: Channel<'_>| {
             [CHANNEL.rows(OUTBOX), CHANNEL.rows_of_all_origins(OUTBOX)]
                 .map(|rows| rows.contains(&channel.row(name())))
         };
-        assert_eq!([CHANNEL, other, next].map(of), [[true, true], [false, true], [false, false]]);
+        assert_eq!([CHANNEL, other_channel, next].map(of), [[true, true], [false, true], [false, false]]);
     }
 
     #[test]
     fn staged_and_named_rows_differ() {
-        let staged = KeySpace::outbox("w").key(&258u32.to_be_bytes());
-        assert_eq!(StagedMessage::from_row(&staged), Some(StagedMessage { workload: "w", number: 258 }));
-        assert_eq!((StagedMessage::from_row(&CHANNEL.row(name())), Channel::from_row(&staged)), (None, None));
+        let staged_row = KeySpace::outbox("w").key(&258u32.to_be_bytes());
+        assert_eq!(StagedMessage::from_row(&staged_row), Some(StagedMessage { workload: "w", number: 258 }));
+        assert_eq!(
+            (StagedMessage::from_row(&CHANNEL.row(name())), Channel::from_row(&staged_row)),
+            (None, None)
+        );
         assert_eq!([StagedMessage::from_row(b"\0k"), StagedMessage::from_row(b"\x0b\x05w")], [None; 2]);
     }
 }

@@ -130,9 +130,9 @@ impl ObjectState {
             rows,
             bytes.saturating_add(prefix_bytes),
         )?;
-        let own = stored_rows.into_iter().map(|(key, value)| (key.slice(self.prefix.len()..), value));
+        let object_rows = stored_rows.into_iter().map(|(key, value)| (key.slice(self.prefix.len()..), value));
         let (mut sum, mut is_full) = (0, false);
-        let page = own.take_while(|(key, value)| {
+        let page = object_rows.take_while(|(key, value)| {
             let include = !is_full;
             sum += key.len() + value.len();
             is_full = sum >= bytes;
@@ -172,8 +172,8 @@ impl StateView for ObjectState {
     }
 
     fn reserve(&self, bytes: u64) -> u64 {
-        let before = self.reserved.swap(bytes, Ordering::Relaxed);
-        self.reserved_by_all.fetch_add(bytes.wrapping_sub(before), Ordering::AcqRel) - before
+        let old_bytes = self.reserved.swap(bytes, Ordering::Relaxed);
+        self.reserved_by_all.fetch_add(bytes.wrapping_sub(old_bytes), Ordering::AcqRel) - old_bytes
     }
 
     fn is_object(&self) -> bool {
@@ -212,10 +212,10 @@ mod tests {
         for object in ["", "a", "ab", "b", "é"] {
             let state = ObjectState::new(rows(), object);
             assert_eq!(state.get(b"\0x").unwrap().unwrap(), format!("{object}:2"));
-            let all = state.scan(b"", None, 100, usize::MAX).unwrap();
-            let keys: Vec<&[u8]> = all.iter().map(|(key, _)| &key[..]).collect();
+            let all_rows = state.scan(b"", None, 100, usize::MAX).unwrap();
+            let keys: Vec<&[u8]> = all_rows.iter().map(|(key, _)| &key[..]).collect();
             assert_eq!(keys, [&b"\0x"[..], b"\0y", b"\x01\x01bz"], "{object:?}");
-            assert!(all.iter().all(|(_, value)| value.starts_with(format!("{object}:").as_bytes())));
+            assert!(all_rows.iter().all(|(_, value)| value.starts_with(format!("{object}:").as_bytes())));
             assert_eq!(state.scan(b"\0y", Some(b"\x01"), 100, usize::MAX).unwrap().len(), 1);
         }
         assert_eq!(ObjectState::new(rows(), "c").scan(b"", None, 100, usize::MAX).unwrap(), []);

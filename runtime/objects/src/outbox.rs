@@ -50,9 +50,9 @@ impl MessageNamer {
     pub fn assign_names(self, rules: impl Rules, writes: Vec<Write>, shards: Vec<ShardId>) -> Vec<Write> {
         let mut shards = shards.into_iter();
         let name = |write: Write| {
-            let Some((staged, _)) = staged_message(&write) else { return write };
+            let Some((staged_key, _)) = staged_message(&write) else { return write };
             let Some(shard) = shards.next() else { return write };
-            Write { key: self.row(rules, staged, shard), value: write.value }
+            Write { key: self.row(rules, staged_key, shard), value: write.value }
         };
         writes.into_iter().map(name).collect()
     }
@@ -74,22 +74,22 @@ pub fn staged_message(write: &Write) -> Option<(StagedMessage<'_>, &Bytes)> {
 }
 
 /// Lists the channels of a workload on a shard that have messages.
-pub fn list_channels(view: &dyn StateView, from: &WorkloadShard) -> Result<Vec<ChannelId>, StateError> {
+pub fn list_channels(view: &dyn StateView, source: &WorkloadShard) -> Result<Vec<ChannelId>, StateError> {
     let mut channels = Vec::new();
     for kind in [RETAINED, OUTBOX] {
         let mut start = Bytes::copy_from_slice(&[kind]);
         while let Some((row, _)) = view.scan(&start, Some(&[kind + 1]), 1, 0)?.pop() {
             let channel = Channel::from_row(&row).map(|(channel, _)| channel);
             start = channel.map_or_else(|| next_key(&row), |channel| channel.rows_of_all_origins(kind).end);
-            channels.extend(channel.map(|channel| channel_id(from, channel)));
+            channels.extend(channel.map(|channel| channel_id(source, channel)));
         }
     }
     Ok(channels)
 }
 
-/// Returns the ID of the channel from `from` to the given remote end.
-pub fn channel_id(from: &WorkloadShard, channel: Channel<'_>) -> ChannelId {
-    ChannelId { from: from.clone(), to: channel.workload.into(), shard: channel.shard }
+/// Returns the ID of the channel from `source` to the given remote end.
+pub fn channel_id(source: &WorkloadShard, channel: Channel<'_>) -> ChannelId {
+    ChannelId { from: source.clone(), to: channel.workload.into(), shard: channel.shard }
 }
 
 /// Returns the log position that the sender must commit before it sends a batch. `last` is the end of the log
@@ -106,8 +106,8 @@ pub fn release_retained(view: &dyn StateView, origin: u64) -> Result<Vec<Write>,
         let rows = view.scan_keys(&start, Some(&[RETAINED + 1]), RELEASED_MAX, usize::MAX)?;
         let Some((last, _)) = rows.last() else { return Ok(Vec::new()) };
         start = next_key(last);
-        let own = rows.into_iter().filter(|(row, _)| origin_of(row) == Some(origin));
-        let removals: Vec<Write> = own.map(|(key, _)| Write { key, value: None }).collect();
+        let origin_rows = rows.into_iter().filter(|(row, _)| origin_of(row) == Some(origin));
+        let removals: Vec<Write> = origin_rows.map(|(key, _)| Write { key, value: None }).collect();
         if !removals.is_empty() {
             return Ok(removals);
         }
@@ -140,8 +140,9 @@ impl DeliveryBatch {
     ) -> Result<Option<DeliveryBatch>, StateError> {
         let channel = Channel { workload: &id.to, shard: id.shard, origin };
         let before_restore = [RETAINED, OUTBOX].into_iter().filter(|_| origin != 0).flat_map(|kind| {
-            let (all, own) = (channel.rows_of_all_origins(kind), channel.rows(kind));
-            [all.start..own.start, own.end..all.end]
+            let (all_origins_range, own_origin_range) =
+                (channel.rows_of_all_origins(kind), channel.rows(kind));
+            [all_origins_range.start..own_origin_range.start, own_origin_range.end..all_origins_range.end]
         });
         for range in before_restore.chain([channel.rows(OUTBOX)]) {
             let mut rows =
@@ -184,7 +185,7 @@ impl DeliveryBatch {
     /// Returns the removals of messages whose receiver's state was deleted. `is_deleted_since` receives a
     /// message's origin and control log index.
     pub fn drop_obsolete(&self, is_deleted_since: impl Fn(u64, u64) -> bool) -> Vec<Write> {
-        let is_obsolete = |sent: &SentMessage| is_deleted_since(self.origin, sent.known);
+        let is_obsolete = |sent_message: &SentMessage| is_deleted_since(self.origin, sent_message.known);
         let obsolete = self.messages.iter().filter(|message| message.sent.as_ref().is_ok_and(is_obsolete));
         obsolete.map(OutboxEntry::removal).collect()
     }
@@ -219,13 +220,14 @@ impl DeliveryBatch {
 
     /// Builds the request for the receiver.
     pub fn delivery(&self) -> Delivery {
-        let named = |message: &OutboxEntry| Some((Channel::from_row(&message.row)?.1, message.value.clone()));
+        let to_named_message =
+            |message: &OutboxEntry| Some((Channel::from_row(&message.row)?.1, message.value.clone()));
         Delivery {
             from: self.channel_id.from.workload.to_string(),
             from_shard: self.channel_id.from.shard,
             origin: self.origin,
             to_shard: self.channel_id.shard,
-            messages: self.messages.iter().filter_map(named).collect(),
+            messages: self.messages.iter().filter_map(to_named_message).collect(),
         }
     }
 

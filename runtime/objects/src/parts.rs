@@ -80,8 +80,8 @@ impl SplitWrites {
         let mut rows = rows.filter(is_included);
         let mut batches: Vec<SplitBatch> =
             std::iter::from_fn(|| next_batch(&mut rows)).map(SplitBatch::Parts).collect();
-        let at = if rules.holds(Rule::PartsBeforeValue) { batches.len() } else { 0 };
-        batches.insert(at, SplitBatch::Call(self.writes.clone()));
+        let insert_index = if rules.holds(Rule::PartsBeforeValue) { batches.len() } else { 0 };
+        batches.insert(insert_index, SplitBatch::Call(self.writes.clone()));
         batches
     }
 }
@@ -164,16 +164,16 @@ pub(crate) fn manifest_key(key: &[u8]) -> Bytes {
 }
 
 /// Reads a value whose own row is empty, reassembling it from its parts. Fails if a part is missing.
-pub fn read_split_value(read: &ReadRow<'_>, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+pub fn read_split_value(read_row: &ReadRow<'_>, key: &[u8]) -> Result<Option<Bytes>, StateError> {
     let manifest = manifest_key(key);
-    let mut expected = read(&manifest)?;
+    let mut expected = read_row(&manifest)?;
     // A reader that is not serialized with calls can race with an overwrite. Retry if the manifest changed.
     loop {
         let value = match &expected {
-            Some(manifest) => assemble(read, manifest)?,
-            None => read(key)?,
+            Some(manifest) => assemble(read_row, manifest)?,
+            None => read_row(key)?,
         };
-        let now = read(&manifest)?;
+        let now = read_row(&manifest)?;
         match value {
             value if now == expected && (value.is_some() || expected.is_none()) => return Ok(value),
             None if now == expected => return Err(StateError::new("part of a large value is missing")),
@@ -183,22 +183,22 @@ pub fn read_split_value(read: &ReadRow<'_>, key: &[u8]) -> Result<Option<Bytes>,
 }
 
 /// Reassembles the value that a manifest references, or returns `None` if a part is missing.
-fn assemble(read: &ReadRow<'_>, manifest: &[u8]) -> Result<Option<Bytes>, StateError> {
+fn assemble(read_row: &ReadRow<'_>, manifest: &[u8]) -> Result<Option<Bytes>, StateError> {
     let (parts, bytes) = parse_manifest(manifest)?;
     let mut value = BytesMut::with_capacity(bytes);
     for number in 0..parts.count {
-        let Some(part) = read(&parts.part(number))? else { return Ok(None) };
+        let Some(part) = read_row(&parts.part(number))? else { return Ok(None) };
         value.put_slice(&part);
     }
     Ok(Some(value.freeze()))
 }
 
 fn parse_manifest(manifest: &[u8]) -> Result<(Parts, usize), StateError> {
-    let parsed = manifest.split_first_chunk::<ID_BYTES>().and_then(|(id, bytes)| {
+    let fields = manifest.split_first_chunk::<ID_BYTES>().and_then(|(id, bytes)| {
         let bytes = u32::from_be_bytes(bytes.try_into().ok()?) as usize;
         Some((Parts::new(*id, bytes), bytes))
     });
-    parsed.ok_or_else(|| StateError::new("the index row of a large value is corrupt"))
+    fields.ok_or_else(|| StateError::new("the index row of a large value is corrupt"))
 }
 
 /// Whether a call's writes fit in a batch of `bytes_max` without splitting.
@@ -231,20 +231,20 @@ pub fn total_bytes(writes: &[Write]) -> usize {
 /// Splits the largest values into parts until the rest fits in the call's own batch. `ids` must return random
 /// IDs.
 pub fn split_values(
-    read: &ReadRow<'_>,
+    read_row: &ReadRow<'_>,
     mut writes: Vec<Write>,
     ids: impl Fn() -> Result<PartsId, StateError>,
 ) -> Result<SplitWrites, StateError> {
     let (mut manifests, mut replaced) = (BTreeMap::new(), Vec::new());
     for write in writes.iter().filter(|write| is_value(&write.key)) {
         let manifest = manifest_key(&write.key);
-        if let Some(before) = read(&manifest)? {
+        if let Some(before) = read_row(&manifest)? {
             replaced.push(parse_manifest(&before)?.0);
             manifests.insert(manifest, None);
         }
     }
     let mut values = Vec::new();
-    let mut left = total_bytes(&writes)
+    let mut remaining_bytes = total_bytes(&writes)
         + manifests.keys().map(|manifest| manifest.len() + MANIFEST_OVERHEAD_BYTES).sum::<usize>();
     let mut largest: Vec<usize> = (0..writes.len())
         .filter(|at| {
@@ -256,13 +256,13 @@ pub fn split_values(
     for at in largest {
         let write = &mut writes[at];
         let bytes = value_bytes(write);
-        if bytes <= PART_BYTES && left <= UNSPLIT_BYTES_MAX {
+        if bytes <= PART_BYTES && remaining_bytes <= UNSPLIT_BYTES_MAX {
             break;
         }
         let Some(value) = write.value.replace(Bytes::new()) else { continue };
         let parts = Parts::new(ids()?, bytes);
         let manifest = [&parts.id[..], &(bytes as u32).to_be_bytes()].concat();
-        left = left - bytes + write.key.len() + MANIFEST_OVERHEAD_BYTES;
+        remaining_bytes = remaining_bytes - bytes + write.key.len() + MANIFEST_OVERHEAD_BYTES;
         manifests.insert(manifest_key(&write.key), Some(Bytes::from(manifest)));
         values.push((parts, value));
     }
@@ -312,8 +312,8 @@ mod tests {
 
     /// Removes orphaned parts, as the next epoch does before its first call.
     fn remove_orphans(rows: &mut Rows) {
-        let orphaned = orphans(&crate::memory::MemoryState(rows.clone())).unwrap();
-        orphaned.iter().for_each(|parts| apply(rows, &parts.removal()));
+        let orphan_rows = orphans(&crate::memory::MemoryState(rows.clone())).unwrap();
+        orphan_rows.iter().for_each(|parts| apply(rows, &parts.removal()));
     }
 
     fn set(key: &'static str, byte: u8, bytes: usize) -> Write {
@@ -343,7 +343,7 @@ mod tests {
 
     #[test]
     fn split_write_is_atomic() {
-        let many = ["\0a", "\0b", "\0c", "\0d", "\0e"].map(|key| set(key, b'm', 200 << 10));
+        let large_writes = ["\0a", "\0b", "\0c", "\0d", "\0e"].map(|key| set(key, b'm', 200 << 10));
         let small: Vec<Write> = (0..900_u32)
             .map(|number| Write {
                 key: [&[0], &number.to_be_bytes()[..]].concat().into(),
@@ -354,7 +354,7 @@ mod tests {
             vec![set("\0a", b'1', 3 * PART_BYTES), set("\0b", b'1', 5)],
             vec![set("\0a", b'2', 8 << 20), set("\0b", b'2', PART_BYTES)],
             vec![set("\0a", b'3', 0)],
-            many.to_vec(),
+            large_writes.to_vec(),
             small,
             vec![Write { key: "\0a".into(), value: None }, set("\0c", b'4', PART_BYTES + 1)],
         ];
@@ -372,9 +372,12 @@ mod tests {
                     now == if end == batches.len() || now == after { after.clone() } else { before.clone() }
                 );
                 let parts = rows.keys().filter(|key| key.starts_with(&[EXPIRY, PART])).count();
-                let named = now.values().filter(|value| value.len() > PART_BYTES);
-                let least: usize = named.map(|value| value.len().div_ceil(PART_BYTES)).sum();
-                assert!(parts >= least && parts <= least + now.len(), "{parts} parts, {least} are needed");
+                let large_values = now.values().filter(|value| value.len() > PART_BYTES);
+                let parts_min: usize = large_values.map(|value| value.len().div_ceil(PART_BYTES)).sum();
+                assert!(
+                    parts >= parts_min && parts <= parts_min + now.len(),
+                    "{parts} parts, {parts_min} are needed"
+                );
                 assert!(!rows.keys().any(|key| key.starts_with(&[EXPIRY, ORPHAN])));
             }
             batches.iter().for_each(|batch| apply(&mut rows, batch));

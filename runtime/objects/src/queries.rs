@@ -36,8 +36,8 @@ impl InvocationKind {
 
 /// Validates the key, method and body of a handler's query.
 pub fn check(key: &str, method: &str, body: &[u8]) -> Result<(), Rejection> {
-    let checked = check_key("the query's key", key, "queries").and(check_method("query", method));
-    checked.map_err(Rejection::Invalid)?;
+    let validation = check_key("the query's key", key, "queries").and(check_method("query", method));
+    validation.map_err(Rejection::Invalid)?;
     match body.len() {
         bytes if bytes > BODY_BYTES_MAX as usize => Err(Rejection::Invalid(format!(
             "the body is {bytes} bytes; the limit for a query is {BODY_BYTES_MAX}"

@@ -128,8 +128,8 @@ impl IdempotentCall {
         let (_, key) = request.headers.iter().find(|(name, _)| name == HEADER)?;
         let name = digest(&[request.key.as_bytes(), key.as_bytes()]);
         let header_values = |name: &str| {
-            let named = request.headers.iter().filter(|(given, _)| given == name);
-            named.map(|(_, value)| value.as_str()).collect::<Vec<_>>().join("\n")
+            let matching_headers = request.headers.iter().filter(|(given, _)| given == name);
+            matching_headers.map(|(_, value)| value.as_str()).collect::<Vec<_>>().join("\n")
         };
         let credentials = ["authorization", "cookie"].map(header_values);
         let credentials = credentials.each_ref().map(String::as_bytes);
@@ -156,14 +156,14 @@ impl IdempotentCall {
         };
         let (by_caller, by_credentials) =
             (fingerprint_for(caller_hash), fingerprint_for(digest(&credentials)));
-        let (fingerprint, others) = if formats >= CALLERS_SINCE {
+        let (fingerprint, other_fingerprints) = if formats >= CALLERS_SINCE {
             (by_caller, [by_credentials, legacy])
         } else if formats >= PARTS_SINCE {
             (by_credentials, [by_caller, legacy])
         } else {
             (legacy, [by_credentials, by_caller])
         };
-        Some(IdempotentCall { name, fingerprint, other_fingerprints: others, owner: owner(&request.key) })
+        Some(IdempotentCall { name, fingerprint, other_fingerprints, owner: owner(&request.key) })
     }
 
     /// Marks the call as deferred, which distinguishes it from the same call executed immediately.
@@ -195,7 +195,7 @@ impl IdempotentCall {
         })
     }
 
-    /// Returns the writes to add to the call's own, so that a retry gets this reply. `served` is how long
+    /// Returns the writes to add to the call's own, so that a retry gets this reply. `served_time` is how long
     /// this owner has served the shard since it last recorded a reply, or since it took over.
     /// `state_bytes_max` is the workload's quota on the shard.
     pub fn record_reply(
@@ -204,12 +204,12 @@ impl IdempotentCall {
         state_bytes_max: u64,
         version: u64,
         reply: &GuestReply,
-        served: Duration,
+        served_time: Duration,
     ) -> Result<Vec<Write>, StateError> {
         let records_max = (state_bytes_max / QUOTA_DIVISOR / RECORD_BYTES).clamp(REPLIES_MAX, RECORDS_MAX);
         let mut count = count(state)?;
-        let before = state.get(&[CLOCK])?.map_or(0, |row| read_time(&row));
-        let now = before.saturating_add(served.as_micros() as u64);
+        let previous_time = state.get(&[CLOCK])?.map_or(0, |row| read_time(&row));
+        let now = previous_time.saturating_add(served_time.as_micros() as u64);
         let mut changes = Vec::with_capacity(7);
         for _ in 0..EVICTIONS_PER_CALL_MAX {
             let order = order_key(count.oldest);
@@ -237,8 +237,8 @@ impl IdempotentCall {
         let stored = (headers + reply.body.len() <= REPLY_BYTES_MAX).then(|| reply.clone());
         let record = IdempotencyRecord { fingerprint: self.fingerprint, number, version, reply: stored };
         changes.push(Write { key: self.record_key(), value: Some(write(&(record, self.owner))?) });
-        let ordered = [&self.name[..], &now.to_be_bytes()].concat();
-        changes.push(Write { key: order_key(number), value: Some(ordered.into()) });
+        let order_entry = [&self.name[..], &now.to_be_bytes()].concat();
+        changes.push(Write { key: order_key(number), value: Some(order_entry.into()) });
         let clock = Bytes::copy_from_slice(&now.to_be_bytes());
         changes.push(Write { key: Bytes::from_static(&[CLOCK]), value: Some(clock) });
         changes.push(Write { key: Bytes::from_static(&[COUNT]), value: Some(write(&count)?) });
@@ -258,9 +258,9 @@ pub(crate) fn next_number(state: &dyn StateView) -> Result<u64, StateError> {
 /// Strips the replies from a key's records numbered below `before`. The records themselves remain. Replies
 /// without an owner hash are stripped too.
 pub(crate) fn strip_replies(state: &dyn StateView, key: &str, before: u64) -> Result<Vec<Write>, StateError> {
-    let (own, count) = (owner(key), count(state)?);
+    let (key_owner, count) = (owner(key), count(state)?);
     let numbers = count.oldest.max(count.next.saturating_sub(REPLIES_MAX))..before;
-    let matches_owner = |owner: &[u8]| owner.is_empty() || owner == own;
+    let matches_owner = |owner: &[u8]| owner.is_empty() || owner == key_owner;
     numbers.filter_map(|number| strip_reply(state, number, matches_owner).transpose()).collect()
 }
 
@@ -318,9 +318,9 @@ fn digest(parts: &[&[u8]]) -> [u8; NAME_BYTES] {
         hasher.update((part.len() as u64).to_be_bytes());
         hasher.update(part);
     }
-    let whole: [u8; 32] = hasher.finalize().into();
+    let full_digest: [u8; 32] = hasher.finalize().into();
     let mut first = [0; NAME_BYTES];
-    first.copy_from_slice(&whole[..NAME_BYTES]);
+    first.copy_from_slice(&full_digest[..NAME_BYTES]);
     first
 }
 
@@ -330,19 +330,19 @@ mod tests {
     use crate::memory::MemoryState;
 
     impl MemoryState {
-        fn record(&mut self, key: &str, served: Duration) {
+        fn record(&mut self, key: &str, served_time: Duration) {
             let reply = GuestReply { status: 200, headers: Vec::new(), body: Bytes::from_static(b"done") };
-            self.record_with_quota(u64::MAX, key, served, reply);
+            self.record_with_quota(u64::MAX, key, served_time, reply);
         }
 
         fn record_with_quota(
             &mut self,
             state_bytes_max: u64,
             key: &str,
-            served: Duration,
+            served_time: Duration,
             reply: GuestReply,
         ) {
-            self.apply(call(key).record_reply(self, state_bytes_max, 1, &reply, served).unwrap());
+            self.apply(call(key).record_reply(self, state_bytes_max, 1, &reply, served_time).unwrap());
         }
 
         fn has_record(&self, key: &str) -> bool {
@@ -367,9 +367,9 @@ mod tests {
         }
         assert!(!rows.has_record("99") && rows.has_record("100"));
         assert!(rows.bytes() < 1_200 * RECORD_BYTES + REPLIES_MAX * 10);
-        let known = |key: &str| call(key).look_up(&rows).unwrap();
+        let look_up = |key: &str| call(key).look_up(&rows).unwrap();
         assert_eq!(
-            (known("299"), known("300")),
+            (look_up("299"), look_up("300")),
             (IdempotencyStatus::Replied(1, None), IdempotencyStatus::Replied(1, Some(reply)))
         );
     }
@@ -397,14 +397,14 @@ mod tests {
     fn row_format_is_stable() {
         let mut rows = MemoryState::default();
         rows.record("once", Duration::from_micros(258));
-        let written: Vec<String> = rows.0.iter().map(|(key, value)| format!("{key:x} {value:x}")).collect();
+        let hex_rows: Vec<String> = rows.0.iter().map(|(key, value)| format!("{key:x} {value:x}")).collect();
         let golden = [
             "02cb0476e1fed926a568c1a9ed82be4635 43400690065ef860979ec875d56cd228000101c8010004646f6e6542d9f8b63022a2b1",
             "030000000000000000 cb0476e1fed926a568c1a9ed82be46350000000000000102",
             "04 0001",
             "05 0000000000000102",
         ];
-        assert_eq!(written, golden);
+        assert_eq!(hex_rows, golden);
 
         // Earlier builds wrote the reply without its owner.
         let (key, row) = rows.0.first_key_value().map(|(key, row)| (key.clone(), row.clone())).unwrap();

@@ -43,18 +43,20 @@ impl PageBuilder {
     /// must be sorted.
     pub(crate) fn merge(
         &mut self,
-        stored: Vec<(Bytes, Bytes)>,
+        stored_rows: Vec<(Bytes, Bytes)>,
         changes: impl Iterator<Item = (Bytes, Option<Bytes>)>,
     ) {
-        let (mut stored, mut changes) = (stored.into_iter().peekable(), changes.peekable());
+        let (mut stored_rows, mut changes) = (stored_rows.into_iter().peekable(), changes.peekable());
         while self.remaining().is_some() {
-            let row = match (stored.peek(), changes.peek()) {
-                (Some((stored_key, _)), Some((changed_key, _))) if stored_key < changed_key => stored.next(),
-                (Some(_), None) => stored.next(),
+            let row = match (stored_rows.peek(), changes.peek()) {
+                (Some((stored_key, _)), Some((changed_key, _))) if stored_key < changed_key => {
+                    stored_rows.next()
+                }
+                (Some(_), None) => stored_rows.next(),
                 (None, None) => return,
                 (stored_row, Some((changed_key, _))) => {
                     if stored_row.is_some_and(|(stored_key, _)| stored_key == changed_key) {
-                        stored.next();
+                        stored_rows.next();
                     }
                     changes.next().and_then(|(key, value)| Some((key, value?)))
                 }

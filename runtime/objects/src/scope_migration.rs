@@ -98,8 +98,9 @@ mod tests {
         let mut rows = MemoryState::default();
         for key in ["ada", "adam"] {
             let writes = object::scope_writes(scope, key, sample_writes(key));
-            let divided = split_values(&|row| rows.get(row), writes, || Ok([key.len() as u8; 16])).unwrap();
-            for batch in divided.batches(shardloom_sharding::protocol::rules::AllRules) {
+            let split_writes =
+                split_values(&|row| rows.get(row), writes, || Ok([key.len() as u8; 16])).unwrap();
+            for batch in split_writes.batches(shardloom_sharding::protocol::rules::AllRules) {
                 let (SplitBatch::Parts(writes) | SplitBatch::Call(writes)) = batch;
                 let batch = with_index(&rows, with_expiry(&rows, writes).unwrap()).unwrap();
                 rows.apply(batch);

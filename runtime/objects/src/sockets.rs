@@ -69,13 +69,15 @@ pub fn watch(
 
 /// Lists a key's watched sockets and their nodes.
 pub fn list_watched(view: &dyn StateView, key: &str) -> Result<Vec<(SocketId, NodeId)>, StateError> {
-    let (mut sockets, mut left) = (Vec::new(), row_range(key));
-    while let page @ [.., (last, _)] = &view.scan(&left.start, Some(&left.end), PAGE_ROWS, usize::MAX)?[..] {
+    let (mut sockets, mut remaining_range) = (Vec::new(), row_range(key));
+    while let page @ [.., (last, _)] =
+        &view.scan(&remaining_range.start, Some(&remaining_range.end), PAGE_ROWS, usize::MAX)?[..]
+    {
         for (row, value) in page {
             let socket = row.last_chunk().map(|socket| SocketId(u128::from_be_bytes(*socket)));
             sockets.extend(socket.zip(Some(decode::<(NodeId, String)>(value)?.0)));
         }
-        left.start = next_key(last);
+        remaining_range.start = next_key(last);
     }
     Ok(sockets)
 }
@@ -100,22 +102,23 @@ pub fn notify_closed(
         ));
         removals.push(Write { key: row(key, *socket), value: None });
     }
-    let mut changed = inbox::enqueue(view, messages, now)?;
-    changed.writes.extend(removals);
-    Ok(changed)
+    let mut changes = inbox::enqueue(view, messages, now)?;
+    changes.writes.extend(removals);
+    Ok(changes)
 }
 
-/// Returns the timer update for the batch that reports the `closed` sockets that a poll found.
+/// Returns the timer update for the batch that reports the `closed_sockets` sockets that a poll found.
 pub fn reschedule_poll(
     view: &dyn StateView,
     key: &str,
-    closed: &[SocketId],
+    closed_sockets: &[SocketId],
     now: u64,
 ) -> Result<Write, StateError> {
     let rows = row_range(key);
-    let first = view.scan(&rows.start, Some(&rows.end), closed.len() + 1, usize::MAX)?;
-    let has_others = first.iter().any(|(other, _)| closed.iter().all(|socket| row(key, *socket) != other));
-    let due = if closed.len() < CLOSES_PER_BATCH_MAX { now + POLL_INTERVAL_MS } else { now };
+    let first = view.scan(&rows.start, Some(&rows.end), closed_sockets.len() + 1, usize::MAX)?;
+    let has_others =
+        first.iter().any(|(other, _)| closed_sockets.iter().all(|socket| row(key, *socket) != other));
+    let due = if closed_sockets.len() < CLOSES_PER_BATCH_MAX { now + POLL_INTERVAL_MS } else { now };
     poll_timer(key).write(has_others.then(|| Timer::internal(due)).as_ref())
 }
 

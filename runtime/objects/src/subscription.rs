@@ -92,10 +92,11 @@ impl FeedCache {
         self.ephemeral_events.evicted + self.ephemeral_events.items.len() as u64
     }
 
-    fn add_link(&mut self, published: PublishedEntries) {
-        self.to_poll.remove(&published.after);
-        if self.link_after(published.after).is_none() {
-            self.links.add(published.bytes(), (published.after, Some(Arc::new(published))));
+    fn add_link(&mut self, published_entries: PublishedEntries) {
+        self.to_poll.remove(&published_entries.after);
+        if self.link_after(published_entries.after).is_none() {
+            self.links
+                .add(published_entries.bytes(), (published_entries.after, Some(Arc::new(published_entries))));
         }
     }
 

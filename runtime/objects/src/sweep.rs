@@ -53,16 +53,16 @@ impl<'a> Sweep<'a> {
         }
         let object = self.object.unwrap_or_default();
         let previous = ExpiryWatermark::read(view, object)?;
-        let until = previous.as_ref().map_or(now, |previous| previous.until.max(now));
-        let expired = expired_range(object, until);
+        let cutoff = previous.as_ref().map_or(now, |previous| previous.until.max(now));
+        let sweep_range = expired_range(object, cutoff);
         // Resume at the watermark, to avoid scanning tombstones that are not yet flushed.
-        let start = previous.as_ref().map_or(&expired.start, |previous| &previous.resume_at);
-        let rows = view.scan(start, Some(&expired.end), self.values_max, STEP_BYTES_MAX)?;
-        let left = match rows.last() {
-            Some((last, _)) => view.scan(&next_key(last), Some(&expired.end), 1, 0)?.pop(),
+        let start = previous.as_ref().map_or(&sweep_range.start, |previous| &previous.resume_at);
+        let rows = view.scan(start, Some(&sweep_range.end), self.values_max, STEP_BYTES_MAX)?;
+        let next_row = match rows.last() {
+            Some((last, _)) => view.scan(&next_key(last), Some(&sweep_range.end), 1, 0)?.pop(),
             None => None,
         };
-        let watermark = left.map(|(rest, _)| ExpiryWatermark { until, resume_at: rest });
+        let watermark = next_row.map(|(rest, _)| ExpiryWatermark { until: cutoff, resume_at: rest });
         let key_prefix = self.object.map_or_else(Bytes::new, prefix);
         let removal = |key: Bytes| Write { key: [&key_prefix[..], &key].concat().into(), value: None };
         Ok(SweepStep {

@@ -103,15 +103,15 @@ impl TestHost {
         self.call(key, CallTrigger::Test)
     }
 
-    /// Advances the clock to the next timer and starts its call. If none is due by `until`, advances to
-    /// `until`.
-    pub fn next_timer(&mut self, until: u64) -> Result<Option<TestCall>, StateError> {
+    /// Advances the clock to the next timer and starts its call. If none is due by `deadline`, advances to
+    /// `deadline`.
+    pub fn next_timer(&mut self, deadline: u64) -> Result<Option<TestCall>, StateError> {
         loop {
-            let mut due = self.rows.0.range(due_until(until)).map(|(row, _)| row);
+            let mut due = self.rows.0.range(due_until(deadline)).map(|(row, _)| row);
             let row = due.find(|row| parse_due_row(row).is_some_and(|(_, timer)| timer.name != MESSAGES));
             let row = row.cloned().unwrap_or_default();
             let Some((due, name)) = parse_due_row(&row) else {
-                self.now = self.now.max(until);
+                self.now = self.now.max(deadline);
                 return Ok(None);
             };
             self.now = self.now.max(due);
@@ -150,9 +150,9 @@ impl TestHost {
     ) -> Result<Vec<FeedEntry>, StateError> {
         let mut writes = scope_writes(self.scope, &key, transaction.into_writes());
         writes.retain(|_| run == RunOutcome::Done);
-        let sent: Vec<Write> =
+        let sent_writes: Vec<Write> =
             writes.extract_if(.., |write| StagedMessage::from_row(&write.key).is_some()).collect();
-        let published =
+        let published_events =
             writes.extract_if(.., |write| feed::is_staged(write)).next().and_then(|write| write.value);
         match trigger {
             CallTrigger::Test => {}
@@ -177,21 +177,21 @@ impl TestHost {
         while let Some(step) = erasure.step(&*self.rows, self.now)? {
             self.write(step.writes)?;
         }
-        self.deliver(own, &sent)?;
-        published.map_or(Ok(Vec::new()), |published| feed::decode_entries(&published))
+        self.deliver(own, &sent_writes)?;
+        published_events.map_or(Ok(Vec::new()), |published_events| feed::decode_entries(&published_events))
     }
 
     /// Returns the unfinished messages, in the order in which they were sent.
     pub fn messages(&self) -> Result<Vec<PendingMessage>, StateError> {
-        let mut all = self.outgoing.clone();
+        let mut all_messages = self.outgoing.clone();
         for (key, number, row) in self.inbox() {
             let InboxMessage { from, method, body, .. } = decode(row)?;
-            let sent =
+            let sent_message =
                 SentMessage { from: from.unwrap_or_default().1, to: key.to_owned(), method, body, known: 0 };
-            all.push((number, PendingMessage { workload: None, sent }));
+            all_messages.push((number, PendingMessage { workload: None, sent: sent_message }));
         }
-        all.sort_by_key(|(number, _)| *number);
-        Ok(all.into_iter().map(|(_, pending)| pending).collect())
+        all_messages.sort_by_key(|(number, _)| *number);
+        Ok(all_messages.into_iter().map(|(_, pending)| pending).collect())
     }
 
     /// Returns the values that a call for `key` would see, with keys in the format of
@@ -236,18 +236,22 @@ impl TestHost {
 
     /// Delivers a call's messages to this workload, and stores the others for the test to inspect.
     fn deliver(&mut self, own: &str, writes: &[Write]) -> Result<(), StateError> {
-        let mut staged: Vec<(StagedMessage<'_>, &Bytes)> = writes.iter().filter_map(staged_message).collect();
-        staged.sort_by_key(|(staged, _)| staged.number);
-        for (StagedMessage { workload, .. }, row) in staged {
-            let sent: SentMessage = decode(row)?;
+        let mut staged_messages: Vec<(StagedMessage<'_>, &Bytes)> =
+            writes.iter().filter_map(staged_message).collect();
+        staged_messages.sort_by_key(|(staged_messages, _)| staged_messages.number);
+        for (StagedMessage { workload, .. }, row) in staged_messages {
+            let sent_message: SentMessage = decode(row)?;
             if workload == own {
                 self.arrived += 1;
                 self.write(
-                    inbox::enqueue(&*self.rows, vec![inbox::to_incoming(own, sent)], self.now)?.writes,
+                    inbox::enqueue(&*self.rows, vec![inbox::to_incoming(own, sent_message)], self.now)?
+                        .writes,
                 )?;
             } else {
-                self.outgoing
-                    .push((self.arrived, PendingMessage { workload: Some(workload.to_owned()), sent }));
+                self.outgoing.push((
+                    self.arrived,
+                    PendingMessage { workload: Some(workload.to_owned()), sent: sent_message },
+                ));
             }
         }
         Ok(())

@@ -233,9 +233,9 @@ impl TimerScheduler {
         });
     }
 
-    fn schedule_early_scan(&mut self, target: &WorkloadShard, from: Bytes) {
+    fn schedule_early_scan(&mut self, target: &WorkloadShard, start_row: Bytes) {
         self.update_cursors(target, |cursors| {
-            cursors.early = cursors.early.take().into_iter().chain([from]).min()
+            cursors.early = cursors.early.take().into_iter().chain([start_row]).min()
         });
         self.queue(target).early.insert(target.shard);
     }
@@ -300,15 +300,15 @@ impl TimerScheduler {
     /// Updates the cursors of a workload on a shard, and its entry in `wakeups`.
     fn update_cursors<T>(&mut self, target: &WorkloadShard, change: impl FnOnce(&mut ScanCursors) -> T) -> T {
         let cursors = self.cursors.entry(target.clone()).or_default();
-        let before = cursors.wakeup_time();
+        let old_wakeup = cursors.wakeup_time();
         let result = change(cursors);
         let wakeup = cursors.wakeup_time();
         if cursors.is_empty() {
             self.cursors.remove(target);
         }
-        if wakeup != before {
-            if let Some(before) = before {
-                let was_scheduled = self.wakeups.remove(&(before, target.clone()));
+        if wakeup != old_wakeup {
+            if let Some(old_wakeup) = old_wakeup {
+                let was_scheduled = self.wakeups.remove(&(old_wakeup, target.clone()));
                 debug_assert!(was_scheduled, "the wakeup of {target:?} is missing");
             }
             self.wakeups.extend(wakeup.map(|wakeup| (wakeup, target.clone())));
@@ -349,14 +349,14 @@ mod tests {
             write(&mut rows, TimerName { key: &key, name: &format!("{due}") }, Some(Timer::internal(due)));
         }
         scheduler.open(&target, now);
-        let (mut ran, mut scans, mut keys_max) = (Vec::new(), 0, 0);
+        let (mut runs, mut scans, mut keys_max) = (Vec::new(), 0, 0);
         let (mut event, mut commands) = (SchedulerEvent::Tick, Vec::new());
         loop {
             scheduler.step(now, event, &mut commands);
             keys_max = keys_max.max(scheduler.cursors.get(&target).map_or(0, |cursors| cursors.keys.len()));
             if commands.is_empty() {
                 assert!(rows.0.is_empty() && scheduler.is_empty(), "{scheduler:?}");
-                return (ran, scans, keys_max);
+                return (runs, scans, keys_max);
             }
             // Scans complete before runs, because they are faster.
             let next = commands.iter().position(|command| matches!(command, SchedulerCommand::Scan(..)));
@@ -368,7 +368,7 @@ mod tests {
                 }
                 SchedulerCommand::Run(target, row) => {
                     write(&mut rows, parse_due_row(&row).unwrap().1, None);
-                    ran.push(key_of(&row).to_owned());
+                    runs.push(key_of(&row).to_owned());
                     SchedulerEvent::RunDone(target, row)
                 }
             };
@@ -378,15 +378,15 @@ mod tests {
     #[test]
     fn busy_key_is_fair_and_cheap() {
         let keys = std::iter::repeat_n("busy", 10_000).chain(["other"]);
-        let (ran, scans, _) = run_all(keys.map(str::to_owned));
-        assert_eq!((ran.len(), ran[1].as_str()), (10_001, "other"));
+        let (runs, scans, _) = run_all(keys.map(str::to_owned));
+        assert_eq!((runs.len(), runs[1].as_str()), (10_001, "other"));
         assert!(scans < 11_000, "{scans}");
     }
 
     #[test]
     fn memory_is_bounded() {
-        let (ran, _, keys_max) = run_all((0..10_000).map(|number| (number % 2_000).to_string()));
-        assert_eq!(ran.len(), 10_000);
+        let (runs, _, keys_max) = run_all((0..10_000).map(|number| (number % 2_000).to_string()));
+        assert_eq!(runs.len(), 10_000);
         assert!(keys_max <= 4 + WAITING_KEYS_MAX, "{keys_max}");
     }
 }

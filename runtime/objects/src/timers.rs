@@ -118,14 +118,16 @@ impl Timer {
         match (&self.later, schedule.every) {
             (Some(Recurrence::Regular(regular)), Some(every)) => {
                 // Advance to the next regular due time.
-                let past = (i128::from(now) - i128::from(*regular)).rem_euclid(every.max(1).into());
-                schedule.due = Some(now.saturating_add(every - past as u64));
+                let interval_offset =
+                    (i128::from(now) - i128::from(*regular)).rem_euclid(every.max(1).into());
+                schedule.due = Some(now.saturating_add(every - interval_offset as u64));
                 return Some(Timer { schedule, trouble: last_error, later: None, ..self });
             }
             (Some(Recurrence::Calendar(calendar)), _) => {
                 // The clock may have been corrected slightly during the run. Do not repeat the same due time.
-                let ran = self.schedule.due.filter(|due| !is_too_far_ahead(calendar, *due, now));
-                schedule.due = Some(calendar.next_after(ran.unwrap_or(now).max(now)).unwrap_or(u64::MAX));
+                let last_due = self.schedule.due.filter(|due| !is_too_far_ahead(calendar, *due, now));
+                schedule.due =
+                    Some(calendar.next_after(last_due.unwrap_or(now).max(now)).unwrap_or(u64::MAX));
             }
             _ => {}
         }
@@ -258,15 +260,15 @@ pub fn with_index(view: &dyn StateView, writes: Vec<Write>) -> Result<Vec<Write>
     }
     let last: BTreeMap<Bytes, Option<Bytes>> =
         writes.into_iter().map(|Write { key, value }| (key, value)).collect();
-    let mut all = Vec::with_capacity(last.len() + 2);
+    let mut all_writes = Vec::with_capacity(last.len() + 2);
     for (key, value) in last {
         let write = Write { key, value };
         if is_timer(&write.key) {
-            all.extend(index_changes(&write, view.get(&write.key)?.as_deref())?);
+            all_writes.extend(index_changes(&write, view.get(&write.key)?.as_deref())?);
         }
-        all.push(write);
+        all_writes.push(write);
     }
-    Ok(all)
+    Ok(all_writes)
 }
 
 /// Returns the index changes for a write to a timer's row. `before` is the row's previous value.
@@ -278,8 +280,8 @@ fn index_changes(change: &Write, before: Option<&[u8]>) -> Result<Vec<Write>, St
         Ok([due, (timer.schedule.given_up > 0).then(|| name.with_prefix(&[DEAD_LETTER]))])
     };
     let (before, now) = (rows(before)?, rows(change.value.as_deref())?);
-    let changed = before.into_iter().zip(now).filter(|(before, now)| before != now);
-    let writes = changed.flat_map(|(before, now)| {
+    let changed_rows = before.into_iter().zip(now).filter(|(before, now)| before != now);
+    let writes = changed_rows.flat_map(|(before, now)| {
         [
             before.map(|key| Write { key, value: None }),
             now.map(|key| Write { key, value: Some(Bytes::new()) }),
@@ -314,9 +316,9 @@ mod tests {
     }
 
     /// Returns the index keys that change, and whether each is set or removed.
-    fn changes(before: Option<&Timer>, now: Option<&Timer>) -> Vec<(Bytes, bool)> {
-        let before = before.map(|timer| timer.encode().unwrap());
-        let changes = index_changes(&set(now), before.as_deref()).unwrap();
+    fn changes(old_timer: Option<&Timer>, now: Option<&Timer>) -> Vec<(Bytes, bool)> {
+        let old_timer = old_timer.map(|timer| timer.encode().unwrap());
+        let changes = index_changes(&set(now), old_timer.as_deref()).unwrap();
         changes.into_iter().map(|Write { key, value }| (key, value.is_some())).collect()
     }
 
@@ -343,9 +345,13 @@ mod tests {
 
     #[test]
     fn only_failed_messages_await_due_time() {
-        let [new, failed] = [0, 1].map(|tries| timer(Schedule { tries, ..Schedule::once(1_000) }));
-        assert_eq!([&new, &failed].map(|timer| timer.fires(AllRules, MESSAGES, 999)), [true, false]);
-        assert!(!new.fires(AllRules, TEA.name, 999) && new.fires(AllRules, TEA.name, 1_000));
+        let [new_timer, failed_timer] =
+            [0, 1].map(|tries| timer(Schedule { tries, ..Schedule::once(1_000) }));
+        assert_eq!(
+            [&new_timer, &failed_timer].map(|timer| timer.fires(AllRules, MESSAGES, 999)),
+            [true, false]
+        );
+        assert!(!new_timer.fires(AllRules, TEA.name, 999) && new_timer.fires(AllRules, TEA.name, 1_000));
     }
 
     #[test]
@@ -354,10 +360,10 @@ mod tests {
         let bytes = timer.encode().unwrap();
         let golden = b"\x01\x01\xac\x02\x01\xc8\x01\x01\x02\x05drink\x03hot\x00";
         assert_eq!((&bytes[..], Timer::decode(&bytes)), (&golden[..], Ok(timer.clone())));
-        let rescheduled = Timer { later: Some(Recurrence::Regular(258)), ..timer.clone() };
-        let bytes = rescheduled.encode().unwrap();
+        let rescheduled_timer = Timer { later: Some(Recurrence::Regular(258)), ..timer.clone() };
+        let bytes = rescheduled_timer.encode().unwrap();
         assert_eq!(bytes, [&golden[..], b"\0\x82\x02"].concat());
-        assert_eq!(Timer::decode(&bytes), Ok(rescheduled));
+        assert_eq!(Timer::decode(&bytes), Ok(rescheduled_timer));
         let by_calendar = Timer { schedule: timer.schedule, ..daily("1970-01-01 00:01") };
         assert_eq!(by_calendar.encode().unwrap(), [&golden[..], b"\x01\x01\x01\x78\x03UTC"].concat());
         assert_eq!(Timer::decode(&by_calendar.encode().unwrap()), Ok(by_calendar));
@@ -379,8 +385,9 @@ mod tests {
             due_after(manual, &[(RunOutcome::Failed, 4_001), (RunOutcome::Rejected, 5_002)]),
             (Some(10_000), None)
         );
-        let tries = [(RunOutcome::Failed, 10_000), (RunOutcome::Failed, 11_003), (RunOutcome::Done, 13_007)];
-        assert_eq!(due_after(nightly, &tries), (Some(20_000), None));
+        let attempts =
+            [(RunOutcome::Failed, 10_000), (RunOutcome::Failed, 11_003), (RunOutcome::Done, 13_007)];
+        assert_eq!(due_after(nightly, &attempts), (Some(20_000), None));
     }
 
     #[test]
@@ -389,15 +396,15 @@ mod tests {
         let timer = daily("1970-01-02");
         assert_eq!(due(timer.clone().due_now(5).after_run(RunOutcome::Done, None, 6)), Some(DAY));
         assert_eq!(due(timer.clone().after_run(RunOutcome::Done, None, DAY - 1)), Some(2 * DAY));
-        let failed = timer.after_run(RunOutcome::Failed, None, DAY).unwrap();
-        assert_eq!(due(failed.after_run(RunOutcome::Done, None, 4 * DAY + 7)), Some(5 * DAY));
+        let failed_timer = timer.after_run(RunOutcome::Failed, None, DAY).unwrap();
+        assert_eq!(due(failed_timer.after_run(RunOutcome::Done, None, 4 * DAY + 7)), Some(5 * DAY));
     }
 
     #[test]
     fn distinguishes_distant_start_from_clock_error() {
         assert!(!daily("1980-01-01").fires(AllRules, TEA.name, 0));
-        let skewed = daily("1970-01-02").after_run(RunOutcome::Done, None, 400 * DAY).unwrap();
-        assert_eq!([399 * DAY, DAY].map(|now| skewed.fires(AllRules, TEA.name, now)), [false, true]);
-        assert_eq!(skewed.after_run(RunOutcome::Done, None, DAY).unwrap().schedule.due, Some(2 * DAY));
+        let skewed_timer = daily("1970-01-02").after_run(RunOutcome::Done, None, 400 * DAY).unwrap();
+        assert_eq!([399 * DAY, DAY].map(|now| skewed_timer.fires(AllRules, TEA.name, now)), [false, true]);
+        assert_eq!(skewed_timer.after_run(RunOutcome::Done, None, DAY).unwrap().schedule.due, Some(2 * DAY));
     }
 }

@@ -178,17 +178,17 @@ impl Transaction {
         kind: ChangeKind,
     ) -> Result<Result<(), Rejection>, StateError> {
         let key = space.key(key);
-        let before = self.changes.get(&key);
-        let replaced_bytes = before.and_then(|change| change.replaced_bytes);
-        if before.is_none() && self.changes.len() as u64 >= u64::from(self.limits.changes) {
+        let previous_change = self.changes.get(&key);
+        let replaced_bytes = previous_change.and_then(|change| change.replaced_bytes);
+        if previous_change.is_none() && self.changes.len() as u64 >= u64::from(self.limits.changes) {
             let message =
                 format!("this call changes too many rows; the `changes` limit is {}", self.limits.changes);
             return Ok(Err(Rejection::TooLarge(message)));
         }
         let row_bytes = |value: &Option<Bytes>| (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64;
         let set_bytes = |value: &Option<Bytes>| if value.is_some() { row_bytes(value) } else { 0 };
-        let batch_bytes =
-            self.batch_bytes - before.map_or(0, |change| row_bytes(&change.value)) + row_bytes(&value);
+        let batch_bytes = self.batch_bytes - previous_change.map_or(0, |change| row_bytes(&change.value))
+            + row_bytes(&value);
         if batch_bytes > self.limits.batch_bytes_with_keys() {
             let max = self.limits.batch_bytes;
             let message = format!("this call's changes total {batch_bytes} bytes; batch_bytes allows {max}");
@@ -199,7 +199,7 @@ impl Transaction {
             ChangeKind::SingleRow => row_bytes(value),
         };
         let entry_bytes = self.entry_bytes
-            - before.map_or(0, |change| entry_bytes(&change.value, change.kind))
+            - previous_change.map_or(0, |change| entry_bytes(&change.value, change.kind))
             + entry_bytes(&value, kind);
         if entry_bytes > ENTRY_BYTES_MAX {
             let message = format!(
@@ -209,7 +209,7 @@ impl Transaction {
             return Ok(Err(Rejection::TooLarge(message)));
         }
         let set_bytes =
-            self.set_bytes - before.map_or(0, |change| set_bytes(&change.value)) + set_bytes(&value);
+            self.set_bytes - previous_change.map_or(0, |change| set_bytes(&change.value)) + set_bytes(&value);
         // Erasure must work on a full state, because it frees space.
         let needs_quota =
             value.is_some() && !(matches!(kind, ChangeKind::SingleRow) && *space == KeySpace::erased());
@@ -237,28 +237,28 @@ impl Transaction {
         if is_harmless && self.try_reserve(set_bytes) {
             return Ok(true);
         }
-        let mut replaced = match self.changes.get(key) {
+        let mut replaced_bytes = match self.changes.get(key) {
             Some(_) => 0,
             None => row_bytes(&*self.view, key)?,
         };
         for (key, change) in &mut self.changes {
-            replaced += match change.replaced_bytes {
+            replaced_bytes += match change.replaced_bytes {
                 Some(bytes) => bytes,
                 None => *change.replaced_bytes.insert(row_bytes(&*self.view, key)?),
             };
         }
-        Ok(self.try_reserve(set_bytes.saturating_sub(replaced)))
+        Ok(self.try_reserve(set_bytes.saturating_sub(replaced_bytes)))
     }
 
     /// Reserves `growth` bytes of the quota. If they do not fit, the previous reservation stays.
     fn try_reserve(&mut self, growth: u64) -> bool {
-        let fits = growth <= self.available_quota(growth);
-        if fits {
+        let has_quota = growth <= self.available_quota(growth);
+        if has_quota {
             self.reserved_bytes = growth;
         } else {
             self.view.reserve(self.reserved_bytes);
         }
-        fits
+        has_quota
     }
 
     /// Sets this call's reservation, and returns the quota that the state and other calls leave to it.
@@ -297,25 +297,25 @@ impl Transaction {
         end: Option<&[u8]>,
         rows_max: usize,
     ) -> Result<ScanPage, StateError> {
-        let mut from = space.key(start);
+        let mut scan_start = space.key(start);
         let end = end.map_or_else(|| space.end(), |end| space.key(end));
         let mut builder = PageBuilder::new(rows_max);
         loop {
             let Some((rows, bytes)) = builder.remaining() else { return Ok(builder.finish(space, false)) };
-            if from >= end {
+            if scan_start >= end {
                 return Ok(builder.finish(space, true));
             }
-            let stored = scan(&*self.view, &from, Some(&end), rows, bytes)?;
-            let stored_bytes: usize = stored.iter().map(|(key, value)| key.len() + value.len()).sum();
+            let stored_rows = scan(&*self.view, &scan_start, Some(&end), rows, bytes)?;
+            let stored_bytes: usize = stored_rows.iter().map(|(key, value)| key.len() + value.len()).sum();
             // The end of the key range that this read covers.
-            let until = match stored.last() {
-                Some((last, _)) if stored.len() >= rows || stored_bytes >= bytes => next_key(last),
+            let scan_end = match stored_rows.last() {
+                Some((last, _)) if stored_rows.len() >= rows || stored_bytes >= bytes => next_key(last),
                 _ => end.clone(),
             };
-            let range = (Bound::Included(&from[..]), Bound::Excluded(&until[..]));
+            let range = (Bound::Included(&scan_start[..]), Bound::Excluded(&scan_end[..]));
             let changes = self.changes.range::<[u8], _>(range);
-            builder.merge(stored, changes.map(|(key, change)| (key.clone(), change.value.clone())));
-            from = until;
+            builder.merge(stored_rows, changes.map(|(key, change)| (key.clone(), change.value.clone())));
+            scan_start = scan_end;
         }
     }
 

@@ -20,9 +20,9 @@ pub struct UnexpiredView {
 }
 
 impl UnexpiredView {
-    /// Creates a view that hides values that expire at or before `until`.
-    pub fn new(inner: Arc<dyn StateView>, until: u64) -> UnexpiredView {
-        UnexpiredView { inner, until }
+    /// Creates a view that hides values that expire at or before `cutoff`.
+    pub fn new(inner: Arc<dyn StateView>, cutoff: u64) -> UnexpiredView {
+        UnexpiredView { inner, until: cutoff }
     }
 
     fn is_expired(&self, key: &[u8]) -> Result<bool, StateError> {
@@ -38,11 +38,11 @@ impl UnexpiredView {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let (mut live_rows, mut sum, mut from) = (Vec::new(), 0, Bytes::copy_from_slice(start));
+        let (mut live_rows, mut sum, mut cursor) = (Vec::new(), 0, Bytes::copy_from_slice(start));
         while live_rows.len() < rows {
-            let page = scan(&*self.inner, &from, end, rows.max(PAGE_MIN.0), bytes.max(PAGE_MIN.1))?;
+            let page = scan(&*self.inner, &cursor, end, rows.max(PAGE_MIN.0), bytes.max(PAGE_MIN.1))?;
             let Some((last, _)) = page.last() else { break };
-            from = next_key(last);
+            cursor = next_key(last);
             for (key, value) in page {
                 // The order matters: a concurrent call may have removed both the value and its TTL row since
                 // the scan.
@@ -100,20 +100,23 @@ mod tests {
 
     #[test]
     fn scan_hides_expired_values() {
-        let (mut full, mut left) = (MemoryState::default(), MemoryState::default());
+        let (mut full_state, mut unexpired_state) = (MemoryState::default(), MemoryState::default());
         for number in 0..500_u64 {
             let key = Bytes::from(format!("\0{number:03}"));
             let value = Write { key: key.clone(), value: Some("value".into()) };
             let time: u64 = if number % 100 == 99 { 11 } else { 10 };
             let expires = Write { key: ttl_row(&key), value: Some(time.to_be_bytes().to_vec().into()) };
-            left.apply((time > 10).then(|| value.clone()));
-            full.apply([value, expires]);
+            unexpired_state.apply((time > 10).then(|| value.clone()));
+            full_state.apply([value, expires]);
         }
-        let seen = UnexpiredView::new(Arc::new(full), 10);
+        let unexpired_view = UnexpiredView::new(Arc::new(full_state), 10);
         for (rows, bytes) in [(0, 9), (1, 0), (2, 1000), (100, 10), (100, 1000)] {
             let scan = |view: &dyn StateView| view.scan(b"\0", Some(b"\x01"), rows, bytes);
-            assert_eq!(scan(&seen), scan(&left), "{rows} rows, {bytes} bytes");
+            assert_eq!(scan(&unexpired_view), scan(&unexpired_state), "{rows} rows, {bytes} bytes");
         }
-        assert_eq!([seen.get(b"\x00098"), seen.get(b"\x00099")], [Ok(None), Ok(Some("value".into()))]);
+        assert_eq!(
+            [unexpired_view.get(b"\x00098"), unexpired_view.get(b"\x00099")],
+            [Ok(None), Ok(Some("value".into()))]
+        );
     }
 }

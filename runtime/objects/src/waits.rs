@@ -45,13 +45,17 @@ impl ShardConditions {
         })
     }
 
-    fn highest_priority(self, own: WaitReason) -> WaitReason {
-        let shared = [
+    fn highest_priority(self, own_reason: WaitReason) -> WaitReason {
+        let shard_reasons = [
             (self.is_paused, WaitReason::Operator),
             (self.is_full, WaitReason::Capacity),
             (self.now.is_none(), WaitReason::ClusterTime),
         ];
-        shared.into_iter().filter(|(holds, _)| *holds).map(|(_, wait)| wait).fold(own, WaitReason::min)
+        shard_reasons
+            .into_iter()
+            .filter(|(holds, _)| *holds)
+            .map(|(_, wait)| wait)
+            .fold(own_reason, WaitReason::min)
     }
 }
 
@@ -64,10 +68,14 @@ mod tests {
     #[test]
     fn reports_highest_priority_reason() {
         let timers = [None, Some(11), Some(10)].map(|due| Schedule { due, ..Schedule::once(0) });
-        let waits = |conditions: ShardConditions| timers.map(|timer| conditions.timer_wait(&timer).name());
-        assert_eq!(waits(HEALTHY), ["person", "date", "turn"]);
-        assert_eq!(waits(ShardConditions { is_full: true, ..HEALTHY }), ["person", "date", "room"]);
-        assert_eq!(waits(ShardConditions { now: None, ..HEALTHY }), ["person", "time", "time"]);
-        assert_eq!(waits(ShardConditions { is_paused: true, is_full: true, now: None }), ["person"; 3]);
+        let wait_reasons =
+            |conditions: ShardConditions| timers.map(|timer| conditions.timer_wait(&timer).name());
+        assert_eq!(wait_reasons(HEALTHY), ["person", "date", "turn"]);
+        assert_eq!(wait_reasons(ShardConditions { is_full: true, ..HEALTHY }), ["person", "date", "room"]);
+        assert_eq!(wait_reasons(ShardConditions { now: None, ..HEALTHY }), ["person", "time", "time"]);
+        assert_eq!(
+            wait_reasons(ShardConditions { is_paused: true, is_full: true, now: None }),
+            ["person"; 3]
+        );
     }
 }

@@ -99,9 +99,10 @@ mod tests {
     #[test]
     fn referenced_files_exist() {
         for file in FILES {
-            let quoted = file.text.split(['"', '\'']);
-            let named = quoted.filter_map(|text| text.strip_prefix("/page/").or(text.strip_prefix("./")));
-            for name in named {
+            let quoted_parts = file.text.split(['"', '\'']);
+            let referenced_names =
+                quoted_parts.filter_map(|text| text.strip_prefix("/page/").or(text.strip_prefix("./")));
+            for name in referenced_names {
                 assert!(super::file(name).is_some(), "{} names {name}", file.name);
             }
         }
@@ -119,7 +120,7 @@ mod tests {
 
     #[test]
     fn etag_depends_on_content() {
-        let [one, other] = ["a", "b"].map(|text| File { name: "x.js", text }.etag());
-        assert!(one != other && one.starts_with('"') && one.ends_with('"'));
+        let [first_etag, second_etag] = ["a", "b"].map(|text| File { name: "x.js", text }.etag());
+        assert!(first_etag != second_etag && first_etag.starts_with('"') && first_etag.ends_with('"'));
     }
 }

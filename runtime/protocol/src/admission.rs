@@ -28,8 +28,8 @@ impl FromStr for HostName {
 
     fn from_str(text: &str) -> Result<HostName, HostNameError> {
         let name = text.trim().trim_end_matches('.').to_ascii_lowercase();
-        let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-        let is_part = |part: &str| !part.is_empty() && part.chars().all(plain);
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+        let is_part = |part: &str| !part.is_empty() && part.chars().all(is_plain);
         // A name that ends in a digit is taken for an IP address, which serves all workloads.
         let is_name = name.split('.').all(is_part) && !name.ends_with(|c: char| c.is_ascii_digit());
         if name.len() > HOST_BYTES_MAX || !is_name {
@@ -118,8 +118,8 @@ impl FromStr for AuthMode {
             None => (issuer_and_audience, None),
         };
         let is_plain = |c: char| c.is_ascii_graphic() && !matches!(c, '?' | '"' | '<' | '>' | '\\');
-        let fits = issuer_and_audience.len() <= ISSUER_BYTES_MAX && issuer.chars().all(is_plain);
-        if !fits || audience.as_ref().is_some_and(String::is_empty) {
+        let is_valid = issuer_and_audience.len() <= ISSUER_BYTES_MAX && issuer.chars().all(is_plain);
+        if !is_valid || audience.as_ref().is_some_and(String::is_empty) {
             return Err(AuthModeError::Unknown(text.to_owned()));
         }
         if !is_secure(issuer) {
@@ -235,9 +235,9 @@ impl FromStr for KeyLimit {
         let (prefix, wildcard) = match keys.split_once('*') {
             None => (keys, None),
             Some((prefix, end)) => {
-                let mut ends = end.chars();
-                let wildcard = ends.next();
-                if ends.next().is_some() || wildcard == Some('*') {
+                let mut end_chars = end.chars();
+                let wildcard = end_chars.next();
+                if end_chars.next().is_some() || wildcard == Some('*') {
                     return Err(error());
                 }
                 (prefix, Some(wildcard))

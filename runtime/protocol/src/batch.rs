@@ -150,9 +150,9 @@ impl WriteBatch {
     }
 }
 
-fn too_long<E>(what: &'static str, of: &(impl AsRef<[u8]> + ?Sized)) -> impl FnOnce(E) -> BatchError {
+fn too_long<E>(field: &'static str, of: &(impl AsRef<[u8]> + ?Sized)) -> impl FnOnce(E) -> BatchError {
     let bytes = of.as_ref().len();
-    move |_| BatchError::TooLong { what, bytes }
+    move |_| BatchError::TooLong { what: field, bytes }
 }
 
 impl LoggedBatch {
@@ -256,8 +256,8 @@ mod tests {
     fn decode_does_not_copy_values() {
         let bytes = batch().encode(0).unwrap();
         let range = bytes.as_ptr_range();
-        let read = LoggedBatch::decode(bytes).unwrap();
-        let value = read.batch.changes[0].value.as_ref().unwrap();
+        let decoded_batch = LoggedBatch::decode(bytes).unwrap();
+        let value = decoded_batch.batch.changes[0].value.as_ref().unwrap();
         assert!(range.contains(&value.as_ptr()));
     }
 
@@ -278,22 +278,25 @@ mod tests {
     #[test]
     fn removal_with_small_reply_frees_space() {
         let batch_of = |changes: Vec<Change>| WriteBatch { changes, ..batch() };
-        let (removed, set) = (change(b"\0a", None), change(b"\0a", Some(b"1")));
+        let (removal, set) = (change(b"\0a", None), change(b"\0a", Some(b"1")));
         let reply = |bytes| Change { key: Bytes::from_static(b"\x02k"), value: Some(vec![0; bytes].into()) };
         assert!(
-            batch_of(vec![removed.clone()]).frees_space(0) && batch_of(vec![set.clone()]).frees_space(-1)
+            batch_of(vec![removal.clone()]).frees_space(0) && batch_of(vec![set.clone()]).frees_space(-1)
         );
-        assert!(batch_of(vec![removed.clone(), reply(100)]).frees_space(150));
-        assert!(!batch_of(vec![removed.clone(), reply(20_000)]).frees_space(20_050));
-        assert!(!batch_of(vec![removed, set, reply(100)]).frees_space(150));
+        assert!(batch_of(vec![removal.clone(), reply(100)]).frees_space(150));
+        assert!(!batch_of(vec![removal.clone(), reply(20_000)]).frees_space(20_050));
+        assert!(!batch_of(vec![removal, set, reply(100)]).frees_space(150));
         assert!(batch_of(vec![change(b"\x02k", None)]).frees_space(0), "as where deleted state goes");
         assert!(!batch_of(vec![reply(100)]).frees_space(150) && !batch_of(Vec::new()).frees_space(0));
     }
 
     #[test]
     fn rejects_oversized_workload_name() {
-        let long = WriteBatch { workload: "w".repeat(256), ..batch() };
-        assert_eq!(long.encode(0), Err(BatchError::TooLong { what: "a workload's name", bytes: 256 }));
+        let oversized_batch = WriteBatch { workload: "w".repeat(256), ..batch() };
+        assert_eq!(
+            oversized_batch.encode(0),
+            Err(BatchError::TooLong { what: "a workload's name", bytes: 256 })
+        );
     }
 
     proptest! {

@@ -66,8 +66,8 @@ impl GuestRequest {
 /// Whether the method and headers form a CORS preflight request. Any client may send one, so the component's
 /// writes are discarded.
 pub fn is_preflight(method: &str, headers: &[(String, String)]) -> bool {
-    let has = |wanted| headers.iter().any(|(name, _)| name == wanted);
-    method == "OPTIONS" && has("origin") && has("access-control-request-method")
+    let has_header = |wanted| headers.iter().any(|(name, _)| name == wanted);
+    method == "OPTIONS" && has_header("origin") && has_header("access-control-request-method")
 }
 
 /// The target of an HTTP request.

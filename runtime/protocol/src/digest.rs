@@ -75,8 +75,8 @@ mod tests {
         let digest = Digest([0xa5; 32]);
         assert_eq!(digest.to_string(), "a5".repeat(32));
         assert_eq!("a5".repeat(32).parse(), Ok(digest));
-        let long = "a5".repeat(33);
-        for bad in ["", "a5", "+5", &long, &"zz".repeat(32), &"é".repeat(32)] {
+        let long_hex = "a5".repeat(33);
+        for bad in ["", "a5", "+5", &long_hex, &"zz".repeat(32), &"é".repeat(32)] {
             assert!(bad.parse::<Digest>().is_err(), "{bad}");
         }
     }

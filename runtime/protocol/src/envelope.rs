@@ -153,9 +153,9 @@ pub fn kind(message: &[u8]) -> Result<MessageKind, EnvelopeError> {
 
 /// Decodes a message of the expected kind.
 pub fn decode<T: DeserializeOwned>(expected: MessageKind, message: &[u8]) -> Result<T, EnvelopeError> {
-    let found = kind(message)?;
-    if found != expected {
-        return Err(EnvelopeError::UnexpectedKind { found: found as u8, expected: Some(expected) });
+    let actual_kind = kind(message)?;
+    if actual_kind != expected {
+        return Err(EnvelopeError::UnexpectedKind { found: actual_kind as u8, expected: Some(expected) });
     }
     let body_error = |reason| EnvelopeError::Body { kind: expected, reason };
     match postcard::take_from_bytes(&message[HEADER_BYTES..]) {
@@ -182,8 +182,11 @@ mod tests {
         assert_eq!(kind(b"SL"), Err(EnvelopeError::NotPeerMessage));
         assert_eq!(kind(b"SL\x02\x04"), Err(EnvelopeError::NewerVersion { found: 2 }));
         assert_eq!(kind(b"SL\x01\xff"), Err(EnvelopeError::UnexpectedKind { found: 255, expected: None }));
-        let other = decode::<u32>(MessageKind::Raft, b"SL\x01\x04\x00");
-        assert_eq!(other, Err(EnvelopeError::UnexpectedKind { found: 4, expected: Some(MessageKind::Raft) }));
+        let wrong_kind_result = decode::<u32>(MessageKind::Raft, b"SL\x01\x04\x00");
+        assert_eq!(
+            wrong_kind_result,
+            Err(EnvelopeError::UnexpectedKind { found: 4, expected: Some(MessageKind::Raft) })
+        );
         assert!(matches!(decode::<u32>(MessageKind::Write, b"SL\x01\x04"), Err(EnvelopeError::Body { .. })));
     }
 }

@@ -40,18 +40,19 @@ pub struct GrantError(String);
 impl Grant {
     /// Whether the grant allows a request to this host and port.
     pub fn allows_http(&self, host: &str, port: u16) -> bool {
-        let Grant::Http { host: granted, port: only } = self else { return false };
-        strip_host(host).eq_ignore_ascii_case(granted) && only.is_none_or(|only| only == port)
+        let Grant::Http { host: granted_host, port: granted_port } = self else { return false };
+        strip_host(host).eq_ignore_ascii_case(granted_host)
+            && granted_port.is_none_or(|granted_port| granted_port == port)
     }
 
-    /// Whether the grant allows messages to the workload `to`.
-    pub fn allows_messages(&self, to: &str) -> bool {
-        matches!(self, Grant::Call { workload } if workload == to)
+    /// Whether the grant allows messages to the workload `target`.
+    pub fn allows_messages(&self, target: &str) -> bool {
+        matches!(self, Grant::Call { workload } if workload == target)
     }
 
-    /// Whether the grant allows queries to the workload `to`.
-    pub fn allows_queries(&self, to: &str) -> bool {
-        matches!(self, Grant::Ask { workload } if workload == to)
+    /// Whether the grant allows queries to the workload `target`.
+    pub fn allows_queries(&self, target: &str) -> bool {
+        matches!(self, Grant::Ask { workload } if workload == target)
     }
 }
 
@@ -66,12 +67,12 @@ impl FromStr for Grant {
 
     fn from_str(text: &str) -> Result<Grant, GrantError> {
         let error = || GrantError(text.to_owned());
-        let named = |name: &str| (1..=WORKLOAD_BYTES_MAX).contains(&name.len()).then(|| name.to_owned());
+        let parse_name = |name: &str| (1..=WORKLOAD_BYTES_MAX).contains(&name.len()).then(|| name.to_owned());
         if let Some(workload) = text.strip_prefix("call:") {
-            return named(workload).map(|workload| Grant::Call { workload }).ok_or_else(error);
+            return parse_name(workload).map(|workload| Grant::Call { workload }).ok_or_else(error);
         }
         if let Some(workload) = text.strip_prefix("ask:") {
-            return named(workload).map(|workload| Grant::Ask { workload }).ok_or_else(error);
+            return parse_name(workload).map(|workload| Grant::Ask { workload }).ok_or_else(error);
         }
         let authority = text.strip_prefix("http:").ok_or_else(error)?;
         let (host, port) = match authority.rsplit_once(':') {
@@ -82,8 +83,8 @@ impl FromStr for Grant {
             _ => (authority, None),
         };
         let host = strip_host(host).to_ascii_lowercase();
-        let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | ':');
-        if host.is_empty() || host.len() > HOST_BYTES_MAX || !host.chars().all(plain) {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | ':');
+        if host.is_empty() || host.len() > HOST_BYTES_MAX || !host.chars().all(is_plain) {
             return Err(error());
         }
         Ok(Grant::Http { host, port })

@@ -172,7 +172,7 @@ mod tests {
         ] {
             assert!(text.parse::<KeyFrom>().is_err(), "{text:?}");
         }
-        let nested = format!("query:a{}", OR_RANDOM.repeat(100_000));
-        assert!(nested.parse::<KeyFrom>().unwrap_err().to_string().len() < 2 * TEXT_BYTES_MAX);
+        let nested_text = format!("query:a{}", OR_RANDOM.repeat(100_000));
+        assert!(nested_text.parse::<KeyFrom>().unwrap_err().to_string().len() < 2 * TEXT_BYTES_MAX);
     }
 }

@@ -232,13 +232,13 @@ impl FromStr for EventId {
     type Err = ParseEventIdError;
 
     fn from_str(text: &str) -> Result<EventId, ParseEventIdError> {
-        let read = || {
+        let parse = || {
             let (call, rest) = text.split_once('.')?;
             let (number, word) = rest.split_once('-')?;
             let word = u32::from_str_radix(word, 16).ok()?;
             Some(EventId { call: call.parse().ok()?, number: number.parse().ok()?, word })
         };
-        read().ok_or(ParseEventIdError)
+        parse().ok_or(ParseEventIdError)
     }
 }
 

@@ -32,8 +32,8 @@ impl FromStr for Origin {
         // Browsers send the scheme and host in lower case.
         let origin = text.trim().to_ascii_lowercase();
         let host = origin.strip_prefix("https://").or(origin.strip_prefix("http://"));
-        let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | ':' | '[' | ']');
-        let is_host = |host: &str| !host.is_empty() && host.chars().all(plain);
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | ':' | '[' | ']');
+        let is_host = |host: &str| !host.is_empty() && host.chars().all(is_plain);
         if origin.len() > ORIGIN_BYTES_MAX || (origin != "*" && !host.is_some_and(is_host)) {
             return Err(OriginError(text.to_owned()));
         }

@@ -217,8 +217,12 @@ impl ShardFileDecoder {
     }
 
     fn check_partial_header(&self) -> Result<Option<ShardFilePart>, ShardFileError> {
-        let known = MAGIC.len().min(self.buffer.len());
-        if self.buffer[..known] == MAGIC[..known] { Ok(None) } else { Err(ShardFileError::Malformed) }
+        let prefix_len = MAGIC.len().min(self.buffer.len());
+        if self.buffer[..prefix_len] == MAGIC[..prefix_len] {
+            Ok(None)
+        } else {
+            Err(ShardFileError::Malformed)
+        }
     }
 
     fn header(&mut self) -> Result<ShardFilePart, ShardFileError> {
@@ -240,11 +244,11 @@ impl ShardFileDecoder {
     }
 
     fn row(&mut self) -> Result<Option<ShardFilePart>, ShardFileError> {
-        let mut ahead = &self.buffer[..];
-        let Some(row) = take_row(&mut ahead)? else { return Ok(None) };
-        let taken = self.buffer.len() - ahead.len();
-        self.hasher.update(&self.buffer[..taken]);
-        self.buffer.advance(taken);
+        let mut unread_bytes = &self.buffer[..];
+        let Some(row) = take_row(&mut unread_bytes)? else { return Ok(None) };
+        let consumed_bytes = self.buffer.len() - unread_bytes.len();
+        self.hasher.update(&self.buffer[..consumed_bytes]);
+        self.buffer.advance(consumed_bytes);
         self.rows += 1;
         Ok(Some(ShardFilePart::Row(row)))
     }
@@ -319,23 +323,23 @@ mod tests {
 
     #[test]
     fn detects_truncation_corruption_and_trailing_bytes() {
-        let whole = file();
-        for cut in 0..whole.len() {
-            let parts = decode(&whole[..cut], 8);
+        let intact_file = file();
+        for cut in 0..intact_file.len() {
+            let parts = decode(&intact_file[..cut], 8);
             assert!(
                 parts.is_ok_and(|parts| !matches!(parts.last(), Some(ShardFilePart::End(_)))),
                 "cut at {cut}"
             );
         }
-        for at in 0..whole.len() {
-            let mut other = whole.clone();
-            other[at] ^= 1;
-            let parts = decode(&other, 8);
-            let ended = parts.is_ok_and(|parts| matches!(parts.last(), Some(ShardFilePart::End(_))));
-            assert!(!ended, "byte {at} is another, and nobody noticed");
+        for at in 0..intact_file.len() {
+            let mut altered_file = intact_file.clone();
+            altered_file[at] ^= 1;
+            let parts = decode(&altered_file, 8);
+            let has_end = parts.is_ok_and(|parts| matches!(parts.last(), Some(ShardFilePart::End(_))));
+            assert!(!has_end, "byte {at} is another, and nobody noticed");
         }
-        assert_eq!(decode(&[&whole[..], b"x"].concat(), 8), Err(ShardFileError::Malformed));
-        let mut newer = whole;
+        assert_eq!(decode(&[&intact_file[..], b"x"].concat(), 8), Err(ShardFileError::Malformed));
+        let mut newer = intact_file;
         newer[4] = 2;
         assert_eq!(decode(&newer, 8), Err(ShardFileError::NewerVersion { found: 2 }));
     }
@@ -346,7 +350,7 @@ mod tests {
         assert_eq!(decode_rows(bytes.clone()), Ok(rows()));
         assert_eq!(decode_rows(bytes.slice(..bytes.len() - 1)), Err(ShardFileError::Malformed));
         assert_eq!(rows()[0].split_key(), Ok(("wc", Bytes::from_static(b"a"))));
-        let short = StateRow { key: Bytes::from_static(b"\x05wc"), value: Bytes::new() };
-        assert_eq!(short.split_key(), Err(ShardFileError::Malformed));
+        let short_row = StateRow { key: Bytes::from_static(b"\x05wc"), value: Bytes::new() };
+        assert_eq!(short_row.split_key(), Err(ShardFileError::Malformed));
     }
 }

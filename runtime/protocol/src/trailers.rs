@@ -13,14 +13,14 @@ pub fn join(headers: &mut Vec<(String, String)>, trailers: Vec<(String, String)>
 
 /// Removes the trailers from `headers` and returns them.
 pub fn split(headers: &mut Vec<(String, String)>) -> Vec<(String, String)> {
-    let marked = headers.extract_if(.., |(name, _)| name.starts_with(PREFIX));
-    marked.map(|(name, value)| (name[PREFIX.len()..].to_owned(), value)).collect()
+    let trailer_headers = headers.extract_if(.., |(name, _)| name.starts_with(PREFIX));
+    trailer_headers.map(|(name, value)| (name[PREFIX.len()..].to_owned(), value)).collect()
 }
 
 /// Returns the value of a header or trailer.
-pub fn field<'a>(headers: &'a [(String, String)], wanted: &str) -> Option<&'a str> {
-    let found = headers.iter().find(|(name, _)| name.strip_prefix(PREFIX).unwrap_or(name) == wanted);
-    found.map(|(_, value)| value.as_str())
+pub fn field<'a>(headers: &'a [(String, String)], field_name: &str) -> Option<&'a str> {
+    let header = headers.iter().find(|(name, _)| name.strip_prefix(PREFIX).unwrap_or(name) == field_name);
+    header.map(|(_, value)| value.as_str())
 }
 
 #[cfg(test)]
@@ -32,9 +32,12 @@ mod tests {
         let field = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let headers = vec![field("trailer", "a"), field("x", "1")];
         let trailers = vec![field("a", "2"), field("a", "3")];
-        let mut all = headers.clone();
-        join(&mut all, trailers.clone());
-        assert_eq!([super::field(&all, "a"), super::field(&all, "x")], [Some("2"), Some("1")]);
-        assert_eq!((split(&mut all), all), (trailers, headers));
+        let mut all_headers = headers.clone();
+        join(&mut all_headers, trailers.clone());
+        assert_eq!(
+            [super::field(&all_headers, "a"), super::field(&all_headers, "x")],
+            [Some("2"), Some("1")]
+        );
+        assert_eq!((split(&mut all_headers), all_headers), (trailers, headers));
     }
 }

@@ -92,16 +92,17 @@ impl WorkloadSpec {
             host_only,
             origins,
         } = self;
-        let mut all = Vec::new();
-        all.extend(DeploySetting::single("state-scope", (!state_scope.is_default()).then_some(state_scope)));
-        all.extend(DeploySetting::repeated("read-only", read_only));
-        all.extend(DeploySetting::single("callers", (!callers.is_default()).then_some(callers)));
-        all.extend(DeploySetting::repeated("key-limit", key_limits));
-        all.extend(DeploySetting::single("timeout", timeout_ms.as_ref()));
-        all.extend(DeploySetting::repeated("host", hosts));
-        all.extend(DeploySetting::repeated("host-only", host_only));
-        all.extend(DeploySetting::repeated("origin", origins));
-        all
+        let mut entries = Vec::new();
+        entries
+            .extend(DeploySetting::single("state-scope", (!state_scope.is_default()).then_some(state_scope)));
+        entries.extend(DeploySetting::repeated("read-only", read_only));
+        entries.extend(DeploySetting::single("callers", (!callers.is_default()).then_some(callers)));
+        entries.extend(DeploySetting::repeated("key-limit", key_limits));
+        entries.extend(DeploySetting::single("timeout", timeout_ms.as_ref()));
+        entries.extend(DeploySetting::repeated("host", hosts));
+        entries.extend(DeploySetting::repeated("host-only", host_only));
+        entries.extend(DeploySetting::repeated("origin", origins));
+        entries
     }
 
     /// Applies a grant, or a setting in the format of [`DeploySetting::encode`].
@@ -190,8 +191,8 @@ impl FromStr for StateScope {
 
     fn from_str(text: &str) -> Result<StateScope, String> {
         let scopes = [StateScope::Shard, StateScope::Object];
-        let found = scopes.into_iter().find(|scope| scope.to_string() == text);
-        found.ok_or_else(|| format!("{text:?} is not a state scope; use shard or object"))
+        let matching_scope = scopes.into_iter().find(|scope| scope.to_string() == text);
+        matching_scope.ok_or_else(|| format!("{text:?} is not a state scope; use shard or object"))
     }
 }
 

@@ -83,18 +83,18 @@ impl<V: Clone> Proposer<V> {
     }
 
     /// Records a machine's promise, and the value that it accepted earlier.
-    pub fn record_promise(&mut self, from: NodeId, accepted: Option<(Ballot, V)>) {
-        self.promised.insert(from, accepted);
+    pub fn record_promise(&mut self, from: NodeId, accepted_proposal: Option<(Ballot, V)>) {
+        self.promised.insert(from, accepted_proposal);
     }
 
     /// Returns the value to propose once a quorum has promised: the value accepted in the highest ballot,
-    /// because it may have been chosen, or else `own`.
-    pub fn value(&self, own: impl FnOnce() -> V) -> Option<V> {
+    /// because it may have been chosen, or else `own_value`.
+    pub fn value(&self, own_value: impl FnOnce() -> V) -> Option<V> {
         if self.promised.len() < self.quorum {
             return None;
         }
         let newest = self.promised.values().flatten().max_by_key(|(ballot, _)| *ballot);
-        Some(newest.map_or_else(own, |(_, value)| value.clone()))
+        Some(newest.map_or_else(own_value, |(_, value)| value.clone()))
     }
 
     /// Records that a machine accepted the value. Returns whether the value is now chosen.

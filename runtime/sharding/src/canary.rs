@@ -46,13 +46,13 @@ impl FromStr for CanaryShare {
     type Err = ParseShareError;
 
     fn from_str(text: &str) -> Result<CanaryShare, ParseShareError> {
-        let bad = || ParseShareError { text: text.to_owned() };
+        let parse_error = || ParseShareError { text: text.to_owned() };
         let number = text.strip_suffix('%').unwrap_or(text);
-        let plain = number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-        let percent: f64 = number.parse().ok().filter(|_| plain).ok_or_else(bad)?;
+        let is_decimal = number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+        let percent: f64 = number.parse().ok().filter(|_| is_decimal).ok_or_else(parse_error)?;
         let millionths = (percent * PER_PERCENT).round();
         if millionths < 1.0 || millionths >= f64::from(MILLION) {
-            return Err(bad());
+            return Err(parse_error());
         }
         Ok(CanaryShare { millionths: millionths as u32 })
     }
@@ -82,9 +82,9 @@ impl fmt::Display for CanaryShare {
 pub fn choose(map: &ShardMap, share: CanaryShare, workload: &str, version: u64) -> Vec<ShardId> {
     let mut by_owner: BTreeMap<Option<NodeId>, Vec<(u64, ShardId)>> = BTreeMap::new();
     let mut hash_input = [workload.as_bytes(), &version.to_le_bytes()].concat();
-    let fixed = hash_input.len();
+    let prefix_len = hash_input.len();
     for shard in map.shards() {
-        hash_input.truncate(fixed);
+        hash_input.truncate(prefix_len);
         hash_input.extend(shard.0.to_le_bytes());
         by_owner.entry(map.owner(shard)).or_default().push((hash(&hash_input), shard));
     }
@@ -100,9 +100,10 @@ pub fn choose(map: &ShardMap, share: CanaryShare, workload: &str, version: u64) 
     }
     order.sort_unstable();
     let canary_count = share.shard_count(map.shard_count()) as usize;
-    let mut chosen: Vec<ShardId> = order.into_iter().take(canary_count).map(|(_, _, shard)| shard).collect();
-    chosen.sort_unstable();
-    chosen
+    let mut canary_shards: Vec<ShardId> =
+        order.into_iter().take(canary_count).map(|(_, _, shard)| shard).collect();
+    canary_shards.sort_unstable();
+    canary_shards
 }
 
 #[cfg(test)]
@@ -150,10 +151,11 @@ mod tests {
     #[test]
     fn owners_contribute_proportionally() {
         let map = map(1024);
-        let chosen = choose(&map, share("5%"), "w", 2);
-        assert_eq!(chosen.len(), 51);
-        assert!(chosen.is_sorted());
-        let owned_by = |node| chosen.iter().filter(|shard| map.owner(**shard) == Some(NodeId(node))).count();
+        let canary_shards = choose(&map, share("5%"), "w", 2);
+        assert_eq!(canary_shards.len(), 51);
+        assert!(canary_shards.is_sorted());
+        let owned_by =
+            |node| canary_shards.iter().filter(|shard| map.owner(**shard) == Some(NodeId(node))).count();
         assert!(
             (25..=26).contains(&owned_by(1))
                 && (12..=13).contains(&owned_by(2))
@@ -164,9 +166,9 @@ mod tests {
     #[test]
     fn choice_depends_on_workload_and_version() {
         let map = map(1024);
-        let chosen = |name, version| choose(&map, share("5%"), name, version);
-        assert_eq!(chosen("w", 2), chosen("w", 2));
-        assert_ne!(chosen("w", 2), chosen("w", 3));
-        assert_ne!(chosen("w", 2), chosen("v", 2));
+        let choose_shards = |name, version| choose(&map, share("5%"), name, version);
+        assert_eq!(choose_shards("w", 2), choose_shards("w", 2));
+        assert_ne!(choose_shards("w", 2), choose_shards("w", 3));
+        assert_ne!(choose_shards("w", 2), choose_shards("v", 2));
     }
 }

@@ -12,19 +12,26 @@ use crate::protocol::rules::{Rule, Rules};
 /// used, because a late run can be made up for but an early one cannot be undone.
 ///
 /// Missing readings could move the median either way. Within the range that they allow, the result is
-/// `extrapolated`, the time that the node has counted forward since its last poll.
-pub fn median(rules: impl Rules, members: usize, readings: &[u64], extrapolated: Option<u64>) -> Option<u64> {
+/// `extrapolated_time`, the time that the node has counted forward since its last poll.
+pub fn median(
+    rules: impl Rules,
+    members: usize,
+    readings: &[u64],
+    extrapolated_time: Option<u64>,
+) -> Option<u64> {
     if !rules.holds(Rule::ClockOfMostMembers) {
         return readings.first().copied();
     }
     if readings.len() <= members / 2 {
         return None;
     }
-    let mut sorted = readings.to_vec();
-    sorted.sort_unstable();
-    let Some(extrapolated) = extrapolated else { return sorted.get((sorted.len() - 1) / 2).copied() };
-    let (middle, missing) = (members.saturating_sub(1) / 2, members.saturating_sub(readings.len()));
-    Some(extrapolated.clamp(sorted[middle - missing], sorted[middle]))
+    let mut sorted_readings = readings.to_vec();
+    sorted_readings.sort_unstable();
+    let Some(extrapolated_time) = extrapolated_time else {
+        return sorted_readings.get((sorted_readings.len() - 1) / 2).copied();
+    };
+    let (middle, missing_count) = (members.saturating_sub(1) / 2, members.saturating_sub(readings.len()));
+    Some(extrapolated_time.clamp(sorted_readings[middle - missing_count], sorted_readings[middle]))
 }
 
 #[cfg(test)]

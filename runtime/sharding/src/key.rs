@@ -71,16 +71,16 @@ pub(crate) fn hash(key: &[u8]) -> u64 {
             (word64(key, key.len() - 16), word64(key, key.len() - 8))
         }
     };
-    let mixed = fold(first ^ SECRET[1], last ^ seed);
-    fold(mixed ^ SECRET[2], key.len() as u64 ^ SECRET[1])
+    let mixed_hash = fold(first ^ SECRET[1], last ^ seed);
+    fold(mixed_hash ^ SECRET[2], key.len() as u64 ^ SECRET[1])
 }
 
 /// Mixes in all full blocks except the final bytes, which the caller reads from the end.
 fn mix_blocks(key: &[u8], mut seed: u64) -> u64 {
-    let mut at = 0;
-    while at + BLOCK_BYTES < key.len() {
-        seed = fold(word64(key, at) ^ SECRET[1], word64(key, at + 8) ^ seed);
-        at += BLOCK_BYTES;
+    let mut offset = 0;
+    while offset + BLOCK_BYTES < key.len() {
+        seed = fold(word64(key, offset) ^ SECRET[1], word64(key, offset + 8) ^ seed);
+        offset += BLOCK_BYTES;
     }
     seed
 }
@@ -88,20 +88,20 @@ fn mix_blocks(key: &[u8], mut seed: u64) -> u64 {
 /// Packs the first, middle and last byte of a key of one to three bytes.
 #[inline]
 fn pack_short_key(key: &[u8]) -> u64 {
-    let at = |index: usize| u64::from(key[index]);
-    at(0) << 16 | at(key.len() / 2) << 8 | at(key.len() - 1)
+    let byte_at = |index: usize| u64::from(key[index]);
+    byte_at(0) << 16 | byte_at(key.len() / 2) << 8 | byte_at(key.len() - 1)
 }
 
 #[inline]
-fn word32(key: &[u8], at: usize) -> u32 {
+fn word32(key: &[u8], offset: usize) -> u32 {
     let mut word = [0; 4];
-    word.copy_from_slice(&key[at..at + 4]);
+    word.copy_from_slice(&key[offset..offset + 4]);
     u32::from_le_bytes(word)
 }
 
 #[inline]
-fn word64(key: &[u8], at: usize) -> u64 {
+fn word64(key: &[u8], offset: usize) -> u64 {
     let mut word = [0; 8];
-    word.copy_from_slice(&key[at..at + 8]);
+    word.copy_from_slice(&key[offset..offset + 8]);
     u64::from_le_bytes(word)
 }

@@ -174,20 +174,21 @@ impl ShardMap {
         let Some(row) = self.rows.get_mut(shard.index()) else {
             return Err(AssignError::UnknownShard { shard, shard_count });
         };
-        let mut ordered = [Replica::default(); REPLICAS_MAX];
-        let ordered = canonical_order(shard, owner, replicas, &mut ordered)?;
+        let mut ordered_replicas = [Replica::default(); REPLICAS_MAX];
+        let ordered_replicas = canonical_order(shard, owner, replicas, &mut ordered_replicas)?;
 
-        let mut next = MapRow { epoch, replica_count: ordered.len() as u8, ..MapRow::UNSET };
-        for (index, replica) in ordered.iter().enumerate() {
-            let known = row.slots().get(index).copied().filter(|slot| self.table.at(*slot) == *replica);
-            let slot = match known.or_else(|| self.table.hold(*replica)) {
+        let mut next = MapRow { epoch, replica_count: ordered_replicas.len() as u8, ..MapRow::UNSET };
+        for (index, replica) in ordered_replicas.iter().enumerate() {
+            let existing_slot =
+                row.slots().get(index).copied().filter(|slot| self.table.at(*slot) == *replica);
+            let slot = match existing_slot.or_else(|| self.table.hold(*replica)) {
                 Some(slot) => slot,
                 None => {
                     next.replicas[..index].iter().for_each(|slot| self.table.release(*slot));
                     return Err(AssignError::TableFull);
                 }
             };
-            if known.is_some() {
+            if existing_slot.is_some() {
                 self.table.hold_slot(slot);
             }
             next.replicas[index] = slot;
@@ -206,10 +207,14 @@ impl ShardMap {
         Ok(())
     }
 
-    /// Builds a map from rows whose slots are indices into `replicas`. `uses` has the shard counts of each
+    /// Builds a map from rows whose slots are indices into `replicas`. `shard_counts` has the shard counts of each
     /// replica.
-    pub(crate) fn from_parts(rows: Vec<MapRow>, replicas: &[Replica], uses: &[ShardCounts]) -> ShardMap {
-        ShardMap { rows, table: ReplicaTable::from_sorted(replicas, uses) }
+    pub(crate) fn from_parts(
+        rows: Vec<MapRow>,
+        replicas: &[Replica],
+        shard_counts: &[ShardCounts],
+    ) -> ShardMap {
+        ShardMap { rows, table: ReplicaTable::from_sorted(replicas, shard_counts) }
     }
 
     pub(crate) fn rows(&self) -> &[MapRow] {
@@ -237,22 +242,22 @@ pub(crate) fn canonical_order<'a>(
     shard: ShardId,
     owner: Option<NodeId>,
     replicas: &[Replica],
-    ordered: &'a mut [Replica; REPLICAS_MAX],
+    ordered_replicas: &'a mut [Replica; REPLICAS_MAX],
 ) -> Result<&'a [Replica], AssignError> {
-    let Some(ordered) = ordered.get_mut(..replicas.len()) else {
+    let Some(ordered_replicas) = ordered_replicas.get_mut(..replicas.len()) else {
         return Err(AssignError::TooManyReplicas { shard, replicas: replicas.len() });
     };
-    ordered.copy_from_slice(replicas);
-    ordered.sort_unstable();
-    if let Some(twice) = ordered.windows(2).find(|pair| pair[0].node == pair[1].node) {
+    ordered_replicas.copy_from_slice(replicas);
+    ordered_replicas.sort_unstable();
+    if let Some(twice) = ordered_replicas.windows(2).find(|pair| pair[0].node == pair[1].node) {
         return Err(AssignError::TwoReplicasOnNode { shard, node: twice[0].node });
     }
     if let Some(owner) = owner {
-        let index = ordered.iter().position(|replica| replica.node == owner);
+        let index = ordered_replicas.iter().position(|replica| replica.node == owner);
         let index = index.ok_or(AssignError::OwnerWithoutReplica { shard, owner })?;
-        ordered[..=index].rotate_right(1);
+        ordered_replicas[..=index].rotate_right(1);
     }
-    Ok(ordered)
+    Ok(ordered_replicas)
 }
 
 /// Two maps are equal if they assign every shard identically, regardless of their history.

@@ -81,31 +81,31 @@ pub fn encode_map(map: &ShardMap) -> Vec<u8> {
     writer.varint(map.rows().len() as u64);
     writer.table(&table);
     writer.numbers(epochs.0..=epochs.1, map.rows().iter().map(|row| row.epoch.0));
-    let none = table.len() as u16;
+    let none_index = table.len() as u16;
     match columns {
-        0 => write_rows::<0>(&mut writer, map.rows(), &indices, none),
-        1 => write_rows::<1>(&mut writer, map.rows(), &indices, none),
-        2 => write_rows::<2>(&mut writer, map.rows(), &indices, none),
-        3 => write_rows::<3>(&mut writer, map.rows(), &indices, none),
-        4 => write_rows::<4>(&mut writer, map.rows(), &indices, none),
-        5 => write_rows::<5>(&mut writer, map.rows(), &indices, none),
-        _ => write_rows::<COLUMNS_MAX>(&mut writer, map.rows(), &indices, none),
+        0 => write_rows::<0>(&mut writer, map.rows(), &indices, none_index),
+        1 => write_rows::<1>(&mut writer, map.rows(), &indices, none_index),
+        2 => write_rows::<2>(&mut writer, map.rows(), &indices, none_index),
+        3 => write_rows::<3>(&mut writer, map.rows(), &indices, none_index),
+        4 => write_rows::<4>(&mut writer, map.rows(), &indices, none_index),
+        5 => write_rows::<5>(&mut writer, map.rows(), &indices, none_index),
+        _ => write_rows::<COLUMNS_MAX>(&mut writer, map.rows(), &indices, none_index),
     }
     writer.finish()
 }
 
-fn write_rows<const C: usize>(writer: &mut FrameWriter, rows: &[MapRow], indices: &[u16], none: u16) {
-    let index = |slot: Slot| indices.get(slot.index()).copied().unwrap_or(none);
+fn write_rows<const C: usize>(writer: &mut FrameWriter, rows: &[MapRow], indices: &[u16], none_index: u16) {
+    let index = |slot: Slot| indices.get(slot.index()).copied().unwrap_or(none_index);
     let columns = |row: &MapRow| {
         if row.owner != Slot::NONE || row.replica_count == 0 {
-            std::array::from_fn(|column| row.replicas.get(column).map_or(none, |slot| index(*slot)))
+            std::array::from_fn(|column| row.replicas.get(column).map_or(none_index, |slot| index(*slot)))
         } else {
             // Without an owner, the replicas start at the second column.
             let slot = |column: usize| column.checked_sub(1).and_then(|at| row.replicas.get(at));
-            std::array::from_fn::<u16, C, _>(|column| slot(column).map_or(none, |slot| index(*slot)))
+            std::array::from_fn::<u16, C, _>(|column| slot(column).map_or(none_index, |slot| index(*slot)))
         }
     };
-    writer.rows(usize::from(none), rows.iter().map(columns));
+    writer.rows(usize::from(none_index), rows.iter().map(columns));
 }
 
 /// Returns the number of columns that a row needs: one more than its replicas if it has no owner.
@@ -119,68 +119,68 @@ pub fn decode_map(bytes: &[u8]) -> Result<ShardMap, CodecError> {
     let shard_count = reader.count(SHARD_COUNT_MAX as usize, "too many shards")?;
     let table = reader.table()?;
     let epochs = reader.numbers(shard_count)?;
-    let (columns, packed) = reader.rows(table.len(), shard_count)?;
+    let (columns, packed_rows) = reader.rows(table.len(), shard_count)?;
     reader.finish()?;
     match columns {
-        0 => read_map::<0>(shard_count, epochs, packed, &table),
-        1 => read_map::<1>(shard_count, epochs, packed, &table),
-        2 => read_map::<2>(shard_count, epochs, packed, &table),
-        3 => read_map::<3>(shard_count, epochs, packed, &table),
-        4 => read_map::<4>(shard_count, epochs, packed, &table),
-        5 => read_map::<5>(shard_count, epochs, packed, &table),
-        _ => read_map::<COLUMNS_MAX>(shard_count, epochs, packed, &table),
+        0 => read_map::<0>(shard_count, epochs, packed_rows, &table),
+        1 => read_map::<1>(shard_count, epochs, packed_rows, &table),
+        2 => read_map::<2>(shard_count, epochs, packed_rows, &table),
+        3 => read_map::<3>(shard_count, epochs, packed_rows, &table),
+        4 => read_map::<4>(shard_count, epochs, packed_rows, &table),
+        5 => read_map::<5>(shard_count, epochs, packed_rows, &table),
+        _ => read_map::<COLUMNS_MAX>(shard_count, epochs, packed_rows, &table),
     }
 }
 
 fn read_map<const C: usize>(
     shard_count: usize,
     epochs: NumberReader<'_>,
-    packed: &[u8],
+    packed_rows: &[u8],
     table: &[Replica],
 ) -> Result<ShardMap, CodecError> {
-    let packed = RowReader::<C>::new(table, shard_count, packed);
-    let rows = if packed.all_full() && epochs.all_fit() {
-        decode_full_rows(&packed, &epochs)
+    let packed_rows = RowReader::<C>::new(table, shard_count, packed_rows);
+    let rows = if packed_rows.all_full() && epochs.all_fit() {
+        decode_full_rows(&packed_rows, &epochs)
     } else {
-        decode_checked_rows(shard_count, &packed, &epochs)?
+        decode_checked_rows(shard_count, &packed_rows, &epochs)?
     };
-    let mut uses = vec![ShardCounts::default(); table.len()];
+    let mut shard_counts = vec![ShardCounts::default(); table.len()];
     for row in &rows {
-        if let Some(uses) = uses.get_mut(row.owner.index()) {
-            uses.owned += 1;
+        if let Some(shard_counts) = shard_counts.get_mut(row.owner.index()) {
+            shard_counts.owned += 1;
         }
         for slot in row.slots() {
-            uses[slot.index()].held += 1;
+            shard_counts[slot.index()].held += 1;
         }
     }
-    if uses.iter().any(|uses| uses.held == 0) {
+    if shard_counts.iter().any(|shard_counts| shard_counts.held == 0) {
         return Err(CodecError::Invalid { what: "unused entry in the replica table" });
     }
-    Ok(ShardMap::from_parts(rows, table, &uses))
+    Ok(ShardMap::from_parts(rows, table, &shard_counts))
 }
 
 /// The fast path, for when every row has an owner and fills all columns, so that no per-row checks are
 /// needed.
-fn decode_full_rows<const C: usize>(packed: &RowReader<C>, epochs: &NumberReader<'_>) -> Vec<MapRow> {
-    let row = |(at, indices): (usize, &[u16; C])| MapRow {
-        epoch: Epoch(epochs.at_unchecked(at)),
+fn decode_full_rows<const C: usize>(row_reader: &RowReader<C>, epochs: &NumberReader<'_>) -> Vec<MapRow> {
+    let row = |(row_index, indices): (usize, &[u16; C])| MapRow {
+        epoch: Epoch(epochs.at_unchecked(row_index)),
         replicas: std::array::from_fn(|column| indices.get(column).map_or(Slot::NONE, |index| Slot(*index))),
         owner: indices.first().map_or(Slot::NONE, |index| Slot(*index)),
         replica_count: C as u8,
     };
-    let mut rows = Vec::with_capacity(packed.len());
-    rows.extend(packed.raw_rows().enumerate().map(row));
+    let mut rows = Vec::with_capacity(row_reader.len());
+    rows.extend(row_reader.raw_rows().enumerate().map(row));
     rows
 }
 
 fn decode_checked_rows<const C: usize>(
     shard_count: usize,
-    packed: &RowReader<C>,
+    row_reader: &RowReader<C>,
     epochs: &NumberReader<'_>,
 ) -> Result<Vec<MapRow>, CodecError> {
     let mut rows = vec![MapRow::UNSET; shard_count];
     for (at, row) in rows.iter_mut().enumerate() {
-        let (Some(epoch), Some(shape)) = (epochs.at(at), packed.row(at, &mut row.replicas)) else {
+        let (Some(epoch), Some(shape)) = (epochs.at(at), row_reader.row(at, &mut row.replicas)) else {
             return Err(CodecError::Invalid { what: "malformed owners, replicas or epochs" });
         };
         row.epoch = Epoch(epoch);
@@ -195,34 +195,35 @@ fn decode_checked_rows<const C: usize>(
 /// Encodes the changes of one proposal in ascending order of shards. Fails if a change would be invalid in
 /// any map.
 pub fn encode_changes(changes: &[Change]) -> Result<Vec<u8>, AssignError> {
-    let mut sorted: Vec<&Change> = changes.iter().collect();
-    sorted.sort_by_key(|change| change.shard);
-    check(&sorted)?;
+    let mut sorted_changes: Vec<&Change> = changes.iter().collect();
+    sorted_changes.sort_by_key(|change| change.shard);
+    check(&sorted_changes)?;
     let mut indexer = ReplicaIndexer::default();
-    for change in &sorted {
+    for change in &sorted_changes {
         change.replicas.iter().for_each(|replica| indexer.add(*replica));
     }
     let table = indexer.sorted();
-    let mut rows = Vec::with_capacity(sorted.len());
-    for change in &sorted {
-        let mut ordered = [Replica::default(); REPLICAS_MAX];
-        let ordered = canonical_order(change.shard, Some(change.owner), &change.replicas, &mut ordered)?;
+    let mut rows = Vec::with_capacity(sorted_changes.len());
+    for change in &sorted_changes {
+        let mut ordered_replicas = [Replica::default(); REPLICAS_MAX];
+        let ordered_replicas =
+            canonical_order(change.shard, Some(change.owner), &change.replicas, &mut ordered_replicas)?;
         let mut row = [table.len() as u16; REPLICAS_MAX];
-        row.iter_mut().zip(ordered).for_each(|(index, replica)| *index = indexer.index_of(*replica));
+        row.iter_mut().zip(ordered_replicas).for_each(|(index, replica)| *index = indexer.index_of(*replica));
         rows.push(row);
     }
 
     let shard_offset = |(index, change): (usize, &&Change)| u64::from(change.shard.0) - index as u64;
     let mut writer = FrameWriter::new(FrameKind::Changes);
-    writer.varint(sorted.len() as u64);
+    writer.varint(sorted_changes.len() as u64);
     writer.table(&table);
     writer.numbers(
-        min_max(sorted.iter().enumerate().map(shard_offset)),
-        sorted.iter().enumerate().map(shard_offset),
+        min_max(sorted_changes.iter().enumerate().map(shard_offset)),
+        sorted_changes.iter().enumerate().map(shard_offset),
     );
-    let bases = sorted.iter().map(|change| change.base.0);
+    let bases = sorted_changes.iter().map(|change| change.base.0);
     writer.numbers(min_max(bases.clone()), bases);
-    let columns = sorted.iter().map(|change| change.replicas.len()).max().unwrap_or(0);
+    let columns = sorted_changes.iter().map(|change| change.replicas.len()).max().unwrap_or(0);
     match columns {
         0..=1 => writer.rows(table.len(), rows.iter().map(first_columns::<1>)),
         2 => writer.rows(table.len(), rows.iter().map(first_columns::<2>)),
@@ -243,11 +244,11 @@ fn min_max(numbers: impl Iterator<Item = u64>) -> RangeInclusive<u64> {
 }
 
 /// Checks the constraints across changes. Each individual change is checked when it is encoded.
-fn check(sorted: &[&Change]) -> Result<(), AssignError> {
-    if let Some(twice) = sorted.windows(2).find(|pair| pair[0].shard == pair[1].shard) {
+fn check(sorted_changes: &[&Change]) -> Result<(), AssignError> {
+    if let Some(twice) = sorted_changes.windows(2).find(|pair| pair[0].shard == pair[1].shard) {
         return Err(AssignError::ShardTwice { shard: twice[0].shard });
     }
-    match sorted.last() {
+    match sorted_changes.last() {
         Some(last) if last.shard.0 >= SHARD_COUNT_MAX => {
             Err(AssignError::UnknownShard { shard: last.shard, shard_count: SHARD_COUNT_MAX })
         }
@@ -262,14 +263,14 @@ pub fn decode_changes(bytes: &[u8]) -> Result<Vec<Change>, CodecError> {
     let table = reader.table()?;
     let shards = reader.numbers(count)?;
     let bases = reader.numbers(count)?;
-    let (columns, packed) = reader.rows(table.len(), count)?;
+    let (columns, packed_rows) = reader.rows(table.len(), count)?;
     reader.finish()?;
     let changes = match columns {
-        1 => read_changes::<1>(count, shards, bases, packed, &table),
-        2 => read_changes::<2>(count, shards, bases, packed, &table),
-        3 => read_changes::<3>(count, shards, bases, packed, &table),
-        4 => read_changes::<4>(count, shards, bases, packed, &table),
-        5 => read_changes::<5>(count, shards, bases, packed, &table),
+        1 => read_changes::<1>(count, shards, bases, packed_rows, &table),
+        2 => read_changes::<2>(count, shards, bases, packed_rows, &table),
+        3 => read_changes::<3>(count, shards, bases, packed_rows, &table),
+        4 => read_changes::<4>(count, shards, bases, packed_rows, &table),
+        5 => read_changes::<5>(count, shards, bases, packed_rows, &table),
         _ => None,
     };
     changes.ok_or(CodecError::Invalid { what: "malformed shards, owners, replicas or epochs" })
@@ -279,10 +280,10 @@ fn read_changes<const C: usize>(
     count: usize,
     shards: NumberReader<'_>,
     bases: NumberReader<'_>,
-    packed: &[u8],
+    packed_rows: &[u8],
     table: &[Replica],
 ) -> Option<Vec<Change>> {
-    let rows = RowReader::<C>::new(table, count, packed);
+    let rows = RowReader::<C>::new(table, count, packed_rows);
     let mut changes = Vec::with_capacity(count);
     let mut min = 0;
     for at in 0..count {

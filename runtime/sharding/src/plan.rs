@@ -102,8 +102,8 @@ pub struct PlanSettings {
 ///
 /// `weights` has one entry per shard. Missing entries count as 1.
 pub fn plan(map: &ShardMap, members: &[Member], weights: &[u32], settings: &PlanSettings) -> Vec<Change> {
-    let planned = plan_with_reasons(map, members, weights, settings, &BTreeSet::new());
-    planned.into_iter().map(|planned| planned.change).collect()
+    let planned_changes = plan_with_reasons(map, members, weights, settings, &BTreeSet::new());
+    planned_changes.into_iter().map(|planned_changes| planned_changes.change).collect()
 }
 
 /// Like [`plan`], but with the reason for each change. Shards in `cooling_down` are not rebalanced.
@@ -128,9 +128,9 @@ pub fn plan_with_reasons(
     replica_balance::balance_replicas(&mut draft, target_replicas, settings.threshold_percent);
     draft.start_step(PlanStep::BalanceOwners);
     owner_balance::balance_owners(&mut draft, settings.threshold_percent);
-    let explained = |(change, transition)| PlannedChange {
+    let add_reason = |(change, transition)| PlannedChange {
         change,
         reason: reason::explain(map, &peers, &transition, target_replicas),
     };
-    draft.into_changes().into_iter().map(explained).collect()
+    draft.into_changes().into_iter().map(add_reason).collect()
 }

@@ -131,21 +131,21 @@ impl<Q: TaskQueue, R: Rules> ShardTasks<Q, R> {
         start: impl FnOnce(&Arc<str>) -> Q,
     ) -> SubmitOutcome {
         let name = &*name.0;
-        let existing = self.tasks.get(name);
-        let replaced = existing.is_some_and(|task| task.queue.has_exited());
-        let added_workload_task = existing.is_none() && !parse_name(name).1;
-        if existing.is_none_or(|task| task.epoch < epoch) || replaced {
+        let existing_task = self.tasks.get(name);
+        let is_replacement = existing_task.is_some_and(|task| task.queue.has_exited());
+        let added_workload_task = existing_task.is_none() && !parse_name(name).1;
+        if existing_task.is_none_or(|task| task.epoch < epoch) || is_replacement {
             let name = Arc::from(name);
             let (queue, stop_when_idle) = (start(&name), parse_name(&name).1);
             self.tasks.insert(name, Task { epoch, queue, last_used: used, unfinished: 0, stop_when_idle });
         }
         let Some(task) = self.tasks.get_mut(name) else {
-            return SubmitOutcome { accepted: false, added_workload_task, replaced };
+            return SubmitOutcome { accepted: false, added_workload_task, replaced: is_replacement };
         };
         task.last_used = used;
         let accepted = task.queue.add(call);
         task.unfinished += usize::from(accepted);
-        SubmitOutcome { accepted, added_workload_task, replaced }
+        SubmitOutcome { accepted, added_workload_task, replaced: is_replacement }
     }
 
     /// Records that `calls` calls have finished in the task that was started in `epoch`. Returns the number
@@ -183,13 +183,13 @@ impl<Q: TaskQueue, R: Rules> ShardTasks<Q, R> {
 
     /// Stops the idle tasks for which `keep` returns false.
     fn retain(&mut self, mut keep: impl FnMut(&str, &mut Task<Q>) -> bool) -> usize {
-        let (rules, mut stopped) = (self.rules, 0);
+        let (rules, mut stopped_count) = (self.rules, 0);
         self.tasks.retain(|name, task| {
-            let stays = keep(name, task) || !task.is_idle(rules);
-            stopped += usize::from(!stays && !parse_name(name).1);
-            stays
+            let should_keep = keep(name, task) || !task.is_idle(rules);
+            stopped_count += usize::from(!should_keep && !parse_name(name).1);
+            should_keep
         });
-        stopped
+        stopped_count
     }
 }
 
@@ -283,12 +283,13 @@ mod tests {
 
     #[test]
     fn old_epoch_call_blocks_nothing() {
-        let (mut tasks, old, new) = (ShardTasks::default(), FakeQueue::default(), FakeQueue::default());
-        submit(&mut tasks, &old);
+        let (mut tasks, old_queue, new_queue) =
+            (ShardTasks::default(), FakeQueue::default(), FakeQueue::default());
+        submit(&mut tasks, &old_queue);
         let name = TaskName::workload("w");
-        let outcome = tasks.submit(&name, Epoch(2), 2, (), |_| new.clone());
+        let outcome = tasks.submit(&name, Epoch(2), 2, (), |_| new_queue.clone());
         assert_eq!(outcome, SubmitOutcome { accepted: true, added_workload_task: false, replaced: false });
-        assert_eq!((new.0.get(), tasks.len()), (1, 1), "the new epoch has its own task");
+        assert_eq!((new_queue.0.get(), tasks.len()), (1, 1), "the new epoch has its own task");
         assert_eq!(
             (tasks.finish("w", Epoch(1), 1), tasks.retain_needed(|_, _| false)),
             (0, 0),

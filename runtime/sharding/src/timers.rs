@@ -51,9 +51,9 @@ impl Schedule {
     }
 
     /// Creates the schedule of a repeating timer, starting from `now`.
-    pub fn repeated(now: u64, every: u64) -> Schedule {
-        let every = every.max(EVERY_MS_MIN);
-        Schedule { every: Some(every), ..Schedule::once(now.saturating_add(every)) }
+    pub fn repeated(now: u64, interval_ms: u64) -> Schedule {
+        let interval_ms = interval_ms.max(EVERY_MS_MIN);
+        Schedule { every: Some(interval_ms), ..Schedule::once(now.saturating_add(interval_ms)) }
     }
 
     /// Makes the timer due now, for a manual run.
@@ -83,8 +83,8 @@ impl Schedule {
     /// Returns the delay after `tries` consecutive failures. A repeating timer never backs off for longer
     /// than its period, or [`BACKOFF_INITIAL_MS`] if the period is shorter.
     fn backoff_ms(&self, tries: u32) -> u64 {
-        let doubled = BACKOFF_INITIAL_MS << (tries - 1).min(TRIES_MAX);
-        self.every.map_or(doubled, |every| doubled.min(every.max(BACKOFF_INITIAL_MS)))
+        let delay_ms = BACKOFF_INITIAL_MS << (tries - 1).min(TRIES_MAX);
+        self.every.map_or(delay_ms, |every| delay_ms.min(every.max(BACKOFF_INITIAL_MS)))
     }
 
     /// Returns the schedule after a run, or `None` if the timer is finished.
@@ -106,13 +106,13 @@ impl Schedule {
 
     /// Advances a repeating timer to its next future due time. Missed runs are coalesced into one.
     fn next(self, now: u64) -> Option<Schedule> {
-        let every = self.every?.max(1);
+        let interval_ms = self.every?.max(1);
         let due = self.due.unwrap_or(now);
         let next = if self.is_too_far_ahead(due, now) {
-            now + (due - now - 1) % every + 1
+            now + (due - now - 1) % interval_ms + 1
         } else {
-            let intervals = (now.saturating_sub(due) / every).saturating_add(1);
-            due.saturating_add(intervals.saturating_mul(every))
+            let intervals = (now.saturating_sub(due) / interval_ms).saturating_add(1);
+            due.saturating_add(intervals.saturating_mul(interval_ms))
         };
         Some(Schedule { due: Some(next), tries: 0, ..self })
     }
@@ -150,11 +150,11 @@ mod tests {
     #[test]
     fn clock_correction_makes_timer_due() {
         const HOUR: u64 = 3_600_000;
-        let repeated = Schedule::repeated(HOUR, 1_000);
-        assert!(repeated.fires(AllRules, 250));
-        assert_eq!(repeated.after(RunOutcome::Done, 250).and_then(|next| next.due), Some(1_000));
-        let failed = Schedule::once(HOUR).after(RunOutcome::Failed, HOUR).unwrap();
-        assert!(failed.fires(AllRules, 0));
+        let repeating_schedule = Schedule::repeated(HOUR, 1_000);
+        assert!(repeating_schedule.fires(AllRules, 250));
+        assert_eq!(repeating_schedule.after(RunOutcome::Done, 250).and_then(|next| next.due), Some(1_000));
+        let failed_schedule = Schedule::once(HOUR).after(RunOutcome::Failed, HOUR).unwrap();
+        assert!(failed_schedule.fires(AllRules, 0));
         // A one-hour correction does not repeat a nightly run, and a one-shot timer in the far future is left
         // alone.
         let nightly = Schedule::repeated(HOUR, 24 * HOUR);
@@ -176,17 +176,19 @@ mod tests {
             (dead_letter.due, dead_letter.given_up, dead_letter.fires(AllRules, u64::MAX)),
             (None, 1, false)
         );
-        let retried = dead_letter.due_now(now);
-        assert!(retried.fires(AllRules, now) && retried.after(RunOutcome::Done, now).is_none());
+        let retried_schedule = dead_letter.due_now(now);
+        assert!(
+            retried_schedule.fires(AllRules, now) && retried_schedule.after(RunOutcome::Done, now).is_none()
+        );
     }
 
     #[test]
     fn rejected_run_is_dead_lettered_immediately() {
         let dead_letter = Schedule::once(0).after(RunOutcome::Rejected, 0).unwrap();
         assert_eq!((dead_letter.due, dead_letter.given_up), (None, 1));
-        let repeating = Schedule::repeated(0, 1_000).after(RunOutcome::Rejected, 1_000).unwrap();
-        assert_eq!((repeating.due, repeating.given_up), (Some(2_000), 1));
-        assert_eq!(repeating.after(RunOutcome::Done, 2_000).unwrap().given_up, 0);
+        let repeating_schedule = Schedule::repeated(0, 1_000).after(RunOutcome::Rejected, 1_000).unwrap();
+        assert_eq!((repeating_schedule.due, repeating_schedule.given_up), (Some(2_000), 1));
+        assert_eq!(repeating_schedule.after(RunOutcome::Done, 2_000).unwrap().given_up, 0);
     }
 
     #[test]

@@ -110,8 +110,8 @@ impl Quorum {
         self.available.len().checked_sub(self.needed)
     }
 
-    fn survives(&self, failed: &BTreeSet<NodeId>) -> bool {
-        self.available.iter().filter(|node| !failed.contains(node)).count() >= self.needed
+    fn survives(&self, failed_nodes: &BTreeSet<NodeId>) -> bool {
+        self.available.iter().filter(|node| !failed_nodes.contains(node)).count() >= self.needed
     }
 }
 
@@ -138,9 +138,11 @@ impl Topology {
         }
         let map = control.committed();
         let quorums = |shard| {
-            let proposed = control.pending(shard).map(|pending| pending.replicas.iter().copied());
-            let proposed = proposed.map(|replicas| Quorum::from_replicas(replicas, nodes));
-            std::iter::once(Quorum::from_replicas(map.replicas(shard), nodes)).chain(proposed).collect()
+            let proposed_replicas = control.pending(shard).map(|pending| pending.replicas.iter().copied());
+            let proposed_replicas = proposed_replicas.map(|replicas| Quorum::from_replicas(replicas, nodes));
+            std::iter::once(Quorum::from_replicas(map.replicas(shard), nodes))
+                .chain(proposed_replicas)
+                .collect()
         };
         Topology {
             zones,
@@ -180,8 +182,8 @@ impl Topology {
     }
 
     /// Returns the consequences if these nodes fail at once.
-    pub fn impact(&self, failed: &BTreeSet<NodeId>) -> Impact {
-        let survive = |quorums: &[Quorum]| quorums.iter().all(|quorum| quorum.survives(failed));
+    pub fn impact(&self, failed_nodes: &BTreeSet<NodeId>) -> Impact {
+        let survive = |quorums: &[Quorum]| quorums.iter().all(|quorum| quorum.survives(failed_nodes));
         Impact {
             stops_cluster: !survive(&self.voters),
             shards_unavailable: self.shards.iter().filter(|shard| !survive(shard)).count(),
@@ -191,14 +193,14 @@ impl Topology {
     /// Returns the failures that the cluster survives.
     pub fn tolerance(&self) -> Tolerance {
         // `None` is less than any number, so one lost quorum decides.
-        let spare = |quorums: &[Quorum]| quorums.iter().map(Quorum::spare).min().flatten();
-        let shards = || self.shards.iter().map(|shard| spare(shard));
-        let voter_failures = spare(&self.voters).unwrap_or(0);
+        let min_spare = |quorums: &[Quorum]| quorums.iter().map(Quorum::spare).min().flatten();
+        let shards = || self.shards.iter().map(|shard| min_spare(shard));
+        let voter_failures = min_spare(&self.voters).unwrap_or(0);
         let zones = self.zones.iter().map(|(zone, nodes)| (zone.clone(), self.impact(nodes)));
         Tolerance {
             node_failures: shards().min().flatten().unwrap_or(0).min(voter_failures),
             voter_failures,
-            shards_at_risk: shards().filter(|spare| *spare == Some(0)).count(),
+            shards_at_risk: shards().filter(|min_spare| *min_spare == Some(0)).count(),
             critical_zones: zones.filter(|(_, impact)| !impact.is_survivable()).collect(),
         }
     }
@@ -226,8 +228,8 @@ fn spread(
     first: &str,
     count: usize,
 ) -> SmallVec<[NodeId; REPLICAS_MAX]> {
-    let others = zones.iter().filter(|(zone, _)| *zone != first).map(|(_, nodes)| nodes);
-    let order = zones.get(first).into_iter().chain(others);
+    let other_zones = zones.iter().filter(|(zone, _)| *zone != first).map(|(_, nodes)| nodes);
+    let order = zones.get(first).into_iter().chain(other_zones);
     let round = |round: usize| order.clone().filter_map(move |nodes| nodes.iter().nth(round).copied());
     (0..count).flat_map(round).take(count).collect()
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 fn main() {
     // `cargo test --benches` only checks that the benchmark runs.
-    let measuring = std::env::args().any(|arg| arg == "--bench");
-    let duration = if measuring { Duration::from_secs(3) } else { Duration::from_millis(50) };
+    let is_bench = std::env::args().any(|arg| arg == "--bench");
+    let duration = if is_bench { Duration::from_secs(3) } else { Duration::from_millis(50) };
     println!("appends of {} B over {} logs, fdatasync", load::PAYLOAD_BYTES, load::LOGS);
     for writers in [1, 64] {
         let dir = tempfile::tempdir().expect("a temporary directory can be created");

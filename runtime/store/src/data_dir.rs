@@ -41,8 +41,8 @@ pub enum DataDirError {
 impl DataDirError {
     /// Returns an error mapper for opening the directory. Missing write access is not reported as a disk
     /// failure.
-    fn open_failed(step: &'static str, at: &Path) -> impl FnOnce(io::Error) -> DataDirError {
-        let path = at.to_path_buf();
+    fn open_failed(step: &'static str, failed_path: &Path) -> impl FnOnce(io::Error) -> DataDirError {
+        let path = failed_path.to_path_buf();
         move |source| match source.kind() {
             io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
                 DataDirError::NotWritable { step, path, source }

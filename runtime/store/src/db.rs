@@ -156,12 +156,14 @@ impl Db {
         bytes: u64,
         reserve: u64,
     ) -> Result<(), DbError> {
-        let needed = bytes + reserve;
-        if self.preallocated_bytes()? >= needed {
+        let needed_bytes = bytes + reserve;
+        if self.preallocated_bytes()? >= needed_bytes {
             return Ok(());
         }
-        let wanted = [needed + bytes, needed].into_iter().find(|wanted| space.has_reserve(*wanted));
-        self.preallocate(wanted)
+        let target_bytes = [needed_bytes + bytes, needed_bytes]
+            .into_iter()
+            .find(|target_bytes| space.has_reserve(*target_bytes));
+        self.preallocate(target_bytes)
     }
 
     /// Preallocates space for changes that free more than they use, here or in the log. They may use the
@@ -189,16 +191,16 @@ impl Db {
         Ok((stat.blocks() * BLOCK_BYTES).saturating_sub(stat.len() + FILE_METADATA_BYTES_MAX))
     }
 
-    /// Allocates `wanted` bytes past the end of the file.
-    fn preallocate(&self, wanted: Option<u64>) -> Result<(), DbError> {
+    /// Allocates `target_bytes` bytes past the end of the file.
+    fn preallocate(&self, target_bytes: Option<u64>) -> Result<(), DbError> {
         let dir = &self.inner.dir;
         let no_space = || DbError::NoSpace { dir: dir.clone() };
-        let wanted = wanted.ok_or_else(no_space)? + FILE_METADATA_BYTES_MAX;
+        let target_bytes = target_bytes.ok_or_else(no_space)? + FILE_METADATA_BYTES_MAX;
         let file = dir.join(SLED_FILE);
         let end = file.metadata().map_err(DbError::io("stat", dir))?.len();
         let file =
             open_with_retry(|| File::options().write(true).open(&file)).map_err(DbError::io("open", dir))?;
-        match rustix::fs::fallocate(&file, FallocateFlags::KEEP_SIZE, end, wanted) {
+        match rustix::fs::fallocate(&file, FallocateFlags::KEEP_SIZE, end, target_bytes) {
             // If the file system cannot preallocate, the free space check has to suffice.
             Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
             Err(Errno::NOSPC | Errno::DQUOT) => Err(no_space()),
@@ -241,9 +243,9 @@ impl DbInner {
 
     fn get(&self, full_key: &[u8]) -> Result<Option<Bytes>, DbError> {
         let entry = run_sled(&self.dir, "read", || self.sled().get(full_key))?;
-        let Some(stored) = entry else { return Ok(None) };
-        verify_crc(&self.dir, full_key, &stored)?;
-        Ok(Some(Bytes::copy_from_slice(&stored[CRC_BYTES..])))
+        let Some(stored_value) = entry else { return Ok(None) };
+        verify_crc(&self.dir, full_key, &stored_value)?;
+        Ok(Some(Bytes::copy_from_slice(&stored_value[CRC_BYTES..])))
     }
 
     fn apply(&self, changes: impl IntoIterator<Item = (Vec<u8>, Option<Bytes>)>) -> Result<(), DbError> {
@@ -303,8 +305,8 @@ impl Table {
     pub fn value_bytes(&self, key: &[u8]) -> Result<Option<usize>, DbError> {
         let dir = &self.inner.dir;
         let entry = run_sled(dir, "read", || self.inner.sled().get(self.full_key(key)))?;
-        let Some(stored) = entry else { return Ok(None) };
-        let bytes = stored.len().checked_sub(CRC_BYTES);
+        let Some(stored_value) = entry else { return Ok(None) };
+        let bytes = stored_value.len().checked_sub(CRC_BYTES);
         bytes.map(Some).ok_or_else(|| DbError::damaged(dir, "a value has no checksum"))
     }
 
@@ -413,23 +415,23 @@ fn crc(full_key: &[u8], value: &[u8]) -> u32 {
 }
 
 /// Returns whether a row, which may be the summary, has a valid checksum.
-fn is_intact(full_key: &[u8], stored: &[u8]) -> bool {
+fn is_intact(full_key: &[u8], stored_value: &[u8]) -> bool {
     if full_key == SUMMARY_KEY {
-        DbSummary::is_intact(stored)
+        DbSummary::is_intact(stored_value)
     } else {
-        verify_crc(Path::new(""), full_key, stored).is_ok()
+        verify_crc(Path::new(""), full_key, stored_value).is_ok()
     }
 }
 
 /// Verifies an entry's stored checksum and returns it.
-fn verify_crc(dir: &Path, full_key: &[u8], stored: &[u8]) -> Result<u32, DbError> {
+fn verify_crc(dir: &Path, full_key: &[u8], stored_value: &[u8]) -> Result<u32, DbError> {
     let mismatch = || {
         DbError::damaged(
             dir,
             format!("checksum mismatch in the value at {:?}", String::from_utf8_lossy(full_key)),
         )
     };
-    let (stored_crc, value) = stored.split_first_chunk::<CRC_BYTES>().ok_or_else(mismatch)?;
+    let (stored_crc, value) = stored_value.split_first_chunk::<CRC_BYTES>().ok_or_else(mismatch)?;
     let stored_crc = u32::from_le_bytes(*stored_crc);
     if stored_crc == crc(full_key, value) { Ok(stored_crc) } else { Err(mismatch()) }
 }

@@ -34,8 +34,8 @@ mod tests {
     #[test]
     fn retries_only_when_out_of_descriptors() {
         let mut errors = vec![Errno::MFILE, Errno::NFILE];
-        let opened = open_with_retry(|| errors.pop().map_or(Ok(7), |errno| Err(errno.into())));
-        assert_eq!(opened.unwrap(), 7);
+        let open_result = open_with_retry(|| errors.pop().map_or(Ok(7), |errno| Err(errno.into())));
+        assert_eq!(open_result.unwrap(), 7);
         assert!(
             open_with_retry(|| Err::<(), _>(Errno::NOENT.into())).is_err(),
             "other errors must not be retried"

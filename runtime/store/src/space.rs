@@ -121,27 +121,28 @@ impl DiskSpace {
 
     /// Returns how long the disk has been full, or `None` if it is not full.
     pub fn full_for(&self) -> Option<Duration> {
-        let since = Duration::from_millis(self.inner.full_since_ms.load(Ordering::Acquire));
-        self.is_full().then(|| self.inner.opened.elapsed().saturating_sub(since))
+        let full_since = Duration::from_millis(self.inner.full_since_ms.load(Ordering::Acquire));
+        self.is_full().then(|| self.inner.opened.elapsed().saturating_sub(full_since))
     }
 
     /// Returns whether `bytes` can be written now without using the log's reserve. Blocks on disk I/O.
     pub fn has_reserve(&self, bytes: u64) -> bool {
-        let reserved = LOG_RESERVE_BYTES.min(self.inner.marks.low_bytes / 2);
-        self.refresh().is_ok_and(|report| report.free_bytes >= reserved.saturating_add(bytes))
+        let reserve_bytes = LOG_RESERVE_BYTES.min(self.inner.marks.low_bytes / 2);
+        self.refresh().is_ok_and(|report| report.free_bytes >= reserve_bytes.saturating_add(bytes))
     }
 
     /// Returns whether `bytes` can be written by work that frees space, while leaving space for the log's
     /// next segment. Blocks on disk I/O.
     pub fn has_last_reserve(&self, bytes: u64) -> bool {
-        let reserved = LAST_RESERVE_BYTES.min(self.inner.marks.low_bytes / 4);
-        self.refresh().is_ok_and(|report| report.free_bytes >= reserved.saturating_add(bytes))
+        let reserve_bytes = LAST_RESERVE_BYTES.min(self.inner.marks.low_bytes / 4);
+        self.refresh().is_ok_and(|report| report.free_bytes >= reserve_bytes.saturating_add(bytes))
     }
 
     /// Returns whether `bytes` can be written without making the disk full. Blocks on disk I/O.
     pub fn has_space_for(&self, bytes: u64) -> bool {
-        let low = self.inner.marks.low_bytes;
-        self.refresh().is_ok_and(|report| !report.full && report.free_bytes >= low.saturating_add(bytes))
+        let low_bytes = self.inner.marks.low_bytes;
+        self.refresh()
+            .is_ok_and(|report| !report.full && report.free_bytes >= low_bytes.saturating_add(bytes))
     }
 
     pub fn marks(&self) -> SpaceWatermarks {

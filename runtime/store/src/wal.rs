@@ -164,23 +164,23 @@ impl Wal {
         earlier: Boot,
     ) -> Result<(Wal, RecoveryReport), WalError> {
         options.check()?;
-        let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
-        created.map_err(WalError::io("create", dir))?;
-        let recovered = match recovery::recover(dir)? {
-            Some(recovered) => recovered,
+        let create_result = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        create_result.map_err(WalError::io("create", dir))?;
+        let recovered_wal = match recovery::recover(dir)? {
+            Some(recovered_wal) => recovered_wal,
             None => create(dir, &options)?,
         };
-        let boot = Boot(slots::boot(&recovered.index).max(earlier).0 + 1);
+        let boot = Boot(slots::boot(&recovered_wal.index).max(earlier).0 + 1);
         let recovery = RecoveryReport {
-            disk: recovered.disk,
+            disk: recovered_wal.disk,
             boot,
-            torn_bytes: recovered.torn_bytes,
-            segments: recovered.segments.len(),
+            torn_bytes: recovered_wal.torn_bytes,
+            segments: recovered_wal.segments.len(),
         };
-        let last = recovered.segments.last_key_value().map(|(_, last)| last.clone());
+        let last = recovered_wal.segments.last_key_value().map(|(_, last)| last.clone());
         let last = last.expect("an open log has a segment");
-        let core = Arc::new(WalCore::new(dir, options, recovered.index, recovered.segments));
-        let mut writer = WalWriter::new(core.clone(), last, recovered.end, recovered.next_sequence);
+        let core = Arc::new(WalCore::new(dir, options, recovered_wal.index, recovered_wal.segments));
+        let mut writer = WalWriter::new(core.clone(), last, recovered_wal.end, recovered_wal.next_sequence);
         core.lock().queue(slots::boot_record(boot));
         writer.flush()?;
         let thread = std::thread::Builder::new().name("wal-writer".to_owned()).spawn(move || writer.run());
@@ -390,8 +390,12 @@ mod tests {
         let options = WalOptions::default();
         let mut recovery = create(dir, &options).unwrap();
         let device = std::fs::OpenOptions::new().read(true).write(true).open(device).unwrap();
-        let good = recovery.segments.remove(&slots::FIRST_SEGMENT).unwrap();
-        let segment = Arc::new(Segment { header: good.header, path: good.path.clone(), file: device });
+        let first_segment = recovery.segments.remove(&slots::FIRST_SEGMENT).unwrap();
+        let segment = Arc::new(Segment {
+            header: first_segment.header,
+            path: first_segment.path.clone(),
+            file: device,
+        });
         recovery.segments.insert(slots::FIRST_SEGMENT, segment.clone());
         let core = Arc::new(WalCore::new(dir, options, recovery.index, recovery.segments));
         let writer = WalWriter::new(core.clone(), segment, recovery.end, recovery.next_sequence);

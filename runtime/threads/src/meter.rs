@@ -100,12 +100,12 @@ pub(crate) fn on_park() {
 /// Runs one poll, and records its duration if it is long.
 pub(crate) fn time_poll<T>(poll: impl FnOnce() -> T) -> T {
     let started = Instant::now();
-    let polled = poll();
+    let poll_result = poll();
     let elapsed = started.elapsed();
     if elapsed >= LONG_POLL {
         with_current_meter(|meter| meter.usage.in_long_polls += elapsed);
     }
-    polled
+    poll_result
 }
 
 fn with_current_meter(change: impl FnOnce(&mut ThreadMeter)) {
@@ -114,7 +114,7 @@ fn with_current_meter(change: impl FnOnce(&mut ThreadMeter)) {
 
 fn read_cpu_wait(schedstat: &File) -> Option<Duration> {
     let mut line = [0; 64];
-    let read = schedstat.read_at(&mut line, 0).ok()?;
-    let nanoseconds = str::from_utf8(&line[..read]).ok()?.split(' ').nth(1)?.parse().ok()?;
+    let bytes_read = schedstat.read_at(&mut line, 0).ok()?;
+    let nanoseconds = str::from_utf8(&line[..bytes_read]).ok()?.split(' ').nth(1)?.parse().ok()?;
     Some(Duration::from_nanos(nanoseconds))
 }

@@ -48,9 +48,9 @@ impl PoolPolicy {
 
     /// Records the active threads' usage during the `interval` since the last sample.
     pub(crate) fn record_sample(&mut self, usage: ThreadUsage, interval: Duration) {
-        let discounted =
+        let discounted_delay =
             if self.pool_threads <= SMALL_POOL_THREADS_MAX { usage.delayed } else { Duration::ZERO };
-        let fraction = |time: Duration| time.saturating_sub(discounted).div_duration_f64(interval);
+        let fraction = |time: Duration| time.saturating_sub(discounted_delay).div_duration_f64(interval);
         let load = f64::max(
             fraction(usage.awake) / BUSY_THRESHOLD,
             fraction(usage.in_long_polls) / LONG_POLL_THRESHOLD,
@@ -101,8 +101,8 @@ mod tests {
 
     #[test]
     fn calls_return_after_consecutive_low_samples() {
-        let (busy, low) = ([[300, 0, 0]], [[30, 0, 0]; LOW_SAMPLES_MIN as usize]);
-        let kinds = decisions(8, &[&busy, &low[1..], &busy, &low].concat());
+        let (busy, low_samples) = ([[300, 0, 0]], [[30, 0, 0]; LOW_SAMPLES_MIN as usize]);
+        let kinds = decisions(8, &[&busy, &low_samples[1..], &busy, &low_samples].concat());
         assert_eq!(kinds.iter().position(|kind| *kind == ThreadKind::Single), Some(kinds.len() - 1));
     }
 }

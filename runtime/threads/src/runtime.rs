@@ -108,13 +108,13 @@ impl CallRuntime {
         let pool = metered(&mut pool).build()?;
         runtimes.pool.get_or_init(|| pool.handle().clone());
 
-        let (shutdown, (is_running, running)) = (CancellationToken::new(), mpsc::sync_channel(0));
-        let cancelled = shutdown.clone().cancelled_owned();
+        let (shutdown, (is_running, running_rx)) = (CancellationToken::new(), mpsc::sync_channel(0));
+        let shutdown_signal = shutdown.clone().cancelled_owned();
         thread::Builder::new().name("calls".to_owned()).spawn(move || {
             CURRENT.set(single_ref);
             ThreadKind::Single.set_current();
             on_unpark();
-            single.block_on(cancelled);
+            single.block_on(shutdown_signal);
             drop((single, is_running));
         })?;
         if pool_threads > 1 {
@@ -124,7 +124,7 @@ impl CallRuntime {
         Ok(CallRuntime {
             shutdown: shutdown.drop_guard(),
             pool,
-            exit_waiter: ExitWaiter { running, wait_max: Duration::MAX },
+            exit_waiter: ExitWaiter { running: running_rx, wait_max: Duration::MAX },
             runtimes,
         })
     }

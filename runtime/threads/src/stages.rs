@@ -68,14 +68,14 @@ mod tests {
 
     #[test]
     fn idle_thread_skips_yields() {
-        let skipped = run_in_pool(async {
+        let skips = run_in_pool(async {
             SKIPS_LEFT.set(0);
             while SKIPS_LEFT.get() == 0 {
                 sleep(Duration::from_millis(1)).await;
             }
             [(); 3].map(|()| yield_if_busy().now_or_never().is_some())
         });
-        assert_eq!(skipped, [true, true, false]);
+        assert_eq!(skips, [true, true, false]);
     }
 
     #[test]
@@ -86,13 +86,13 @@ mod tests {
             for _ in 0..3 {
                 let (events, ran) = (Arc::clone(&events), Arc::clone(&events));
                 calls.spawn(async move {
-                    let ((reply, replied), mut shard) = (oneshot::channel(), JoinSet::new());
+                    let ((reply, reply_rx), mut shard) = (oneshot::channel(), JoinSet::new());
                     shard.spawn(async move {
                         yield_if_busy().await;
                         ran.lock().unwrap().push("run");
                         reply.send(()).unwrap();
                     });
-                    replied.await.unwrap();
+                    reply_rx.await.unwrap();
                     yield_if_busy().await;
                     events.lock().unwrap().push("answer");
                 });

@@ -58,10 +58,11 @@ struct NodePair {
 
 fn start(ca: &ClusterCa, node: u64) -> PeerNet {
     let key = NodeKey::create().expect("randomness");
-    let signed = ca.sign(NodeId(node), &key.signing_request().expect("a key signs")).expect("a good request");
+    let certificates =
+        ca.sign(NodeId(node), &key.signing_request().expect("a key signs")).expect("a good request");
     let net = PeerNet::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), &key, PeerOptions::default());
     let net = net.expect("a free port");
-    net.set_identity(&NodeIdentity::new(&key, signed).expect("its own")).expect("usable");
+    net.set_identity(&NodeIdentity::new(&key, certificates).expect("its own")).expect("usable");
     net
 }
 
@@ -81,7 +82,7 @@ fn resident_mib() -> f64 {
 
 async fn fifty_nodes(ca: &ClusterCa) {
     const NODES: u64 = 50;
-    let before = resident_mib();
+    let initial_mib = resident_mib();
     let echo = Arc::new(EchoHandler::default());
     let nets: Vec<PeerNet> = (0..NODES).map(|node| start(ca, node)).collect();
     for net in &nets {
@@ -98,19 +99,19 @@ async fn fifty_nodes(ca: &ClusterCa) {
                     continue;
                 }
                 callers.spawn(async move {
-                    let until = Instant::now() + Duration::from_secs(60);
+                    let deadline = Instant::now() + Duration::from_secs(60);
                     let request = || {
                         net.request(
                             NodeId(to),
                             address,
                             TrafficClass::Control,
                             Bytes::from_static(b"x"),
-                            until,
+                            deadline,
                         )
                     };
                     // With thousands of concurrent handshakes, some dials time out and must be retried.
                     while let Err(error) = request().await {
-                        assert!(Instant::now() < until, "{error}");
+                        assert!(Instant::now() < deadline, "{error}");
                         tokio::task::yield_now().await;
                     }
                 });
@@ -119,11 +120,11 @@ async fn fifty_nodes(ca: &ClusterCa) {
         callers.join_all().await;
         println!(
             "{NODES} nodes, connected {connected}: {:.1} MiB, {:.2} s since the first dial",
-            resident_mib() - before,
+            resident_mib() - initial_mib,
             started.elapsed().as_secs_f64()
         );
     }
-    println!("{NODES} nodes, not connected: {:.1} MiB", after_bind - before);
+    println!("{NODES} nodes, not connected: {:.1} MiB", after_bind - initial_mib);
 }
 
 async fn requests(
@@ -132,7 +133,7 @@ async fn requests(
     in_flight: usize,
     round: Duration,
 ) -> (usize, Vec<Duration>) {
-    let until = Instant::now() + round;
+    let round_end = Instant::now() + round;
     let body = Bytes::from(vec![7; BODY_BYTES]);
     let mut callers = JoinSet::new();
     for _ in 0..in_flight {
@@ -141,7 +142,7 @@ async fn requests(
             let mut latencies = Vec::with_capacity(1 << 16);
             loop {
                 let started = Instant::now();
-                if started >= until {
+                if started >= round_end {
                     return latencies;
                 }
                 let deadline = started + Duration::from_secs(5);
@@ -181,8 +182,9 @@ async fn run() {
     let started = Instant::now();
     let deadline = started + Duration::from_secs(60);
     for _ in 0..count {
-        let sent = pair.from.send(pair.to, pair.address, TrafficClass::Control, body.clone(), deadline).await;
-        sent.expect("queued");
+        let send_result =
+            pair.from.send(pair.to, pair.address, TrafficClass::Control, body.clone(), deadline).await;
+        send_result.expect("queued");
     }
     while pair.echo.delivered.load(Ordering::Relaxed) < count {
         pair.echo.progress.notified().await;

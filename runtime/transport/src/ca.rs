@@ -94,8 +94,13 @@ impl ClusterCa {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
         params.subject_alt_names = vec![dns_name(ca_name(cluster))?];
-        let signed = params.self_signed(&key).map_err(IdentityError::Sign)?;
-        Ok(ClusterCa { cluster, certificate: signed.der().clone(), certificate_pem: signed.pem(), key })
+        let signed_certificate = params.self_signed(&key).map_err(IdentityError::Sign)?;
+        Ok(ClusterCa {
+            cluster,
+            certificate: signed_certificate.der().clone(),
+            certificate_pem: signed_certificate.pem(),
+            key,
+        })
     }
 
     /// Parses the output of [`ClusterCa::certificate_pem`] and [`ClusterCa::key_pem`]. Fails if either is
@@ -104,9 +109,9 @@ impl ClusterCa {
         let key = KeyPair::from_pem(key_pem).map_err(IdentityError::Key)?;
         let certificate = parse_certificate("CA", certificate_pem)?;
         let cluster = ca_cluster_id(&certificate)?;
-        let parsed = webpki::EndEntityCert::try_from(&certificate)
+        let parsed_certificate = webpki::EndEntityCert::try_from(&certificate)
             .map_err(|error| invalid_certificate("CA", error))?;
-        if parsed.subject_public_key_info().as_ref() != key.subject_public_key_info() {
+        if parsed_certificate.subject_public_key_info().as_ref() != key.subject_public_key_info() {
             return Err(invalid_certificate("CA", "it does not match the private key"));
         }
         Ok(ClusterCa { cluster, certificate, certificate_pem: certificate_pem.to_owned(), key })
@@ -146,8 +151,12 @@ impl ClusterCa {
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         let issuer = Issuer::from_ca_cert_der(&self.certificate, &self.key).map_err(IdentityError::Sign)?;
-        let signed = params.signed_by(&request.public_key, &issuer).map_err(IdentityError::Sign)?;
-        Ok(NodeCertificates { certificate_pem: signed.pem(), ca_pem: self.certificate_pem.clone() })
+        let signed_certificate =
+            params.signed_by(&request.public_key, &issuer).map_err(IdentityError::Sign)?;
+        Ok(NodeCertificates {
+            certificate_pem: signed_certificate.pem(),
+            ca_pem: self.certificate_pem.clone(),
+        })
     }
 }
 
@@ -178,9 +187,9 @@ pub(crate) fn parse_certificate(
 
 /// Returns the cluster that a CA certificate names.
 pub(crate) fn ca_cluster_id(certificate: &CertificateDer<'_>) -> Result<ClusterId, IdentityError> {
-    let parsed =
+    let parsed_certificate =
         webpki::EndEntityCert::try_from(certificate).map_err(|error| invalid_certificate("CA", error))?;
-    let mut names = parsed.valid_dns_names();
+    let mut names = parsed_certificate.valid_dns_names();
     let cluster =
         names.next().and_then(|name| name.strip_prefix("ca.")?.strip_suffix(".shardloom")?.parse().ok());
     cluster.ok_or_else(|| invalid_certificate("CA", "it has no cluster ID"))

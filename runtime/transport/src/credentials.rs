@@ -15,8 +15,8 @@ pub struct Credentials {
 impl Credentials {
     /// Creates credentials that trust only the CA that signed the identity.
     pub fn new(identity: NodeIdentity) -> Credentials {
-        let trusted = vec![identity.ca().clone()];
-        Credentials { identity, trusted }
+        let trusted_cas = vec![identity.ca().clone()];
+        Credentials { identity, trusted: trusted_cas }
     }
 
     /// Adds another trusted CA. Fails if `ca_pem` is not a CA certificate of the same cluster.

@@ -24,8 +24,8 @@ pub(crate) async fn request_on_dedicated_stream(
 ) -> Result<Bytes, TransportError> {
     let mut delivery = Delivery::NotSent;
     let exchange = async {
-        let opened = conn.connection.open_bi().await;
-        let (send, receive) = opened.map_err(|_| conn.closed_error(Delivery::NotSent))?;
+        let open_result = conn.connection.open_bi().await;
+        let (send, receive) = open_result.map_err(|_| conn.closed_error(Delivery::NotSent))?;
         // Fails only if the connection is closed, which the write detects.
         let _ = send.set_priority(class.priority());
         let mut guard = SendGuard { stream: send, complete: false };
@@ -34,9 +34,9 @@ pub(crate) async fn request_on_dedicated_stream(
         let mut writes = vec![Bytes::copy_from_slice(&encode_stream_header(class, StreamType::Dedicated))];
         writes.append(batch.writes());
         let mut reader = FrameReader::new(receive, options.limits(class).body_bytes_max);
-        let written = guard.stream.write_all_chunks(&mut writes).await;
-        guard.complete = written.is_ok();
-        match written {
+        let write_result = guard.stream.write_all_chunks(&mut writes).await;
+        guard.complete = write_result.is_ok();
+        match write_result {
             Ok(()) => delivery = Delivery::Unknown,
             // The peer rejected the rest of the request, and gives the reason in its reply.
             Err(quinn::WriteError::Stopped(_)) => {}

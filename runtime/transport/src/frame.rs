@@ -246,18 +246,18 @@ impl FrameDecoder {
         Some(std::mem::take(&mut self.body).freeze())
     }
 
-    /// Fills `to` from the front of the buffered bytes. Consumes nothing if there are too few.
-    pub(crate) fn read_exact(&mut self, to: &mut [u8]) -> bool {
-        if self.bytes < to.len() {
+    /// Fills `destination` from the front of the buffered bytes. Consumes nothing if there are too few.
+    pub(crate) fn read_exact(&mut self, destination: &mut [u8]) -> bool {
+        if self.bytes < destination.len() {
             return false;
         }
-        self.bytes -= to.len();
-        let mut filled = 0;
-        while filled < to.len() {
+        self.bytes -= destination.len();
+        let mut filled_bytes = 0;
+        while filled_bytes < destination.len() {
             let Some(chunk) = self.chunks.front_mut() else { return false };
-            let part = chunk.len().min(to.len() - filled);
-            chunk.copy_to_slice(&mut to[filled..filled + part]);
-            filled += part;
+            let part = chunk.len().min(destination.len() - filled_bytes);
+            chunk.copy_to_slice(&mut destination[filled_bytes..filled_bytes + part]);
+            filled_bytes += part;
             if chunk.is_empty() {
                 self.chunks.pop_front();
             }
@@ -285,17 +285,17 @@ mod tests {
 
     #[test]
     fn invalid_stream_header_is_rejected() {
-        let good = encode_stream_header(TrafficClass::Control, StreamType::Shared);
-        assert_eq!(decode_stream_header(good), Ok((TrafficClass::Control, StreamType::Shared)));
-        let changed = |at: usize, byte| {
-            let mut bytes = good;
-            bytes[at] = byte;
+        let valid_header = encode_stream_header(TrafficClass::Control, StreamType::Shared);
+        assert_eq!(decode_stream_header(valid_header), Ok((TrafficClass::Control, StreamType::Shared)));
+        let decode_with_byte = |offset: usize, byte| {
+            let mut bytes = valid_header;
+            bytes[offset] = byte;
             decode_stream_header(bytes)
         };
-        assert_eq!(changed(0, b'X'), Err(FrameError::Magic));
-        assert_eq!(changed(4, 2), Err(FrameError::Version(2)));
-        assert_eq!(changed(5, 99), Err(FrameError::Class(99)));
-        assert_eq!(changed(6, 99), Err(FrameError::StreamType(99)));
+        assert_eq!(decode_with_byte(0, b'X'), Err(FrameError::Magic));
+        assert_eq!(decode_with_byte(4, 2), Err(FrameError::Version(2)));
+        assert_eq!(decode_with_byte(5, 99), Err(FrameError::Class(99)));
+        assert_eq!(decode_with_byte(6, 99), Err(FrameError::StreamType(99)));
     }
 
     #[test]

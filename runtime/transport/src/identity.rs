@@ -69,24 +69,24 @@ impl NodeKey {
 impl NodeIdentity {
     /// Combines a key with the certificates that the cluster issued for it. Fails if the certificate does not
     /// match the key, or the CA belongs to another cluster.
-    pub fn new(key: &NodeKey, signed: NodeCertificates) -> Result<NodeIdentity, IdentityError> {
+    pub fn new(key: &NodeKey, certificates: NodeCertificates) -> Result<NodeIdentity, IdentityError> {
         let mismatch = |reason: &str| IdentityError::Mismatch { role: "node", reason: reason.to_owned() };
-        let certificate = parse_certificate("node certificate", &signed.certificate_pem)?;
-        let ca = parse_certificate("CA certificate", &signed.ca_pem)?;
+        let certificate = parse_certificate("node certificate", &certificates.certificate_pem)?;
+        let ca = parse_certificate("CA certificate", &certificates.ca_pem)?;
         let (cluster, node) = certificate_ids(&certificate).ok_or_else(|| mismatch("it has no node ID"))?;
         if ca_cluster_id(&ca)? != cluster {
             return Err(mismatch("its CA belongs to another cluster"));
         }
-        let parsed =
+        let parsed_certificate =
             webpki::EndEntityCert::try_from(&certificate).map_err(|error| mismatch(&error.to_string()))?;
-        if parsed.subject_public_key_info().as_ref() != key.pair.subject_public_key_info() {
+        if parsed_certificate.subject_public_key_info().as_ref() != key.pair.subject_public_key_info() {
             return Err(mismatch("it does not match this node's key"));
         }
         let chain = vec![certificate, ca];
         Ok(NodeIdentity {
             cluster,
             node,
-            certificates: signed,
+            certificates,
             chain,
             key_der: key.pair.serialize_der(),
             key_pem: key.to_pem(),
@@ -99,9 +99,9 @@ impl NodeIdentity {
         certificate_pem: &str,
         ca_pem: &str,
     ) -> Result<NodeIdentity, IdentityError> {
-        let signed =
+        let certificates =
             NodeCertificates { certificate_pem: certificate_pem.to_owned(), ca_pem: ca_pem.to_owned() };
-        NodeIdentity::new(&NodeKey::from_pem(key_pem)?, signed)
+        NodeIdentity::new(&NodeKey::from_pem(key_pem)?, certificates)
     }
 
     /// Returns the cluster that issued this node's certificate.
@@ -170,32 +170,33 @@ mod tests {
         let ca = ClusterCa::create(ClusterId(7)).unwrap();
         let ca = ClusterCa::from_pem(ca.certificate_pem(), &ca.key_pem()).unwrap();
         let key = NodeKey::create().unwrap();
-        let signed = ca.sign(NodeId(3), &key.signing_request().unwrap()).unwrap();
-        let created = NodeIdentity::new(&key, signed).unwrap();
-        let read = NodeIdentity::from_pem(
-            created.key_pem(),
-            &created.certificates().certificate_pem,
-            &created.certificates().ca_pem,
+        let certificates = ca.sign(NodeId(3), &key.signing_request().unwrap()).unwrap();
+        let created_identity = NodeIdentity::new(&key, certificates).unwrap();
+        let loaded_identity = NodeIdentity::from_pem(
+            created_identity.key_pem(),
+            &created_identity.certificates().certificate_pem,
+            &created_identity.certificates().ca_pem,
         )
         .unwrap();
-        assert_eq!((read.cluster(), read.node()), (ClusterId(7), NodeId(3)));
+        assert_eq!((loaded_identity.cluster(), loaded_identity.node()), (ClusterId(7), NodeId(3)));
         assert_eq!(key.signing_request().unwrap().key_hash().unwrap(), key.key_hash());
-        assert_eq!(read.ca_pin(), ca.pin());
-        assert!(!format!("{read:?} {key:?} {ca:?}").contains("PRIVATE"));
+        assert_eq!(loaded_identity.ca_pin(), ca.pin());
+        assert!(!format!("{loaded_identity:?} {key:?} {ca:?}").contains("PRIVATE"));
     }
 
     #[test]
     fn mismatched_certificate_is_rejected() {
-        let (ca, other) =
+        let (ca, other_ca) =
             (ClusterCa::create(ClusterId(7)).unwrap(), ClusterCa::create(ClusterId(8)).unwrap());
         let (key, other_key) = (NodeKey::create().unwrap(), NodeKey::create().unwrap());
-        let signed = ca.sign(NodeId(3), &key.signing_request().unwrap()).unwrap();
-        let error = NodeIdentity::new(&other_key, signed.clone()).unwrap_err();
+        let certificates = ca.sign(NodeId(3), &key.signing_request().unwrap()).unwrap();
+        let error = NodeIdentity::new(&other_key, certificates.clone()).unwrap_err();
         assert!(error.to_string().contains("does not match this node's key"), "{error}");
-        let mixed = NodeCertificates { ca_pem: other.certificate_pem().to_owned(), ..signed };
-        let error = NodeIdentity::new(&key, mixed).unwrap_err();
+        let mismatched_certificates =
+            NodeCertificates { ca_pem: other_ca.certificate_pem().to_owned(), ..certificates };
+        let error = NodeIdentity::new(&key, mismatched_certificates).unwrap_err();
         assert!(error.to_string().contains("another cluster"), "{error}");
-        assert!(ClusterCa::from_pem(ca.certificate_pem(), &other.key_pem()).is_err());
+        assert!(ClusterCa::from_pem(ca.certificate_pem(), &other_ca.key_pem()).is_err());
     }
 
     #[test]
@@ -203,16 +204,20 @@ mod tests {
         let ca = ClusterCa::create(ClusterId(7)).unwrap();
         let key = NodeKey::create().unwrap();
         let request = key.signing_request().unwrap();
-        let mut rejected = 0;
+        let mut rejected_count = 0;
         for bit in 0..request.der.len() * 8 {
-            let mut damaged = request.clone();
-            damaged.der[bit / 8] ^= 1 << (bit % 8);
-            match ca.sign(NodeId(3), &damaged) {
+            let mut damaged_request = request.clone();
+            damaged_request.der[bit / 8] ^= 1 << (bit % 8);
+            match ca.sign(NodeId(3), &damaged_request) {
                 // The signature algorithm's name is the only part that is not signed.
                 Ok(signed) => drop(NodeIdentity::new(&key, signed).expect("the same key")),
-                Err(_) => rejected += 1,
+                Err(_) => rejected_count += 1,
             }
         }
-        assert!(rejected > request.der.len() * 7, "{rejected} of {} refused", request.der.len() * 8);
+        assert!(
+            rejected_count > request.der.len() * 7,
+            "{rejected_count} of {} refused",
+            request.der.len() * 8
+        );
     }
 }

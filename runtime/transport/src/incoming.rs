@@ -62,8 +62,8 @@ fn admit(server: &Arc<ServerState>, incoming: Incoming, connections: &mut JoinSe
             let server = Arc::clone(server);
             connections.spawn(async move {
                 let address = incoming.remote_address();
-                let Ok(connecting) = incoming.accept() else { return };
-                match timeout(HANDSHAKE_TIMEOUT, connecting).await {
+                let Ok(pending_connection) = incoming.accept() else { return };
+                match timeout(HANDSHAKE_TIMEOUT, pending_connection).await {
                     Ok(Ok(connection)) => {
                         drop(permit);
                         serve(&server, connection).await;
@@ -110,11 +110,11 @@ async fn serve(server: &Arc<ServerState>, connection: Connection) {
 async fn serve_streams(server: &Arc<ServerState>, connection: &Connection, from: Option<NodeId>) {
     let caller = Arc::new(IncomingPeer::new(from, connection.remote_address(), &server.options));
     let mut streams = JoinSet::new();
-    let mut untrusted = pin!(server.wait_until_untrusted(connection));
+    let mut trust_revoked = pin!(server.wait_until_untrusted(connection));
     let mut is_trusted = true;
     let reason = loop {
         tokio::select! {
-            () = &mut untrusted, if is_trusted => {
+            () = &mut trust_revoked, if is_trusted => {
                 is_trusted = false;
                 server.log_rejection(caller.address, RETIRED_CA_REASON);
                 connection.close(close_code::RETIRED, RETIRED_CA_REASON.as_bytes());
@@ -144,7 +144,7 @@ async fn serve_stream(
     send: SendStream,
     mut receive: RecvStream,
 ) {
-    let served = match timeout(HANDSHAKE_TIMEOUT, read_stream_header(&mut receive)).await {
+    let serve_result = match timeout(HANDSHAKE_TIMEOUT, read_stream_header(&mut receive)).await {
         Ok(Ok((class, _))) if caller.from.is_none() && class != TrafficClass::Join => {
             let reason = "a node without a certificate may only join";
             server.log_rejection(caller.address, reason);
@@ -163,7 +163,7 @@ async fn serve_stream(
         Ok(Err(FrameReadError::Frame(error))) => Err(error),
         Ok(Err(_)) | Err(_) => return,
     };
-    if let Err(error) = served {
+    if let Err(error) = serve_result {
         close_on_violation(&connection, &caller, &error);
     }
 }

@@ -178,12 +178,12 @@ impl PeerLink {
 
     /// Opens a tunnel. The peer learns of it when the first bytes arrive.
     pub(crate) async fn tunnel(&self, permit: OwnedSemaphorePermit) -> Result<Tunnel, TransportError> {
-        let lost = || self.conn.closed_error(Delivery::NotSent);
-        let (mut send, receive) = self.conn.connection.open_bi().await.map_err(|_| lost())?;
+        let closed_error = || self.conn.closed_error(Delivery::NotSent);
+        let (mut send, receive) = self.conn.connection.open_bi().await.map_err(|_| closed_error())?;
         // Fails only if the connection is closed, which the write detects.
         let _ = send.set_priority(TrafficClass::Bulk.priority());
         let header = encode_stream_header(TrafficClass::Requests, StreamType::Tunnel);
-        send.write_all(&header).await.map_err(|_| lost())?;
+        send.write_all(&header).await.map_err(|_| closed_error())?;
         Ok(Tunnel::new(receive, send, permit))
     }
 
@@ -231,10 +231,10 @@ impl PeerLink {
 
     fn open_shared(&self, class: TrafficClass) -> SendQueue {
         let limits = self.options.limits(class);
-        let (frames, queued) = mpsc::channel(limits.in_flight_max);
+        let (frames, frames_rx) = mpsc::channel(limits.in_flight_max);
         let capacity_kib = Arc::new(Semaphore::new(self.options.queued_bytes_max.div_ceil(1024)));
         let mut tasks = self.tasks.lock();
-        let stream = run_shared(self.conn.clone(), class, queued, limits.body_bytes_max);
+        let stream = run_shared(self.conn.clone(), class, frames_rx, limits.body_bytes_max);
         self.threads.spawn_for(class, &mut tasks, stream);
         SendQueue { frames, capacity_kib }
     }
@@ -262,10 +262,10 @@ impl Drop for PeerLink {
 async fn run_shared(
     conn: PeerConnection,
     class: TrafficClass,
-    mut queued: mpsc::Receiver<OutgoingFrame>,
+    mut frames_rx: mpsc::Receiver<OutgoingFrame>,
     body_bytes_max: usize,
 ) {
-    let waiting: WaiterMap = Mutex::new(Some(HashMap::new()));
+    let waiters: WaiterMap = Mutex::new(Some(HashMap::new()));
     let result = async {
         let (mut send, receive) = conn.connection.open_bi().await.map_err(|_| None)?;
         // Fails only if the connection is closed, which the next step detects.
@@ -273,8 +273,8 @@ async fn run_shared(
         send.write_all(&encode_stream_header(class, StreamType::Shared)).await.map_err(|_| None)?;
         let reader = FrameReader::new(receive, body_bytes_max);
         tokio::select! {
-            result = write_queued(&mut queued, &waiting, send) => result,
-            result = read_replies(class, &waiting, reader) => result,
+            result = write_queued(&mut frames_rx, &waiters, send) => result,
+            result = read_replies(class, &waiters, reader) => result,
         }
     };
     let failure: Result<(), Option<FrameError>> = result.await;
@@ -283,8 +283,8 @@ async fn run_shared(
         let reason = failure.map_or_else(|| "a shared stream ended".to_owned(), |error| error.to_string());
         conn.connection.close(close_code::PROTOCOL, reason.as_bytes());
     }
-    queued.close();
-    let remaining = waiting.lock().take();
+    frames_rx.close();
+    let remaining = waiters.lock().take();
     for waiter in remaining.into_iter().flatten().map(|(_, waiter)| waiter) {
         // A caller that has stopped waiting needs no answer.
         let _ = waiter.reply.send(Err(conn.closed_error(Delivery::Unknown)));
@@ -293,15 +293,15 @@ async fn run_shared(
 
 /// Writes queued frames until the link is dropped.
 async fn write_queued(
-    queued: &mut mpsc::Receiver<OutgoingFrame>,
-    waiting: &WaiterMap,
+    frames_rx: &mut mpsc::Receiver<OutgoingFrame>,
+    waiters: &WaiterMap,
     mut send: SendStream,
 ) -> Result<(), Option<FrameError>> {
     let mut next_id = 0;
     let mut frames = Vec::new();
     let mut batch = FrameBatch::default();
     loop {
-        if queued.recv_many(&mut frames, FRAMES_PER_WRITE_MAX).await == 0 {
+        if frames_rx.recv_many(&mut frames, FRAMES_PER_WRITE_MAX).await == 0 {
             return Ok(());
         }
         // Yield first to tasks that are about to queue more, because a write costs packets and system calls,
@@ -310,14 +310,14 @@ async fn write_queued(
             tokio::task::yield_now().await;
         }
         while frames.len() < FRAMES_PER_WRITE_MAX
-            && let Ok(outgoing) = queued.try_recv()
+            && let Ok(outgoing) = frames_rx.try_recv()
         {
             frames.push(outgoing);
         }
         let now = Instant::now();
         {
-            let mut waiting = waiting.lock();
-            let Some(waiting) = waiting.as_mut() else { return Err(None) };
+            let mut waiters = waiters.lock();
+            let Some(waiters) = waiters.as_mut() else { return Err(None) };
             for OutgoingFrame { body, deadline, kind } in frames.drain(..) {
                 let deadline_ms = remaining_ms(deadline, now);
                 let waiter = match kind {
@@ -341,7 +341,7 @@ async fn write_queued(
                     continue;
                 }
                 batch.push(id, FrameKind::Request, deadline_ms, body);
-                waiting.insert(id, waiter);
+                waiters.insert(id, waiter);
             }
         }
         let writes = batch.writes();
@@ -353,23 +353,23 @@ async fn write_queued(
 /// Passes replies to their waiting callers.
 async fn read_replies(
     class: TrafficClass,
-    waiting: &WaiterMap,
+    waiters: &WaiterMap,
     mut reader: FrameReader,
 ) -> Result<(), Option<FrameError>> {
-    let mut arrived = Vec::new();
+    let mut arrived_replies = Vec::new();
     loop {
         match reader.frame().await {
-            Ok(Some(frame)) => arrived.push(frame),
+            Ok(Some(frame)) => arrived_replies.push(frame),
             Ok(None) | Err(FrameReadError::Stream(_) | FrameReadError::Truncated) => return Err(None),
             Err(FrameReadError::Frame(error)) => return Err(Some(error)),
         }
         while let Some(frame) = reader.buffered_frame().map_err(Some)? {
-            arrived.push(frame);
+            arrived_replies.push(frame);
         }
-        let mut waiting = waiting.lock();
-        let Some(waiting) = waiting.as_mut() else { return Err(None) };
-        for (header, body) in arrived.drain(..) {
-            if let Some(waiter) = waiting.remove(&header.id) {
+        let mut waiters = waiters.lock();
+        let Some(waiters) = waiters.as_mut() else { return Err(None) };
+        for (header, body) in arrived_replies.drain(..) {
+            if let Some(waiter) = waiters.remove(&header.id) {
                 // A late reply whose caller has stopped waiting is dropped here.
                 let _ = waiter.reply.send(reply_result(class, header, body).map_err(Some)?);
             }

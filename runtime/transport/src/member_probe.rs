@@ -34,14 +34,14 @@ pub async fn detect_expected_member(
     address: SocketAddr,
     wait: Duration,
 ) -> Result<Option<(ClusterId, NodeId)>, TransportError> {
-    let until = Instant::now() + wait;
+    let deadline = Instant::now() + wait;
     let identity = placeholder_identity().map_err(|error| TransportError::Identity(error.to_string()))?;
     let crypto = member_server(&Credentials::new(identity), None);
     let crypto = crypto.map_err(|error| TransportError::Identity(error.to_string()))?;
-    let failed = |error: io::Error| TransportError::Bind { address, reason: error.to_string() };
+    let bind_error = |error: io::Error| TransportError::Bind { address, reason: error.to_string() };
     let runtime = Arc::new(TokioRuntime);
     let inner =
-        UdpSocket::bind(address).and_then(|socket| runtime.wrap_udp_socket(socket)).map_err(failed)?;
+        UdpSocket::bind(address).and_then(|socket| runtime.wrap_udp_socket(socket)).map_err(bind_error)?;
     let (open, port_freed) = oneshot::channel();
     let socket = Arc::new(InstrumentedSocket {
         inner,
@@ -51,31 +51,33 @@ pub async fn detect_expected_member(
     });
     let server = Some(server_config(crypto, &PeerOptions::default()));
     let endpoint = Endpoint::new_with_abstract_socket(EndpointConfig::default(), server, socket, runtime);
-    let endpoint = endpoint.map_err(failed)?;
+    let endpoint = endpoint.map_err(bind_error)?;
     let mut expected = None;
     while expected.is_none()
-        && let Ok(Some(incoming)) = timeout_at(until, endpoint.accept()).await
+        && let Ok(Some(incoming)) = timeout_at(deadline, endpoint.accept()).await
     {
-        let Ok(mut connecting) = incoming.accept() else { continue };
-        let Ok(Ok(handshake)) = timeout_at(until, connecting.handshake_data()).await else { continue };
+        let Ok(mut pending_connection) = incoming.accept() else { continue };
+        let Ok(Ok(handshake)) = timeout_at(deadline, pending_connection.handshake_data()).await else {
+            continue;
+        };
         let name = handshake.downcast::<HandshakeData>().ok().and_then(|handshake| handshake.server_name);
         expected = name.and_then(|name| parse_node_name(&name));
     }
     endpoint.close(0_u32.into(), b"node has not started yet");
-    let closed = async {
+    let close_future = async {
         endpoint.wait_idle().await;
         drop(endpoint);
         // Resolves with an error once the socket is closed.
         let _ = port_freed.await;
     };
     // The caller rebinds the port, and reports an error if it is still in use.
-    let _ = timeout(CLOSE_TIMEOUT, closed).await;
+    let _ = timeout(CLOSE_TIMEOUT, close_future).await;
     Ok(expected)
 }
 
 /// Creates a throwaway identity. TLS needs one before it reveals which node the peer wants to reach.
 fn placeholder_identity() -> Result<NodeIdentity, IdentityError> {
     let key = NodeKey::create()?;
-    let signed = ClusterCa::create(ClusterId(0))?.sign(NodeId(0), &key.signing_request()?)?;
-    NodeIdentity::new(&key, signed)
+    let certificates = ClusterCa::create(ClusterId(0))?.sign(NodeId(0), &key.signing_request()?)?;
+    NodeIdentity::new(&key, certificates)
 }

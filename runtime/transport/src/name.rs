@@ -26,8 +26,8 @@ pub(crate) fn parse_node_name(name: &str) -> Option<(ClusterId, NodeId)> {
 
 /// Returns the IDs in a node certificate. Does not verify its signature.
 pub(crate) fn certificate_ids(certificate: &CertificateDer<'_>) -> Option<(ClusterId, NodeId)> {
-    let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
-    let mut names = parsed.valid_dns_names();
+    let parsed_certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
+    let mut names = parsed_certificate.valid_dns_names();
     let ids = parse_node_name(names.next()?);
     // A second name would make the identity ambiguous.
     if names.next().is_some() { None } else { ids }

@@ -101,11 +101,11 @@ impl PeerNet {
         endpoint_secret: [u8; 32],
         options: PeerOptions,
     ) -> Result<PeerNet, TransportError> {
-        let failed = |error: std::io::Error| TransportError::Bind { address, reason: error.to_string() };
-        let socket = std::net::UdpSocket::bind(address).map_err(failed)?;
+        let bind_error = |error: std::io::Error| TransportError::Bind { address, reason: error.to_string() };
+        let socket = std::net::UdpSocket::bind(address).map_err(bind_error)?;
         enlarge_buffers(&socket);
         let threads = NodeThreads::new(Handle::current());
-        let inner = Arc::new(MigratingUdpSocket::new(socket).map_err(failed)?);
+        let inner = Arc::new(MigratingUdpSocket::new(socket).map_err(bind_error)?);
         let udp = Arc::downgrade(&inner);
         #[cfg(feature = "failpoints")]
         let partitions = Arc::new(Partitions::default());
@@ -124,8 +124,9 @@ impl PeerNet {
             limits.body_bytes_max = limits.body_bytes_max.min(u32::MAX as usize);
         }
         let (config, runtime) = (endpoint_config(endpoint_secret), Arc::new(threads.clone()));
-        let endpoint = Endpoint::new_with_abstract_socket(config, None, socket, runtime).map_err(failed)?;
-        let address = endpoint.local_addr().map_err(failed)?;
+        let endpoint =
+            Endpoint::new_with_abstract_socket(config, None, socket, runtime).map_err(bind_error)?;
+        let address = endpoint.local_addr().map_err(bind_error)?;
         let inner = PeerNetInner {
             endpoint: Mutex::new(Some(endpoint)),
             port_freed: Mutex::new(Some(port_freed)),
@@ -240,8 +241,8 @@ impl PeerNet {
         let peer = self.peer(node);
         let permit = peer.try_acquire_tunnel_permit()?;
         let link = peer.link(address, deadline, |dial| self.dial(&peer, dial)).await?;
-        let opened = timeout_at(deadline.into(), link.tunnel(permit)).await;
-        opened.unwrap_or(Err(TransportError::Deadline { delivery: Delivery::NotSent }))
+        let open_result = timeout_at(deadline.into(), link.tunnel(permit)).await;
+        open_result.unwrap_or(Err(TransportError::Deadline { delivery: Delivery::NotSent }))
     }
 
     /// Sends a one-way message. Messages of one class to one peer arrive in order. If the connection breaks,
@@ -287,8 +288,8 @@ impl PeerNet {
             threads: self.threads().clone(),
         };
         let connect_error = |reason| TransportError::Connect { node: PeerTarget::Any, address, reason };
-        let until = deadline.min(Instant::now() + options.connect_max);
-        let connection = dialler.dial(address, until).await.map_err(connect_error)?;
+        let connect_deadline = deadline.min(Instant::now() + options.connect_max);
+        let connection = dialler.dial(address, connect_deadline).await.map_err(connect_error)?;
         let node = peer_node_id(&connection)
             .ok_or_else(|| connect_error("the peer did not present a node certificate".to_owned()))?;
         let conn = PeerConnection { connection, peer: PeerTarget::Node(node) };
@@ -342,7 +343,7 @@ impl PeerNet {
             peer.disconnect();
         }
         let port_freed = lock(&self.inner.port_freed).take();
-        let closed = async {
+        let close_future = async {
             endpoint.wait_idle().await;
             drop(endpoint);
             if let Some(port_freed) = port_freed {
@@ -351,7 +352,7 @@ impl PeerNet {
             }
         };
         // Peers that cannot be notified will hit their idle timeout.
-        let _ = timeout(CLOSE_TIMEOUT, closed).await;
+        let _ = timeout(CLOSE_TIMEOUT, close_future).await;
     }
 
     fn member(&self) -> Result<Arc<MemberConfig>, TransportError> {

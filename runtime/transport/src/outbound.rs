@@ -43,11 +43,11 @@ pub struct TrustStore(Arc<ClientConfig>);
 
 /// Returns the system's trusted CA certificates, in DER.
 pub fn system_ca_certificates() -> Vec<Vec<u8>> {
-    let found = rustls_native_certs::load_native_certs();
-    for error in found.errors {
+    let load_result = rustls_native_certs::load_native_certs();
+    for error in load_result.errors {
         tracing::warn!(target: LOG_TARGET, %error, "cannot load a system CA certificate");
     }
-    found.certs.iter().map(|certificate| certificate.to_vec()).collect()
+    load_result.certs.iter().map(|certificate| certificate.to_vec()).collect()
 }
 
 impl TrustStore {

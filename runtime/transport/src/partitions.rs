@@ -43,16 +43,16 @@ impl Partitions {
     }
 
     fn update(&self, change: impl FnOnce(&mut BlockedAddresses)) {
-        let mut blocked = self.blocked.write();
-        change(&mut blocked);
-        self.any.store(blocked.all || !blocked.addresses.is_empty(), Ordering::Release);
+        let mut blocked_peers = self.blocked.write();
+        change(&mut blocked_peers);
+        self.any.store(blocked_peers.all || !blocked_peers.addresses.is_empty(), Ordering::Release);
     }
 
     pub(crate) fn is_blocked(&self, address: SocketAddr) -> bool {
         if !self.any.load(Ordering::Acquire) {
             return false;
         }
-        let blocked = self.blocked.read();
-        blocked.all || blocked.addresses.contains(&address)
+        let blocked_peers = self.blocked.read();
+        blocked_peers.all || blocked_peers.addresses.contains(&address)
     }
 }

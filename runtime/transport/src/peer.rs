@@ -83,8 +83,8 @@ impl RemotePeer {
 
     /// Acquires a permit for a tunnel to this peer, without waiting.
     pub(crate) fn try_acquire_tunnel_permit(&self) -> Result<OwnedSemaphorePermit, TransportError> {
-        let full = TransportError::Overloaded { class: TrafficClass::Requests, at_peer: false };
-        Arc::clone(&self.tunnels).try_acquire_owned().map_err(|_| full)
+        let overload_error = TransportError::Overloaded { class: TrafficClass::Requests, at_peer: false };
+        Arc::clone(&self.tunnels).try_acquire_owned().map_err(|_| overload_error)
     }
 
     /// Acquires an in-flight permit, waiting briefly if necessary.
@@ -98,8 +98,8 @@ impl RemotePeer {
         if let Ok(permit) = Arc::clone(permits).try_acquire_owned() {
             return Ok(permit);
         }
-        let until = deadline.min(Instant::now() + options.in_flight_wait_max);
-        match timeout_at(until.into(), Arc::clone(permits).acquire_owned()).await {
+        let wait_deadline = deadline.min(Instant::now() + options.in_flight_wait_max);
+        match timeout_at(wait_deadline.into(), Arc::clone(permits).acquire_owned()).await {
             Ok(Ok(permit)) => Ok(permit),
             Ok(Err(_)) => Err(TransportError::Closed),
             Err(_) => Err(TransportError::Overloaded { class, at_peer: false }),
@@ -123,7 +123,7 @@ impl RemotePeer {
             return Ok(Arc::clone(link));
         }
         let mut state = self.state.subscribe();
-        let mut waited = false;
+        let mut has_waited = false;
         loop {
             let current = state.borrow_and_update().clone();
             match current {
@@ -131,8 +131,8 @@ impl RemotePeer {
                 // with a different address may have newer information, and dials it. A caller that has waited
                 // accepts the dial's result. Otherwise callers with two addresses would replace each other's
                 // dials forever.
-                ConnectionState::Up(at, link) if waited || at == address => return Ok(link),
-                ConnectionState::Down { error, .. } if waited => return Err(error),
+                ConnectionState::Up(at, link) if has_waited || at == address => return Ok(link),
+                ConnectionState::Down { error, .. } if has_waited => return Err(error),
                 ConnectionState::Down { address: at, until, error, .. }
                     if at == address && until > Instant::now() =>
                 {
@@ -143,7 +143,7 @@ impl RemotePeer {
                         reason: error.to_string(),
                     });
                 }
-                ConnectionState::Dialling(attempt) if waited || attempt.address == address => {}
+                ConnectionState::Dialling(attempt) if has_waited || attempt.address == address => {}
                 ConnectionState::Idle
                 | ConnectionState::Up(..)
                 | ConnectionState::Down { .. }
@@ -156,7 +156,7 @@ impl RemotePeer {
                     }
                 }
             }
-            waited = true;
+            has_waited = true;
             match timeout_at(deadline.into(), state.changed()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return Err(TransportError::Closed),
@@ -201,35 +201,35 @@ impl RemotePeer {
         let is_current =
             |state: &ConnectionState| matches!(state, ConnectionState::Dialling(current) if *current == dial);
         let mut state = self.state.subscribe();
-        let replaced = async { drop(state.wait_for(|state| !is_current(state)).await) };
-        let dialled = tokio::select! {
-            () = replaced => return,
-            dialled = dialler.dial(address, Instant::now() + dialler.options.connect_max) => dialled,
+        let superseded_signal = async { drop(state.wait_for(|state| !is_current(state)).await) };
+        let dial_result = tokio::select! {
+            () = superseded_signal => return,
+            dial_result = dialler.dial(address, Instant::now() + dialler.options.connect_max) => dial_result,
         };
-        match dialled {
+        match dial_result {
             Ok(connection) => {
                 let link = self.new_link(&dialler, connection.clone());
-                let up = self.state.send_if_modified(|state| {
-                    let wanted = is_current(state);
-                    if wanted {
+                let is_up = self.state.send_if_modified(|state| {
+                    let is_wanted = is_current(state);
+                    if is_wanted {
                         *state = ConnectionState::Up(address, link);
                     }
-                    wanted
+                    is_wanted
                 });
-                if up {
+                if is_up {
                     self.run_link(&dialler.options, connection, address, failures).await;
                 }
             }
             Err(reason) => {
                 tracing::debug!(node = %self.node, %address, reason, "cannot connect to peer");
                 let error = TransportError::Connect { node: PeerTarget::Node(self.node), address, reason };
-                let down = self.down_state(&dialler.options, address, failures, error);
+                let down_state = self.down_state(&dialler.options, address, failures, error);
                 self.state.send_if_modified(|state| {
-                    let wanted = is_current(state);
-                    if wanted {
-                        *state = down;
+                    let is_wanted = is_current(state);
+                    if is_wanted {
+                        *state = down_state;
                     }
-                    wanted
+                    is_wanted
                 });
             }
         }
@@ -243,12 +243,12 @@ impl RemotePeer {
         address: SocketAddr,
         failures: u32,
     ) {
-        let since = Instant::now();
+        let start_time = Instant::now();
         let closed = connection.closed().await;
         tracing::debug!(node = %self.node, %address, reason = %closed, "outgoing peer connection closed");
         let reason = rejection_reason(&closed).unwrap_or_else(|| closed.to_string());
         let error = TransportError::Connect { node: PeerTarget::Node(self.node), address, reason };
-        let next = match since.elapsed() < STABLE_AFTER {
+        let next = match start_time.elapsed() < STABLE_AFTER {
             true => self.down_state(options, address, failures, error),
             false => ConnectionState::Idle,
         };
@@ -311,24 +311,24 @@ impl RemotePeer {
         self: &Arc<Self>,
         dialler: &Dialler,
         address: SocketAddr,
-        old: &Arc<PeerLink>,
+        old_link: &Arc<PeerLink>,
         retry_max: Duration,
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
         let (started, mut failures) = (Instant::now(), 0);
-        while old.conn.connection.close_reason().is_none() {
+        while old_link.conn.connection.close_reason().is_none() {
             match dialler.dial(address, Instant::now() + dialler.options.connect_max).await {
                 Ok(connection) => {
                     let link = self.new_link(dialler, connection.clone());
-                    let replaced = self.state.send_if_modified(|state| {
+                    let is_replaced = self.state.send_if_modified(|state| {
                         let is_current =
-                            matches!(state, ConnectionState::Up(_, now) if Arc::ptr_eq(now, old));
+                            matches!(state, ConnectionState::Up(_, now) if Arc::ptr_eq(now, old_link));
                         if is_current {
                             *state = ConnectionState::Up(address, link);
                         }
                         is_current
                     });
                     let (peer, options) = (Arc::clone(self), Arc::clone(&dialler.options));
-                    return replaced
+                    return is_replaced
                         .then_some(async move { peer.run_link(&options, connection, address, 0).await });
                 }
                 Err(reason) => {
@@ -337,7 +337,8 @@ impl RemotePeer {
                         "cannot replace peer connection yet"
                     );
                     if started.elapsed() >= retry_max {
-                        old.conn
+                        old_link
+                            .conn
                             .connection
                             .close(close_code::RETIRED, b"cannot open a replacement connection");
                         break;
@@ -354,11 +355,11 @@ impl RemotePeer {
 impl Dialler {
     /// Makes one connection attempt. The error is a human-readable message.
     pub(crate) async fn dial(&self, address: SocketAddr, deadline: Instant) -> Result<Connection, String> {
-        let connecting = self
+        let pending_connection = self
             .endpoint
             .connect_with(self.config.clone(), address, &self.server_name)
             .map_err(|error| error.to_string())?;
-        match timeout_at(deadline.into(), connecting).await {
+        match timeout_at(deadline.into(), pending_connection).await {
             Ok(Ok(connection)) => Ok(connection),
             Ok(Err(error)) => Err(rejection_reason(&error).unwrap_or_else(|| error.to_string())),
             Err(_) => Err("no response".to_owned()),
@@ -370,11 +371,12 @@ impl Dialler {
 fn backoff(options: &PeerOptions, node: NodeId, failures: u32) -> Duration {
     let delay = options.backoff_min.saturating_mul(1 << failures.min(16)).min(options.backoff_max);
     // splitmix64
-    let mut mixed = options.jitter_seed ^ node.0 ^ u64::from(failures).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^= mixed >> 31;
-    delay - delay.mul_f64((mixed % 1000) as f64 / 3000.0)
+    let mut jitter_hash =
+        options.jitter_seed ^ node.0 ^ u64::from(failures).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    jitter_hash = (jitter_hash ^ (jitter_hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    jitter_hash = (jitter_hash ^ (jitter_hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    jitter_hash ^= jitter_hash >> 31;
+    delay - delay.mul_f64((jitter_hash % 1000) as f64 / 3000.0)
 }
 
 #[cfg(test)]
@@ -395,8 +397,8 @@ mod tests {
     #[tokio::test]
     async fn waiting_caller_does_not_redial() {
         let peer = Arc::new(RemotePeer::new(NodeId(5), &PeerOptions::default()));
-        let soon = Instant::now() + Duration::from_millis(200);
-        let connect = |port: u16| peer.link(([127, 0, 0, 1], port).into(), soon, |_| Ok(()));
+        let short_deadline = Instant::now() + Duration::from_millis(200);
+        let connect = |port: u16| peer.link(([127, 0, 0, 1], port).into(), short_deadline, |_| Ok(()));
         // The second caller may have a newer address, so it dials. After that, all callers wait for that
         // dial.
         let results = futures::future::join_all([connect(1), connect(2), connect(2)]).await;

@@ -37,8 +37,8 @@ fn next_block(text: &str) -> Option<(&str, &str)> {
 /// Returns an error message for a file that has no block of the given kind. It never quotes the file's data,
 /// which may be secret.
 pub fn missing_block_message(file: &[u8], kind: &str) -> String {
-    let normalized = normalize(file);
-    let text = String::from_utf8_lossy(&normalized);
+    let normalized_text = normalize(file);
+    let text = String::from_utf8_lossy(&normalized_text);
     match next_block(&text) {
         Some((label, _)) if label.starts_with("ENCRYPTED") || text.contains("ENCRYPTED") => {
             "the file is encrypted; decrypt it with `openssl pkey -in FILE -out DECRYPTED`".to_owned()
@@ -67,9 +67,9 @@ mod tests {
         let with_bom = format!("\u{feff}{}", BLOCK.replace('\n', "\r\n"));
         let utf_16: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let one_line = BLOCK.replace('\n', " ");
-        let escaped = BLOCK.replace('\n', "\\n");
-        let indented = BLOCK.replace('\n', "\n    ");
-        for file in [BLOCK, &with_bom, &one_line, &escaped, &indented] {
+        let escaped_pem = BLOCK.replace('\n', "\\n");
+        let indented_pem = BLOCK.replace('\n', "\n    ");
+        for file in [BLOCK, &with_bom, &one_line, &escaped_pem, &indented_pem] {
             assert_eq!(read(file.as_bytes()), NORMALIZED, "{file}");
         }
         assert_eq!(read(&utf_16), NORMALIZED);
@@ -78,8 +78,8 @@ mod tests {
     #[test]
     fn concatenated_files_keep_all_blocks() {
         for between in ["", "\n", "\u{feff}", "text of people\n"] {
-            let joined = format!("{}{between}{BLOCK}", BLOCK.trim_end());
-            assert_eq!(read(joined.as_bytes()), format!("{NORMALIZED}{NORMALIZED}"), "{between:?}");
+            let joined_pem = format!("{}{between}{BLOCK}", BLOCK.trim_end());
+            assert_eq!(read(joined_pem.as_bytes()), format!("{NORMALIZED}{NORMALIZED}"), "{between:?}");
         }
     }
 
@@ -90,7 +90,7 @@ mod tests {
         assert_eq!(message, "expected a certificate, found a private key");
         let message = missing_block_message(&key.as_bytes()[..40], "private key");
         assert!(message.contains("BEGIN PRIVATE KEY") && !message.contains("SECRET"), "{message}");
-        let encrypted = key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
-        assert!(missing_block_message(encrypted.as_bytes(), "private key").contains("openssl pkey"));
+        let encrypted_key = key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
+        assert!(missing_block_message(encrypted_key.as_bytes(), "private key").contains("openssl pkey"));
     }
 }

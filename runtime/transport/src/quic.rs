@@ -69,9 +69,9 @@ fn transport_config(options: &PeerOptions) -> TransportConfig {
 
 /// Runs QUIC's tasks as shared tasks.
 impl Runtime for NodeThreads {
-    fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
+    fn new_timer(&self, deadline: Instant) -> Pin<Box<dyn AsyncTimer>> {
         let _entered = self.cluster().enter();
-        TokioRuntime.new_timer(at)
+        TokioRuntime.new_timer(deadline)
     }
 
     fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {

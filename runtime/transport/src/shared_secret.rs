@@ -72,15 +72,15 @@ mod tests {
 
     #[test]
     fn derivation_is_deterministic_and_secret_dependent() {
-        let [first, same] = [SECRET, SECRET].map(|secret| SharedSecret::derive(secret).unwrap());
-        assert_eq!(first.token(), same.token());
+        let [first, second] = [SECRET, SECRET].map(|secret| SharedSecret::derive(secret).unwrap());
+        assert_eq!(first.token(), second.token());
         // This must be stable across builds, because machines on two releases may bootstrap a cluster
         // together.
-        let pinned = "slt1-udosua45hq3rdmjz7m7gckvidazytk63q54fugo5tktlqik227o2mr2biwgntd5xeye22xhwet4dzizmac25qcwbgnocvrje";
-        assert_eq!(first.token().to_string(), pinned);
-        let other = SharedSecret::derive(&SECRET.replace('0', "1")).unwrap();
-        assert_ne!(first.token().cluster(), other.token().cluster());
-        assert_ne!(first.token().ca_pin(), other.token().ca_pin());
-        assert_ne!(first.token().secret(), other.token().secret());
+        let expected_token = "slt1-udosua45hq3rdmjz7m7gckvidazytk63q54fugo5tktlqik227o2mr2biwgntd5xeye22xhwet4dzizmac25qcwbgnocvrje";
+        assert_eq!(first.token().to_string(), expected_token);
+        let other_secret = SharedSecret::derive(&SECRET.replace('0', "1")).unwrap();
+        assert_ne!(first.token().cluster(), other_secret.token().cluster());
+        assert_ne!(first.token().ca_pin(), other_secret.token().ca_pin());
+        assert_ne!(first.token().secret(), other_secret.token().secret());
     }
 }

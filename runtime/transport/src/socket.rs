@@ -65,8 +65,8 @@ impl AsyncUdpSocket for InstrumentedSocket {
         buffers: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let received = self.inner.poll_recv(context, buffers, meta);
-        if let Poll::Ready(Ok(count)) = &received {
+        let poll_result = self.inner.poll_recv(context, buffers, meta);
+        if let Poll::Ready(Ok(count)) = &poll_result {
             for meta in &mut meta[..*count] {
                 self.counters.received.fetch_add(meta.len as u64, Ordering::Relaxed);
                 #[cfg(feature = "failpoints")]
@@ -76,7 +76,7 @@ impl AsyncUdpSocket for InstrumentedSocket {
                 }
             }
         }
-        received
+        poll_result
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {

@@ -169,8 +169,8 @@ impl SharedStream<'_> {
         match header.kind {
             FrameKind::OneWay => {
                 let handler = &self.gate.handler;
-                let delivered = AssertUnwindSafe(async { handler.deliver(incoming).await }).catch_unwind();
-                match timeout_at(delivery_deadline(self.gate, self.class).into(), delivered).await {
+                let delivery = AssertUnwindSafe(async { handler.deliver(incoming).await }).catch_unwind();
+                match timeout_at(delivery_deadline(self.gate, self.class).into(), delivery).await {
                     Ok(Ok(())) => {}
                     Ok(Err(_)) => {
                         tracing::error!(target: LOG_TARGET, class = %self.class, "the handler of a one-way message panicked")
@@ -195,30 +195,30 @@ impl SharedStream<'_> {
         };
         let ServerState { handler, threads, .. } = self.gate;
         let calls = threads.calls().filter(|_| self.class == TrafficClass::Requests);
-        let polled = catch_unwind(AssertUnwindSafe(|| {
-            let mut handling = handler.handle(incoming);
+        let poll_result = catch_unwind(AssertUnwindSafe(|| {
+            let mut handler_future = handler.handle(incoming);
             let poll = match calls {
                 Some(_) => Poll::Pending,
-                None => handling.as_mut().poll(&mut Context::from_waker(Waker::noop())),
+                None => handler_future.as_mut().poll(&mut Context::from_waker(Waker::noop())),
             };
-            (handling, poll)
+            (handler_future, poll)
         }));
-        match polled {
+        match poll_result {
             Ok((_, Poll::Ready(body))) => {
                 self.queue_reply(ReplyFrame { id, kind: FrameKind::Reply, body, _permits: Some(permits) });
             }
-            Ok((handling, Poll::Pending)) => {
-                let cancelled = self.register_cancellation(id);
-                let handled = async move {
+            Ok((handler_future, Poll::Pending)) => {
+                let cancellation = self.register_cancellation(id);
+                let reply_future = async move {
                     let (kind, body) = tokio::select! {
                         biased;
                         // The caller will not read this reply.
-                        () = cancelled => (FrameKind::Expired, Bytes::new()),
-                        finished = run_handler(handling, deadline) => finished,
+                        () = cancellation => (FrameKind::Expired, Bytes::new()),
+                        finished = run_handler(handler_future, deadline) => finished,
                     };
                     ReplyFrame { id, kind, body, _permits: Some(permits) }
                 };
-                self.handlers.spawn_on(handled, calls.unwrap_or(threads.cluster()));
+                self.handlers.spawn_on(reply_future, calls.unwrap_or(threads.cluster()));
             }
             Err(_) => {
                 tracing::error!(target: LOG_TARGET, class = %self.class, "peer request handler panicked");
@@ -229,8 +229,8 @@ impl SharedStream<'_> {
 
     /// Queues a finished handler's reply. There is none if its runtime has shut down. A panic has already
     /// been turned into a reply.
-    fn finish_handler(&mut self, handled: Result<ReplyFrame, JoinError>) {
-        if let Ok(reply) = handled {
+    fn finish_handler(&mut self, join_result: Result<ReplyFrame, JoinError>) {
+        if let Ok(reply) = join_result {
             self.cancel_handles.remove(&reply.id);
             self.queue_reply(reply);
         }
@@ -238,14 +238,14 @@ impl SharedStream<'_> {
 
     /// Returns a future that completes when the peer cancels this request.
     fn register_cancellation(&mut self, id: u64) -> impl Future<Output = ()> + use<> {
-        let cancelled = (self.class == TrafficClass::Requests).then(|| {
-            let (cancel_handle, cancelled) = oneshot::channel();
+        let cancel_rx = (self.class == TrafficClass::Requests).then(|| {
+            let (cancel_handle, cancel_rx) = oneshot::channel();
             self.cancel_handles.insert(id, cancel_handle);
-            cancelled
+            cancel_rx
         });
         async move {
-            match cancelled {
-                Some(cancelled) => drop(cancelled.await),
+            match cancel_rx {
+                Some(cancel_rx) => drop(cancel_rx.await),
                 None => std::future::pending().await,
             }
         }
@@ -295,22 +295,22 @@ pub(crate) async fn serve_dedicated(
         };
         let handler = &server.handler;
         let incoming = caller.incoming(class, deadline, body);
-        let handling = AssertUnwindSafe(async { handler.handle(incoming).await }).catch_unwind();
-        Ok(Some(handling.await.map_or_else(|_| panic_reply(), |body| (FrameKind::Reply, body))))
+        let handler_future = AssertUnwindSafe(async { handler.handle(incoming).await }).catch_unwind();
+        Ok(Some(handler_future.await.map_or_else(|_| panic_reply(), |body| (FrameKind::Reply, body))))
     };
     // A caller that stops waiting also stops its stream.
-    let stopped = send.stopped();
-    let cancelled = async {
+    let stop_signal = send.stopped();
+    let cancellation = async {
         if !matches!(class, TrafficClass::Bulk | TrafficClass::Requests) {
             std::future::pending::<()>().await;
         }
-        let _ = stopped.await;
+        let _ = stop_signal.await;
     };
     let response = tokio::select! {
         response = timeout_at(deadline.into(), response) => {
             response.unwrap_or_else(|_| Ok(Some((FrameKind::Expired, Bytes::new()))))
         }
-        () = cancelled => return Ok(()),
+        () = cancellation => return Ok(()),
     };
     let Some((kind, body)) = response? else { return Ok(()) };
     let mut reply = ReplyFrame { id: header.id, kind, body, _permits: None };
@@ -319,9 +319,9 @@ pub(crate) async fn serve_dedicated(
     batch.push(reply.id, reply.kind, 0, reply.body);
     // Limit the write to the request's remaining time, because the caller stops waiting after that.
     let write_max = deadline.saturating_duration_since(Instant::now()).max(REPLY_WRITE_MIN);
-    let written =
+    let write_result =
         timeout_at((Instant::now() + write_max).into(), send.write_all_chunks(batch.writes())).await;
-    if matches!(written, Ok(Ok(()))) {
+    if matches!(write_result, Ok(Ok(()))) {
         // Fails only if the peer has stopped reading.
         let _ = send.finish();
     }
@@ -331,8 +331,8 @@ pub(crate) async fn serve_dedicated(
 /// The minimum time allowed for writing a reply, because even an `Expired` one is worth sending.
 const REPLY_WRITE_MIN: Duration = Duration::from_secs(1);
 
-async fn run_handler(handling: BoxFuture<'static, Bytes>, deadline: Instant) -> (FrameKind, Bytes) {
-    match timeout_at(deadline.into(), AssertUnwindSafe(handling).catch_unwind()).await {
+async fn run_handler(handler_future: BoxFuture<'static, Bytes>, deadline: Instant) -> (FrameKind, Bytes) {
+    match timeout_at(deadline.into(), AssertUnwindSafe(handler_future).catch_unwind()).await {
         Ok(Ok(body)) => (FrameKind::Reply, body),
         Ok(Err(_)) => panic_reply(),
         Err(_) => (FrameKind::Expired, Bytes::new()),
@@ -355,8 +355,8 @@ fn check_size(server: &ServerState, class: TrafficClass, reply: &mut ReplyFrame)
 }
 
 fn request_deadline(server: &ServerState, class: TrafficClass, header: &FrameHeader) -> Instant {
-    let requested = Duration::from_millis(u64::from(header.deadline_ms));
-    Instant::now() + requested.min(server.options.limits(class).handling_max)
+    let requested_timeout = Duration::from_millis(u64::from(header.deadline_ms));
+    Instant::now() + requested_timeout.min(server.options.limits(class).handling_max)
 }
 
 /// Returns the deadline for handling a one-way message. The message is delivered however late it arrives, to

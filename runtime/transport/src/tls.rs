@@ -214,9 +214,9 @@ impl ServerVerifier {
         chain: &[CertificateDer<'_>],
         roots: &RootCertStore,
     ) -> Result<(), Error> {
-        let parsed = ParsedCertificate::try_from(certificate)?;
+        let parsed_certificate = ParsedCertificate::try_from(certificate)?;
         verify_server_cert_signed_by_trust_anchor(
-            &parsed,
+            &parsed_certificate,
             roots,
             chain,
             verification_time(),
@@ -272,9 +272,9 @@ impl ServerCertVerifier for ServerVerifier {
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
+        signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -330,9 +330,9 @@ impl ClientCertVerifier for ClientVerifier {
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
+        signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.webpki_verifier.verify_tls13_signature(message, certificate, signed)
+        self.webpki_verifier.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

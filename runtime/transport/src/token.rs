@@ -188,8 +188,8 @@ mod tests {
         assert_eq!(text.len(), 5 + 96);
         assert_eq!(text.parse(), Ok(token()));
         assert_eq!(format!(" {text}\n").parse(), Ok(token()));
-        let pinned = "slt1-aerukz4jvpg67rofyxc4lrofyxc4lrofyxc4lrofyxc4lrofyxc4lrofyxc4lrofonuxq5dfmvxca3dfor2gk4ttefszvqxs";
-        assert_eq!(text, pinned);
+        let expected_text = "slt1-aerukz4jvpg67rofyxc4lrofyxc4lrofyxc4lrofyxc4lrofyxc4lrofyxc4lrofonuxq5dfmvxca3dfor2gk4ttefszvqxs";
+        assert_eq!(text, expected_text);
         assert_eq!(format!("{:?}", token()), "JoinToken(cluster 0123456789abcdef)");
     }
 

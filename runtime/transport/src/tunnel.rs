@@ -29,9 +29,9 @@ impl Tunnel {
 
     /// Completes when the peer stops reading or disconnects.
     pub fn stopped(&self) -> BoxFuture<'static, ()> {
-        let stopped = self.send.stopped();
+        let stop_signal = self.send.stopped();
         Box::pin(async move {
-            let _ = stopped.await;
+            let _ = stop_signal.await;
         })
     }
 }

@@ -77,8 +77,8 @@ impl AsyncUdpSocket for MigratingUdpSocket {
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         // Fails only if the buffer is full. Packets that cannot be sent for other reasons count as lost.
-        let sent = self.state.send((&self.socket).into(), transmit);
-        sent.inspect_err(|_| self.is_full.store(true, Ordering::Relaxed))
+        let send_result = self.state.send((&self.socket).into(), transmit);
+        send_result.inspect_err(|_| self.is_full.store(true, Ordering::Relaxed))
     }
 
     fn poll_recv(

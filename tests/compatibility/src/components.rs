@@ -16,14 +16,14 @@ const LANGUAGES: [&str; 5] = ["c", "go", "javascript", "python", "rust"];
 
 /// Saves the handlers that `cargo xtask conformance` built in the release's checkout. Fails if one has not
 /// been built.
-pub fn record_components(into: &Path) -> Result<()> {
-    fs::create_dir_all(into)?;
-    let staging = tempfile::tempdir()?;
+pub fn record_components(destination: &Path) -> Result<()> {
+    fs::create_dir_all(destination)?;
+    let staging_directory = tempfile::tempdir()?;
     for language in LANGUAGES {
-        let built = artefacts::guest(&format!("conformance-{language}"))?;
-        fs::copy(built, staging.path().join(file_name(language)))?;
+        let guest_path = artefacts::guest(&format!("conformance-{language}"))?;
+        fs::copy(guest_path, staging_directory.path().join(file_name(language)))?;
     }
-    pack(staging.path(), &LANGUAGES.map(file_name), &into.join(COMPONENTS))
+    pack(staging_directory.path(), &LANGUAGES.map(file_name), &destination.join(COMPONENTS))
 }
 
 /// Deploys each component of an archive, and calls every host interface that it imports.
@@ -45,12 +45,12 @@ fn exercise(cluster: &Cluster, workload: &str) -> Result<()> {
     let call = |key: &str, method: &str, body: &str| -> Result<String> {
         Ok(cluster.call(0, workload, key, method, body.as_bytes())?.ensure_ok()?.text())
     };
-    let stored = |key: &str, value: &str| expect(node, workload, key, "get", "", value);
+    let expect_stored = |key: &str, value: &str| expect(node, workload, key, "get", "", value);
 
     call("state", "put", "grün")?;
-    let failed = cluster.call(0, workload, "state", "rollback", b"lost")?;
-    ensure!(failed.code() == "failed", "{}", failed.text());
-    stored("state", "grün")?;
+    let failed_reply = cluster.call(0, workload, "state", "rollback", b"lost")?;
+    ensure!(failed_reply.code() == "failed", "{}", failed_reply.text());
+    expect_stored("state", "grün")?;
     expect(node, workload, "state", "scan", "", r#"["state"]"#)?;
     expect(node, workload, "state", "config", "greeting", "hello")?;
     expect(node, workload, "query", "ask", "state", "grün")?;
@@ -58,13 +58,13 @@ fn exercise(cluster: &Cluster, workload: &str) -> Result<()> {
     call("state", "log", "a line")?;
 
     call("feed", "publish", "news")?;
-    stored("feed", "news")?;
+    expect_stored("feed", "news")?;
     call("message", "send", "hello")?;
-    stored("message-sent", "hello")?;
+    expect_stored("message-sent", "hello")?;
     call("timer", "later", "1")?;
-    stored("timer", "fired")?;
+    expect_stored("timer", "fired")?;
     call("calendar", "repeat", "Europe/Berlin")?;
-    stored("calendar", "fired")?;
+    expect_stored("calendar", "fired")?;
     ensure!(call("calendar", "cancel", "")? == "true", "the calendar timer is gone");
 
     call("state", "erase", "")?;

@@ -135,14 +135,14 @@ fn compare(
             for (position, before) in before.iter().enumerate() {
                 // An element with a name or a log index may have moved.
                 let find_by_field = |field| {
-                    let known = before.get(field).filter(|value| !value.is_null())?;
-                    now.iter().find(|now| now.get(field) == Some(known))
+                    let old_value = before.get(field).filter(|value| !value.is_null())?;
+                    now.iter().find(|now| now.get(field) == Some(old_value))
                 };
-                let found = find_by_field("name").or_else(|| find_by_field("index"));
+                let counterpart = find_by_field("name").or_else(|| find_by_field("index"));
                 // Newer log entries replace older ones, and have the same fields.
-                let replaced = found.is_none() && before.get("index").is_some();
-                if let Some(now) = found.or(now.get(position)) {
-                    let stable_fields = stable_fields.filter(|_| !replaced);
+                let is_replaced = counterpart.is_none() && before.get("index").is_some();
+                if let Some(now) = counterpart.or(now.get(position)) {
+                    let stable_fields = stable_fields.filter(|_| !is_replaced);
                     compare(&format!("{path}[{position}]"), before, now, stable_fields, regressions);
                 }
             }
@@ -170,29 +170,38 @@ mod tests {
     #[test]
     fn detects_renamed_fields_and_allows_added() {
         let before = exchange(json!([{ "name": "a", "shards": 3, "leader": null }]));
-        let with = |reply| find_regressions(&before, &exchange(reply));
-        assert!(with(json!([{ "name": "a", "shards": 9, "leader": "b", "zone": "z" }, 7])).is_empty());
+        let regressions_for = |reply| find_regressions(&before, &exchange(reply));
+        assert!(
+            regressions_for(json!([{ "name": "a", "shards": 9, "leader": "b", "zone": "z" }, 7])).is_empty()
+        );
         assert_eq!(
-            with(json!([{ "name": "a", "owned": 3, "leader": "b" }])),
+            regressions_for(json!([{ "name": "a", "owned": 3, "leader": "b" }])),
             ["GET /v1/nodes: [0].shards is missing"]
         );
-        assert_eq!(with(json!([{ "name": "b", "shards": "3", "leader": 1 }])).len(), 2);
-        assert_eq!(with(json!([])).len(), 1);
+        assert_eq!(regressions_for(json!([{ "name": "b", "shards": "3", "leader": 1 }])).len(), 2);
+        assert_eq!(regressions_for(json!([])).len(), 1);
     }
 
     #[test]
     fn compares_log_entries_by_index() {
         let before = exchange(json!([{ "index": 7, "version": null }, { "index": 8, "version": 1 }]));
-        let with = |reply| find_regressions(&before, &exchange(reply));
-        assert!(with(json!([{ "index": 8, "version": 1 }, { "index": 9, "version": 4 }])).is_empty());
+        let regressions_for = |reply| find_regressions(&before, &exchange(reply));
+        assert!(
+            regressions_for(json!([{ "index": 8, "version": 1 }, { "index": 9, "version": 4 }])).is_empty()
+        );
         assert_eq!(
-            with(json!([{ "index": 8, "version": 2 }, { "index": 9, "version": 4 }])),
+            regressions_for(json!([{ "index": 8, "version": 2 }, { "index": 9, "version": 4 }])),
             ["GET /v1/nodes: [1].version is 2, and was 1"]
         );
-        assert_eq!(with(json!([{ "index": 9 }, { "index": 10 }])).len(), 2);
+        assert_eq!(regressions_for(json!([{ "index": 9 }, { "index": 10 }])).len(), 2);
 
         let before = exchange(json!([{ "index": 7, "gained": ["a"] }]));
-        let with = |index| find_regressions(&before, &exchange(json!([{ "index": index, "gained": [] }])));
-        assert_eq!((with(7).len(), with(9).len()), (1, 0), "another entry has lists of its own");
+        let regressions_for =
+            |index| find_regressions(&before, &exchange(json!([{ "index": index, "gained": [] }])));
+        assert_eq!(
+            (regressions_for(7).len(), regressions_for(9).len()),
+            (1, 0),
+            "another entry has lists of its own"
+        );
     }
 }

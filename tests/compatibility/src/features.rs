@@ -27,9 +27,9 @@ const EXPIRING_VALUE_BYTES: usize = 200 << 10;
 const LONG_TTL_MS: u64 = 3_000_000_000_000;
 const ZONES: [&str; 2] = ["UTC", "Europe/Berlin"];
 
-/// Builds the cluster with the binary under test, and saves its nodes and a backup in `into`.
-pub fn record_features(into: &Path) -> Result<()> {
-    fs::create_dir_all(into)?;
+/// Builds the cluster with the binary under test, and saves its nodes and a backup in `destination`.
+pub fn record_features(destination: &Path) -> Result<()> {
+    fs::create_dir_all(destination)?;
     let mut cluster = Cluster::start_with(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     let object_scope = ["--state-scope", "object"];
     cluster.wait("format level 9", READY_TIMEOUT, |cluster| {
@@ -58,13 +58,13 @@ pub fn record_features(into: &Path) -> Result<()> {
     }
 
     let state = next_event(&mut Feed::open(node, ROOM, None)?)?;
-    fs::write(into.join(CURSOR_FILE), state.id.context("the state event has no id")? + "\n")?;
+    fs::write(destination.join(CURSOR_FILE), state.id.context("the state event has no id")? + "\n")?;
     for _ in 0..MISSED_EVENTS {
         call(node, live::WORKLOAD, ROOM, "add", "")?;
     }
 
-    pack_backup(&cluster, into)?;
-    pack_nodes(&mut cluster, into)
+    pack_backup(&cluster, destination)?;
+    pack_nodes(&mut cluster, destination)
 }
 
 /// Checks the values and timers of the recorded cluster, or of a cluster restored from its backup.

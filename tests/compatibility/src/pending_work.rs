@@ -18,9 +18,9 @@ const LINES: usize = 5;
 const WORKLOADS: [&str; 3] = ["billing", "shop", "rooms"];
 const OBJECT_SCOPE: [&str; 2] = ["--state-scope", "object"];
 
-/// Builds the cluster with the binary under test, and saves its nodes and a backup in `into`.
-pub fn record_pending_work(into: &Path) -> Result<()> {
-    std::fs::create_dir_all(into)?;
+/// Builds the cluster with the binary under test, and saves its nodes and a backup in `destination`.
+pub fn record_pending_work(destination: &Path) -> Result<()> {
+    std::fs::create_dir_all(destination)?;
     let mut cluster = Cluster::start_with(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     // This limit leaves space for one message per shard, so the others wait at their senders.
     let tiny_state = [&OBJECT_SCOPE[..], &["--limit", "state_bytes=1"]].concat();
@@ -51,16 +51,16 @@ pub fn record_pending_work(into: &Path) -> Result<()> {
         call("rooms", "keep", "lasting 3000000000000 here")?;
         call("rooms", "keep", "passing 1 here")?;
     }
-    pack_backup(&cluster, into)?;
-    pack_nodes(&mut cluster, into)
+    pack_backup(&cluster, destination)?;
+    pack_nodes(&mut cluster, destination)
 }
 
 /// Resumes all workloads, and waits until every message and timer has taken effect exactly once and in order.
 pub fn verify_pending_work(line: &CommandLine) -> Result<()> {
     let run = |args: &[&str]| line.run(args);
-    let posted = artefacts::guest("posted")?.display().to_string();
+    let guest_path = artefacts::guest("posted")?.display().to_string();
     until("room for messages", READY_TIMEOUT, || {
-        run(&[&["deploy", &posted, "--name", "billing"], &OBJECT_SCOPE[..]].concat())
+        run(&[&["deploy", &guest_path, "--name", "billing"], &OBJECT_SCOPE[..]].concat())
     })?;
     WORKLOADS.iter().try_for_each(|workload| run(&["resume", workload]).map(drop))?;
     let lines: String = (1..=LINES).map(|line| format!("{line}\n")).collect();
@@ -88,8 +88,8 @@ pub fn verify_pending_work(line: &CommandLine) -> Result<()> {
     // The leader may still be rebalancing, and a listing omits the shards that are moving.
     until("the lists of all shards", READY_TIMEOUT, || {
         for workload in ["shop", "billing"] {
-            let left = run(&["messages", workload])?;
-            ensure!(left.trim() == "no messages", "{left}");
+            let listing = run(&["messages", workload])?;
+            ensure!(listing.trim() == "no messages", "{listing}");
         }
         let (dead_letters, timers) = (run(&["messages", "shop", "--given-up"])?, run(&["timers", "rooms"])?);
         ensure!(dead_letters.matches("refusing").count() == 1, "{dead_letters}");

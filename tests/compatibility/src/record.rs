@@ -17,9 +17,9 @@ pub const KEYS: u64 = 40;
 pub(crate) const NODES: usize = 3;
 
 /// Creates and populates a cluster with the binary under test, and saves its data, a backup and its replies
-/// in `into`.
-pub fn record(into: &Path) -> Result<()> {
-    fs::create_dir_all(into)?;
+/// in `destination`.
+pub fn record(destination: &Path) -> Result<()> {
+    fs::create_dir_all(destination)?;
     let mut cluster = Cluster::start_with(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     cluster.deploy("counter", WORKLOAD, &["--config", "tone=calm", "--limit", "deadline_ms=5000"])?;
     cluster.deploy("kv", "kv", &[])?;
@@ -39,21 +39,21 @@ pub fn record(into: &Path) -> Result<()> {
     cluster.cli(&["settings", "set", "move_rate=16MiB/s"])?;
     cluster.cli(&["token", "create", "--role", "reader", "--name", "dashboard"])?;
     cluster.wait_until_settled(shardloom_harness::cluster::READY_TIMEOUT)?;
-    pack_backup(&cluster, into)?;
-    let recorded = collect_exchanges(&cluster.url(0, ""), cluster.token())?;
-    fs::write(into.join("exchanges.json"), serde_json::to_string_pretty(&recorded)? + "\n")?;
-    pack_nodes(&mut cluster, into)
+    pack_backup(&cluster, destination)?;
+    let exchanges = collect_exchanges(&cluster.url(0, ""), cluster.token())?;
+    fs::write(destination.join("exchanges.json"), serde_json::to_string_pretty(&exchanges)? + "\n")?;
+    pack_nodes(&mut cluster, destination)
 }
 
 /// Takes a backup and archives it.
-pub(crate) fn pack_backup(cluster: &Cluster, into: &Path) -> Result<()> {
+pub(crate) fn pack_backup(cluster: &Cluster, destination: &Path) -> Result<()> {
     let backup = cluster.directory().join("backup");
     cluster.cli(&["backup", &backup.display().to_string()])?;
-    pack(cluster.directory(), &["backup".to_owned()], &into.join("backup.tar.gz"))
+    pack(cluster.directory(), &["backup".to_owned()], &destination.join("backup.tar.gz"))
 }
 
 /// Stops the nodes and archives their data directories.
-pub(crate) fn pack_nodes(cluster: &mut Cluster, into: &Path) -> Result<()> {
+pub(crate) fn pack_nodes(cluster: &mut Cluster, destination: &Path) -> Result<()> {
     for node in (0..NODES).rev() {
         cluster.terminate(node)?;
     }
@@ -61,5 +61,5 @@ pub(crate) fn pack_nodes(cluster: &mut Cluster, into: &Path) -> Result<()> {
         path.file_name().and_then(|name| name.to_str()).map(str::to_owned).context("a data directory")
     };
     let nodes: Vec<String> = cluster.data_directories().iter().map(name).collect::<Result<_>>()?;
-    pack(cluster.directory(), &nodes, &into.join("nodes.tar.gz"))
+    pack(cluster.directory(), &nodes, &destination.join("nodes.tar.gz"))
 }

@@ -6,17 +6,17 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 /// Archives `parts` of a directory. Compiled code is left out, because each build compiles its own.
-pub(crate) fn pack(directory: &Path, parts: &[String], into: &Path) -> Result<()> {
+pub(crate) fn pack(directory: &Path, parts: &[String], destination: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.args(["--create", "--gzip", "--sparse", "--sort=name", "--exclude=*.native", "--exclude=lock"]);
-    tar.arg("--directory").arg(directory).arg("--file").arg(into).args(parts);
+    tar.arg("--directory").arg(directory).arg("--file").arg(destination).args(parts);
     run(tar)
 }
 
 /// Extracts an archive into a directory.
-pub fn unpack(archive: &Path, into: &Path) -> Result<()> {
+pub fn unpack(archive: &Path, destination: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
-    tar.args(["--extract", "--gzip", "--directory"]).arg(into).arg("--file").arg(archive);
+    tar.args(["--extract", "--gzip", "--directory"]).arg(destination).arg("--file").arg(archive);
     run(tar)
 }
 

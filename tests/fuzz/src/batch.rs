@@ -4,13 +4,13 @@ use bytes::Bytes;
 use shardloom_protocol::batch::{Change, LoggedBatch, WriteBatch};
 
 pub(crate) fn run(input: &[u8]) -> bool {
-    let freed = LoggedBatch::freed_bytes(input);
+    let freed_bytes = LoggedBatch::freed_bytes(input);
     let Ok(LoggedBatch { batch, growth }) = LoggedBatch::decode(Bytes::copy_from_slice(input)) else {
         return false;
     };
     assert_eq!(batch.encode(growth).as_deref(), Ok(input));
     assert_eq!(batch.encoded_bytes(), input.len());
-    assert!(freed == 0 || batch.frees_space(growth));
+    assert!(freed_bytes == 0 || batch.frees_space(growth));
     true
 }
 

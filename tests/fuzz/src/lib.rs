@@ -41,17 +41,17 @@ mod tests {
     #[test]
     fn changed_seeds_do_not_panic() {
         for target in TARGETS {
-            let mut rejected = 0;
+            let mut rejected_count = 0;
             for seed in (target.seeds)() {
                 for offset in 0..seed.len() {
                     for byte in [0, 0xff] {
                         let mut input = seed.clone();
                         input[offset] = byte;
-                        rejected += usize::from(!(target.run)(&input));
+                        rejected_count += usize::from(!(target.run)(&input));
                     }
                 }
             }
-            assert!(rejected > 0, "{} accepts everything", target.name);
+            assert!(rejected_count > 0, "{} accepts everything", target.name);
         }
     }
 }

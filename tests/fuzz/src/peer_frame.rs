@@ -32,8 +32,8 @@ fn is_message(body: &[u8]) -> bool {
         return true;
     }
     // Maps end in a checksum, which a fuzzer could not guess.
-    let covered = &body[..body.len().saturating_sub(size_of::<u32>())];
-    let map = [covered, &crc32fast::hash(covered).to_le_bytes()].concat();
+    let payload = &body[..body.len().saturating_sub(size_of::<u32>())];
+    let map = [payload, &crc32fast::hash(payload).to_le_bytes()].concat();
     decode_map(&map).is_ok() || decode_changes(&map).is_ok()
 }
 

@@ -22,21 +22,21 @@ pub const NEWEST_LEVEL: u64 = LEVEL.0 as u64;
 
 /// Returns the `shardloom` binary: `SHARDLOOM_BIN` if set, or else a fresh build next to this program.
 pub fn binary() -> Result<PathBuf> {
-    let found = BINARY.get_or_init(|| match std::env::var_os("SHARDLOOM_BIN") {
+    let lookup = BINARY.get_or_init(|| match std::env::var_os("SHARDLOOM_BIN") {
         Some(path) => Ok(path.into()),
         None => build(&["--package", "shardloom"], "shardloom").map_err(|error| format!("{error:#}")),
     });
-    found.clone().map_err(anyhow::Error::msg)
+    lookup.clone().map_err(anyhow::Error::msg)
 }
 
 /// Returns a binary with older formats: `SHARDLOOM_OLDER_BIN` if set, or else [`binary`] capped at
 /// [`OLDER_LEVEL`].
 pub fn older_binary() -> Result<PathBuf> {
-    let found = OLDER_BINARY.get_or_init(|| match std::env::var_os("SHARDLOOM_OLDER_BIN") {
+    let lookup = OLDER_BINARY.get_or_init(|| match std::env::var_os("SHARDLOOM_OLDER_BIN") {
         Some(path) => Ok(path.into()),
         None => binary_at_level(OLDER_LEVEL).map_err(|error| format!("{error:#}")),
     });
-    found.clone().map_err(anyhow::Error::msg)
+    lookup.clone().map_err(anyhow::Error::msg)
 }
 
 /// Returns a binary of the latest release: `SHARDLOOM_RELEASED_BIN` if set, or else [`binary`] capped at
@@ -85,8 +85,8 @@ pub fn guest(name: &str) -> Result<PathBuf> {
 
 /// Returns the workspace root.
 pub fn workspace() -> PathBuf {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.ancestors().nth(2).unwrap_or(here).to_owned()
+    let manifest_directory = Path::new(env!("CARGO_MANIFEST_DIR"));
+    manifest_directory.ancestors().nth(2).unwrap_or(manifest_directory).to_owned()
 }
 
 fn build(args: &[&str], name: &str) -> Result<PathBuf> {

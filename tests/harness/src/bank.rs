@@ -79,9 +79,9 @@ impl Ledger {
 
     /// Returns the longest interval without a reply.
     pub fn longest_gap(&self) -> Duration {
-        let mut answered = self.reply_times.clone();
-        answered.sort_unstable();
-        answered.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
+        let mut sorted_times = self.reply_times.clone();
+        sorted_times.sort_unstable();
+        sorted_times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 
     fn record_transfer(&mut self, tenant: usize, from: usize, to: usize, amount: u64) {
@@ -91,11 +91,11 @@ impl Ledger {
     }
 
     /// Checks a tenant's balances against the acknowledged transfers.
-    fn check_balances(&self, tenant: usize, found: &BTreeMap<String, u64>) -> Result<()> {
+    fn check_balances(&self, tenant: usize, balances: &BTreeMap<String, u64>) -> Result<()> {
         for account in 0..ACCOUNTS {
             let change = self.changes.get(&(tenant, account)).copied().unwrap_or_default();
             let (expected, actual) =
-                (OPENING_BALANCE.checked_add_signed(change), found.get(&account_name(account)).copied());
+                (OPENING_BALANCE.checked_add_signed(change), balances.get(&account_name(account)).copied());
             ensure!(
                 expected == actual,
                 "account {account} of tenant {tenant} holds {actual:?}, but the acknowledged transfers give {expected:?}"
@@ -106,12 +106,12 @@ impl Ledger {
 }
 
 /// Checks that all of a tenant's accounts exist and that their total is unchanged.
-fn check_total(tenant: usize, found: &BTreeMap<String, u64>) -> Result<()> {
-    let (sum, expected): (u64, u64) = (found.values().sum(), OPENING_BALANCE * ACCOUNTS as u64);
+fn check_total(tenant: usize, balances: &BTreeMap<String, u64>) -> Result<()> {
+    let (sum, expected): (u64, u64) = (balances.values().sum(), OPENING_BALANCE * ACCOUNTS as u64);
     ensure!(
-        found.len() == ACCOUNTS && sum == expected,
-        "the {} accounts of tenant {tenant} hold {sum}, expected {expected}: {found:?}",
-        found.len()
+        balances.len() == ACCOUNTS && sum == expected,
+        "the {} accounts of tenant {tenant} hold {sum}, expected {expected}: {balances:?}",
+        balances.len()
     );
     Ok(())
 }
@@ -125,9 +125,9 @@ impl BankLoad {
         let mut client = BankClient::new(self, self.clients);
         (0..TENANTS)
             .try_for_each(|tenant| (0..ACCOUNTS).try_for_each(|account| client.open(tenant, account)))?;
-        let run_client = |number, done: &AtomicBool| {
+        let run_client = |number, stop: &AtomicBool| {
             let mut client = BankClient::new(self, number);
-            while !done.load(Ordering::Relaxed) {
+            while !stop.load(Ordering::Relaxed) {
                 client.step()?;
             }
             Ok(client.ledger)
@@ -136,8 +136,8 @@ impl BankLoad {
         let mut ledger = Ledger::default();
         ledgers.into_iter().for_each(|client_ledger| ledger.merge(client_ledger));
         for tenant in 0..TENANTS {
-            let found = client.balances(tenant)?;
-            ledger.check_balances(tenant, &found)?;
+            let balances = client.balances(tenant)?;
+            ledger.check_balances(tenant, &balances)?;
         }
         ledger.merge(client.ledger);
         Ok((result, ledger))
@@ -262,9 +262,9 @@ mod tests {
         ledger.record_transfer(3, 1, 2, 7);
         ledger.check_balances(3, &balances_after(&[(0, 1, 5), (1, 2, 7)])).unwrap();
         for wrong in [&[(0, 1, 5)][..], &[(0, 1, 5), (1, 2, 7), (1, 2, 7)], &[(0, 1, 5), (1, 2, 6)]] {
-            let found = balances_after(wrong);
-            check_total(3, &found).unwrap();
-            assert!(ledger.check_balances(3, &found).is_err(), "{wrong:?}");
+            let balances = balances_after(wrong);
+            check_total(3, &balances).unwrap();
+            assert!(ledger.check_balances(3, &balances).is_err(), "{wrong:?}");
         }
     }
 

@@ -37,8 +37,8 @@ pub enum Capability {
 impl Capability {
     /// Returns whether the machine has all of these capabilities. If not, prints the reason for skipping to
     /// stderr.
-    pub fn all_available(required: &[Capability]) -> bool {
-        for capability in required {
+    pub fn all_available(capabilities: &[Capability]) -> bool {
+        for capability in capabilities {
             if let Err(error) = capability.probe() {
                 // Write to the stream directly, because the test runner captures the `eprintln!` output of
                 // passing tests.
@@ -56,8 +56,8 @@ impl Capability {
             Capability::Tmpfs => Mount::tmpfs(tempfile::tempdir()?.path(), PROBE_BYTES).map(drop),
             Capability::Images => {
                 let directory = tempfile::tempdir()?;
-                let (image, at) = (directory.path().join("image"), directory.path().join("at"));
-                let _mount = Mount::new_image(&image, &at, PROBE_BYTES)?;
+                let (image, mount_point) = (directory.path().join("image"), directory.path().join("at"));
+                let _mount = Mount::new_image(&image, &mount_point, PROBE_BYTES)?;
                 power::probe(&image)
             }
             Capability::Proxies => Proxy::probe(),

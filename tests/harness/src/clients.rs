@@ -18,12 +18,12 @@ pub fn run_clients_during<I: Send, R: Send, T>(
     client: impl Fn(I, &AtomicBool) -> Result<R> + Sync,
     action: impl FnOnce() -> Result<T>,
 ) -> Result<(T, Vec<R>)> {
-    let (client, done) = (&client, &AtomicBool::new(false));
+    let (client, stop) = (&client, &AtomicBool::new(false));
     thread::scope(|scope| {
         let threads: Vec<_> =
-            inputs.into_iter().map(|input| scope.spawn(move || client(input, done))).collect();
+            inputs.into_iter().map(|input| scope.spawn(move || client(input, stop))).collect();
         let outcome = action();
-        done.store(true, Ordering::Relaxed);
+        stop.store(true, Ordering::Relaxed);
         let results: Result<Vec<R>> = threads.into_iter().map(|thread| join_client(thread)?).collect();
         match (outcome, results) {
             (Ok(outcome), Ok(results)) => Ok((outcome, results)),
@@ -49,11 +49,11 @@ pub fn join_client<T>(client: ScopedJoinHandle<'_, T>) -> Result<T> {
     client.join().map_err(|_| anyhow!("a client panicked"))
 }
 
-/// Waits until the clients have added `count` more calls to `completed`.
-pub fn wait_for_more_calls(completed: &AtomicU64, count: u64, timeout: Duration) -> Result<()> {
-    let initial = completed.load(Ordering::Relaxed);
+/// Waits until the clients have added `count` more calls to `completed_calls`.
+pub fn wait_for_more_calls(completed_calls: &AtomicU64, count: u64, timeout: Duration) -> Result<()> {
+    let initial = completed_calls.load(Ordering::Relaxed);
     until("calls to complete", timeout, || {
-        let calls = completed.load(Ordering::Relaxed) - initial;
+        let calls = completed_calls.load(Ordering::Relaxed) - initial;
         ensure!(calls >= count, "{calls} of {count} calls have completed");
         Ok(())
     })

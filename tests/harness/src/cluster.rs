@@ -73,8 +73,8 @@ impl Cluster {
             &options.bootstrap_flags,
         ]
         .concat();
-        let settled = cluster.start_nodes(options.nodes, &first, &options.progress);
-        match settled {
+        let start_result = cluster.start_nodes(options.nodes, &first, &options.progress);
+        match start_result {
             Ok(()) => Ok(cluster),
             Err(error) => bail!("{error:#}\n{}", cluster.logs()),
         }
@@ -109,7 +109,7 @@ impl Cluster {
     ///
     /// Fails early if a node exits.
     pub fn wait_until_settled(&mut self, timeout: Duration) -> Result<()> {
-        let mut before: Option<(Instant, Vec<Shard>)> = None;
+        let mut previous_view: Option<(Instant, Vec<Shard>)> = None;
         until("a stable shard map", timeout, || {
             self.nodes.iter_mut().try_for_each(NodeProcess::check_alive)?;
             let views: Vec<Vec<Shard>> =
@@ -118,7 +118,7 @@ impl Cluster {
             let view = views.into_iter().next().context("no node is running")?;
             ensure!(view.iter().all(|shard| shard.state == ShardState::Served), "not all shards are served");
             check_voter_count(&self.status(self.first_running()?)?)?;
-            match &before {
+            match &previous_view {
                 Some((since, same)) if *same == view => {
                     ensure!(
                         since.elapsed() >= SETTLED,
@@ -128,7 +128,7 @@ impl Cluster {
                     Ok(())
                 }
                 _ => {
-                    before = Some((Instant::now(), view));
+                    previous_view = Some((Instant::now(), view));
                     bail!("the map has changed")
                 }
             }
@@ -315,11 +315,11 @@ impl Cluster {
     /// Polls `condition` until it succeeds or the timeout expires.
     pub fn wait<T>(
         &self,
-        what: &str,
+        description: &str,
         timeout: Duration,
         mut condition: impl FnMut(&Self) -> Result<T>,
     ) -> Result<T> {
-        until(what, timeout, || condition(self))
+        until(description, timeout, || condition(self))
     }
 
     /// Builds a request to a node.

@@ -93,10 +93,10 @@ pub fn flip_bit(directory: &Path, random: &mut Random) -> Result<String> {
     let file = random.pick(&files);
     let mut bytes = fs::read(file)?;
     let used = used_len(&bytes);
-    let (at, bit) = (random.below(used), random.below(8));
-    bytes[at] ^= 1 << bit;
+    let (offset, bit) = (random.below(used), random.below(8));
+    bytes[offset] ^= 1 << bit;
     fs::write(file, bytes)?;
-    Ok(format!("bit {bit} of byte {at} of {used} in {} is turned over", file.display()))
+    Ok(format!("bit {bit} of byte {offset} of {used} in {} is turned over", file.display()))
 }
 
 /// Recursively lists the files that contain a non-zero byte.
@@ -176,20 +176,20 @@ mod tests {
 
     #[test]
     fn flips_one_bit_deterministically() {
-        let (one, other) = (data(), data());
-        let whole = segment(one.path());
-        Damage::BitInLog.apply(one.path(), 42).unwrap();
-        Damage::BitInLog.apply(other.path(), 42).unwrap();
-        let bits: u32 = segment(one.path()).iter().zip(&whole).map(|(a, b)| (a ^ b).count_ones()).sum();
-        assert_eq!((bits, segment(one.path())), (1, segment(other.path())));
+        let (first, second) = (data(), data());
+        let original = segment(first.path());
+        Damage::BitInLog.apply(first.path(), 42).unwrap();
+        Damage::BitInLog.apply(second.path(), 42).unwrap();
+        let bits: u32 = segment(first.path()).iter().zip(&original).map(|(a, b)| (a ^ b).count_ones()).sum();
+        assert_eq!((bits, segment(first.path())), (1, segment(second.path())));
     }
 
     #[test]
     fn keeps_only_identity() {
         let data = data();
         Damage::OnlyIdentity.apply(data.path(), 0).unwrap();
-        let left: Vec<_> =
+        let remaining_files: Vec<_> =
             fs::read_dir(data.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
-        assert_eq!(left, [IDENTITY]);
+        assert_eq!(remaining_files, [IDENTITY]);
     }
 }

@@ -71,14 +71,14 @@ impl DurableCallLoad {
     ///
     /// Fails if anything was lost, duplicated or reordered, or if a call got no reply despite retries.
     pub fn run_during<T>(&self, action: impl FnOnce() -> Result<T>) -> Result<(T, DurableCallStats)> {
-        let (result, sent) = run_clients_during(
+        let (result, client_results) = run_clients_during(
             0..self.clients,
             |number, done| DurableCallClient::new(self, number).send_until(done),
             action,
         )?;
         let (lines, mut ranges): (Vec<u64>, _) =
-            (sent.iter().map(|(lines, _)| *lines).collect(), BalanceRanges::default());
-        sent.iter().for_each(|(_, client_ranges)| ranges.merge(client_ranges));
+            (client_results.iter().map(|(lines, _)| *lines).collect(), BalanceRanges::default());
+        client_results.iter().for_each(|(_, client_ranges)| ranges.merge(client_ranges));
         until("all messages and timers to be processed", RETRY_TIMEOUT, || {
             self.check_state(&lines, &ranges)
         })?;
@@ -147,28 +147,28 @@ impl<'a> DurableCallClient<'a> {
 
     /// Repeatedly pays 1 between two accounts, sends a line and sets timers. Returns the number of lines and
     /// the payments' outcomes.
-    fn send_until(mut self, done: &AtomicBool) -> Result<(u64, BalanceRanges)> {
+    fn send_until(mut self, stop: &AtomicBool) -> Result<(u64, BalanceRanges)> {
         let (account, receiver) = (self.load.account(self.number), self.load.receiver_key(self.number));
-        let (mut sent, mut ranges, mut random) =
+        let (mut sent_count, mut ranges, mut random) =
             (0, BalanceRanges::default(), Random::new(0, self.number as u64));
         self.start_chain(0, PAUSE_MS, RUNS)?;
-        while !done.load(Ordering::Relaxed) {
-            sent += 1;
+        while !stop.load(Ordering::Relaxed) {
+            sent_count += 1;
             let (from, to) = (random.below(ACCOUNTS), random.below(ACCOUNTS));
             ranges.record(from, to, &self.pay(from, to));
             self.write(
                 POSTED,
                 &account,
                 "send",
-                &format!("- {receiver} note {sent}"),
-                &format!("line-{sent}"),
+                &format!("- {receiver} note {sent_count}"),
+                &format!("line-{sent_count}"),
             )?;
-            if sent % LINES_PER_CHAIN == 0 {
-                self.start_chain(sent / LINES_PER_CHAIN, 0, IMMEDIATE_RUNS)?;
+            if sent_count % LINES_PER_CHAIN == 0 {
+                self.start_chain(sent_count / LINES_PER_CHAIN, 0, IMMEDIATE_RUNS)?;
             }
             thread::sleep(PAUSE);
         }
-        Ok((sent, ranges))
+        Ok((sent_count, ranges))
     }
 
     fn pay(&mut self, from: usize, to: usize) -> AttemptOutcome {

@@ -58,9 +58,9 @@ impl EpochChecker {
         for (shard, samples) in &self.seen {
             let mut requests = samples.clone();
             requests.sort_by_key(|sample| sample.sent);
-            let mut answered = samples.clone();
-            answered.sort_by_key(|sample| sample.answered);
-            let (mut answers, mut newest) = (answered.iter().peekable(), 0);
+            let mut by_reply_time = samples.clone();
+            by_reply_time.sort_by_key(|sample| sample.answered);
+            let (mut answers, mut newest) = (by_reply_time.iter().peekable(), 0);
             for request in &requests {
                 while let Some(answer) = answers.next_if(|answer| answer.answered < request.sent) {
                     newest = newest.max(answer.epoch);
@@ -90,8 +90,8 @@ mod tests {
         headers.insert("shardloom-node", value(node));
         headers.insert("shardloom-shard", value("7"));
         headers.insert("shardloom-epoch", value(&epoch.to_string()));
-        let at = |ms| start + Duration::from_millis(ms);
-        Reply { status: 200, headers, body: vec![], sent: at(sent_ms), received: at(answered_ms) }
+        let time_at = |ms| start + Duration::from_millis(ms);
+        Reply { status: 200, headers, body: vec![], sent: time_at(sent_ms), received: time_at(answered_ms) }
     }
 
     #[test]
@@ -105,8 +105,8 @@ mod tests {
     #[test]
     fn detects_stale_epoch_in_any_order() {
         let start = Instant::now();
-        let (newer, late) = (reply(start, 0, 10, "b", 6), reply(start, 11, 12, "a", 5));
-        for order in [[&newer, &late], [&late, &newer]] {
+        let (newer, stale_reply) = (reply(start, 0, 10, "b", 6), reply(start, 11, 12, "a", 5));
+        for order in [[&newer, &stale_reply], [&stale_reply, &newer]] {
             let mut checker = EpochChecker::default();
             order.into_iter().for_each(|reply| checker.record(reply).unwrap());
             assert!(checker.verify().is_err());

@@ -76,25 +76,25 @@ fn answer(message: &[u8], names: &BTreeMap<String, Ipv4Addr>) -> Option<Vec<u8>>
     const HEADER_BYTES: usize = 12;
     const TYPE_A: [u8; 2] = [0, 1];
     let mut labels = Vec::new();
-    let mut at = HEADER_BYTES;
+    let mut offset = HEADER_BYTES;
     loop {
-        let length = usize::from(*message.get(at)?);
-        at += 1;
+        let length = usize::from(*message.get(offset)?);
+        offset += 1;
         if length == 0 {
             break;
         }
-        labels.push(String::from_utf8_lossy(message.get(at..at + length)?).to_ascii_lowercase());
-        at += length;
+        labels.push(String::from_utf8_lossy(message.get(offset..offset + length)?).to_ascii_lowercase());
+        offset += length;
     }
-    let question = message.get(HEADER_BYTES..at + 4)?;
-    let known = names.get(&labels.join("."));
-    let found = known.filter(|_| message[at..at + 2] == TYPE_A);
-    let no_such_name = if known.is_none() { 3 } else { 0 };
+    let question = message.get(HEADER_BYTES..offset + 4)?;
+    let entry = names.get(&labels.join("."));
+    let record = entry.filter(|_| message[offset..offset + 2] == TYPE_A);
+    let no_such_name = if entry.is_none() { 3 } else { 0 };
     let mut reply = message[..2].to_vec();
     // Flags: response, authoritative, recursion desired, recursion available.
-    reply.extend([0x85, 0x80 | no_such_name, 0, 1, 0, u8::from(found.is_some()), 0, 0, 0, 0]);
+    reply.extend([0x85, 0x80 | no_such_name, 0, 1, 0, u8::from(record.is_some()), 0, 0, 0, 0]);
     reply.extend(question);
-    if let Some(address) = found {
+    if let Some(address) = record {
         // A pointer to the question's name, type A, class IN, TTL 0, and a length of four bytes.
         reply.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4]);
         reply.extend(address.octets());
@@ -155,9 +155,9 @@ mod tests {
     #[test]
     fn resolves_only_known_names() {
         let names = BTreeMap::from([("a.test".to_owned(), Ipv4Addr::new(10, 0, 0, 7))]);
-        let found = answer(&question("A.test", 1), &names).unwrap();
-        assert_eq!((&found[..4], found[7]), (&[0xab, 0xcd, 0x85, 0x80][..], 1));
-        assert_eq!(found[found.len() - 4..], [10, 0, 0, 7]);
+        let response = answer(&question("A.test", 1), &names).unwrap();
+        assert_eq!((&response[..4], response[7]), (&[0xab, 0xcd, 0x85, 0x80][..], 1));
+        assert_eq!(response[response.len() - 4..], [10, 0, 0, 7]);
         let other_type = answer(&question("a.test", 28), &names).unwrap();
         assert_eq!((other_type[3], other_type[7]), (0x80, 0));
         assert_eq!(answer(&question("b.test", 1), &names).unwrap()[3], 0x83);

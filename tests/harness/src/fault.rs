@@ -67,7 +67,7 @@ pub enum Fault {
 impl Fault {
     /// Returns whether the machine supports this fault. If not, prints the reason to stderr.
     pub fn is_supported(self) -> bool {
-        let required: &[Capability] = match self {
+        let capabilities: &[Capability] = match self {
             Self::Isolated
             | Self::Mute
             | Self::Deaf
@@ -79,7 +79,7 @@ impl Fault {
             Self::PowerCut => &[Capability::Images],
             Self::Damaged(_) => &[],
         };
-        Capability::all_available(required)
+        Capability::all_available(capabilities)
     }
 
     /// Adjusts the cluster options so that this fault can be injected.
@@ -142,19 +142,19 @@ impl Fault {
     /// Injects the fault, waits for failover if one is required, and returns a description of the fault.
     pub fn inject(self, cluster: &mut Cluster, victim: usize, seed: u64) -> Result<String> {
         let id = cluster.id_of(victim)?;
-        let others: Vec<usize> = (0..cluster.size()).filter(|index| *index != victim).collect();
+        let other_nodes: Vec<usize> = (0..cluster.size()).filter(|index| *index != victim).collect();
         let one_way = |from, to| Cut::OneWay { from, to };
         let cuts: Vec<Cut> = match self {
-            Self::Isolated => others.iter().flat_map(|other| Cut::between(victim, *other)).collect(),
-            Self::Mute => others.iter().map(|other| one_way(victim, *other)).collect(),
-            Self::Deaf => others.iter().map(|other| one_way(*other, victim)).collect(),
+            Self::Isolated => other_nodes.iter().flat_map(|second| Cut::between(victim, *second)).collect(),
+            Self::Mute => other_nodes.iter().map(|second| one_way(victim, *second)).collect(),
+            Self::Deaf => other_nodes.iter().map(|second| one_way(*second, victim)).collect(),
             Self::PartialPartition => {
                 let leader = cluster.leader()?;
                 let mut non_leaders = (0..cluster.size()).filter(|index| *index != leader);
-                let (Some(one), Some(other)) = (non_leaders.next(), non_leaders.next()) else {
+                let (Some(first), Some(second)) = (non_leaders.next(), non_leaders.next()) else {
                     bail!("a partition between two nodes needs a third node")
                 };
-                Cut::between(one, other).into()
+                Cut::between(first, second).into()
             }
             Self::TwoSites => Sites::split(cluster)?.cuts(),
             Self::Loss => (0..cluster.size()).map(|to| Cut::Loss { to, percent: LOSS_PERCENT }).collect(),
@@ -175,7 +175,7 @@ impl Fault {
             Self::ClockSteps => return step_clock(cluster, victim, seed),
             Self::Damaged(damage) => {
                 cluster.kill(victim)?;
-                wait_for_failover(cluster, others[0], &id)?;
+                wait_for_failover(cluster, other_nodes[0], &id)?;
                 return damage.apply(&cluster.node(victim).data_directory(), seed);
             }
         };
@@ -183,7 +183,7 @@ impl Fault {
             cluster.network().as_namespaces()?.cut(&cuts)?;
         }
         if matches!(self, Self::Isolated | Self::Mute | Self::Deaf | Self::FailedSync | Self::FullDisk) {
-            wait_for_failover(cluster, others[0], &id)?;
+            wait_for_failover(cluster, other_nodes[0], &id)?;
         }
         Ok(format!("{self:?} {cuts:?}"))
     }
@@ -237,8 +237,8 @@ fn on_small_disks(mut options: ClusterOptions, disks: DiskKind) -> ClusterOption
 fn wait_for_failover(cluster: &Cluster, observer: usize, victim: &str) -> Result<()> {
     until("new owners", FAILOVER_TIMEOUT, || {
         for shard in cluster.shards(observer)? {
-            let moved = shard.owner.as_deref().is_some_and(|owner| owner != victim);
-            ensure!(moved && shard.state == ShardState::Served, "{shard:?}");
+            let has_moved = shard.owner.as_deref().is_some_and(|owner| owner != victim);
+            ensure!(has_moved && shard.state == ShardState::Served, "{shard:?}");
         }
         Ok(())
     })

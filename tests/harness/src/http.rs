@@ -173,7 +173,7 @@ impl RequestBuilder<'_> {
         for (name, value) in &self.headers {
             request = request.header(name, value);
         }
-        let sent = Instant::now();
+        let sent_at = Instant::now();
         let agent = &self.http.agent;
         let reply = if self.body.is_empty() {
             let request = request.body(())?.with_agent(agent).configure();
@@ -184,8 +184,14 @@ impl RequestBuilder<'_> {
         };
         let (head, mut body) = reply.with_context(|| self.url.clone())?.into_parts();
         let body = body.with_config().limit(64 * 1024 * 1024).read_to_vec()?;
-        let received = Instant::now();
-        Ok(Reply { status: head.status.as_u16(), headers: head.headers, body, sent, received })
+        let received_at = Instant::now();
+        Ok(Reply {
+            status: head.status.as_u16(),
+            headers: head.headers,
+            body,
+            sent: sent_at,
+            received: received_at,
+        })
     }
 }
 

@@ -67,8 +67,8 @@ impl LoadReport {
     /// Checks that every call got a correct reply.
     pub fn verify(&self) -> Result<()> {
         self.verify_safety()?;
-        let failed = self.failures.len();
-        ensure!(failed == 0, "{failed} calls failed, the first: {}", self.failures[0]);
+        let failure_count = self.failures.len();
+        ensure!(failure_count == 0, "{failure_count} calls failed, the first: {}", self.failures[0]);
         Ok(())
     }
 
@@ -89,8 +89,8 @@ struct CounterState {
 
 impl<'a> CounterLoad<'a> {
     pub fn new(workload: &'a str, nodes: Vec<String>, clients: usize, name: &str) -> Self {
-        let completed = (0..clients).map(|_| AtomicU64::new(0)).collect();
-        Self { workload, nodes, name: name.to_owned(), completed }
+        let completed_calls = (0..clients).map(|_| AtomicU64::new(0)).collect();
+        Self { workload, nodes, name: name.to_owned(), completed: completed_calls }
     }
 
     /// Waits until each client has received `count` more replies. Clients are counted separately, so that the
@@ -99,11 +99,11 @@ impl<'a> CounterLoad<'a> {
         let completed = || self.completed.iter().map(|completed| completed.load(Ordering::Relaxed));
         let initial: Vec<u64> = completed().collect();
         until("every client to get replies", timeout, || {
-            let answered: Vec<u64> =
+            let new_calls: Vec<u64> =
                 completed().zip(&initial).map(|(completed, initial)| completed - initial).collect();
             ensure!(
-                answered.iter().all(|answered| *answered >= count),
-                "replies per client: {answered:?}, expected {count}"
+                new_calls.iter().all(|new_calls| *new_calls >= count),
+                "replies per client: {new_calls:?}, expected {count}"
             );
             Ok(())
         })
@@ -111,24 +111,24 @@ impl<'a> CounterLoad<'a> {
 
     /// Runs the load during `action`.
     pub fn run_during<T>(&self, action: impl FnOnce() -> Result<T>) -> Result<(T, LoadReport)> {
-        let aborted = AtomicBool::new(false);
+        let is_aborted = AtomicBool::new(false);
         let (result, reports) = run_clients_during(
             0..self.completed.len(),
-            |number, done| self.client(number, done, &aborted),
-            || action().inspect_err(|_| aborted.store(true, Ordering::Relaxed)),
+            |number, done| self.client(number, done, &is_aborted),
+            || action().inspect_err(|_| is_aborted.store(true, Ordering::Relaxed)),
         )?;
         let mut report = LoadReport::default();
         reports.into_iter().try_for_each(|client_report| report.merge(client_report))?;
         Ok((result, report))
     }
 
-    fn client(&self, number: usize, done: &AtomicBool, aborted: &AtomicBool) -> Result<LoadReport> {
+    fn client(&self, number: usize, stop: &AtomicBool, is_aborted: &AtomicBool) -> Result<LoadReport> {
         let http = HttpClient::with_connections(1);
         let mut report = LoadReport::default();
         let key = |key| CounterState { key: format!("{}-{number}-{key}", self.name), total: 0, unknown: 0 };
         let mut counters: Vec<CounterState> = (0..KEYS).map(key).collect();
         let mut sequence = number;
-        while !done.load(Ordering::Relaxed) {
+        while !stop.load(Ordering::Relaxed) {
             sequence += 1;
             let counter = &mut counters[sequence / 2 % KEYS];
             self.call(&http, sequence, counter, &mut report)?;
@@ -136,7 +136,7 @@ impl<'a> CounterLoad<'a> {
         }
         // A final read of each counter resolves the writes with unknown outcomes.
         for counter in &mut counters {
-            if aborted.load(Ordering::Relaxed) {
+            if is_aborted.load(Ordering::Relaxed) {
                 // The run has already failed, and the cluster may no longer respond.
                 break;
             }
@@ -181,10 +181,10 @@ impl<'a> CounterLoad<'a> {
             }
         };
         report.epochs.record(&reply)?;
-        let least = counter.total + u64::from(writes);
+        let minimum = counter.total + u64::from(writes);
         let actual: Option<u64> = reply.text().trim().parse().ok();
         match actual {
-            Some(actual) if (least..=least + counter.unknown).contains(&actual) => {
+            Some(actual) if (minimum..=minimum + counter.unknown).contains(&actual) => {
                 counter.total = actual;
                 counter.unknown = 0;
                 report.calls += 1;
@@ -192,13 +192,13 @@ impl<'a> CounterLoad<'a> {
             }
             _ => {
                 let owner_stamp = reply.owner_stamp();
-                let expected = format!("{least}, or up to {} more", counter.unknown);
+                let expected = format!("{minimum}, or up to {} more", counter.unknown);
                 report.violations.push(format!(
                     "{method} {} returned {:?}, expected {expected} ({owner_stamp:?})",
                     counter.key,
                     reply.text()
                 ));
-                counter.total = actual.unwrap_or(least);
+                counter.total = actual.unwrap_or(minimum);
             }
         }
         Ok(())

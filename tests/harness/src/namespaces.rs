@@ -64,8 +64,8 @@ pub enum Cut {
 
 impl Cut {
     /// Returns the cuts for both directions between two nodes.
-    pub fn between(one: usize, other: usize) -> [Cut; 2] {
-        [Cut::OneWay { from: one, to: other }, Cut::OneWay { from: other, to: one }]
+    pub fn between(first: usize, second: usize) -> [Cut; 2] {
+        [Cut::OneWay { from: first, to: second }, Cut::OneWay { from: second, to: first }]
     }
 
     fn rule(self, network: &Namespaces) -> (usize, String) {
@@ -182,15 +182,15 @@ impl Namespaces {
     /// Removes all cuts and returns the number of packets that they dropped. Fails if none were dropped,
     /// because the cuts then had no effect.
     pub fn heal(&self) -> Result<u64> {
-        let mut lost = 0;
+        let mut lost_packets = 0;
         for node in &self.nodes {
             let namespace = self.namespace(*node);
             let args = ["netns", "exec", &namespace, "nft", "list", "table", "inet", "cut"];
-            lost += packet_count(&run("ip", &args)?);
+            lost_packets += packet_count(&run("ip", &args)?);
         }
         self.cut(&[])?;
-        ensure!(lost > 0, "no packet was lost");
-        Ok(lost)
+        ensure!(lost_packets > 0, "no packet was lost");
+        Ok(lost_packets)
     }
 }
 
@@ -226,7 +226,7 @@ mod tests {
         let network = Namespaces { name: "sl0-0".to_owned(), network: 7, nodes: Vec::new() };
         let way = Cut::OneWay { from: 0, to: 2 }.rule(&network);
         assert_eq!(way, (2, "ip saddr 10.213.7.1 counter drop".to_owned()));
-        let (to, loss) = Cut::Loss { to: 1, percent: 10 }.rule(&network);
-        assert!(to == 1 && loss.ends_with("numgen random mod 100 < 10 counter drop"), "{loss}");
+        let (receiver, loss) = Cut::Loss { to: 1, percent: 10 }.rule(&network);
+        assert!(receiver == 1 && loss.ends_with("numgen random mod 100 < 10 counter drop"), "{loss}");
     }
 }

@@ -137,10 +137,10 @@ mod tests {
 
     #[test]
     fn loopback_networks_do_not_overlap() {
-        let (mut one, mut other) = (Network::loopback().unwrap(), Network::loopback().unwrap());
-        let (one, other) = (one.addresses(0).unwrap(), other.addresses(0).unwrap());
-        assert_ne!(one.http.ip(), other.http.ip());
-        assert!(one.are_free() && other.are_free());
+        let (mut first, mut second) = (Network::loopback().unwrap(), Network::loopback().unwrap());
+        let (first, second) = (first.addresses(0).unwrap(), second.addresses(0).unwrap());
+        assert_ne!(first.http.ip(), second.http.ip());
+        assert!(first.are_free() && second.are_free());
     }
 
     #[test]

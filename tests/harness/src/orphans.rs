@@ -36,14 +36,14 @@ pub(crate) fn sweep_mounts() {
 
 /// Removes the namespaces and bridges of dead processes.
 pub(crate) fn sweep_networks() {
-    let listed = |args: &[&str]| run("ip", args).unwrap_or_default();
-    for line in listed(&["netns", "list"]).lines() {
+    let run_ip = |args: &[&str]| run("ip", args).unwrap_or_default();
+    for line in run_ip(&["netns", "list"]).lines() {
         if let Some(name) = line.split_whitespace().next().filter(|name| is_orphan(name, INTERFACE_PREFIX)) {
             let _ = run("ip", &["netns", "delete", name]);
             let _ = fs::remove_dir_all(Path::new(NAMESPACE_ETC).join(name));
         }
     }
-    for line in listed(&["-o", "link", "show", "type", "bridge"]).lines() {
+    for line in run_ip(&["-o", "link", "show", "type", "bridge"]).lines() {
         let name = line.split(':').nth(1).map(str::trim);
         if let Some(name) = name.filter(|name| is_orphan(name, INTERFACE_PREFIX)) {
             let _ = run("ip", &["link", "delete", name]);

@@ -54,8 +54,12 @@ pub fn cut(cluster: &mut Cluster) -> Result<()> {
         drop(frozen);
         fs::rename(image.with_extension("cut"), &image)?;
         *cluster.mount_mut(*index) = Some(Mount::image(&image, &data)?);
-        let survived = fs::read_to_string(data.join(UNSYNCED)).is_ok_and(|text| text == UNSYNCED_CONTENTS);
-        ensure!(!survived, "the image of node {index} holds unsynced data, so the power loss had no effect");
+        let has_survived =
+            fs::read_to_string(data.join(UNSYNCED)).is_ok_and(|text| text == UNSYNCED_CONTENTS);
+        ensure!(
+            !has_survived,
+            "the image of node {index} holds unsynced data, so the power loss had no effect"
+        );
     }
     Ok(())
 }

@@ -117,8 +117,9 @@ impl NodeProcess {
     /// Waits for the process to exit on its own.
     pub fn wait_for_exit(&mut self, timeout: Duration) -> Result<ExitStatus> {
         let child = self.child.as_mut().context("the node is not running")?;
-        let what = format!("the end of node {}", self.index);
-        let status = until(&what, timeout, || child.try_wait()?.context("the process is still running"))?;
+        let description = format!("the end of node {}", self.index);
+        let status =
+            until(&description, timeout, || child.try_wait()?.context("the process is still running"))?;
         self.child = None;
         Ok(status)
     }
@@ -136,8 +137,8 @@ impl NodeProcess {
     /// Returns the end of the node's log.
     pub fn log_tail(&self) -> String {
         let text = std::fs::read(self.log_path()).unwrap_or_default();
-        let from = text.len().saturating_sub(LOG_TAIL_BYTES);
-        String::from_utf8_lossy(&text[from..]).into_owned()
+        let start = text.len().saturating_sub(LOG_TAIL_BYTES);
+        String::from_utf8_lossy(&text[start..]).into_owned()
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {

@@ -28,26 +28,26 @@ pub fn send(address: SocketAddr, head: &[u8], body_bytes: u64, timeout: Duration
     stream.write_all(head)?;
 
     let chunk = [b'0'; 16 * 1024];
-    let mut sent = 0;
-    while sent < body_bytes {
-        let size = chunk.len().min(usize::try_from(body_bytes - sent).unwrap_or(usize::MAX));
+    let mut sent_bytes = 0;
+    while sent_bytes < body_bytes {
+        let size = chunk.len().min(usize::try_from(body_bytes - sent_bytes).unwrap_or(usize::MAX));
         // A node that rejects the request may close the connection mid-write. Its response can still be read.
         if stream.write_all(&chunk[..size]).is_err() {
             break;
         }
-        sent += size as u64;
+        sent_bytes += size as u64;
         stream.set_nonblocking(true)?;
-        let answered = stream.peek(&mut [0]).is_ok();
+        let is_answered = stream.peek(&mut [0]).is_ok();
         stream.set_nonblocking(false)?;
-        if answered {
+        if is_answered {
             break;
         }
     }
     let mut response = Vec::new();
-    let mut limited = (&mut stream).take(RESPONSE_BYTES_MAX);
+    let mut reader = (&mut stream).take(RESPONSE_BYTES_MAX);
     let mut buffer = [0; 4096];
     // The connection may stay open after the response, so a read timeout also ends the loop.
-    while let Ok(count) = limited.read(&mut buffer) {
+    while let Ok(count) = reader.read(&mut buffer) {
         if count == 0 {
             break;
         }
@@ -59,7 +59,7 @@ pub fn send(address: SocketAddr, head: &[u8], body_bytes: u64, timeout: Duration
     let text = String::from_utf8_lossy(&response).into_owned();
     let status =
         text.strip_prefix("HTTP/1.").and_then(|rest| rest.get(2..5)).and_then(|code| code.parse().ok());
-    Ok(RawReply { status, text, body_bytes_sent: sent })
+    Ok(RawReply { status, text, body_bytes_sent: sent_bytes })
 }
 
 /// Returns whether a response with a content length has been fully received.

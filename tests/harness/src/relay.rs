@@ -77,23 +77,31 @@ impl Relay {
     pub fn install(cluster: &mut Cluster, node: usize) -> Result<Relay> {
         cluster.node_mut(node).terminate(EXIT_TIMEOUT)?;
         let process = cluster.node_mut(node);
-        let advertised = process.addresses.peer;
-        process.addresses.peer.set_port(advertised.port() + PORT_OFFSET);
-        process.environment.push(("SHARDLOOM_ADVERTISE_PEER".to_owned(), advertised.to_string()));
-        let relay = Relay::start(advertised, process.addresses.peer)?;
+        let advertised_address = process.addresses.peer;
+        process.addresses.peer.set_port(advertised_address.port() + PORT_OFFSET);
+        process.environment.push(("SHARDLOOM_ADVERTISE_PEER".to_owned(), advertised_address.to_string()));
+        let relay = Relay::start(advertised_address, process.addresses.peer)?;
         cluster.restart(node)?;
         Ok(relay)
     }
 
-    fn start(advertised: SocketAddr, node: SocketAddr) -> Result<Relay> {
-        let socket = UdpSocket::bind(advertised).with_context(|| format!("the relay at {advertised}"))?;
+    fn start(advertised_address: SocketAddr, node: SocketAddr) -> Result<Relay> {
+        let socket = UdpSocket::bind(advertised_address)
+            .with_context(|| format!("the relay at {advertised_address}"))?;
         socket.set_read_timeout(Some(POLL_INTERVAL))?;
-        let (blocked_peer, lost, stop) = (Mutex::default(), AtomicU64::new(0), AtomicBool::new(false));
-        let (held, rate) = (Mutex::default(), AtomicU64::new(0));
-        let shared =
-            Arc::new(RelayState { socket: Arc::new(socket), node, blocked_peer, lost, held, rate, stop });
-        let state = Arc::clone(&shared);
-        Ok(Relay { shared, thread: Some(thread::spawn(move || state.forward())) })
+        let (blocked_peer, lost_count, stop) = (Mutex::default(), AtomicU64::new(0), AtomicBool::new(false));
+        let (held_packets, rate) = (Mutex::default(), AtomicU64::new(0));
+        let shared_state = Arc::new(RelayState {
+            socket: Arc::new(socket),
+            node,
+            blocked_peer,
+            lost: lost_count,
+            held: held_packets,
+            rate,
+            stop,
+        });
+        let state = Arc::clone(&shared_state);
+        Ok(Relay { shared: shared_state, thread: Some(thread::spawn(move || state.forward())) })
     }
 
     /// Drops all further packets from the node to `peer`.
@@ -115,8 +123,8 @@ impl Relay {
     /// Ends a hold, delivers its packets in order, and returns their number.
     pub fn release(&self, peer: IpAddr, direction: Direction) -> usize {
         // The lock keeps newer packets from overtaking these.
-        let mut held = self.shared.held();
-        deliver(&held.remove(&(peer, direction)).unwrap_or_default())
+        let mut held_packets = self.shared.held();
+        deliver(&held_packets.remove(&(peer, direction)).unwrap_or_default())
     }
 
     /// Delivers the held packets that were queued before `time`. The hold continues.
@@ -137,14 +145,14 @@ impl Relay {
 
 /// Returns the number of packets sent.
 fn deliver(packets: &[HeldPacket]) -> usize {
-    let mut delivered = 0;
+    let mut delivered_count = 0;
     for burst in packets.chunks(BURST_PACKETS) {
         for packet in burst {
-            delivered += usize::from(packet.socket.send_to(&packet.bytes, packet.to).is_ok());
+            delivered_count += usize::from(packet.socket.send_to(&packet.bytes, packet.to).is_ok());
         }
         thread::sleep(BURST_PAUSE);
     }
-    delivered
+    delivered_count
 }
 
 impl Drop for Relay {
@@ -170,21 +178,21 @@ impl RelayState {
         peer: IpAddr,
         direction: Direction,
         socket: &Arc<UdpSocket>,
-        to: SocketAddr,
+        destination: SocketAddr,
         bytes: &[u8],
     ) {
         if let Some(queue) = self.held().get_mut(&(peer, direction)) {
             if queue.len() < HELD_PACKETS_MAX {
                 queue.push(HeldPacket {
                     socket: Arc::clone(socket),
-                    to,
+                    to: destination,
                     bytes: bytes.to_vec(),
                     queued: Instant::now(),
                 });
             }
             return;
         }
-        let _ = socket.send_to(bytes, to);
+        let _ = socket.send_to(bytes, destination);
     }
 
     /// Forwards the peers' packets to the node. Each peer gets its own source port, so that replies can be
@@ -217,11 +225,11 @@ impl RelayState {
         let socket = Arc::new(UdpSocket::bind((self.node.ip(), 0))?);
         socket.connect(self.node)?;
         socket.set_read_timeout(Some(POLL_INTERVAL))?;
-        let (state, from) = (Arc::clone(self), Arc::clone(&socket));
-        let back = thread::spawn(move || {
+        let (state, upstream) = (Arc::clone(self), Arc::clone(&socket));
+        let reply_thread = thread::spawn(move || {
             let mut datagram = vec![0; DATAGRAM_BYTES_MAX];
             while !state.stop.load(Ordering::Acquire) {
-                let Ok(bytes) = from.recv(&mut datagram) else { continue };
+                let Ok(bytes) = upstream.recv(&mut datagram) else { continue };
                 if *state.blocked_peer() == Some(peer.ip()) {
                     state.lost.fetch_add(1, Ordering::Relaxed);
                 } else {
@@ -235,7 +243,7 @@ impl RelayState {
                 }
             }
         });
-        Ok((socket, back))
+        Ok((socket, reply_thread))
     }
 }
 
@@ -246,45 +254,45 @@ mod tests {
     #[test]
     fn drops_only_outbound_packets() {
         let node = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let advertised = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let relay = Relay::start(advertised, node.local_addr().unwrap()).unwrap();
+        let advertised_address = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let relay = Relay::start(advertised_address, node.local_addr().unwrap()).unwrap();
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
         peer.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
         let mut datagram = [0; 9];
         let mut exchange = |text: &[u8]| {
-            peer.send_to(text, advertised).unwrap();
-            let (bytes, back) = node.recv_from(&mut datagram).unwrap();
+            peer.send_to(text, advertised_address).unwrap();
+            let (bytes, reply_address) = node.recv_from(&mut datagram).unwrap();
             assert_eq!(&datagram[..bytes], text);
-            node.send_to(text, back).unwrap();
+            node.send_to(text, reply_address).unwrap();
         };
-        relay.drop_packets_to(advertised.ip());
+        relay.drop_packets_to(advertised_address.ip());
         exchange(b"lost");
         while relay.shared.lost.load(Ordering::Relaxed) == 0 {
             thread::yield_now();
         }
         relay.heal().unwrap();
         exchange(b"heard");
-        let mut answer = [0; 9];
-        assert_eq!(peer.recv(&mut answer).unwrap(), 5);
-        assert_eq!(&answer[..5], b"heard");
+        let mut reply_buffer = [0; 9];
+        assert_eq!(peer.recv(&mut reply_buffer).unwrap(), 5);
+        assert_eq!(&reply_buffer[..5], b"heard");
     }
 
     #[test]
     fn held_packets_arrive_in_order_after_release() {
         let timeout = Duration::from_secs(5);
         let [node, peer] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
-        let advertised = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let relay = Relay::start(advertised, node.local_addr().unwrap()).unwrap();
-        let mut to = advertised;
+        let advertised_address = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let relay = Relay::start(advertised_address, node.local_addr().unwrap()).unwrap();
+        let mut destination = advertised_address;
         for (direction, sender, receiver) in
             [(Direction::Inbound, &peer, &node), (Direction::Outbound, &node, &peer)]
         {
-            relay.hold(advertised.ip(), direction);
+            relay.hold(advertised_address.ip(), direction);
             for number in 0..3 {
-                sender.send_to(&[number], to).unwrap();
+                sender.send_to(&[number], destination).unwrap();
             }
             crate::until("three held packets", timeout, || {
-                ensure!(relay.shared.held()[&(advertised.ip(), direction)].len() == 3);
+                ensure!(relay.shared.held()[&(advertised_address.ip(), direction)].len() == 3);
                 Ok(())
             })
             .unwrap();
@@ -294,12 +302,12 @@ mod tests {
             receiver.set_nonblocking(false).unwrap();
             receiver.set_read_timeout(Some(timeout)).unwrap();
 
-            let second = relay.shared.held()[&(advertised.ip(), direction)][1].queued;
-            relay.release_older(advertised.ip(), direction, second);
-            assert_eq!(relay.release(advertised.ip(), direction), 2);
-            sender.send_to(&[3], to).unwrap();
+            let second = relay.shared.held()[&(advertised_address.ip(), direction)][1].queued;
+            relay.release_older(advertised_address.ip(), direction, second);
+            assert_eq!(relay.release(advertised_address.ip(), direction), 2);
+            sender.send_to(&[3], destination).unwrap();
             for number in 0..4 {
-                (_, to) = receiver.recv_from(&mut packet).unwrap();
+                (_, destination) = receiver.recv_from(&mut packet).unwrap();
                 assert_eq!(packet, [number]);
             }
         }

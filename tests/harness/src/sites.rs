@@ -31,7 +31,7 @@ pub struct Sites {
 impl Sites {
     /// Waits until the voters are stable, and then assigns the nodes to sites.
     pub fn split(cluster: &Cluster) -> Result<Sites> {
-        let mut before: Option<(Instant, Vec<String>)> = None;
+        let mut previous_voters: Option<(Instant, Vec<String>)> = None;
         until("a stable set of five voters", READY_TIMEOUT, || {
             let status = cluster.status(cluster.first_running()?)?;
             let leader = status.leader.context("there is no leader")?;
@@ -40,21 +40,21 @@ impl Sites {
             let voters: Vec<String> = [leader].into_iter().chain(voters).collect();
             // The leader is listed twice.
             ensure!(voters.len() == VOTERS + 1, "the voters are {voters:?}");
-            match &before {
+            match &previous_voters {
                 Some((since, same)) if *same == voters => {
                     ensure!(since.elapsed() >= SETTLED, "the voters changed recently")
                 }
                 _ => {
-                    before = Some((Instant::now(), voters.clone()));
+                    previous_voters = Some((Instant::now(), voters.clone()));
                     ensure!(false, "the voters have changed");
                 }
             }
             let voters: Vec<usize> = voters.iter().map(|id| cluster.index_of(id)).collect::<Result<_>>()?;
             let leader = voters[0];
-            let others = || voters[1..].iter().copied().filter(move |voter| *voter != leader);
+            let other_voters = || voters[1..].iter().copied().filter(move |voter| *voter != leader);
             let learners = (0..cluster.size()).filter(|node| !voters.contains(node));
-            let smaller = [leader].into_iter().chain(others().take(1)).chain(learners).collect();
-            Ok(Sites { smaller, larger: others().skip(1).collect() })
+            let smaller = [leader].into_iter().chain(other_voters().take(1)).chain(learners).collect();
+            Ok(Sites { smaller, larger: other_voters().skip(1).collect() })
         })
     }
 
@@ -78,10 +78,10 @@ impl Sites {
             if started.elapsed() > LEASES_EXPIRED_AFTER {
                 for node in &self.smaller {
                     let ready = cluster.request(*node, "GET", "/readyz").send()?;
-                    let since = started.elapsed();
+                    let elapsed = started.elapsed();
                     ensure!(
                         ready.status == 503,
-                        "node {node} of the smaller site has a lease after {since:?}"
+                        "node {node} of the smaller site has a lease after {elapsed:?}"
                     );
                 }
             }

@@ -64,9 +64,9 @@ impl SumReport {
     /// Adds the counts of other clients.
     pub fn merge(&mut self, other: &SumReport) {
         for (key, counts) in &other.0 {
-            let all = self.0.entry(key).or_default();
-            (all.acknowledged, all.unknown) =
-                (all.acknowledged + counts.acknowledged, all.unknown + counts.unknown);
+            let total = self.0.entry(key).or_default();
+            (total.acknowledged, total.unknown) =
+                (total.acknowledged + counts.acknowledged, total.unknown + counts.unknown);
         }
     }
 
@@ -96,11 +96,11 @@ impl SumLoad {
 
     /// Repeatedly adds 1 to a sum. Also creates and deletes a second row, so that the size of the state goes
     /// up and down.
-    fn client(&self, number: usize, done: &AtomicBool) -> Result<SumReport> {
+    fn client(&self, number: usize, stop: &AtomicBool) -> Result<SumReport> {
         let http = HttpClient::with_connections(1);
         let mut report = SumReport::default();
         for sequence in number.. {
-            if done.load(Ordering::Relaxed) {
+            if stop.load(Ordering::Relaxed) {
                 break;
             }
             let key = KEYS[number % KEYS.len()];
@@ -145,10 +145,10 @@ impl SumLoad {
     /// was counted twice.
     pub fn check(&self, report: &SumReport) -> Result<()> {
         for (key, CallCounts { acknowledged, unknown, late }) in &report.0 {
-            let found = self.read_sum(key)?;
+            let actual = self.read_sum(key)?;
             ensure!(
-                (*acknowledged..=acknowledged + unknown + late).contains(&found),
-                "{}, {key}: {found} calls took effect, {acknowledged} were acknowledged, and {} are unknown",
+                (*acknowledged..=acknowledged + unknown + late).contains(&actual),
+                "{}, {key}: {actual} calls took effect, {acknowledged} were acknowledged, and {} are unknown",
                 self.workload,
                 unknown + late
             );

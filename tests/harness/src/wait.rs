@@ -19,18 +19,18 @@ impl std::fmt::Display for FatalError {
 
 impl std::error::Error for FatalError {}
 
-/// Polls `condition` until it succeeds or fails with [`FatalError`]. On a timeout, the error names `what` and
+/// Polls `condition` until it succeeds or fails with [`FatalError`]. On a timeout, the error names `description` and
 /// includes the last failure.
-pub fn until<T>(what: &str, timeout: Duration, mut condition: impl FnMut() -> Result<T>) -> Result<T> {
+pub fn until<T>(description: &str, timeout: Duration, mut condition: impl FnMut() -> Result<T>) -> Result<T> {
     let deadline = Instant::now() + timeout;
     loop {
         match condition() {
             Ok(found) => return Ok(found),
             Err(error) if error.is::<FatalError>() => {
-                return Err(error.context(format!("while waiting for {what}")));
+                return Err(error.context(format!("while waiting for {description}")));
             }
             Err(error) if Instant::now() >= deadline => {
-                bail!("timed out after {timeout:?} waiting for {what}; last error: {error:#}")
+                bail!("timed out after {timeout:?} waiting for {description}; last error: {error:#}")
             }
             Err(_) => thread::sleep(POLL_INTERVAL),
         }
@@ -54,10 +54,10 @@ mod tests {
     #[test]
     fn fatal_error_ends_wait_immediately() {
         let started = Instant::now();
-        let waited = until("a notification", Duration::from_secs(60), || -> Result<()> {
+        let result = until("a notification", Duration::from_secs(60), || -> Result<()> {
             Err(FatalError("gone".into()).into())
         });
-        assert!(format!("{:#}", waited.unwrap_err()).contains("gone"));
+        assert!(format!("{:#}", result.unwrap_err()).contains("gone"));
         assert!(started.elapsed() < Duration::from_secs(30));
     }
 

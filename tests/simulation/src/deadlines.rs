@@ -164,12 +164,12 @@ impl DeadlineSimulation {
 
     /// Schedules a message. A relay adds a second link, and either link may stall.
     fn send(&mut self, event: AttemptEvent) {
-        let mut at = self.tick;
+        let mut due_tick = self.tick;
         for _link in 0..self.random.range(1, 2) {
-            at +=
+            due_tick +=
                 if self.random.permille(150) { self.random.range(10, 200) } else { self.random.range(0, 1) };
         }
-        self.events.push((at, event));
+        self.events.push((due_tick, event));
     }
 
     fn route(&mut self, index: usize) {

@@ -49,8 +49,9 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
     let clocks: Vec<u64> = (0..MEMBERS).map(|_| random.range(0, SKEW_MS)).collect();
     let scope = if seed.is_multiple_of(2) { StateScope::Object } else { StateScope::Shard };
-    let (log, expires, gone) = (ShardLog::new(), Vec::new(), BTreeSet::new());
-    let mut sim = ExpirySimulation { rules, scope, log, now: 0, skew: clocks[0], expires, expired: gone };
+    let (log, expires, expired_keys) = (ShardLog::new(), Vec::new(), BTreeSet::new());
+    let mut sim =
+        ExpirySimulation { rules, scope, log, now: 0, skew: clocks[0], expires, expired: expired_keys };
     for step in 0..STEPS {
         sim.now += random.range(0, 20);
         let result = match random.range(0, 9) {
@@ -125,14 +126,14 @@ impl ExpirySimulation {
 
     /// Runs a call that reads all values.
     fn read(&mut self) -> Result<(), Violation> {
-        let stored = self.values(None)?;
+        let stored_values = self.values(None)?;
         let gone_until = self.sweep()?;
-        let seen = self.values(gone_until)?;
+        let visible_values = self.values(gone_until)?;
         // The reply waits until all writes that it depends on are committed.
         self.log.commit_all();
-        for value in stored {
+        for value in stored_values {
             let expires = self.expires[value];
-            let problem = match seen.contains(&value) {
+            let problem = match visible_values.contains(&value) {
                 true if self.expired.contains(&value) => "was gone, and is back",
                 true if expires + SKEW_MS < self.time() => "is seen after its time",
                 false if expires > self.now + SKEW_MS => "is gone before its time",

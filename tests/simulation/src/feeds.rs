@@ -81,8 +81,8 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     sim.settle()?;
     sim.chains.iter_mut().for_each(FeedCache::request_poll);
     sim.settle()?;
-    let all = read_list(sim.owner.log.rows(), NUMBERS);
-    match sim.clients.iter().position(|client| !client.is_rejected && client.received != all) {
+    let numbers = read_list(sim.owner.log.rows(), NUMBERS);
+    match sim.clients.iter().position(|client| !client.is_rejected && client.received != numbers) {
         Some(client) => {
             Err(Violation(format!("faults have ended, and client {client} lacks the newest event")))
         }
@@ -187,20 +187,20 @@ impl FeedSimulation {
     }
 
     /// Reads a client's next events, or sends its query.
-    fn read(&mut self, at: usize) -> Result<(), Violation> {
+    fn read(&mut self, client_index: usize) -> Result<(), Violation> {
         let FeedClient {
             received,
             last_cursor: last,
             subscriber,
             pending_query: pending_query @ None,
             is_rejected: false,
-        } = &mut self.clients[at]
+        } = &mut self.clients[client_index]
         else {
             return Ok(());
         };
         let mut is_early = false;
         if let Some(subscriber) = subscriber {
-            let stop = subscriber.read(self.rules, &mut self.chains[at % NODES], |id, event| {
+            let stop = subscriber.read(self.rules, &mut self.chains[client_index % NODES], |id, event| {
                 let numbers: Vec<u64> = event.data.split(' ').filter_map(|word| word.parse().ok()).collect();
                 match (id, &numbers[..]) {
                     (None, [events, balances @ ..]) => {
@@ -220,14 +220,14 @@ impl FeedSimulation {
         }
         self.query_count += 1;
         *pending_query = Some(self.query_count);
-        self.owner.start_query(at, self.query_count, *last);
+        self.owner.start_query(client_index, self.query_count, *last);
         Ok(())
     }
 
     fn check(&self) -> Result<(), Violation> {
         let rows = self.owner.log.rows();
-        let (all, balances) = (read_list(rows, NUMBERS), read_list(rows, BALANCE));
-        if let Some(client) = self.clients.iter().position(|client| !all.starts_with(&client.received)) {
+        let (numbers, balances) = (read_list(rows, NUMBERS), read_list(rows, BALANCE));
+        if let Some(client) = self.clients.iter().position(|client| !numbers.starts_with(&client.received)) {
             return Err(Violation(format!("client {client} has missed an event, or has one that never was")));
         }
         if read_list(rows, BANS).first().is_some_and(|events| self.clients[0].received.len() as u64 > *events)

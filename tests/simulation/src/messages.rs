@@ -87,11 +87,12 @@ impl MessageSimulation {
         if !control.is_deployed || !inbox::destination_keys(delivery)?.iter().all(is_here) {
             return Ok(());
         }
-        let wanted = |sent: &SentMessage| !control.is_deleted_since(delivery.origin, sent.known);
-        let (new, mark) = inbox::accept_delivery(self.rules, &log.state().rows, delivery, wanted)?;
+        let is_wanted = |message: &SentMessage| !control.is_deleted_since(delivery.origin, message.known);
+        let (new_messages, mark) =
+            inbox::accept_delivery(self.rules, &log.state().rows, delivery, is_wanted)?;
         if mark.is_some() {
-            let stored = inbox::enqueue(&log.state().rows, new, self.now)?;
-            log.write(|state| state.rows.apply(stored.writes.into_iter().chain(mark)));
+            let enqueue_changes = inbox::enqueue(&log.state().rows, new_messages, self.now)?;
+            log.write(|state| state.rows.apply(enqueue_changes.writes.into_iter().chain(mark)));
         }
         self.replies.push((request, delivery.to_shard, inbox::confirmation_gate(self.rules, log.last())));
         Ok(())
@@ -99,8 +100,8 @@ impl MessageSimulation {
 
     fn is_answered(&self, request: u64) -> bool {
         let is_released =
-            |shard: &ShardId, after: &Position| after.0 <= self.receivers[shard.0 as usize].committed;
-        self.replies.iter().any(|(to, shard, after)| *to == request && is_released(shard, after))
+            |shard: &ShardId, position: &Position| position.0 <= self.receivers[shard.0 as usize].committed;
+        self.replies.iter().any(|(to, shard, position)| *to == request && is_released(shard, position))
     }
 
     /// Attempts to process an object's next message. Returns whether there was one.
@@ -111,22 +112,23 @@ impl MessageSimulation {
         let Some((number, message)) = inbox::next(self.rules, &log.state().rows, &key)? else {
             return Ok(false);
         };
-        let changed = inbox::record_attempt(&log.state().rows, &key, number, &message, run, None, self.now)?;
+        let changes = inbox::record_attempt(&log.state().rows, &key, number, &message, run, None, self.now)?;
         let from = message.from.context(OWN_ROWS)?.1.parse()?;
-        let finished = Some(TrackedMessage { number: message.method.parse()?, from, to })
-            .filter(|_| changed.pending_delta < 0);
+        let finished_message = Some(TrackedMessage { number: message.method.parse()?, from, to })
+            .filter(|_| changes.pending_delta < 0);
         log.write(|state| {
-            state.rows.apply(changed.writes);
-            state.messages.extend(finished);
+            state.rows.apply(changes.writes);
+            state.messages.extend(finished_message);
         });
         Ok(true)
     }
 
     /// Fails the sender's shard over to a new owner. A repair may also discard committed entries.
     fn fail_over(&mut self, at_least: u64) {
-        let before = self.sender.committed_state().messages.clone();
+        let messages_before = self.sender.committed_state().messages.clone();
         self.sender.fail_over(self.random.range(at_least, self.sender.last().0));
-        self.optional.extend(before.iter().filter(|sent| !self.sender.state().messages.contains(sent)));
+        self.optional
+            .extend(messages_before.iter().filter(|sent| !self.sender.state().messages.contains(sent)));
         self.take_ownership();
     }
 
@@ -136,8 +138,8 @@ impl MessageSimulation {
         match self.random.range(0, 199) {
             0..14 => self.send()?,
             14..110 if !self.pending.is_empty() => {
-                let (at, is_late) = (pick(&mut self.random, self.pending.len()), self.random.permille(50));
-                self.advance(at, is_late)?;
+                let (index, is_late) = (pick(&mut self.random, self.pending.len()), self.random.permille(50));
+                self.advance(index, is_late)?;
             }
             110..130 if !self.network.is_empty() => {
                 let (request, delivery) =
@@ -168,9 +170,9 @@ impl MessageSimulation {
             189 if !has_operator => self.fail_over(self.sender.first),
             190..192 => {
                 let log = &mut self.receivers[shard];
-                let until = self.random.range(log.committed, log.last().0);
-                log.fail_over(until);
-                self.replies.retain(|(_, of, after)| of.0 as usize != shard || after.0 <= until);
+                let last_kept = self.random.range(log.committed, log.last().0);
+                log.fail_over(last_kept);
+                self.replies.retain(|(_, of, after)| of.0 as usize != shard || after.0 <= last_kept);
             }
             192.. if has_operator => self.run_operator_action(),
             _ => {}
@@ -216,15 +218,17 @@ impl MessageSimulation {
             self.random_step(has_operator).with_context(|| format!("step {step}"))?;
         }
         self.settle().context("after the last fault")?;
-        let is_required = |sent: &TrackedMessage| {
-            sent.number > self.last_before_delete && self.control.shards[sent.to as usize].is_some()
+        let is_required = |tracked_message: &TrackedMessage| {
+            tracked_message.number > self.last_before_delete
+                && self.control.shards[tracked_message.to as usize].is_some()
         };
-        let required = self.sender.state().messages.iter().copied().filter(is_required).collect();
-        let finished: Vec<TrackedMessage> =
+        let required_messages = self.sender.state().messages.iter().copied().filter(is_required).collect();
+        let finished_messages: Vec<TrackedMessage> =
             self.receivers.iter().flat_map(|log| log.state().messages.clone()).collect();
-        let violation = shards::find_violation(&finished, &required, &self.optional, |message| {
-            message.number > self.last_before_move
-        });
+        let violation =
+            shards::find_violation(&finished_messages, &required_messages, &self.optional, |message| {
+                message.number > self.last_before_move
+            });
         violation.map_or(Ok(()), |description| Err(anyhow!(description)))
     }
 }

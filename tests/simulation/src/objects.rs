@@ -35,7 +35,8 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     // The batch that each object's call is about to write.
     let mut batches: [Option<Vec<Write>>; OBJECTS as usize] = Default::default();
     // The last entry that the instance has read, and the entries that callers on other shards have observed.
-    let (mut seen, mut observed): (Option<(Epoch, u64)>, BTreeSet<u64>) = (None, BTreeSet::new());
+    let (mut last_read, mut observed_entries): (Option<(Epoch, u64)>, BTreeSet<u64>) =
+        (None, BTreeSet::new());
     for step in 0..STEPS {
         let (newest, rows) = &log[log.len() - 1];
         match random.range(0, 9) {
@@ -48,20 +49,20 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
                 };
                 let mut rows = rows.clone();
                 rows.apply(batch);
-                let waiting = rows.0.keys().filter(|row| row[0] == PENDING).count();
-                if waiting != log.len() {
+                let pending_count = rows.0.keys().filter(|row| row[0] == PENDING).count();
+                if pending_count != log.len() {
                     return Err(Violation(format!(
-                        "step {step}: {} messages came, {waiting} wait",
+                        "step {step}: {} messages came, {pending_count} wait",
                         log.len()
                     )));
                 }
                 next += 1;
                 log.push((next, rows));
-                seen = Some((epoch, next));
+                last_read = Some((epoch, next));
             }
             5 | 6 => committed = random.range(committed, *newest),
             7 | 8 => {
-                let Some((seen_epoch, entry)) = seen else { continue };
+                let Some((seen_epoch, entry)) = last_read else { continue };
                 let is_in_log = log.iter().any(|(number, _)| *number == entry);
                 let memory = InstanceMemory {
                     source: ShardEpoch { shard: WRITE_SHARD, epoch: seen_epoch },
@@ -69,16 +70,18 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
                     is_epoch_over: seen_epoch != epoch,
                 };
                 match memory.reusability(rules, OTHER_SHARD) {
-                    Reusability::Yes => drop(observed.insert(entry)),
+                    Reusability::Yes => drop(observed_entries.insert(entry)),
                     Reusability::NotYet => {}
-                    Reusability::Never => seen = None,
+                    Reusability::Never => last_read = None,
                 }
             }
             _ => {
                 // Fail over to a new owner, which has all committed entries and possibly more.
-                let least = log.iter().filter(|(number, _)| *number <= committed).count();
-                let retained = random.range(least as u64, log.len() as u64) as usize;
-                if let Some((lost, _)) = log.drain(retained..).find(|(number, _)| observed.contains(number)) {
+                let committed_count = log.iter().filter(|(number, _)| *number <= committed).count();
+                let retained_count = random.range(committed_count as u64, log.len() as u64) as usize;
+                if let Some((lost, _)) =
+                    log.drain(retained_count..).find(|(number, _)| observed_entries.contains(number))
+                {
                     return Err(Violation(format!("step {step}: entry {lost} was told, and never was")));
                 }
                 (epoch, batches) = (Epoch(epoch.0 + 1), Default::default());

@@ -27,20 +27,20 @@ const REFERENCE_BYTES_MAX: u64 = 200;
 pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
     let values = SIZES.map(|bytes| Bytes::from(vec![bytes as u8; bytes]));
-    let (mut log, mut writing) = (ShardLog::new(), VecDeque::new());
+    let (mut log, mut pending_batches) = (ShardLog::new(), VecDeque::new());
     for step in 0..STEPS {
         match random.range(0, 9) {
             0..=5 => {
-                if writing.is_empty() {
+                if pending_batches.is_empty() {
                     let value = &values[random.range(0, SIZES.len() as u64 - 1) as usize];
-                    writing = batches(rules, log.rows(), value, step)?;
+                    pending_batches = batches(rules, log.rows(), value, step)?;
                 }
-                log.write(writing.pop_front().unwrap_or_default());
+                log.write(pending_batches.pop_front().unwrap_or_default());
             }
             6 | 7 => log.commit_one(),
             _ => {
                 log.change_owner(&mut random);
-                writing.clear();
+                pending_batches.clear();
                 log.write(orphans(log.rows())?.iter().flat_map(Parts::removal).collect());
                 check(log.rows(), &values)
                     .map_err(|violation| Violation(format!("step {step}: {}", violation.0)))?;
@@ -58,16 +58,16 @@ fn batches(
     step: usize,
 ) -> Result<VecDeque<Vec<Write>>, Violation> {
     let write = Write { key: Bytes::from_static(KEY), value: Some(value.clone()) };
-    let divided = split_values(&|key| rows.get(key), vec![write], || Ok((step as u128).to_be_bytes()))?;
-    let own =
-        divided.batches(rules).into_iter().map(|(SplitBatch::Parts(rows) | SplitBatch::Call(rows))| rows);
-    Ok(own.chain(divided.replaced.iter().map(Parts::removal)).collect())
+    let split = split_values(&|key| rows.get(key), vec![write], || Ok((step as u128).to_be_bytes()))?;
+    let write_batches =
+        split.batches(rules).into_iter().map(|(SplitBatch::Parts(rows) | SplitBatch::Call(rows))| rows);
+    Ok(write_batches.chain(split.replaced.iter().map(Parts::removal)).collect())
 }
 
-fn check(rows: &MemoryState, written: &[Bytes]) -> Result<(), Violation> {
+fn check(rows: &MemoryState, written_values: &[Bytes]) -> Result<(), Violation> {
     let value = read_split_value(&|key| rows.get(key), KEY)?;
     let bytes = value.as_ref().map_or(0, Bytes::len) as u64;
-    if value.is_some_and(|value| !written.contains(&value)) {
+    if value.is_some_and(|value| !written_values.contains(&value)) {
         return Err(Violation(format!("nobody has written this value of {bytes} bytes")));
     }
     if rows.bytes() > bytes + REFERENCE_BYTES_MAX {

@@ -75,11 +75,11 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
 impl QuerySimulation {
     /// Advances an object's call by one step, if it is ready.
     fn advance_call(&mut self, object: usize) -> Result<(), Violation> {
-        let (other, holds) = (1 - object, |rule| self.rules.holds(rule));
-        let other_log = &self.logs[other];
-        self.calls[object] = match (self.calls[object].clone(), &self.calls[other]) {
+        let (other_object, is_enabled) = (1 - object, |rule| self.rules.holds(rule));
+        let other_log = &self.logs[other_object];
+        self.calls[object] = match (self.calls[object].clone(), &self.calls[other_object]) {
             (CallPhase::Querying, theirs)
-                if holds(Rule::AsksWaitForNoCall) || matches!(theirs, CallPhase::None) =>
+                if is_enabled(Rule::AsksWaitForNoCall) || matches!(theirs, CallPhase::None) =>
             {
                 CallPhase::Reading(read_list(other_log.rows(), ROWS[0]))
             }
@@ -90,11 +90,11 @@ impl QuerySimulation {
                 CallPhase::Answered(reply, reply_gate(self.rules, other_log.last()))
             }
             (CallPhase::Answered(reply, upto), _) if upto <= other_log.committed() => {
-                self.replies[other] = reply;
+                self.replies[other_object] = reply;
                 CallPhase::Writing
             }
             (CallPhase::Writing, theirs)
-                if !matches!(theirs, CallPhase::Reading(_)) || !holds(Rule::WholeCalls) =>
+                if !matches!(theirs, CallPhase::Reading(_)) || !is_enabled(Rule::WholeCalls) =>
             {
                 self.last_number += 1;
                 let log = &mut self.logs[object];

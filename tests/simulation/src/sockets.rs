@@ -50,12 +50,12 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     let mut sim =
         SocketSimulation { rules, log: ShardLog::new(), sockets: Default::default(), network: Vec::new() };
     for _ in 0..STEPS {
-        let at = random.range(0, SOCKETS_MAX - 1) as usize;
+        let index = random.range(0, SOCKETS_MAX - 1) as usize;
         match random.range(0, 19) {
-            0..=5 => sim.send(at),
+            0..=5 => sim.send(index),
             // A socket may close while a message's outcome is unknown. If its node dies, the owner is not
             // notified.
-            6 => sim.close(at, random.permille(700)),
+            6 => sim.close(index, random.permille(700)),
             7..=12 if !sim.network.is_empty() => {
                 let packet = sim.network.swap_remove(random.bits() as usize % sim.network.len());
                 sim.deliver(packet, &mut random)?;
@@ -65,7 +65,7 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
             _ => sim.log.change_owner(&mut random),
         }
     }
-    (0..sim.sockets.len()).for_each(|at| sim.close(at, true));
+    (0..sim.sockets.len()).for_each(|index| sim.close(index, true));
     while let Some(packet) = sim.network.pop() {
         sim.deliver(packet, &mut random)?;
     }
@@ -81,19 +81,20 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
 }
 
 impl SocketSimulation {
-    fn send(&mut self, at: usize) {
-        let Socket { is_closed: false, is_watched, is_busy: is_busy @ false } = &mut self.sockets[at] else {
+    fn send(&mut self, index: usize) {
+        let Socket { is_closed: false, is_watched, is_busy: is_busy @ false } = &mut self.sockets[index]
+        else {
             return;
         };
         *is_busy = true;
         let message =
-            SocketContext { socket: SocketId(at as u128), node: NodeId(1), is_watched: *is_watched };
+            SocketContext { socket: SocketId(index as u128), node: NodeId(1), is_watched: *is_watched };
         self.network.push(SocketPacket::Message(message));
     }
 
-    fn close(&mut self, at: usize, notify_owner: bool) {
-        if !std::mem::replace(&mut self.sockets[at].is_closed, true) && notify_owner {
-            self.network.push(SocketPacket::Closed(SocketId(at as u128)));
+    fn close(&mut self, index: usize, notify_owner: bool) {
+        if !std::mem::replace(&mut self.sockets[index].is_closed, true) && notify_owner {
+            self.network.push(SocketPacket::Closed(SocketId(index as u128)));
         }
     }
 
@@ -102,20 +103,20 @@ impl SocketSimulation {
             SocketPacket::Closed(socket) => return self.report_closed(&[socket], None),
             SocketPacket::Message(message) => message,
         };
-        let (at, rows) = (message.socket.0 as usize, self.log.rows());
+        let (index, rows) = (message.socket.0 as usize, self.log.rows());
         if !sockets::is_open(rows, KEY, message)? {
             return Ok(());
         }
         if self.count_close_reports(message.socket)? > 0 {
-            return Err(Violation(format!("a message of socket {at} is carried out after its end")));
+            return Err(Violation(format!("a message of socket {index} is carried out after its end")));
         }
         let mut batch = sockets::watch(self.rules, rows, KEY, message, "left", 0)?;
-        batch.push(append_number(rows, JOINED, at as u64));
+        batch.push(append_number(rows, JOINED, index as u64));
         self.log.write(batch);
         // Otherwise no reply arrives, and the socket sends nothing more.
         if random.permille(800) {
             self.log.commit_all();
-            self.sockets[at] = Socket { is_watched: true, is_busy: false, ..self.sockets[at] };
+            self.sockets[index] = Socket { is_watched: true, is_busy: false, ..self.sockets[index] };
         }
         Ok(())
     }
@@ -126,13 +127,14 @@ impl SocketSimulation {
         if (TimerName { key: KEY, name: SOCKETS }).read(rows)?.is_none() {
             return Ok(());
         }
-        let all = sockets::list_watched(rows, KEY)?.into_iter().map(|(socket, _)| socket);
-        let closed: Vec<SocketId> = all.filter(|socket| self.sockets[socket.0 as usize].is_closed).collect();
-        self.report_closed(&closed, Some(sockets::reschedule_poll(rows, KEY, &closed, 0)?))
+        let watched_sockets = sockets::list_watched(rows, KEY)?.into_iter().map(|(socket, _)| socket);
+        let closed_sockets: Vec<SocketId> =
+            watched_sockets.filter(|socket| self.sockets[socket.0 as usize].is_closed).collect();
+        self.report_closed(&closed_sockets, Some(sockets::reschedule_poll(rows, KEY, &closed_sockets, 0)?))
     }
 
-    fn report_closed(&mut self, closed: &[SocketId], alarm: Option<Write>) -> Result<(), Violation> {
-        let mut batch = sockets::notify_closed(self.log.rows(), KEY, closed, 0)?.writes;
+    fn report_closed(&mut self, closed_sockets: &[SocketId], alarm: Option<Write>) -> Result<(), Violation> {
+        let mut batch = sockets::notify_closed(self.log.rows(), KEY, closed_sockets, 0)?.writes;
         if !self.rules.holds(Rule::EndWithItsRow) {
             self.log.write(batch.extract_if(.., |write| !write.key.starts_with(&WATCHED)).collect());
         }

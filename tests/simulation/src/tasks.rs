@@ -36,10 +36,10 @@ impl TaskQueue for SharedTaskQueue {
     type Call = Epoch;
 
     fn add(&self, epoch: Epoch) -> bool {
-        let mut running = self.0.borrow_mut();
-        let has_capacity = running.waiting.len() < QUEUE_MAX;
+        let mut queue_state = self.0.borrow_mut();
+        let has_capacity = queue_state.waiting.len() < QUEUE_MAX;
         if has_capacity {
-            running.waiting.push_back(epoch);
+            queue_state.waiting.push_back(epoch);
         }
         has_capacity
     }
@@ -63,13 +63,13 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     // Every task ever started, with its index in `OWNERS`. A task that has been removed from `tasks` still
     // runs its queued calls.
     let mut started: Vec<(usize, StartedTask)> = Vec::new();
-    let (mut epoch, mut deployed) = (Epoch(1), BTreeSet::from(["a", "b"]));
-    let (mut state, mut answered) = ([0; OWNERS.len()], [0; OWNERS.len()]);
+    let (mut epoch, mut deployed_names) = (Epoch(1), BTreeSet::from(["a", "b"]));
+    let (mut state, mut answer_counts) = ([0; OWNERS.len()], [0; OWNERS.len()]);
     for step in 0..STEPS {
         let owner = random.range(0, OWNERS.len() as u64 - 1) as usize;
         let (workload, object) = OWNERS[owner];
         match random.range(0, 99) {
-            0..30 if deployed.contains(workload) => {
+            0..30 if deployed_names.contains(workload) => {
                 let start = |name: &Arc<str>| {
                     let queue = SharedTaskQueue(Rc::default());
                     started
@@ -84,20 +84,21 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
             }
             30..85 if !started.is_empty() => {
                 let (owner, task) = random.pick(&started).clone();
-                let mut running = task.queue.0.borrow_mut();
-                let Some((call_epoch, read)) = running.call.take() else {
-                    running.call = running.waiting.pop_front().map(|call_epoch| (call_epoch, state[owner]));
+                let mut queue_state = task.queue.0.borrow_mut();
+                let Some((call_epoch, read_value)) = queue_state.call.take() else {
+                    queue_state.call =
+                        queue_state.waiting.pop_front().map(|call_epoch| (call_epoch, state[owner]));
                     continue;
                 };
                 if call_epoch == epoch {
-                    state[owner] = read + 1;
-                    answered[owner] += 1;
+                    state[owner] = read_value + 1;
+                    answer_counts[owner] += 1;
                 }
                 tasks.finish(&task.name, task.epoch, 1);
             }
             85..93 => {
-                if !deployed.remove(workload) {
-                    deployed.insert(workload);
+                if !deployed_names.remove(workload) {
+                    deployed_names.insert(workload);
                 }
             }
             93..96 => epoch = Epoch(epoch.0 + 1),
@@ -106,11 +107,15 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
             }
             // A node applies the control log after an arbitrary delay.
             _ => {
-                tasks.retain_needed(|name: &str, newest: Epoch| deployed.contains(name) && newest >= epoch);
+                tasks.retain_needed(|name: &str, newest: Epoch| {
+                    deployed_names.contains(name) && newest >= epoch
+                });
             }
         }
-        if state != answered {
-            return Err(Violation(format!("step {step}: {answered:?} calls answered, {state:?} counted")));
+        if state != answer_counts {
+            return Err(Violation(format!(
+                "step {step}: {answer_counts:?} calls answered, {state:?} counted"
+            )));
         }
     }
     Ok(())

@@ -148,8 +148,8 @@ impl TimerSimulation {
         let Some(timer) = name.read(self.rows())?.filter(|timer| timer.fires(rules, name.name, time)) else {
             return Ok(());
         };
-        let fails = self.random.permille(self.failure_permille);
-        let run = if fails {
+        let should_fail = self.random.permille(self.failure_permille);
+        let run = if should_fail {
             *self.random.pick(&[RunOutcome::Failed, RunOutcome::Rejected])
         } else {
             RunOutcome::Done
@@ -165,13 +165,13 @@ impl TimerSimulation {
             ensure!(due <= self.now + SKEW_MS, "{name:?} fires {} ms early", due - self.now);
         }
         let next = timer.after_run(run, None, time);
-        let rescheduled = (run == RunOutcome::Done && self.random.permille(300)).then(|| self.new_timer());
-        let by_guest = rescheduled.as_ref().map(|rescheduled| name.write(Some(rescheduled))).transpose()?;
+        let next_timer = (run == RunOutcome::Done && self.random.permille(300)).then(|| self.new_timer());
+        let by_guest = next_timer.as_ref().map(|next_timer| name.write(Some(next_timer))).transpose()?;
         self.write(order_writes(rules, name.write(next.as_ref())?, by_guest))?;
-        let stored = name.read(self.rows())?;
-        ensure!(rescheduled.is_none() || stored == rescheduled, "{name:?} was set again, and is lost");
-        let fires_again = stored.is_some_and(|timer| timer.fires(RuleSet(None), name.name, time));
-        ensure!(rescheduled.is_some() || !fires_again, "{name:?} fires twice");
+        let stored_timer = name.read(self.rows())?;
+        ensure!(next_timer.is_none() || stored_timer == next_timer, "{name:?} was set again, and is lost");
+        let fires_again = stored_timer.is_some_and(|timer| timer.fires(RuleSet(None), name.name, time));
+        ensure!(next_timer.is_some() || !fires_again, "{name:?} fires twice");
         Ok(())
     }
 
@@ -201,14 +201,14 @@ impl TimerSimulation {
             self.step(SchedulerEvent::Tick)?;
         }
         let Some(last) = self.pending.len().checked_sub(1) else { return Ok(false) };
-        let fails = self.random.permille(self.failure_permille);
+        let should_fail = self.random.permille(self.failure_permille);
         let event = match self.pending.swap_remove(self.random.range(0, last as u64) as usize) {
             TimerOperation::Written(due) => {
                 self.scheduler.notify_write(&self.location, due);
                 return Ok(true);
             }
             TimerOperation::Event(event) => return self.step(event).map(|()| true),
-            TimerOperation::Command(SchedulerCommand::Scan(location, scan)) if fails => {
+            TimerOperation::Command(SchedulerCommand::Scan(location, scan)) if should_fail => {
                 SchedulerEvent::ScanFailed(location, scan)
             }
             TimerOperation::Command(SchedulerCommand::Scan(location, scan)) => {
@@ -216,10 +216,10 @@ impl TimerSimulation {
                 SchedulerEvent::ScanDone(location, scan, page)
             }
             TimerOperation::Command(SchedulerCommand::Run(location, row)) => {
-                if !fails || self.random.permille(500) {
+                if !should_fail || self.random.permille(500) {
                     self.fire(parse_due_row(&row).context("a run of no timer")?.1)?;
                 }
-                if fails {
+                if should_fail {
                     SchedulerEvent::RunFailed(location, row)
                 } else {
                     SchedulerEvent::RunDone(location, row)

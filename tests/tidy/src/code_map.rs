@@ -24,9 +24,9 @@ fn format_block(tree: &Tree) -> String {
     let mut crates = Vec::new();
     for (folder, manifest) in tree.manifests() {
         let Some(name) = folder.strip_prefix("runtime/").filter(|name| !name.contains('/')) else { continue };
-        let all = dependencies(manifest);
+        let all_dependencies = dependencies(manifest);
         let internal: BTreeSet<&str> =
-            all.iter().filter_map(|dependency| dependency.strip_prefix("shardloom-")).collect();
+            all_dependencies.iter().filter_map(|dependency| dependency.strip_prefix("shardloom-")).collect();
         let count = internal.len();
         let list = if count == 0 { "-".to_owned() } else { Vec::from_iter(internal).join(" ") };
         crates.push((count, format!("{name:<10} {list}\n")));
@@ -54,9 +54,9 @@ mod tests {
     #[test]
     fn outdated_page_reports_expected_block() {
         assert_eq!(check(&format!("# Map\n\n{EXPECTED}\n\nMore.")), Vec::<String>::new());
-        let missing = EXPECTED.replace("api        store", "api        -");
+        let outdated_page = EXPECTED.replace("api        store", "api        -");
         let extra = EXPECTED.replace("store\n```", "store\ngone       api\n```");
-        for page in [missing.as_str(), extra.as_str(), ""] {
+        for page in [outdated_page.as_str(), extra.as_str(), ""] {
             let violation = check(page);
             assert!(violation.len() == 1 && violation[0].ends_with(EXPECTED), "{violation:?}");
         }

@@ -19,8 +19,8 @@ pub fn find_cycles(tree: &Tree) -> Vec<String> {
     for source in crates {
         for (parent, children) in graph(&modules(tree, &source)) {
             if let Some(cycle) = find_cycle(&children) {
-                let inside = parent.iter().map(|name| format!("{name}/")).collect::<String>();
-                violation.push(format!("{source}{inside}: {}", cycle.join(" -> ")));
+                let prefix = parent.iter().map(|name| format!("{name}/")).collect::<String>();
+                violation.push(format!("{source}{prefix}: {}", cycle.join(" -> ")));
             }
         }
     }
@@ -57,11 +57,13 @@ fn graph(modules: &BTreeMap<ModulePath, &str>) -> Graph {
     let mut graph = Graph::new();
     for (from, text) in modules {
         for to in referenced_paths(text, from) {
-            let shared = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
+            let common_length = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
             // If one module contains the other, this is not an edge between siblings.
-            let (Some(source), Some(target)) = (from.get(shared), to.get(shared)) else { continue };
-            if modules.contains_key(&to[..=shared]) {
-                let level = graph.entry(from[..shared].to_vec()).or_default();
+            let (Some(source), Some(target)) = (from.get(common_length), to.get(common_length)) else {
+                continue;
+            };
+            if modules.contains_key(&to[..=common_length]) {
+                let level = graph.entry(from[..common_length].to_vec()).or_default();
                 level.entry(source.clone()).or_default().insert(target.clone());
             }
         }
@@ -72,29 +74,29 @@ fn graph(modules: &BTreeMap<ModulePath, &str>) -> Graph {
 /// Returns the absolute paths that a module's source refers to.
 fn referenced_paths(text: &str, module: &ModulePath) -> BTreeSet<ModulePath> {
     let code = without_tests_and_comments(text);
-    let mut found = BTreeSet::new();
+    let mut paths = BTreeSet::new();
     for (start, base) in [("crate::", Vec::new()), ("self::", module.clone()), ("super::", parent(module))] {
         for (at, _) in code.match_indices(start) {
-            let before = code[..at].chars().next_back();
-            if before.is_some_and(|c| c.is_alphanumeric() || c == '_' || c == ':' || c == '$') {
+            let previous_char = code[..at].chars().next_back();
+            if previous_char.is_some_and(|c| c.is_alphanumeric() || c == '_' || c == ':' || c == '$') {
                 continue;
             }
-            collect_paths(&code[at + start.len()..], base.clone(), &mut found);
+            collect_paths(&code[at + start.len()..], base.clone(), &mut paths);
         }
     }
-    found
+    paths
 }
 
 fn parent(module: &ModulePath) -> ModulePath {
     module[..module.len().saturating_sub(1)].to_vec()
 }
 
-/// Parses a path or a braced use tree, and adds each leaf to `found`.
-fn collect_paths(rest: &str, mut base: ModulePath, found: &mut BTreeSet<ModulePath>) {
+/// Parses a path or a braced use tree, and adds each leaf to `paths`.
+fn collect_paths(rest: &str, mut base: ModulePath, paths: &mut BTreeSet<ModulePath>) {
     let rest = rest.trim_start();
     if let Some(list) = rest.strip_prefix('{') {
         for item in items(list) {
-            collect_paths(item, base.clone(), found);
+            collect_paths(item, base.clone(), paths);
         }
         return;
     }
@@ -105,30 +107,30 @@ fn collect_paths(rest: &str, mut base: ModulePath, found: &mut BTreeSet<ModulePa
         name => base.push(name.to_owned()),
     }
     match rest[end..].strip_prefix("::") {
-        Some(deeper) => collect_paths(deeper, base, found),
-        None => drop(found.insert(base)),
+        Some(deeper) => collect_paths(deeper, base, paths),
+        None => drop(paths.insert(base)),
     }
 }
 
 /// Splits a list into its items, up to the closing brace.
 fn items(list: &str) -> Vec<&str> {
-    let (mut depth, mut start, mut found) = (0_i32, 0, Vec::new());
+    let (mut depth, mut start, mut items) = (0_i32, 0, Vec::new());
     for (at, c) in list.char_indices() {
         match c {
             '{' => depth += 1,
             '}' if depth == 0 => {
-                found.push(&list[start..at]);
-                return found;
+                items.push(&list[start..at]);
+                return items;
             }
             '}' => depth -= 1,
             ',' if depth == 0 => {
-                found.push(&list[start..at]);
+                items.push(&list[start..at]);
                 start = at + 1;
             }
             _ => {}
         }
     }
-    found
+    items
 }
 
 /// Strips comments and the test module. Tests come last in a file, and may have more dependencies than the
@@ -168,40 +170,41 @@ mod tests {
     use super::*;
 
     fn check(files: &[(&str, &str)]) -> Vec<String> {
-        let all: Vec<(&str, &str)> = files.iter().copied().chain([("c/Cargo.toml", "")]).collect();
-        find_cycles(&Tree::from_files(&all))
+        let all_files: Vec<(&str, &str)> = files.iter().copied().chain([("c/Cargo.toml", "")]).collect();
+        find_cycles(&Tree::from_files(&all_files))
     }
 
     #[test]
     fn detects_two_module_cycle() {
-        let found = check(&[("c/src/a.rs", "use crate::b::X;"), ("c/src/b.rs", "fn f(_: super::a::Y) {}")]);
-        assert_eq!(found, ["c/src/: a -> b -> a"]);
+        let violations =
+            check(&[("c/src/a.rs", "use crate::b::X;"), ("c/src/b.rs", "fn f(_: super::a::Y) {}")]);
+        assert_eq!(violations, ["c/src/: a -> b -> a"]);
     }
 
     #[test]
     fn detects_nested_and_braced_cycles() {
-        let found = check(&[
+        let violations = check(&[
             ("c/src/a/mod.rs", "use crate::{b, z::{One, Two}};"),
             ("c/src/a/x.rs", "use crate::z;"),
             ("c/src/b.rs", "use crate::z::Two;"),
             ("c/src/z.rs", "use crate::a::x::Three;"),
         ]);
-        assert_eq!(found, ["c/src/: a -> z -> a"]);
-        let found = check(&[
+        assert_eq!(violations, ["c/src/: a -> z -> a"]);
+        let violations = check(&[
             ("c/src/a/mod.rs", ""),
             ("c/src/a/x.rs", "use super::y::Z;"),
             ("c/src/a/y.rs", "use crate::a::x;"),
         ]);
-        assert_eq!(found, ["c/src/a/: x -> y -> x"]);
+        assert_eq!(violations, ["c/src/a/: x -> y -> x"]);
     }
 
     #[test]
     fn ignores_parents_tests_and_comments() {
-        let found = check(&[
+        let violations = check(&[
             ("c/src/lib.rs", "use crate::a::X; use self::b::Y;"),
             ("c/src/a.rs", "use crate::Thing; use crate::b::Y;"),
             ("c/src/b.rs", "// see crate::a\n#[cfg(test)]\nmod tests { use crate::a; }"),
         ]);
-        assert!(found.is_empty(), "{found:?}");
+        assert!(violations.is_empty(), "{violations:?}");
     }
 }

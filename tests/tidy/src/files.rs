@@ -15,11 +15,11 @@ const UNFINISHED_MARKERS: [&str; 5] = [
 
 /// Reports source files that do not start with a module doc.
 pub fn undocumented(tree: &Tree) -> Vec<String> {
-    let documented = |text: &str| {
+    let is_documented = |text: &str| {
         let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         lines.find(|line| !line.starts_with("#![")).is_some_and(|line| line.starts_with("//!"))
     };
-    let violation = tree.sources().filter(|(_, text)| !documented(text));
+    let violation = tree.sources().filter(|(_, text)| !is_documented(text));
     violation.map(|(path, _)| format!("{path} does not begin with a module doc (//!)")).collect()
 }
 

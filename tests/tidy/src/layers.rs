@@ -75,14 +75,17 @@ pub fn misplaced_libraries(tree: &Tree) -> Vec<String> {
 pub fn layering_violations(tree: &Tree) -> Vec<String> {
     let mut violation = Vec::new();
     for (folder, text) in tree.manifests() {
-        let Some((_, allowed)) = ALLOWED_DEPENDENCIES.iter().find(|(name, _)| *name == folder) else {
+        let Some((_, allowed_dependencies)) = ALLOWED_DEPENDENCIES.iter().find(|(name, _)| *name == folder)
+        else {
             if folder.starts_with("runtime/") && folder.matches('/').count() == 1 {
                 violation.push(format!("{folder} is not in the table of layers: give it a place"));
             }
             continue;
         };
         for name in dependencies(text) {
-            if let Some(part) = name.strip_prefix("shardloom-").filter(|part| !allowed.contains(part)) {
+            if let Some(part) =
+                name.strip_prefix("shardloom-").filter(|part| !allowed_dependencies.contains(part))
+            {
                 violation.push(format!("{folder} must not depend on {part}: dependencies point one way"));
             }
         }
@@ -99,14 +102,14 @@ fn belongs_to(name: &str, library: &str) -> bool {
 /// Returns the package names in all dependency sections of a manifest.
 pub(crate) fn dependencies(manifest: &str) -> Vec<String> {
     let Ok(manifest) = manifest.parse::<Table>() else { return Vec::new() };
-    let mut found = Vec::new();
+    let mut dependencies = Vec::new();
     let mut collect = |table: &Table| {
         for section in ["dependencies", "dev-dependencies", "build-dependencies"] {
             if let Some(section) = table.get(section).and_then(|section| section.as_table()) {
                 let name = |(key, value): (&String, &toml::Value)| {
                     value.get("package").and_then(|name| name.as_str()).unwrap_or(key).to_owned()
                 };
-                found.extend(section.iter().map(name));
+                dependencies.extend(section.iter().map(name));
             }
         }
     };
@@ -117,7 +120,7 @@ pub(crate) fn dependencies(manifest: &str) -> Vec<String> {
     {
         collect(target);
     }
-    found
+    dependencies
 }
 
 #[cfg(test)]

@@ -68,17 +68,17 @@ fn links(line: &str) -> Vec<String> {
 
 /// Returns the anchors of a page's headings. Duplicates are numbered, as on GitHub.
 fn anchors(text: &str) -> BTreeSet<String> {
-    let mut seen = BTreeMap::<String, usize>::new();
+    let mut slug_counts = BTreeMap::<String, usize>::new();
     let headings = prose(text).filter(|(_, line)| line.starts_with('#'));
-    let numbered = headings.map(|(_, heading)| {
+    let unique_slugs = headings.map(|(_, heading)| {
         let slug = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
         let name = slug.replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), "");
-        match *seen.entry(name.clone()).and_modify(|before| *before += 1).or_default() {
+        match *slug_counts.entry(name.clone()).and_modify(|before| *before += 1).or_default() {
             0 => name,
             before => format!("{name}-{before}"),
         }
     });
-    numbered.collect()
+    unique_slugs.collect()
 }
 
 #[cfg(test)]

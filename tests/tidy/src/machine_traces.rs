@@ -22,9 +22,9 @@ pub fn traces(tree: &Tree) -> Vec<String> {
     let mut violation = Vec::new();
     for (path, text) in tree.files() {
         for (number, line) in text.lines().enumerate() {
-            let found = PATHS.iter().find(|trace| contains_path(line, trace));
-            let found = found.or_else(|| HOSTS.iter().find(|host| line.contains(*host)));
-            if let Some(trace) = found {
+            let matched_trace = PATHS.iter().find(|trace| contains_path(line, trace));
+            let matched_trace = matched_trace.or_else(|| HOSTS.iter().find(|host| line.contains(*host)));
+            if let Some(trace) = matched_trace {
                 violation.push(format!("{path}:{}: {trace}", number + 1));
             }
         }
@@ -36,8 +36,8 @@ pub fn traces(tree: &Tree) -> Vec<String> {
 /// middle.
 fn contains_path(line: &str, start: &str) -> bool {
     line.match_indices(start).any(|(at, _)| {
-        let before = line[..at].chars().next_back();
-        before.is_none_or(|c| !c.is_alphanumeric() && !"_-.~}*/".contains(c))
+        let previous_char = line[..at].chars().next_back();
+        previous_char.is_none_or(|c| !c.is_alphanumeric() && !"_-.~}*/".contains(c))
     })
 }
 

@@ -14,15 +14,16 @@ pub fn misplaced(tree: &Tree) -> Vec<String> {
     let modules = root
         .lines()
         .filter_map(|line| line.trim_start_matches("pub ").strip_prefix("mod ")?.strip_suffix(';'));
-    let unlisted = modules.filter(|module| row_index(module).is_none());
+    let unlisted_modules = modules.filter(|module| row_index(module).is_none());
     let mut violations: Vec<String> =
-        unlisted.map(|module| format!("{SOURCE}lib.rs: the table lacks {module}")).collect();
+        unlisted_modules.map(|module| format!("{SOURCE}lib.rs: the table lacks {module}")).collect();
     for (module, used) in cycles::top_level(tree, SOURCE) {
-        let is_above = |other: &&String| row_index(other).is_some_and(|at| Some(at) < row_index(&module));
+        let is_above =
+            |other_module: &&String| row_index(other_module).is_some_and(|at| Some(at) < row_index(&module));
         violations.extend(
             used.iter()
                 .filter(is_above)
-                .map(|other| format!("{SOURCE}{module} uses {other}, which is above it")),
+                .map(|other_module| format!("{SOURCE}{module} uses {other_module}, which is above it")),
         );
     }
     violations
@@ -44,13 +45,13 @@ mod tests {
     #[test]
     fn detects_acyclic_upward_import() {
         assert!(check(ROOT, "use crate::calls::Router;", "").is_empty());
-        let found = check(ROOT, "", "use crate::ingress::Table;");
-        assert_eq!(found, ["runtime/node/src/calls uses ingress, which is above it"]);
+        let violations = check(ROOT, "", "use crate::ingress::Table;");
+        assert_eq!(violations, ["runtime/node/src/calls uses ingress, which is above it"]);
     }
 
     #[test]
     fn detects_unlisted_module() {
-        let found = check(&format!("{ROOT}\nmod rest;"), "", "");
-        assert_eq!(found, ["runtime/node/src/lib.rs: the table lacks rest"]);
+        let violations = check(&format!("{ROOT}\nmod rest;"), "", "");
+        assert_eq!(violations, ["runtime/node/src/lib.rs: the table lacks rest"]);
     }
 }

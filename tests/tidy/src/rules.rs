@@ -21,23 +21,24 @@ pub fn mismatches(tree: &Tree) -> Vec<String> {
     if page.is_empty() || code.is_empty() {
         return vec![format!("no variants were found in {PAGE} or in {CODE}: has one of them moved?")];
     }
-    let missing = |from: &BTreeSet<RuleVariant>, file: &str, other: &str, variant: &RuleVariant| {
-        let (rule, name) = variant;
-        let elsewhere = from.iter().find(|(_, known)| known == name);
-        let instead = elsewhere.map_or(String::new(), |(rule, _)| format!(", but under rule {rule}"));
-        format!("{file} does not have `{name}` under rule {rule}{instead}: {other} has it there")
-    };
-    let lacks_page = code.difference(&page).map(|variant| missing(&page, PAGE, CODE, variant));
-    let lacks_code = page.difference(&code).map(|variant| missing(&code, CODE, PAGE, variant));
+    let describe_missing =
+        |variants: &BTreeSet<RuleVariant>, file: &str, other_file: &str, variant: &RuleVariant| {
+            let (rule, name) = variant;
+            let same_name = variants.iter().find(|(_, known)| known == name);
+            let instead = same_name.map_or(String::new(), |(rule, _)| format!(", but under rule {rule}"));
+            format!("{file} does not have `{name}` under rule {rule}{instead}: {other_file} has it there")
+        };
+    let lacks_page = code.difference(&page).map(|variant| describe_missing(&page, PAGE, CODE, variant));
+    let lacks_code = page.difference(&code).map(|variant| describe_missing(&code, CODE, PAGE, variant));
     lacks_page.chain(lacks_code).collect()
 }
 
 /// Reports citations of rules that the page does not define.
 pub fn unknown_citations(tree: &Tree) -> Vec<String> {
-    let known: BTreeSet<u32> = text(tree, PAGE).lines().filter_map(parse_heading).collect();
+    let known_rules: BTreeSet<u32> = text(tree, PAGE).lines().filter_map(parse_heading).collect();
     let mut violation = Vec::new();
     for (path, text) in tree.sources().filter(|(path, _)| path.starts_with(CITATION_ROOT)) {
-        for (line, rule) in citations(text).into_iter().filter(|(_, rule)| !known.contains(rule)) {
+        for (line, rule) in citations(text).into_iter().filter(|(_, rule)| !known_rules.contains(rule)) {
             violation.push(format!("{path}:{line} cites rule {rule}, which {PAGE} does not have"));
         }
     }
@@ -58,29 +59,29 @@ fn parse_heading(line: &str) -> Option<u32> {
 }
 
 fn variants_in_page(text: &str) -> BTreeSet<RuleVariant> {
-    let (mut rule, mut found) = (None, BTreeSet::new());
+    let (mut rule, mut variants) = (None, BTreeSet::new());
     for line in text.lines() {
         if line.starts_with('#') {
             rule = parse_heading(line);
         }
         let name = line.strip_prefix("- `").and_then(|item| item.split_once('`'));
-        found.extend(rule.zip(name).map(|(rule, (name, _))| (rule, name.to_owned())));
+        variants.extend(rule.zip(name).map(|(rule, (name, _))| (rule, name.to_owned())));
     }
-    found
+    variants
 }
 
 fn variants_in_code(text: &str) -> BTreeSet<RuleVariant> {
     let variants = text.split_once("pub enum Rule {").and_then(|(_, rest)| rest.split_once("\n}"));
-    let (mut rule, mut found) = (0, BTreeSet::new());
+    let (mut rule, mut found_variants) = (0, BTreeSet::new());
     for line in variants.map_or("", |(variants, _)| variants).lines().map(str::trim) {
         if let Some(comment) = line.strip_prefix("///") {
             rule = comment.split_once(':').and_then(|(number, _)| number.trim().parse().ok()).unwrap_or(rule);
         } else if let Some(name) = line.strip_suffix(',') {
             // A variant without its own number is assigned to rule 0, which does not exist.
-            found.insert((std::mem::take(&mut rule), name.to_owned()));
+            found_variants.insert((std::mem::take(&mut rule), name.to_owned()));
         }
     }
-    found
+    found_variants
 }
 
 /// Returns the line and number of each rule cited as `rule 3`, `rules 3 and 4` or `rules 3, 4`.
@@ -89,19 +90,19 @@ fn citations(text: &str) -> Vec<(usize, u32)> {
         let words = text.split_whitespace().filter(|word| !word.starts_with("//"));
         words.map(move |word| (line + 1, word))
     });
-    let (mut found, mut listing) = (Vec::new(), false);
+    let (mut citations, mut listing) = (Vec::new(), false);
     for (line, word) in words {
         let digits = word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len());
         let (number, rest) = word.split_at(digits);
         listing = match number.parse() {
             Ok(rule) if listing => {
-                found.push((line, rule));
+                citations.push((line, rule));
                 matches!(rest, "" | ",")
             }
             _ => matches!(word.trim_start_matches('('), "rule" | "rules") || listing && word == "and",
         };
     }
-    found
+    citations
 }
 
 #[cfg(test)]
@@ -127,9 +128,9 @@ mod tests {
                 format!("{CODE} does not have `Second` under rule 2: {PAGE} has it there"),
             ]
         );
-        let moved = check(&page.replace("Rule 2", "Rule 3"), RULES);
+        let moved_violations = check(&page.replace("Rule 2", "Rule 3"), RULES);
         assert_eq!(
-            moved[0],
+            moved_violations[0],
             format!("{PAGE} does not have `Second` under rule 2, but under rule 3: {CODE} has it there")
         );
         assert_eq!(check("", RULES).len(), 1);
@@ -140,8 +141,8 @@ mod tests {
     fn detects_unknown_rule_citation() {
         let page = "## Rule 1: a\n## Rule 2: b";
         let code = "// (rule 1) and 9 lives\n/// By rules 1, 2 and\n/// 3: so.\n// The rule\n// 4.";
-        let found = unknown_citations(&Tree::from_files(&[(PAGE, page), ("runtime/a.rs", code)]));
+        let violations = unknown_citations(&Tree::from_files(&[(PAGE, page), ("runtime/a.rs", code)]));
         let cites = |line, rule| format!("runtime/a.rs:{line} cites rule {rule}, which {PAGE} does not have");
-        assert_eq!(found, [cites(3, 3), cites(5, 4)]);
+        assert_eq!(violations, [cites(3, 3), cites(5, 4)]);
     }
 }

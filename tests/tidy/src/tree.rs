@@ -18,10 +18,10 @@ impl Tree {
     pub fn from_repository() -> Result<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).context("no root")?;
         let list = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
-        let listed = Command::new("git").args(list).current_dir(root).output().context("git")?;
-        ensure!(listed.status.success(), "git ls-files: {}", String::from_utf8_lossy(&listed.stderr));
+        let listing = Command::new("git").args(list).current_dir(root).output().context("git")?;
+        ensure!(listing.status.success(), "git ls-files: {}", String::from_utf8_lossy(&listing.stderr));
         let mut files = BTreeMap::new();
-        for path in String::from_utf8(listed.stdout)?.split_terminator('\0') {
+        for path in String::from_utf8(listing.stdout)?.split_terminator('\0') {
             // A tracked file may have been deleted from the working tree.
             if let Ok(bytes) = std::fs::read(root.join(path)) {
                 files.insert(path.to_owned(), String::from_utf8(bytes).unwrap_or_default());
@@ -33,8 +33,8 @@ impl Tree {
 
     /// Creates a tree for a test.
     pub fn from_files(files: &[(&str, &str)]) -> Self {
-        let own = |(path, text): &(&str, &str)| ((*path).to_owned(), (*text).to_owned());
-        Self { files: files.iter().map(own).collect() }
+        let to_owned = |(path, text): &(&str, &str)| ((*path).to_owned(), (*text).to_owned());
+        Self { files: files.iter().map(to_owned).collect() }
     }
 
     pub fn files(&self) -> impl Iterator<Item = (&str, &str)> {

@@ -24,9 +24,9 @@ pub(super) fn measure_calls_during<T>(
     work: impl FnOnce() -> Result<T>,
 ) -> Result<(T, Samples)> {
     let connection = Connection::open(cluster.node(0).addresses.http)?;
-    let client = |mut connection: Connection, done: &AtomicBool| {
+    let client = |mut connection: Connection, stop: &AtomicBool| {
         let (started, mut latencies) = (Instant::now(), Vec::new());
-        for number in (0..).take_while(|_| !done.load(Ordering::Relaxed)) {
+        for number in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
             let due = started + CALL_INTERVAL * number;
             thread::sleep(due.saturating_duration_since(Instant::now()));
             let key = format!("plain-{}", number % KEYS);

@@ -87,12 +87,12 @@ impl ClientBench {
         let nodes: Arc<[SocketAddr]> =
             (0..cluster.size()).map(|index| cluster.node(index).addresses.http).collect();
         let runtime = Runtime::new()?;
-        let inside = runtime.enter();
+        let runtime_guard = runtime.enter();
         let kinds = [
             ClientKind::Client(Client::open(nodes.iter().map(|address| format!("http://{address}")))?),
             ClientKind::AnyNode { http: HttpClient::builder(TokioExecutor::new()).build_http(), nodes },
         ];
-        drop(inside);
+        drop(runtime_guard);
         let mut cases = BTreeMap::<ClientCase, ClientStats>::new();
         for round in 1..=self.rounds {
             for callers in &self.callers {
@@ -127,22 +127,22 @@ impl ClientBench {
         method: &'static str,
         callers: usize,
     ) -> Result<CallerSamples> {
-        let (is_measuring, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
-        let mut running = JoinSet::new();
+        let (is_measuring, stop) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
+        let mut caller_tasks = JoinSet::new();
         for caller in 0..callers {
-            running.spawn(run_caller(kind.clone(), method, caller, is_measuring.clone(), done.clone()));
+            caller_tasks.spawn(run_caller(kind.clone(), method, caller, is_measuring.clone(), stop.clone()));
         }
         tokio::time::sleep(WARM_UP).await;
         is_measuring.store(true, Ordering::Relaxed);
         tokio::time::sleep(Duration::from_secs(self.seconds)).await;
-        done.store(true, Ordering::Relaxed);
-        let (mut all, mut direct) = CallerSamples::default();
-        while let Some(result) = running.join_next().await {
+        stop.store(true, Ordering::Relaxed);
+        let (mut all_samples, mut direct) = CallerSamples::default();
+        while let Some(result) = caller_tasks.join_next().await {
             let (latencies, caller_direct) = result??;
-            all.extend(latencies);
+            all_samples.extend(latencies);
             direct += caller_direct;
         }
-        Ok((all, direct))
+        Ok((all_samples, direct))
     }
 }
 
@@ -177,13 +177,13 @@ impl ClientKind {
     }
 }
 
-/// Makes calls in a loop until `done` is set.
+/// Makes calls in a loop until `stop` is set.
 async fn run_caller(
     kind: ClientKind,
     method: &'static str,
     caller: usize,
     is_measuring: Arc<AtomicBool>,
-    done: Arc<AtomicBool>,
+    stop: Arc<AtomicBool>,
 ) -> Result<CallerSamples> {
     let keys: Vec<String> = (0..KEYS).map(|key| format!("c{caller}-{key}")).collect();
     let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
@@ -195,7 +195,7 @@ async fn run_caller(
     }
     let body = if method == "put" { &value } else { &empty };
     let (mut latencies, mut direct, mut sequence) = (Vec::new(), 0, caller);
-    while !done.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         sequence += 1;
         let started = Instant::now();
         let was_direct = kind.call(method, &keys[sequence % KEYS], body, sequence).await?;

@@ -100,8 +100,8 @@ impl Failover {
         let leader = cluster.leader()?;
         let victim = if case == FailoverCase::Leader { leader } else { (leader + 1) % cluster.size() };
         let id = cluster.id_of(victim)?;
-        let through = (0..cluster.size()).find(|index| *index != victim).context("no survivor")?;
-        let groups = probe::find_keys(cluster, through, &id)?;
+        let survivor = (0..cluster.size()).find(|index| *index != victim).context("no survivor")?;
+        let groups = probe::find_keys(cluster, survivor, &id)?;
         let keys = [groups.victims.as_slice(), &groups.others].concat();
         let survivors: Vec<String> = (0..cluster.size())
             .filter(|index| *index != victim)
@@ -131,11 +131,11 @@ impl Failover {
         probes.witness.verify()?;
         outcome.replies += probes.witness.count();
         let victims = probes.longest_gap(0..KEYS, started, end);
-        let others = probes.longest_gap(KEYS..2 * KEYS, started, end);
+        let others_gap = probes.longest_gap(KEYS..2 * KEYS, started, end);
         outcome.victims.add(victims);
-        outcome.others.add(others);
-        eprintln!("{}: longest gap {victims:.3?}, of other shards {others:.3?}", case.name());
-        if victims >= AFTER || others >= AFTER {
+        outcome.others.add(others_gap);
+        eprintln!("{}: longest gap {victims:.3?}, of other shards {others_gap:.3?}", case.name());
+        if victims >= AFTER || others_gap >= AFTER {
             eprintln!("{}", cluster.logs());
         }
         if case != FailoverCase::Halt {

@@ -65,9 +65,9 @@ impl IsolationBench {
     pub(crate) fn run(self) -> Result<()> {
         let cluster = start_cluster(1024)?;
         cluster.deploy(FAULTY, FAULTY, &[])?;
-        let quiet = self.measure(&cluster, "(quiet)")?;
-        let base = quiet.latencies.quantile(0.99);
-        let mut outcomes = vec![quiet];
+        let baseline = self.measure(&cluster, "(quiet)")?;
+        let base = baseline.latencies.quantile(0.99);
+        let mut outcomes = vec![baseline];
         for method in METHODS {
             outcomes.push(self.measure(&cluster, method)?);
             eprintln!("{method} done");
@@ -85,21 +85,21 @@ impl IsolationBench {
 
     /// Measures the neighbours' latency while `method` is called. An unknown method measures the baseline.
     fn measure(&self, cluster: &Cluster, method: &'static str) -> Result<IsolationStats> {
-        let (done, faults) = (AtomicBool::new(false), AtomicU64::new(0));
+        let (stop, faults) = (AtomicBool::new(false), AtomicU64::new(0));
         let nodes = cluster.urls();
         let results: Result<Vec<Vec<Duration>>> = thread::scope(|scope| {
             let neighbours: Vec<_> = (0..SMALL_CALL_CLIENTS)
                 .map(|number| {
-                    let (nodes, done) = (&nodes, &done);
-                    scope.spawn(move || run_small_call_client(nodes, "get", number, done))
+                    let (nodes, stop) = (&nodes, &stop);
+                    scope.spawn(move || run_small_call_client(nodes, "get", number, stop))
                 })
                 .collect();
             for caller in 0..if METHODS.contains(&method) { CALLERS } else { 0 } {
-                let (nodes, done, faults) = (&nodes, &done, &faults);
-                scope.spawn(move || misbehave(nodes, method, caller, done, faults));
+                let (nodes, stop, faults) = (&nodes, &stop, &faults);
+                scope.spawn(move || misbehave(nodes, method, caller, stop, faults));
             }
             thread::sleep(Duration::from_secs(self.seconds));
-            done.store(true, Ordering::Relaxed);
+            stop.store(true, Ordering::Relaxed);
             neighbours.into_iter().map(|handle| join_client(handle)?).collect()
         });
         let latencies = results?.into_iter().flatten().collect();
@@ -129,10 +129,10 @@ pub(super) fn run_small_call_client(
 }
 
 /// Calls the faulty method in a loop, on many shards.
-fn misbehave(nodes: &[String], method: &str, caller: usize, done: &AtomicBool, faults: &AtomicU64) {
+fn misbehave(nodes: &[String], method: &str, caller: usize, stop: &AtomicBool, faults: &AtomicU64) {
     let http = HttpClient::with_connections(1);
     let mut sequence = caller;
-    while !done.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         sequence += 1;
         let path = call_path(FAULTY, &format!("faulty-{caller}-{sequence}"), method);
         // The call is expected to fail. The cluster tests check how.

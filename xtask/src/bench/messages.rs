@@ -48,12 +48,12 @@ impl MessagesBench {
         })?;
         // Warm up, because the first calls also create instances.
         self.ping_pong(&cluster, "warm", 4)?;
-        let one = self.ping_pong(&cluster, "one", 1)?;
-        let many = self.ping_pong(&cluster, "many", self.pairs)?;
+        let one_pair = self.ping_pong(&cluster, "one", 1)?;
+        let many_pairs = self.ping_pong(&cluster, "many", self.pairs)?;
         let (call, _) = self.call(&cluster, "call", 1)?;
         let (_, calls) = self.call(&cluster, "calls", self.pairs)?;
-        let message_ms = one.as_secs_f64() * 1000.0 / f64::from(self.messages);
-        let messages = (self.pairs as f64 * f64::from(self.messages)) / many.as_secs_f64();
+        let message_ms = one_pair.as_secs_f64() * 1000.0 / f64::from(self.messages);
+        let messages = (self.pairs as f64 * f64::from(self.messages)) / many_pairs.as_secs_f64();
         let call_ms = call.quantile_ms(0.5);
         let pairs = self.pairs;
         if self.json {
@@ -104,11 +104,11 @@ impl MessagesBench {
             let address = cluster.node(client % cluster.size()).addresses.http;
             let mut connection = Connection::open(address)?;
             let request = encode_call(WORKLOAD, &format!("{name}-{client}"), "add", "1");
-            let timed = |_| {
-                let sent = Instant::now();
-                connection.exchange(&request).map(|()| sent.elapsed())
+            let time_call = |_| {
+                let sent_at = Instant::now();
+                connection.exchange(&request).map(|()| sent_at.elapsed())
             };
-            (0..self.messages).map(timed).collect()
+            (0..self.messages).map(time_call).collect()
         })?;
         let elapsed = started.elapsed();
         let count = latencies.iter().map(Vec::len).sum::<usize>();

@@ -82,11 +82,11 @@ impl PlacementBench {
         let load = self.load(&cluster)?;
         let watch = ShardMapWatcher::start(&cluster)?;
         cluster.cli(&["weigher", "set", "--built-in", "by-load"])?;
-        let weighed = watch.settle(&cluster)?;
+        let weighed_stats = watch.settle(&cluster)?;
         // Measure with the final weights. The intermediate ones no longer apply.
         drop(load);
-        let three = self.busiest_share(&cluster)?;
-        eprintln!("three nodes, weighed: {} after {:.0?}", percent(three), weighed.took);
+        let three_node_share = self.busiest_share(&cluster)?;
+        eprintln!("three nodes, weighed: {} after {:.0?}", percent(three_node_share), weighed_stats.took);
 
         let load = self.load(&cluster)?;
         let copies_min = min_replicas_to_copy(&cluster)?;
@@ -97,8 +97,8 @@ impl PlacementBench {
         cluster.wait_for_members(3 + JOINING_NODES, SETTLED_TIMEOUT)?;
         let grown = watch.settle(&cluster)?;
         drop(load);
-        let five = self.busiest_share(&cluster)?;
-        eprintln!("five nodes, weighed: {} after {:.0?}", percent(five), grown.took);
+        let five_node_share = self.busiest_share(&cluster)?;
+        eprintln!("five nodes, weighed: {} after {:.0?}", percent(five_node_share), grown.took);
 
         let load = self.load(&cluster)?;
         let mut watch = ShardMapWatcher::start(&cluster)?;
@@ -108,17 +108,17 @@ impl PlacementBench {
             thread::sleep(POLL_INTERVAL);
         }
         drop(load);
-        let twice = watch.moved_twice();
-        let phase = |settled: &PhaseStats| {
-            json!({ "settled_s": settled.took.as_secs_f64(), "shards_moved": settled.shards, "copies": settled.copies,
-                    "moved_twice": settled.moved_twice })
+        let moved_twice_count = watch.moved_twice();
+        let phase = |stats: &PhaseStats| {
+            json!({ "settled_s": stats.took.as_secs_f64(), "shards_moved": stats.shards, "copies": stats.copies,
+                    "moved_twice": stats.moved_twice })
         };
         let value = json!({
             "keys": self.keys, "zipf": self.zipf, "shards": SHARDS, "rate": self.rate,
-            "busiest_share": { "three_uniform": uniform, "three_weighed": three, "five_weighed": five },
+            "busiest_share": { "three_uniform": uniform, "three_weighed": three_node_share, "five_weighed": five_node_share },
             "level_share": { "three": 1.0 / 3.0, "five": 1.0 / 5.0 },
-            "weigher": phase(&weighed), "growth": phase(&grown), "growth_copies_at_least": copies_min,
-            "watched_s": self.watch, "moved_while_watched": watch.changes.len(), "moved_twice_while_watched": twice,
+            "weigher": phase(&weighed_stats), "growth": phase(&grown), "growth_copies_at_least": copies_min,
+            "watched_s": self.watch, "moved_while_watched": watch.changes.len(), "moved_twice_while_watched": moved_twice_count,
         });
         if self.json {
             println!("{}", serde_json::to_string_pretty(&value)?);
@@ -126,19 +126,23 @@ impl PlacementBench {
             println!(
                 "busiest node's share of the calls: {} of three without a weigher, {} with by-load; {} of five",
                 percent(uniform),
-                percent(three),
-                percent(five)
+                percent(three_node_share),
+                percent(five_node_share)
             );
-            for (name, settled) in [("weigher", &weighed), ("growth", &grown)] {
+            for (name, stats) in [("weigher", &weighed_stats), ("growth", &grown)] {
                 println!(
                     "{name}: settled after {:.0?}; {} shards changed ({} of them twice), {} replicas copied",
-                    settled.took, settled.shards, settled.moved_twice, settled.copies
+                    stats.took, stats.shards, stats.moved_twice, stats.copies
                 );
             }
             println!("growth: at least {copies_min} replicas had to be copied");
-            println!("{} s after: {} shards changed, {twice} of them twice", self.watch, watch.changes.len());
+            println!(
+                "{} s after: {} shards changed, {moved_twice_count} of them twice",
+                self.watch,
+                watch.changes.len()
+            );
         }
-        ensure!(twice == 0, "{twice} shards moved twice during the measurement");
+        ensure!(moved_twice_count == 0, "{moved_twice_count} shards moved twice during the measurement");
         Ok(())
     }
 
@@ -267,16 +271,16 @@ fn min_replicas_to_copy(cluster: &Cluster) -> Result<usize> {
             shard["weight"].as_f64().unwrap_or(1.0) * shard["replicas"].as_array().map_or(0, Vec::len) as f64
         })
         .sum();
-    let mut wanted = total * JOINING_NODES as f64 / (3 + JOINING_NODES) as f64 * (1.0 - THRESHOLD);
+    let mut remaining_weight = total * JOINING_NODES as f64 / (3 + JOINING_NODES) as f64 * (1.0 - THRESHOLD);
     weights.sort_by(|a, b| b.total_cmp(a));
     let enough = weights.iter().take_while(|weight| {
-        let more = wanted > 0.0;
-        wanted -= **weight;
-        more
+        let needs_more = remaining_weight > 0.0;
+        remaining_weight -= **weight;
+        needs_more
     });
     Ok(enough.count())
 }
 
-fn percent(share: f64) -> String {
-    format!("{:.1} %", share * 100.0)
+fn percent(fraction: f64) -> String {
+    format!("{:.1} %", fraction * 100.0)
 }

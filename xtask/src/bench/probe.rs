@@ -35,7 +35,7 @@ pub(crate) struct ProbeKeys {
 }
 
 /// Finds keys on distinct shards, half of which the victim owns.
-pub(crate) fn find_keys(cluster: &Cluster, through: usize, victim: &str) -> Result<ProbeKeys> {
+pub(crate) fn find_keys(cluster: &Cluster, ingress: usize, victim: &str) -> Result<ProbeKeys> {
     let mut by_shard: BTreeMap<u32, (bool, String)> = BTreeMap::new();
     let count = |by_shard: &BTreeMap<u32, (bool, String)>, of_victim| {
         by_shard.values().filter(|(own, _)| *own == of_victim).count()
@@ -43,7 +43,7 @@ pub(crate) fn find_keys(cluster: &Cluster, through: usize, victim: &str) -> Resu
     for number in 0..CANDIDATES_MAX {
         let key = format!("probe-{number}");
         let stamp = cluster
-            .call(through, WORKLOAD, &key, "get", b"")?
+            .call(ingress, WORKLOAD, &key, "get", b"")?
             .ensure_ok()?
             .owner_stamp()
             .context("no owner stamp")?;
@@ -73,38 +73,38 @@ impl ProbeResults {
     /// Returns the longest time that any of these keys went without a reply, between `from` and `end`.
     pub(crate) fn longest_gap(&self, keys: std::ops::Range<usize>, from: Instant, end: Instant) -> Duration {
         let gaps = self.reply_times[keys].iter().map(|reply_times| {
-            let before = reply_times.iter().rev().find(|at| **at <= from).copied().unwrap_or(from);
+            let previous_reply = reply_times.iter().rev().find(|at| **at <= from).copied().unwrap_or(from);
             let later = reply_times.iter().filter(|at| **at > from).copied().chain([end]);
-            let mut last = before;
+            let mut last = previous_reply;
             later.map(|at| at.duration_since(std::mem::replace(&mut last, at))).max().unwrap_or_default()
         });
         gaps.max().unwrap_or_default()
     }
 }
 
-/// Probes `keys` through `nodes` while `act` runs, with `load` closed-loop callers in the background.
+/// Probes `keys` through `nodes` while `action` runs, with `load` closed-loop callers in the background.
 pub(crate) fn during<T>(
     keys: &[String],
     nodes: &[String],
     load: usize,
-    act: impl FnOnce() -> Result<T>,
+    action: impl FnOnce() -> Result<T>,
 ) -> Result<(T, ProbeResults)> {
-    let done = AtomicBool::new(false);
+    let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         let probers: Vec<_> = keys
             .iter()
             .enumerate()
             .map(|(sequence, key)| {
-                let done = &done;
-                scope.spawn(move || probe(key, nodes, sequence, done))
+                let stop = &stop;
+                scope.spawn(move || probe(key, nodes, sequence, stop))
             })
             .collect();
         for seed in 0..load {
-            let done = &done;
-            scope.spawn(move || generate_load(nodes, seed, done));
+            let stop = &stop;
+            scope.spawn(move || generate_load(nodes, seed, stop));
         }
-        let outcome = act();
-        done.store(true, Ordering::Relaxed);
+        let outcome = action();
+        stop.store(true, Ordering::Relaxed);
         let mut results = ProbeResults { reply_times: Vec::new(), witness: EpochChecker::default() };
         for prober in probers {
             let (reply_times, witness) = join_client(prober)??;
@@ -120,7 +120,7 @@ fn probe(
     key: &str,
     nodes: &[String],
     sequence: usize,
-    done: &AtomicBool,
+    stop: &AtomicBool,
 ) -> Result<(Vec<Instant>, EpochChecker)> {
     let http = HttpClient::with_connections(1);
     let path = call_path(WORKLOAD, key, "get");
@@ -128,7 +128,7 @@ fn probe(
     let mut sequence = sequence;
     // Stagger the keys over the interval to avoid bursts.
     let mut due = Instant::now() + PROBE_INTERVAL.mul_f64(sequence as f64 / KEYS as f64 / 2.0);
-    while !done.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         thread::sleep(due.saturating_duration_since(Instant::now()));
         due = (due + PROBE_INTERVAL).max(Instant::now());
         sequence += 1;
@@ -144,17 +144,17 @@ fn probe(
 
 /// Sends one probe with a short timeout.
 pub(crate) fn send_probe(http: &HttpClient, node: &str, path: &str) -> Result<Reply> {
-    let within = Duration::from_millis(PROBE_MS) + SLACK;
+    let timeout = Duration::from_millis(PROBE_MS) + SLACK;
     let request =
         http.request("POST", format!("{node}{path}")).header("shardloom-timeout-ms", &PROBE_MS.to_string());
-    request.timeout(within).send()
+    request.timeout(timeout).send()
 }
 
 /// Calls a sequence of keys in a closed loop.
-fn generate_load(nodes: &[String], seed: usize, done: &AtomicBool) {
+fn generate_load(nodes: &[String], seed: usize, stop: &AtomicBool) {
     let http = HttpClient::with_connections(1);
     let mut sequence = seed;
-    while !done.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         sequence = sequence.wrapping_add(1);
         let path = call_path(WORKLOAD, &format!("load-{}-{}", seed, sequence % 1000), "");
         // This is only load. The probes measure availability.

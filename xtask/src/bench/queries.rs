@@ -47,12 +47,12 @@ impl QueriesBench {
         };
         // The first pause lets the nodes flush the writes that created the objects.
         measure_calls_during(&cluster, WORKLOAD, idle)?;
-        let ((), alone) = measure_calls_during(&cluster, WORKLOAD, idle)?;
-        let (took, under_load) = measure_calls_during(&cluster, WORKLOAD, || self.query_all(&cluster))?;
-        println!("{} objects have answered in {:.1} s", self.objects, took.as_secs_f64());
+        let ((), baseline) = measure_calls_during(&cluster, WORKLOAD, idle)?;
+        let (elapsed, under_load) = measure_calls_during(&cluster, WORKLOAD, || self.query_all(&cluster))?;
+        println!("{} objects have answered in {:.1} s", self.objects, elapsed.as_secs_f64());
         println!(
             "calls that write, alone: {}; beside the question: {}",
-            format_percentiles(&alone),
+            format_percentiles(&baseline),
             format_percentiles(&under_load)
         );
         Ok(())
@@ -71,8 +71,8 @@ impl QueriesBench {
         let (started, path) =
             (Instant::now(), format!("/v1/workloads/{WORKLOAD}/ask?method=get&prefix=object-"));
         let reply = cluster.admin(0, "POST", &path).timeout(WAIT_TIMEOUT).send()?.ensure_ok()?;
-        let answers = reply.text().lines().filter(|line| line.ends_with(r#""answer":"1"}"#)).count();
-        ensure!(answers == self.objects, "{answers} of {} objects have answered", self.objects);
+        let answer_count = reply.text().lines().filter(|line| line.ends_with(r#""answer":"1"}"#)).count();
+        ensure!(answer_count == self.objects, "{answer_count} of {} objects have answered", self.objects);
         Ok(started.elapsed())
     }
 }

@@ -50,10 +50,10 @@ impl RequestsBench {
         let id = cluster.id_of(0)?;
         let call = |key: &String| encode_call(WORKLOAD, key, "get", "");
         let (local, remote) = find_keys(&cluster, &id)?;
-        let plain = b"GET /healthz HTTP/1.1\r\nhost: bench\r\n\r\n".to_vec();
+        let health_request = b"GET /healthz HTTP/1.1\r\nhost: bench\r\n\r\n".to_vec();
         let case = |name, requests| RequestCase { name, requests, rounds: Rounds::default() };
         let mut cases = [
-            case("no guest (/healthz)", vec![plain]),
+            case("no guest (/healthz)", vec![health_request]),
             case("local shard", local.iter().map(call).collect()),
             case("remote shard, one hop", remote.iter().map(call).collect()),
         ];

@@ -71,14 +71,14 @@ impl RollingBench {
     }
 
     fn report(&self, restarts: &[Restart], clients: Vec<ClientLog>) -> Result<()> {
-        let (mut leading, mut following) = (Samples::default(), Samples::default());
+        let (mut leader_samples, mut follower_samples) = (Samples::default(), Samples::default());
         for restart in restarts {
             let longest = clients
                 .iter()
                 .map(|client| longest_pause(&client.reply_times, restart))
                 .max()
                 .unwrap_or_default();
-            if restart.was_leader { leading.add(longest) } else { following.add(longest) }
+            if restart.was_leader { leader_samples.add(longest) } else { follower_samples.add(longest) }
         }
         let calls: usize = clients.iter().map(|client| client.reply_times.len()).sum();
         let failures: Vec<String> = clients.iter().flat_map(|client| client.failures.clone()).collect();
@@ -87,11 +87,11 @@ impl RollingBench {
         witness.verify()?;
         if self.json {
             let value = json!({ "calls": calls, "failed": failures.len(), "contradictions": 0,
-                "leader": leading.to_json(), "other": following.to_json() });
+                "leader": leader_samples.to_json(), "other": follower_samples.to_json() });
             println!("{}", serde_json::to_string_pretty(&value)?);
         } else {
-            println!("{}", following.format_line("longest pause of a key, node that did not lead"));
-            println!("{}", leading.format_line("longest pause of a key, leader"));
+            println!("{}", follower_samples.format_line("longest pause of a key, node that did not lead"));
+            println!("{}", leader_samples.format_line("longest pause of a key, leader"));
             println!("{calls} calls, {} failed; no contradiction among epochs and owners", failures.len());
         }
         match failures.first() {
@@ -119,14 +119,14 @@ fn roll(cluster: &mut Cluster) -> Result<Vec<Restart>> {
 }
 
 /// Calls one key continuously. A call that fails on one node is retried on the next.
-fn run_client(nodes: &[String], number: usize, done: &AtomicBool) -> Result<ClientLog> {
+fn run_client(nodes: &[String], number: usize, stop: &AtomicBool) -> Result<ClientLog> {
     let http = HttpClient::new();
     let path = call_path(WORKLOAD, &format!("roll-{number}"), "get");
     let mut log =
         ClientLog { reply_times: Vec::new(), failures: Vec::new(), witness: EpochChecker::default() };
     let mut sequence = number;
     let mut due = Instant::now();
-    while !done.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         thread::sleep(due.saturating_duration_since(Instant::now()));
         due = (due + CALL_INTERVAL).max(Instant::now());
         sequence += 1;
@@ -153,9 +153,9 @@ fn run_client(nodes: &[String], number: usize, done: &AtomicBool) -> Result<Clie
 
 /// Returns the longest gap between replies during a restart.
 fn longest_pause(reply_times: &[Instant], restart: &Restart) -> Duration {
-    let within: Vec<&Instant> =
+    let restart_replies: Vec<&Instant> =
         reply_times.iter().filter(|at| (restart.started..=restart.end).contains(*at)).collect();
-    let between = within.windows(2).map(|pair| pair[1].duration_since(*pair[0]));
-    let first = within.first().map_or(restart.end, |at| **at).duration_since(restart.started);
-    between.chain([first]).max().unwrap_or_default()
+    let gaps = restart_replies.windows(2).map(|pair| pair[1].duration_since(*pair[0]));
+    let first = restart_replies.first().map_or(restart.end, |at| **at).duration_since(restart.started);
+    gaps.chain([first]).max().unwrap_or_default()
 }

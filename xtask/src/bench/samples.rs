@@ -13,35 +13,35 @@ impl Samples {
         self.0.push(duration);
     }
 
-    /// Returns the smallest sample that the fraction `share` of the samples does not exceed.
-    pub(crate) fn quantile(&self, share: f64) -> Duration {
+    /// Returns the smallest sample that the fraction `fraction` of the samples does not exceed.
+    pub(crate) fn quantile(&self, fraction: f64) -> Duration {
         let mut sorted = self.0.clone();
         sorted.sort();
         let last = sorted.len().saturating_sub(1);
         // Round up, so that a quantile is never better than the observed values.
-        let index = (share * last as f64).ceil() as usize;
+        let index = (fraction * last as f64).ceil() as usize;
         sorted.get(index.min(last)).copied().unwrap_or_default()
     }
 
-    pub(crate) fn quantile_ms(&self, share: f64) -> f64 {
-        self.quantile(share).as_secs_f64() * 1000.0
+    pub(crate) fn quantile_ms(&self, fraction: f64) -> f64 {
+        self.quantile(fraction).as_secs_f64() * 1000.0
     }
 
-    pub(crate) fn quantile_us(&self, share: f64) -> u64 {
-        self.quantile(share).as_micros() as u64
+    pub(crate) fn quantile_us(&self, fraction: f64) -> u64 {
+        self.quantile(fraction).as_micros() as u64
     }
 
     /// Formats the median and the maximum, in seconds.
     pub(crate) fn format_line(&self, name: &str) -> String {
-        let (median, worst) = (self.quantile(0.5).as_secs_f64(), self.quantile(1.0).as_secs_f64());
-        format!("{name:<44} p50 {median:>7.3} s   worst {worst:>7.3} s   {} runs", self.0.len())
+        let (median, max) = (self.quantile(0.5).as_secs_f64(), self.quantile(1.0).as_secs_f64());
+        format!("{name:<44} p50 {median:>7.3} s   worst {max:>7.3} s   {} runs", self.0.len())
     }
 
     /// Returns all samples as JSON, in milliseconds.
     pub(crate) fn to_json(&self) -> Value {
-        let all: Vec<u64> = self.0.iter().map(|sample| sample.as_millis() as u64).collect();
+        let samples_ms: Vec<u64> = self.0.iter().map(|sample| sample.as_millis() as u64).collect();
         json!({ "p50_ms": self.quantile(0.5).as_millis() as u64, "worst_ms": self.quantile(1.0).as_millis() as u64,
-                "all_ms": all })
+                "all_ms": samples_ms })
     }
 }
 

@@ -46,10 +46,10 @@ impl ScaleBench {
     pub(crate) fn run(self) -> Result<()> {
         let mut cluster = start_cluster(self.shards)?;
         cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
-        let fresh = resident_mib(&cluster)?;
+        let empty_mib = resident_mib(&cluster)?;
         fill(&cluster)?;
         thread::sleep(IDLE_TIME);
-        let filled = resident_mib(&cluster)?;
+        let filled_mib = resident_mib(&cluster)?;
         let (mut death, mut restart) = (Samples::default(), Samples::default());
         for run in 0..self.runs {
             let leader = cluster.leader()?;
@@ -67,12 +67,12 @@ impl ScaleBench {
             eprintln!("run {} of {} done", run + 1, self.runs);
         }
         if self.json {
-            let value: Value = json!({ "shards": self.shards, "resident_mib_fresh": fresh, "resident_mib_filled": filled,
+            let value: Value = json!({ "shards": self.shards, "resident_mib_fresh": empty_mib, "resident_mib_filled": filled_mib,
                                        "after_death": death.to_json(), "from_disk": restart.to_json() });
             println!("{}", serde_json::to_string_pretty(&value)?);
         } else {
             println!(
-                "{} shards, memory of a node: {fresh:?} MiB fresh, {filled:?} MiB with {KEYS} keys",
+                "{} shards, memory of a node: {empty_mib:?} MiB fresh, {filled_mib:?} MiB with {KEYS} keys",
                 self.shards
             );
             println!("{}", death.format_line("kill -9 of a node until all shards are served"));
@@ -87,11 +87,11 @@ fn time_until_served(cluster: &mut Cluster) -> Result<Duration> {
     let started = Instant::now();
     // The survivors list the dead node as the owner of its shards until they consider it unreachable.
     cluster.wait("the failure to be detected", SERVED_TIMEOUT, |cluster| {
-        let any = cluster.first_running()?;
-        let nodes = cluster.status(any)?.nodes;
-        let running = cluster.running().count();
+        let any_node = cluster.first_running()?;
+        let nodes = cluster.status(any_node)?.nodes;
+        let running_count = cluster.running().count();
         let live = nodes.iter().filter(|node| node.state == NodeState::Live).count();
-        anyhow::ensure!(live == running, "{live} of {running} nodes are live");
+        anyhow::ensure!(live == running_count, "{live} of {running_count} nodes are live");
         Ok(())
     })?;
     cluster.wait_until_served(SERVED_TIMEOUT)?;

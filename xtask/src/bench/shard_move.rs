@@ -72,9 +72,10 @@ impl MoveBench {
             let baseline_to = Instant::now();
             let moves: Result<Vec<MoveStats>> = (1..=self.moves)
                 .map(|number| {
-                    let moved = move_once(&mut cluster, shard).with_context(|| format!("move {number}"))?;
-                    eprintln!("move {number} of {}: {:.1?}", self.moves, moved.end - moved.started);
-                    Ok(moved)
+                    let move_span =
+                        move_once(&mut cluster, shard).with_context(|| format!("move {number}"))?;
+                    eprintln!("move {number} of {}: {:.1?}", self.moves, move_span.end - move_span.started);
+                    Ok(move_span)
                 })
                 .collect();
             Ok((baseline_to, moves?))
@@ -148,12 +149,12 @@ impl MoveBench {
         moves: &[MoveStats],
         resident_before: u64,
     ) -> Result<()> {
-        let (mut pauses, mut took) = (Samples::default(), Samples::default());
+        let (mut pauses, mut durations) = (Samples::default(), Samples::default());
         for moved in moves {
             pauses.add(results.longest_pause(moved.started, moved.end));
-            took.add(moved.end - moved.started);
+            durations.add(moved.end - moved.started);
         }
-        let quiet: Samples = results.other_latencies(baseline).collect();
+        let baseline_samples: Samples = results.other_latencies(baseline).collect();
         let busy: Samples =
             moves.iter().flat_map(|moved| results.other_latencies(moved.started..moved.end)).collect();
         let bytes = moves.iter().map(|moved| moved.bytes).max().unwrap_or_default();
@@ -161,8 +162,8 @@ impl MoveBench {
         if self.json {
             let value = json!({
                 "moves": moves.len(), "bytes": bytes, "resident_bytes_before": resident_before, "resident_bytes_max": resident,
-                "pause": pauses.to_json(), "move": took.to_json(),
-                "others_p99_quiet_us": quiet.quantile_us(0.99),
+                "pause": pauses.to_json(), "move": durations.to_json(),
+                "others_p99_quiet_us": baseline_samples.quantile_us(0.99),
                 "others_p99_moving_us": busy.quantile_us(0.99),
                 "fdatasync_p99_us": results.fdatasync().quantile_us(0.99),
                 "writes": results.writes(),
@@ -171,10 +172,10 @@ impl MoveBench {
             return Ok(());
         }
         println!("{}", pauses.format_line("pause of the shard"));
-        println!("{}", took.format_line("time of a move"));
+        println!("{}", durations.format_line("time of a move"));
         println!(
             "other shards: p99 {:.2} ms quiet, {:.2} ms during moves   fdatasync of this run: p50 {:.2} ms, p99 {:.2} ms",
-            quiet.quantile_ms(0.99),
+            baseline_samples.quantile_ms(0.99),
             busy.quantile_ms(0.99),
             results.fdatasync().quantile_ms(0.5),
             results.fdatasync().quantile_ms(0.99),

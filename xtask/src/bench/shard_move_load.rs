@@ -63,18 +63,18 @@ impl MoveLoadResults {
     /// Returns the longest gap between replies from the moving shard, assuming that calls were always
     /// waiting.
     pub(super) fn longest_pause(&self, from: Instant, to: Instant) -> Duration {
-        let mut ends: Vec<Instant> =
+        let mut end_times: Vec<Instant> =
             self.calls.iter().filter(|call| call.large).map(|call| call.end).collect();
-        ends.retain(|end| (from..=to + CALL_TIMEOUT).contains(end));
-        ends.sort();
-        let within = ends.windows(2).filter(|pair| pair[0] <= to);
-        within.map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
+        end_times.retain(|end| (from..=to + CALL_TIMEOUT).contains(end));
+        end_times.sort();
+        let pairs = end_times.windows(2).filter(|pair| pair[0] <= to);
+        pairs.map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 
     /// Returns the latencies of the calls to other shards that started in this period.
     pub(super) fn other_latencies(&self, period: Range<Instant>) -> impl Iterator<Item = Duration> {
-        let others = self.calls.iter().filter(move |call| !call.large && period.contains(&call.started));
-        others.map(|call| call.end - call.started)
+        let other_calls = self.calls.iter().filter(move |call| !call.large && period.contains(&call.started));
+        other_calls.map(|call| call.end - call.started)
     }
 
     /// Returns the disk's sync latencies.
@@ -88,26 +88,26 @@ impl MoveLoadResults {
     }
 }
 
-/// Writes to the moving shard and to other shards through all `nodes` while `act` runs.
+/// Writes to the moving shard and to other shards through all `nodes` while `action` runs.
 pub(super) fn during<T>(
     nodes: &[String],
     shard: u32,
     scratch: &Path,
-    act: impl FnOnce() -> Result<T>,
+    action: impl FnOnce() -> Result<T>,
 ) -> Result<(T, MoveLoadResults)> {
     let tenants = other_tenants(nodes, shard)?;
-    let done = AtomicBool::new(false);
+    let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         let writers: Vec<_> = (0..2 * WRITERS)
             .map(|number| {
                 let tenant = if number < WRITERS { LARGE } else { &tenants[number - WRITERS] };
-                let done = &done;
-                scope.spawn(move || write(nodes, tenant, number, done))
+                let stop = &stop;
+                scope.spawn(move || write(nodes, tenant, number, stop))
             })
             .collect();
-        let disk = scope.spawn(|| fdatasync(scratch, &done));
-        let outcome = act();
-        done.store(true, Ordering::Relaxed);
+        let disk = scope.spawn(|| fdatasync(scratch, &stop));
+        let outcome = action();
+        stop.store(true, Ordering::Relaxed);
         let mut results = MoveLoadResults::default();
         for writer in writers {
             results.merge(join_client(writer)??);
@@ -136,12 +136,12 @@ fn other_tenants(nodes: &[String], shard: u32) -> Result<Vec<String>> {
 }
 
 /// Increments a private counter. Every reply must be one more than the previous one.
-fn write(nodes: &[String], tenant: &str, number: usize, done: &AtomicBool) -> Result<MoveLoadResults> {
+fn write(nodes: &[String], tenant: &str, number: usize, stop: &AtomicBool) -> Result<MoveLoadResults> {
     let http = HttpClient::with_connections(1);
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_nanos();
-    let path = call_path("counter", &format!("{tenant}:{number}-{since}"), "add");
+    let unix_ns = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_nanos();
+    let path = call_path("counter", &format!("{tenant}:{number}-{unix_ns}"), "add");
     let (mut results, mut total) = (MoveLoadResults::default(), 0_u64);
-    while !done.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         let started = Instant::now();
         let node = &nodes[(number + total as usize) % nodes.len()];
         let request = http.request("POST", format!("{node}{path}")).body(b"1");
@@ -167,10 +167,10 @@ fn write(nodes: &[String], tenant: &str, number: usize, done: &AtomicBool) -> Re
 }
 
 /// Measures how long the disk takes to sync a small write under the current load.
-fn fdatasync(scratch: &Path, done: &AtomicBool) -> Result<Samples> {
+fn fdatasync(scratch: &Path, stop: &AtomicBool) -> Result<Samples> {
     let mut file = File::create(scratch)?;
     let mut samples = Samples::default();
-    while !done.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         file.write_all(&[0; FDATASYNC_BYTES])?;
         let started = Instant::now();
         file.sync_data()?;

@@ -77,13 +77,13 @@ impl SubscribersBench {
         cluster.wait("the workload to be deployed", WAIT_TIMEOUT, |cluster| {
             cluster.deploy(WORKLOAD, WORKLOAD, &["--state-scope", "object"])
         })?;
-        let ((), alone) = measure_calls_during(&cluster, WORKLOAD, || {
+        let ((), baseline) = measure_calls_during(&cluster, WORKLOAD, || {
             thread::sleep(EVENT_INTERVAL * self.seconds);
             Ok(())
         })?;
         let (node, mut caller) = (cluster.node(0), Connection::open(cluster.node(1).addresses.http)?);
         let pid = node.pid().context("the node is not running")?;
-        let before = resident_kib(pid)?;
+        let kib_before = resident_kib(pid)?;
         let subscribe = |object| {
             let path = call_path(WORKLOAD, &format!("room-{object}"), "view");
             format!("GET {path} HTTP/1.1\r\nhost: bench\r\naccept: text/event-stream\r\n\r\n")
@@ -92,10 +92,10 @@ impl SubscribersBench {
         let publish =
             |object| caller.exchange(&encode_call(WORKLOAD, &format!("room-{object}"), "add", EVENT));
         let (events, under_load) = measure_calls_during(&cluster, WORKLOAD, || self.publish(&pool, publish))?;
-        self.report("shardloom, from the call", resident_kib(pid)?.saturating_sub(before), &events);
+        self.report("shardloom, from the call", resident_kib(pid)?.saturating_sub(kib_before), &events);
         println!(
             "calls that write through that node, alone: {}; beside the events: {}",
-            format_percentiles(&alone),
+            format_percentiles(&baseline),
             format_percentiles(&under_load)
         );
         Ok(())
@@ -106,7 +106,7 @@ impl SubscribersBench {
         let flags = ["--addr", "127.0.0.1", "--port", &address.port().to_string()].map(str::to_owned);
         let server = ServerProcess::start(Command::new("nats-server").args(flags), directory.path())?;
         wait_for(address)?;
-        let (before, hello) = (resident_kib(server.pid())?, "CONNECT {\"verbose\":false}\r\n");
+        let (kib_before, hello) = (resident_kib(server.pid())?, "CONNECT {\"verbose\":false}\r\n");
         let pool = self.connect_subscribers(
             address,
             |object| format!("{hello}SUB room-{object} 1\r\nPING\r\n"),
@@ -119,7 +119,11 @@ impl SubscribersBench {
             Ok(caller.write_all(format!("PUB room-{object} {}\r\n{EVENT}\r\n", EVENT.len()).as_bytes())?)
         };
         let events = self.publish(&pool, publish)?;
-        self.report("nats, from the publish", resident_kib(server.pid())?.saturating_sub(before), &events);
+        self.report(
+            "nats, from the publish",
+            resident_kib(server.pid())?.saturating_sub(kib_before),
+            &events,
+        );
         Ok(())
     }
 
@@ -132,27 +136,27 @@ impl SubscribersBench {
         ready_marker: &str,
     ) -> Result<SubscriberPool> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let ((last, delivered), mut readers) = (mpsc::sync_channel(self.objects), JoinSet::new());
+        let ((last, deliveries), mut readers) = (mpsc::sync_channel(self.objects), JoinSet::new());
         let per_object = self.followers / self.objects;
         for object in 0..self.objects {
-            let received = Arc::new(AtomicUsize::new(0));
+            let received_count = Arc::new(AtomicUsize::new(0));
             for _ in 0..per_object {
                 let mut stream =
                     runtime.block_on(connect_and_subscribe(address, &hello(object), ready_marker))?;
-                let (received, last, mut bytes) = (Arc::clone(&received), last.clone(), [0; 256]);
-                let read = async move {
+                let (received_count, last, mut bytes) = (Arc::clone(&received_count), last.clone(), [0; 256]);
+                let reader = async move {
                     while let Ok(count @ 1..) = stream.read(&mut bytes).await {
                         if bytes[..count].contains(&b'#')
-                            && (received.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(per_object)
+                            && (received_count.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(per_object)
                         {
                             let _ = last.try_send(Instant::now());
                         }
                     }
                 };
-                readers.spawn_on(read, runtime.handle());
+                readers.spawn_on(reader, runtime.handle());
             }
         }
-        Ok(SubscriberPool { delivered, _readers: readers, _runtime: runtime })
+        Ok(SubscriberPool { delivered: deliveries, _readers: readers, _runtime: runtime })
     }
 
     /// Publishes to the objects round-robin. Returns each event's latency to its last subscriber.
@@ -164,10 +168,10 @@ impl SubscribersBench {
         let (started, objects, mut samples) =
             (Instant::now(), u32::try_from(self.objects)?, Samples::default());
         for number in 0..self.seconds * objects {
-            let sent = Instant::now();
+            let sent_at = Instant::now();
             publish((number % objects) as usize)?;
             samples.add(
-                pool.delivered.recv_timeout(WAIT_TIMEOUT).context("a subscriber missed an event")? - sent,
+                pool.delivered.recv_timeout(WAIT_TIMEOUT).context("a subscriber missed an event")? - sent_at,
             );
             thread::sleep((EVENT_INTERVAL * (number + 1) / objects).saturating_sub(started.elapsed()));
         }
@@ -185,11 +189,11 @@ impl SubscribersBench {
 }
 
 async fn connect_and_subscribe(address: SocketAddr, hello: &str, ready_marker: &str) -> Result<TcpStream> {
-    let (mut stream, mut read) = (TcpStream::connect(address).await?, Vec::new());
+    let (mut stream, mut received_bytes) = (TcpStream::connect(address).await?, Vec::new());
     stream.write_all(hello.as_bytes()).await?;
-    while !String::from_utf8_lossy(&read).contains(ready_marker) {
-        let count = tokio::time::timeout(WAIT_TIMEOUT, stream.read_buf(&mut read)).await??;
-        ensure!(count > 0, "a subscriber was rejected: {}", String::from_utf8_lossy(&read));
+    while !String::from_utf8_lossy(&received_bytes).contains(ready_marker) {
+        let count = tokio::time::timeout(WAIT_TIMEOUT, stream.read_buf(&mut received_bytes)).await??;
+        ensure!(count > 0, "a subscriber was rejected: {}", String::from_utf8_lossy(&received_bytes));
     }
     Ok(stream)
 }

@@ -57,12 +57,12 @@ impl TimersBench {
         prepare()?;
         let mut cluster = Cluster::start_with(ClusterOptions { shards: 64, ..ClusterOptions::new(3)? })?;
         cluster.deploy(WORKLOAD, WORKLOAD, &["--state-scope", "object"])?;
-        let before = resident_mib(&cluster)?;
+        let mib_before = resident_mib(&cluster)?;
         let tomorrow = now_unix_ms() + DAY_MS;
-        let waiting = format!("wait {TIMERS_PER_CALL} {tomorrow} 1000 add 1");
-        set_timers(&cluster, "waiting", self.waiting / TIMERS_PER_CALL, |_| waiting.clone())?;
+        let wait_script = format!("wait {TIMERS_PER_CALL} {tomorrow} 1000 add 1");
+        set_timers(&cluster, "waiting", self.waiting / TIMERS_PER_CALL, |_| wait_script.clone())?;
         thread::sleep(Duration::from_secs(self.rest));
-        let filled = resident_mib(&cluster)?;
+        let filled_mib = resident_mib(&cluster)?;
 
         // Each key has one timer per second, and the keys are staggered within the second.
         let first_due = now_unix_ms() + 1000 * (5 + self.rate / 500);
@@ -76,22 +76,26 @@ impl TimersBench {
         let steady = lateness(&cluster)?;
         let victim = (cluster.leader()? + 1) % cluster.size();
         cluster.kill(victim)?;
-        let killed = lateness(&cluster)?;
+        let lateness_at_kill = lateness(&cluster)?;
         thread::sleep(Duration::from_secs(self.seconds));
         cluster.wait("all timers to fire", DONE_TIMEOUT, |cluster| {
             let total = total(cluster, self.rate)?;
             ensure!(total == per_key * self.rate, "{total} of {} timers have fired", per_key * self.rate);
             Ok(())
         })?;
-        let after = since(&lateness(&cluster)?, &killed);
-        let quantiles = [&steady, &after].map(|buckets| [0.5, 0.99, 1.0].map(|part| quantile(buckets, part)));
+        let lateness_after = since(&lateness(&cluster)?, &lateness_at_kill);
+        let quantiles =
+            [&steady, &lateness_after].map(|buckets| [0.5, 0.99, 1.0].map(|part| quantile(buckets, part)));
         if self.json {
-            let value = json!({ "waiting": self.waiting, "rate": self.rate, "resident_mib_before": before,
-                                "resident_mib": filled, "steady_s": quantiles[0], "after_death_s": quantiles[1] });
+            let value = json!({ "waiting": self.waiting, "rate": self.rate, "resident_mib_before": mib_before,
+                                "resident_mib": filled_mib, "steady_s": quantiles[0], "after_death_s": quantiles[1] });
             println!("{}", serde_json::to_string_pretty(&value)?);
             return Ok(());
         }
-        println!("memory of a node: {before:?} MiB, {filled:?} MiB with {} timers waiting", self.waiting);
+        println!(
+            "memory of a node: {mib_before:?} MiB, {filled_mib:?} MiB with {} timers waiting",
+            self.waiting
+        );
         for (label, [p50, p99, worst]) in ["all nodes up", "after a node has died"].iter().zip(quantiles) {
             println!(
                 "{} due a second, {label}: late by at most {p50} s (p50), {p99} s (p99), {worst} s (worst)",
@@ -127,31 +131,31 @@ fn total(cluster: &Cluster, keys: u64) -> Result<u64> {
 
 /// Returns the lateness histogram, summed over the running nodes.
 fn lateness(cluster: &Cluster) -> Result<Buckets> {
-    let mut all = Buckets::new();
+    let mut totals = Buckets::new();
     for node in cluster.running() {
         let text = cluster.admin(node.index, "GET", "/metrics").send()?.ensure_ok()?.text();
         let rows = text.lines().filter_map(|line| line.strip_prefix(LATENESS)?.split_once("\"} "));
         for (index, (bound, count)) in rows.enumerate() {
             let (bound, count) = (bound.replace("+Inf", "inf").parse()?, count.parse::<u64>()?);
-            match all.get_mut(index) {
+            match totals.get_mut(index) {
                 Some(bucket) => bucket.1 += count,
-                None => all.push((bound, count)),
+                None => totals.push((bound, count)),
             }
         }
     }
-    ensure!(!all.is_empty(), "no node reports timer lateness");
-    Ok(all)
+    ensure!(!totals.is_empty(), "no node reports timer lateness");
+    Ok(totals)
 }
 
-fn since(now: &Buckets, then: &Buckets) -> Buckets {
-    now.iter().zip(then).map(|((bound, now), (_, then))| (*bound, now - then)).collect()
+fn since(now: &Buckets, earlier: &Buckets) -> Buckets {
+    now.iter().zip(earlier).map(|((bound, now), (_, earlier))| (*bound, now - earlier)).collect()
 }
 
 /// Returns the first bucket bound that covers the fraction `part` of the samples.
 fn quantile(buckets: &Buckets, part: f64) -> f64 {
-    let all = buckets.last().map_or(0, |(_, all)| *all);
-    let wanted = (all as f64 * part).ceil() as u64;
-    buckets.iter().find(|(_, count)| *count >= wanted).map_or(f64::INFINITY, |(bound, _)| *bound)
+    let total = buckets.last().map_or(0, |(_, total)| *total);
+    let rank = (total as f64 * part).ceil() as u64;
+    buckets.iter().find(|(_, count)| *count >= rank).map_or(f64::INFINITY, |(bound, _)| *bound)
 }
 
 #[cfg(test)]

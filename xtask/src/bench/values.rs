@@ -40,12 +40,12 @@ impl ValuesBench {
     pub(crate) fn run(self) -> Result<()> {
         let cluster = start_cluster(64)?;
         cluster.deploy(KV, KV, &["--state-scope", "object"])?;
-        let (quiet, ..) = self.measure(&cluster, 0)?;
-        let (loaded, writes, reads) = self.measure(&cluster, self.clients)?;
+        let (baseline, ..) = self.measure(&cluster, 0)?;
+        let (under_load, writes, reads) = self.measure(&cluster, self.clients)?;
         if self.json {
             let value = json!({ "bytes": self.bytes, "clients": self.clients,
                                 "write_ms": writes.quantile_ms(0.5), "read_ms": reads.quantile_ms(0.5),
-                                "small_p99_ms": loaded.quantile_ms(0.99), "small_quiet_p99_ms": quiet.quantile_ms(0.99) });
+                                "small_p99_ms": under_load.quantile_ms(0.99), "small_quiet_p99_ms": baseline.quantile_ms(0.99) });
             println!("{value:#}");
             return Ok(());
         }
@@ -55,7 +55,7 @@ impl ValuesBench {
             writes.quantile_ms(0.5),
             reads.quantile_ms(0.5)
         );
-        for (name, samples) in [("quiet", &quiet), ("beside them", &loaded)] {
+        for (name, samples) in [("quiet", &baseline), ("beside them", &under_load)] {
             println!(
                 "small calls, {name}: p50 {:.2} ms, p99 {:.2} ms",
                 samples.quantile_ms(0.5),
@@ -68,26 +68,26 @@ impl ValuesBench {
     /// Returns the latencies of small calls, large writes and large reads while `clients` clients use large
     /// values.
     fn measure(&self, cluster: &Cluster, clients: usize) -> Result<(Samples, Samples, Samples)> {
-        let done = AtomicBool::new(false);
+        let stop = AtomicBool::new(false);
         let nodes = cluster.urls();
         let mut samples = (Samples::default(), Samples::default(), Samples::default());
         thread::scope(|scope| {
             let small: Vec<_> = (0..SMALL_CALL_CLIENTS)
                 .map(|number| {
-                    let (nodes, done) = (&nodes, &done);
+                    let (nodes, stop) = (&nodes, &stop);
                     // Half of them write.
                     let method = if number % 2 == 0 { "add" } else { "get" };
-                    scope.spawn(move || run_small_call_client(nodes, method, number, done))
+                    scope.spawn(move || run_small_call_client(nodes, method, number, stop))
                 })
                 .collect();
             let large: Vec<_> = (0..clients)
                 .map(|number| {
-                    let (nodes, done) = (&nodes, &done);
-                    scope.spawn(move || self.client(nodes, number, done))
+                    let (nodes, stop) = (&nodes, &stop);
+                    scope.spawn(move || self.client(nodes, number, stop))
                 })
                 .collect();
             thread::sleep(Duration::from_secs(self.seconds));
-            done.store(true, Ordering::Relaxed);
+            stop.store(true, Ordering::Relaxed);
             for handle in small {
                 join_client(handle)??.into_iter().for_each(|latency| samples.0.add(latency));
             }
@@ -106,12 +106,12 @@ impl ValuesBench {
         &self,
         nodes: &[String],
         number: usize,
-        done: &AtomicBool,
+        stop: &AtomicBool,
     ) -> Result<Vec<(Duration, Duration)>> {
         let http = HttpClient::with_connections(1);
         let value = vec![b'v'; self.bytes];
         let mut latencies = Vec::new();
-        while !done.load(Ordering::Relaxed) {
+        while !stop.load(Ordering::Relaxed) {
             let node = &nodes[(number + latencies.len()) % nodes.len()];
             let call = |method, body: &[u8]| {
                 let started = Instant::now();

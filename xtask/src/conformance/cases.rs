@@ -52,8 +52,8 @@ fn echo(client: &HandlerClient<'_>) -> Result<()> {
     let reply =
         client.call_with_headers("k", "echo", &body, &[("x-mine", "grün"), ("x-empty", "")])?.ensure_ok()?;
     ensure!(reply.body == body, "the echoed body differs ({} bytes)", reply.body.len());
-    let mine = reply.headers.get("x-mine").map(|value| value.as_bytes().to_vec());
-    ensure!(mine.as_deref() == Some("grün".as_bytes()), "x-mine is {mine:?}");
+    let custom_header = reply.headers.get("x-mine").map(|value| value.as_bytes().to_vec());
+    ensure!(custom_header.as_deref() == Some("grün".as_bytes()), "x-mine is {custom_header:?}");
     ensure!(reply.headers.contains_key("x-empty"), "x-empty is missing");
     ensure!(
         client.call("k", "echo", b"")?.ensure_ok()?.body.is_empty(),
@@ -95,44 +95,44 @@ fn scan(client: &HandlerClient<'_>) -> Result<()> {
         client.expect_reply(&format!("page/{number:03}"), "put", "", "")?;
     }
     let reply: Value = client.call("k", "scan", b"page/")?.ensure_ok()?.json()?;
-    let found = reply.as_array().map_or(0, Vec::len);
-    ensure!(found == 300, "{found} keys instead of 300");
+    let row_count = reply.as_array().map_or(0, Vec::len);
+    ensure!(row_count == 300, "{row_count} keys instead of 300");
     Ok(())
 }
 
 /// Objects cannot see each other's state, even on the same shard.
 fn objects(client: &HandlerClient<'_>) -> Result<()> {
     const TENANTS: usize = 50;
-    let scoped = client.with_object_scope();
+    let scoped_client = client.with_object_scope();
     let tenants: Vec<String> = (0..TENANTS).map(|number| format!("tenant{number}")).collect();
     for tenant in &tenants {
-        scoped.expect_reply(tenant, "put", &format!("of {tenant}"), "")?;
+        scoped_client.expect_reply(tenant, "put", &format!("of {tenant}"), "")?;
     }
     for tenant in &tenants {
-        scoped.expect_reply(tenant, "get", "", &format!("of {tenant}"))?;
-        let found: Value = scoped.call(tenant, "scan", b"")?.ensure_ok()?.json()?;
-        ensure!(found == json!([tenant]), "{tenant} finds {found}");
+        scoped_client.expect_reply(tenant, "get", "", &format!("of {tenant}"))?;
+        let rows: Value = scoped_client.call(tenant, "scan", b"")?.ensure_ok()?.json()?;
+        ensure!(rows == json!([tenant]), "{tenant} finds {rows}");
     }
     Ok(())
 }
 
 fn erasure(client: &HandlerClient<'_>) -> Result<()> {
-    let rejected = client.call("leaving", "erase", b"")?;
-    let (status, message) = (rejected.status, rejected.text());
+    let rejection = client.call("leaving", "erase", b"")?;
+    let (status, message) = (rejection.status, rejection.text());
     ensure!(
         status >= 400 && message.contains("state-scope object"),
         "with shard scope, got {status} {message:?}"
     );
-    let scoped = client.with_object_scope();
+    let scoped_client = client.with_object_scope();
     for key in ["leaving", "staying"] {
-        scoped.expect_reply(key, "put", "kept", "")?;
-        scoped.expect_reply(key, "later", "600000", "")?;
+        scoped_client.expect_reply(key, "put", "kept", "")?;
+        scoped_client.expect_reply(key, "later", "600000", "")?;
     }
-    scoped.expect_reply("leaving", "erase", "", "")?;
-    scoped.expect_reply("leaving", "scan", "", "[]")?;
-    scoped.expect_reply("leaving", "timers", "", "[]")?;
-    scoped.expect_reply("staying", "get", "", "kept")?;
-    scoped.expect_reply("staying", "timers", "", "[\"later\"]")
+    scoped_client.expect_reply("leaving", "erase", "", "")?;
+    scoped_client.expect_reply("leaving", "scan", "", "[]")?;
+    scoped_client.expect_reply("leaving", "timers", "", "[]")?;
+    scoped_client.expect_reply("staying", "get", "", "kept")?;
+    scoped_client.expect_reply("staying", "timers", "", "[\"later\"]")
 }
 
 fn timers(client: &HandlerClient<'_>) -> Result<()> {
@@ -160,8 +160,8 @@ fn timers(client: &HandlerClient<'_>) -> Result<()> {
 fn calendar(client: &HandlerClient<'_>) -> Result<()> {
     const KEY: &str = "a calendar/ü";
     // Only the host's message is the same in all languages. The error kind differs.
-    let rejected = client.call(KEY, "repeat", b"Europe/Nowhere")?;
-    let (status, message) = (rejected.status, rejected.text());
+    let rejection = client.call(KEY, "repeat", b"Europe/Nowhere")?;
+    let (status, message) = (rejection.status, rejection.text());
     ensure!(status >= 400 && message.contains("Europe/Nowhere"), "an unknown zone got {status} {message:?}");
     client.expect_reply(KEY, "timers", "", "[]")?;
     client.expect_reply(KEY, "repeat", "Europe/Berlin", "")?;
@@ -273,9 +273,9 @@ fn idempotency_key(client: &HandlerClient<'_>) -> Result<()> {
     let key = [("idempotency-key", "once")];
     client.call_with_headers("once", "put", b"1", &key)?.ensure_ok()?;
     client.expect_reply("once", "put", "2", "")?;
-    let replayed = client.call_with_headers("once", "put", b"1", &key)?.ensure_ok()?;
+    let replay = client.call_with_headers("once", "put", b"1", &key)?.ensure_ok()?;
     ensure!(
-        replayed.header("idempotent-replayed") == "true",
+        replay.header("idempotent-replayed") == "true",
         "the second call was executed instead of replayed"
     );
     client.expect_reply("once", "get", "", "2")

@@ -46,7 +46,7 @@ impl Language {
 
 /// Fails if a guest exists that is not listed, because it would never be built or tested.
 pub(super) fn check_list() -> Result<()> {
-    let known = |name: &str| {
+    let is_known = |name: &str| {
         let sources = LANGUAGES.iter().flat_map(|language| WorkloadStyle::ALL.map(language.sources));
         sources.into_iter().any(|source| source == name)
     };
@@ -55,7 +55,7 @@ pub(super) fn check_list() -> Result<()> {
         for entry in fs::read_dir(&directory).with_context(|| directory.display().to_string())? {
             let file = entry?.file_name().to_string_lossy().into_owned();
             let name = format!("{language}/conformance/{file}");
-            if file.ends_with(extension) && !known(&name) {
+            if file.ends_with(extension) && !is_known(&name) {
                 bail!("sdk/{name} is not in the lists of xtask/src/conformance/languages.rs");
             }
         }

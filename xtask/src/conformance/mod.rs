@@ -47,20 +47,20 @@ impl Conformance {
         if std::env::var_os("SHARDLOOM_BIN").is_none() {
             artefacts::use_binary(step::build_binary(false)?);
         }
-        let wanted =
+        let is_selected =
             |name: &str| self.language.is_empty() || self.language.iter().any(|selected| selected == name);
-        let (built, missing) = build(&toolchain, wanted)?;
+        let (guests, missing) = build(&toolchain, is_selected)?;
         if let (true, Some(missing)) = (self.all, missing) {
             bail!("{missing}");
         }
-        run_suite(&built)
+        run_suite(&guests)
     }
 }
 
 /// Builds the guests in every language whose tools are installed, and runs the suite against them.
 pub(crate) fn build_and_test(toolchain: &Toolchain) -> Result<()> {
-    let (built, _) = build(toolchain, |_| true)?;
-    run_suite(&built)
+    let (guests, _) = build(toolchain, |_| true)?;
+    run_suite(&guests)
 }
 
 /// A built conformance guest.
@@ -73,31 +73,31 @@ struct ConformanceGuest {
 /// The built guests, and the missing tools of the last skipped language, which are also printed.
 type BuiltGuests = (Vec<ConformanceGuest>, Option<String>);
 
-fn build(toolchain: &Toolchain, wanted: impl Fn(&str) -> bool) -> Result<BuiltGuests> {
+fn build(toolchain: &Toolchain, is_selected: impl Fn(&str) -> bool) -> Result<BuiltGuests> {
     languages::check_list()?;
-    let (mut built, mut missing) = (Vec::new(), None);
-    for language in LANGUAGES.iter().filter(|language| wanted(language.name)) {
+    let (mut guests, mut missing) = (Vec::new(), None);
+    for language in LANGUAGES.iter().filter(|language| is_selected(language.name)) {
         for style in WorkloadStyle::ALL {
-            let what = || format!("the guest in {} ({})", language.name, style.name());
-            match language.build(style, toolchain).with_context(what)? {
+            let describe = || format!("the guest in {} ({})", language.name, style.name());
+            match language.build(style, toolchain).with_context(describe)? {
                 GuestBuild::Component(component) => {
-                    built.push(ConformanceGuest { language: language.name, style, component })
+                    guests.push(ConformanceGuest { language: language.name, style, component })
                 }
-                GuestBuild::Missing(what) => {
-                    eprintln!("{} ({}) is left out: {what}", language.name, style.name());
-                    missing = Some(format!("{}: {what}", language.name));
+                GuestBuild::Missing(describe) => {
+                    eprintln!("{} ({}) is left out: {describe}", language.name, style.name());
+                    missing = Some(format!("{}: {describe}", language.name));
                 }
             }
         }
     }
-    Ok((built, missing))
+    Ok((guests, missing))
 }
 
-fn run_suite(built: &[ConformanceGuest]) -> Result<()> {
+fn run_suite(guests: &[ConformanceGuest]) -> Result<()> {
     // Use one shard, so that a scan returns everything that the suite has written.
     let cluster = Cluster::start_with(ClusterOptions { shards: 1, ..ClusterOptions::new(3)? })?;
     let mut columns = Vec::new();
-    for ConformanceGuest { language, style, component } in built {
+    for ConformanceGuest { language, style, component } in guests {
         let workload = style.workload(language);
         let component = component.display().to_string();
         let objects = format!("{workload}-objects");
@@ -113,26 +113,26 @@ fn run_suite(built: &[ConformanceGuest]) -> Result<()> {
         let client = HandlerClient { cluster: &cluster, workload, object_workload: objects, style: *style };
         columns.push(CASES.map(|case| (case.check)(&client)));
     }
-    print_results(built, &columns);
-    let failed = columns.iter().flatten().filter(|result| result.is_err()).count();
-    if failed > 0 {
+    print_results(guests, &columns);
+    let failure_count = columns.iter().flatten().filter(|result| result.is_err()).count();
+    if failure_count > 0 {
         eprintln!("{}", cluster.logs());
-        bail!("{failed} of {} failed", columns.len() * CASES.len());
+        bail!("{failure_count} of {} failed", columns.len() * CASES.len());
     }
     Ok(())
 }
 
 /// Prints the results as a table with one column per guest.
-fn print_results(built: &[ConformanceGuest], columns: &[[Result<()>; CASES.len()]]) {
+fn print_results(guests: &[ConformanceGuest], columns: &[[Result<()>; CASES.len()]]) {
     let width = CASES.iter().map(|case| case.name.len()).max().unwrap_or_default();
     let format_row = |cells: Vec<&str>| cells.iter().map(|cell| format!("  {cell:10}")).collect::<String>();
-    println!("{:width$}{}", "", format_row(built.iter().map(|guest| guest.language).collect()));
-    println!("{:width$}{}", "", format_row(built.iter().map(|guest| guest.style.name()).collect()));
+    println!("{:width$}{}", "", format_row(guests.iter().map(|guest| guest.language).collect()));
+    println!("{:width$}{}", "", format_row(guests.iter().map(|guest| guest.style.name()).collect()));
     for (row, case) in CASES.iter().enumerate() {
         let cells = columns.iter().map(|column| if column[row].is_ok() { "ok" } else { "FAILED" });
         println!("{:width$}{}", case.name, format_row(cells.collect()));
     }
-    for (guest, column) in built.iter().zip(columns) {
+    for (guest, column) in guests.iter().zip(columns) {
         for (case, result) in CASES.iter().zip(column) {
             if let Err(error) = result {
                 println!("{} ({}), {}: {error:#}", guest.language, guest.style.name(), case.name);

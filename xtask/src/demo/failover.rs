@@ -36,22 +36,22 @@ fn wait_for_failover(
     spinner: &ProgressBar,
 ) -> Result<(Duration, usize)> {
     loop {
-        let polled: Result<Vec<Vec<Shard>>> =
+        let poll_result: Result<Vec<Vec<Shard>>> =
             cluster.running().map(|node| cluster.shards(node.index)).collect();
-        if let Ok(views) = polled {
-            let waiting = |shards: &Vec<Shard>| {
+        if let Ok(views) = poll_result {
+            let count_waiting = |shards: &Vec<Shard>| {
                 let is_served = |shard: &&Shard| {
                     shard.state == ShardState::Served
                         && shard.owner.as_deref().is_some_and(|owner| owner != victim)
                 };
                 shards.len() - shards.iter().filter(is_served).count()
             };
-            let left = views.iter().map(waiting).max().unwrap_or(usize::MAX);
+            let waiting_count = views.iter().map(count_waiting).max().unwrap_or(usize::MAX);
             let shards = views.first().map_or(0, Vec::len);
-            if left == 0 && shards > 0 {
+            if waiting_count == 0 && shards > 0 {
                 return Ok((started.elapsed(), shards));
             }
-            spinner.set_message(format!("{left} shards are waiting for a new owner"));
+            spinner.set_message(format!("{waiting_count} shards are waiting for a new owner"));
         }
         spinner.tick();
         if started.elapsed() > FAILOVER_TIMEOUT {

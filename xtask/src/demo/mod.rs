@@ -50,17 +50,17 @@ impl Demo {
         guests::build_rust(&wasm_target::ensure()?)?;
         artefacts::use_binary(step::build_binary(false)?);
 
-        let interrupted = Arc::new(AtomicBool::new(false));
+        let is_interrupted = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {
-            signal_hook::flag::register(signal, interrupted.clone())?;
+            signal_hook::flag::register(signal, is_interrupted.clone())?;
         }
         let mut cluster = start()?;
-        let result = run_demo(&mut cluster, &text, &interrupted);
+        let result = run_demo(&mut cluster, &text, &is_interrupted);
         if result.is_err() {
             eprintln!("{}", cluster.logs());
         }
         result?;
-        if !self.once && !interrupted.load(Ordering::Relaxed) {
+        if !self.once && !is_interrupted.load(Ordering::Relaxed) {
             leave_running(&cluster)?;
         }
         Ok(())
@@ -101,7 +101,7 @@ fn start() -> Result<Cluster> {
 }
 
 /// Runs the steps of the demo.
-fn run_demo(cluster: &mut Cluster, text: &str, interrupted: &AtomicBool) -> Result<()> {
+fn run_demo(cluster: &mut Cluster, text: &str, is_interrupted: &AtomicBool) -> Result<()> {
     let status = cluster.status(0)?;
     println!("cluster {} serves {} shards:", status.cluster_id, status.shards.total);
     for node in &status.nodes {
@@ -112,20 +112,20 @@ fn run_demo(cluster: &mut Cluster, text: &str, interrupted: &AtomicBool) -> Resu
 
     let expected = tokenizer::count(text);
     ensure!(!expected.is_empty(), "the text has no words");
-    let calls = stream_and_kill(cluster, text, interrupted)?;
-    let counted = stream::read_all(&urls(cluster), &expected, interrupted)?;
+    let calls = stream_and_kill(cluster, text, is_interrupted)?;
+    let word_counts = stream::read_all(&urls(cluster), &expected, is_interrupted)?;
     let mismatches: Vec<String> = expected
         .iter()
-        .filter(|(word, count)| counted.get(*word).map(|found| found.total) != Some(**count))
+        .filter(|(word, count)| word_counts.get(*word).map(|found| found.total) != Some(**count))
         .map(|(word, count)| {
-            format!("{word}: expected {count}, got {:?}", counted.get(word).map(|found| found.total))
+            format!("{word}: expected {count}, got {:?}", word_counts.get(word).map(|found| found.total))
         })
         .collect();
     ensure!(mismatches.is_empty(), "{} counts are wrong: {}", mismatches.len(), mismatches.join("; "));
     println!("all {} counts are correct ({} words total)\n", expected.len(), expected.values().sum::<u64>());
 
     let status = cluster.status(cluster.first_running()?)?;
-    print!("{}", report::top_words(&counted, &status)?);
+    print!("{}", report::top_words(&word_counts, &status)?);
     print!("{}", report::distribution(&calls, &status));
     Ok(())
 }
@@ -134,17 +134,18 @@ fn run_demo(cluster: &mut Cluster, text: &str, interrupted: &AtomicBool) -> Resu
 fn stream_and_kill(
     cluster: &mut Cluster,
     text: &str,
-    interrupted: &AtomicBool,
+    is_interrupted: &AtomicBool,
 ) -> Result<BTreeMap<String, u64>> {
-    let (nodes, half, completed) = (urls(cluster), tokenizer::words(text).count() / 2, AtomicUsize::new(0));
+    let (nodes, half, completed_calls) =
+        (urls(cluster), tokenizer::words(text).count() / 2, AtomicUsize::new(0));
     thread::scope(|scope| {
-        let stream = scope.spawn(|| stream::add_all(&nodes, text, interrupted, &completed));
-        while completed.load(Ordering::Relaxed) < half && !stream.is_finished() {
+        let stream = scope.spawn(|| stream::add_all(&nodes, text, is_interrupted, &completed_calls));
+        while completed_calls.load(Ordering::Relaxed) < half && !stream.is_finished() {
             thread::sleep(POLL);
         }
-        let killed = if stream.is_finished() { Ok(()) } else { failover::kill_leader(cluster) };
+        let kill_result = if stream.is_finished() { Ok(()) } else { failover::kill_leader(cluster) };
         let calls = stream.join().map_err(|_| anyhow!("the stream of calls panicked"))??;
-        killed.map(|()| calls)
+        kill_result.map(|()| calls)
     })
 }
 

@@ -44,18 +44,18 @@ struct WordCall {
 }
 
 /// Counts every word of a text with one call each, and returns the number of calls that each node ran.
-/// `completed` tracks the progress.
+/// `completed_calls` tracks the progress.
 pub(crate) fn add_all(
     nodes: &[String],
     text: &str,
-    interrupted: &AtomicBool,
-    completed: &AtomicUsize,
+    is_interrupted: &AtomicBool,
+    completed_calls: &AtomicUsize,
 ) -> Result<BTreeMap<String, u64>> {
     let mut calls = BTreeMap::new();
     let total = words(text).count();
     let started = Instant::now();
-    call_all(nodes, "add", words(text), total, interrupted, |_, counted| {
-        completed.fetch_add(1, Ordering::Relaxed);
+    call_all(nodes, "add", words(text), total, is_interrupted, |_, counted| {
+        completed_calls.fetch_add(1, Ordering::Relaxed);
         *calls.entry(counted.stamp.node).or_default() += 1;
     })?;
     let seconds = started.elapsed().as_secs_f64();
@@ -67,14 +67,14 @@ pub(crate) fn add_all(
 pub(crate) fn read_all(
     nodes: &[String],
     expected: &BTreeMap<String, u64>,
-    interrupted: &AtomicBool,
+    is_interrupted: &AtomicBool,
 ) -> Result<BTreeMap<String, WordCount>> {
-    let mut found = BTreeMap::new();
+    let mut word_counts = BTreeMap::new();
     let words = expected.keys().cloned();
-    call_all(nodes, "get", words, expected.len(), interrupted, |word, counted| {
-        found.insert(word, counted);
+    call_all(nodes, "get", words, expected.len(), is_interrupted, |word, counted| {
+        word_counts.insert(word, counted);
     })?;
-    Ok(found)
+    Ok(word_counts)
 }
 
 /// Makes one call per word, round-robin over the nodes and with bounded concurrency.
@@ -83,13 +83,13 @@ fn call_all(
     method: &str,
     words: impl Iterator<Item = String> + Send,
     total: usize,
-    interrupted: &AtomicBool,
+    is_interrupted: &AtomicBool,
     mut on_reply: impl FnMut(String, WordCount),
 ) -> Result<()> {
     let style = ProgressStyle::with_template("{msg} {bar:40} {pos}/{len} {per_sec} {eta} left")?;
     let bar = ProgressBar::new(total as u64).with_style(style).with_message(method.to_owned());
     let (calls, queue) = sync_channel::<WordCall>(QUEUE_LENGTH);
-    let (answers, answered) = sync_channel(QUEUE_LENGTH);
+    let (result_sender, result_receiver) = sync_channel(QUEUE_LENGTH);
     let queue = Mutex::new(queue);
     let http = HttpClient::with_connections(IN_FLIGHT);
     // Set on the first failure, after which queued calls are dropped.
@@ -97,12 +97,12 @@ fn call_all(
 
     thread::scope(|scope| {
         for _ in 0..IN_FLIGHT {
-            let answers = answers.clone();
+            let result_sender = result_sender.clone();
             let (http, queue, has_failed) = (&http, &queue, &has_failed);
-            scope.spawn(move || work(http, nodes, method, queue, &answers, has_failed));
+            scope.spawn(move || work(http, nodes, method, queue, &result_sender, has_failed));
         }
-        drop(answers);
-        let stop = || interrupted.load(Ordering::Relaxed) || has_failed.load(Ordering::Relaxed);
+        drop(result_sender);
+        let stop = || is_interrupted.load(Ordering::Relaxed) || has_failed.load(Ordering::Relaxed);
         let feeder = scope.spawn(move || {
             for (sequence, word) in words.enumerate() {
                 if stop() || calls.send(WordCall { sequence, word }).is_err() {
@@ -111,8 +111,8 @@ fn call_all(
             }
         });
         let mut count = 0;
-        let mut failed = None;
-        for answer in answered {
+        let mut failure = None;
+        for answer in result_receiver {
             match answer {
                 Ok((word, counted)) => {
                     count += 1;
@@ -121,15 +121,15 @@ fn call_all(
                 }
                 Err(error) => {
                     has_failed.store(true, Ordering::Relaxed);
-                    failed = Some(failed.unwrap_or(error));
+                    failure = Some(failure.unwrap_or(error));
                 }
             }
         }
         bar.finish_and_clear();
         feeder.join().map_err(|_| anyhow!("the feeder panicked"))?;
-        match failed {
+        match failure {
             Some(error) => Err(error),
-            None if interrupted.load(Ordering::Relaxed) => bail!("interrupted"),
+            None if is_interrupted.load(Ordering::Relaxed) => bail!("interrupted"),
             None => {
                 ensure!(count == total, "only {count} of {total} calls were answered");
                 Ok(())
@@ -144,7 +144,7 @@ fn work(
     nodes: &[String],
     method: &str,
     queue: &Mutex<Receiver<WordCall>>,
-    answers: &SyncSender<Result<(String, WordCount)>>,
+    result_sender: &SyncSender<Result<(String, WordCount)>>,
     has_failed: &AtomicBool,
 ) {
     loop {
@@ -153,9 +153,9 @@ fn work(
         if has_failed.load(Ordering::Relaxed) {
             continue;
         }
-        let counted = call(http, nodes, sequence, &word, method)
+        let call_result = call(http, nodes, sequence, &word, method)
             .with_context(|| format!("the call for {word:?} failed"));
-        if answers.send(counted.map(|counted| (word, counted))).is_err() {
+        if result_sender.send(call_result.map(|call_result| (word, call_result))).is_err() {
             return;
         }
     }

@@ -22,8 +22,8 @@ mod tests {
 
     #[test]
     fn splits_and_lowercases_words() {
-        let found: Vec<String> = words("Don't PANIC: Größe42Ж\n\n--a").collect();
-        assert_eq!(found, ["don", "t", "panic", "größe", "ж", "a"]);
+        let actual: Vec<String> = words("Don't PANIC: Größe42Ж\n\n--a").collect();
+        assert_eq!(actual, ["don", "t", "panic", "größe", "ж", "a"]);
     }
 
     #[test]

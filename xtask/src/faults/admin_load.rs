@@ -39,8 +39,8 @@ impl AdminLoad {
         Ok(Self { operator, terminals: terminals.collect::<Result<_>>()? })
     }
 
-    /// Runs the load while `act` runs. Fails if `act` fails or the load detects a violated guarantee.
-    pub(super) fn during(self, act: impl FnOnce() -> Result<()>) -> Result<AdminStats> {
+    /// Runs the load while `action` runs. Fails if `action` fails or the load detects a violated guarantee.
+    pub(super) fn during(self, action: impl FnOnce() -> Result<()>) -> Result<AdminStats> {
         let AdminLoad { operator, terminals } = self;
         let workloads = [&SharedLoad::WORKLOADS[..], &DurableCallLoad::WORKLOADS, &[live::WORKLOAD]].concat();
         let end = &AtomicBool::new(false);
@@ -48,7 +48,7 @@ impl AdminLoad {
             let work = scope.spawn(|| operator.run_until(&workloads, end));
             let terminals: Vec<_> =
                 terminals.into_iter().map(|terminal| scope.spawn(|| terminal.run_until(end))).collect();
-            let result = act();
+            let result = action();
             end.store(true, Ordering::Relaxed);
             // Report this error first. It may have caused the others, for example by leaving a fault
             // unhealed.

@@ -49,20 +49,20 @@ fn run_with_load(cluster: &mut Cluster, faults: usize, clients: usize, seed: u64
     let load = BankLoad { nodes, clients, seed, name: format!("bank-{seed}"), completed: AtomicU64::new(0) };
     let operator = Operator::new(cluster, seed);
     let live = LiveLoad::new(cluster, &load.name, seed)?;
-    let act = || {
-        let done = AtomicBool::new(false);
+    let action = || {
+        let stop = AtomicBool::new(false);
         let drains = thread::scope(|scope| {
-            let moves = scope.spawn(|| operator.drain_until(&done));
-            let injected = inject_faults(cluster, faults, &load, seed);
+            let moves = scope.spawn(|| operator.drain_until(&stop));
+            let inject_result = inject_faults(cluster, faults, &load, seed);
             live.mark_healed();
-            done.store(true, Ordering::Relaxed);
+            stop.store(true, Ordering::Relaxed);
             let drains = moves.join().map_err(|_| anyhow!("the operator panicked"))?;
-            injected.and(Ok(drains?.drains))
+            inject_result.and(Ok(drains?.drains))
         })?;
         wait_until_healthy(cluster)?;
         Ok(drains)
     };
-    let ((drains, totals), feed_stats) = live.run_during(|| load.run_during(act))?;
+    let ((drains, totals), feed_stats) = live.run_during(|| load.run_during(action))?;
     eprintln!(
         "bank: {faults} faults, {drains} drains; {} transfers, {} of them answered from an earlier attempt; {} attempts made again; \
          accounts added up {} times",
@@ -84,14 +84,17 @@ fn inject_faults(cluster: &mut Cluster, faults: usize, load: &BankLoad, seed: u6
     for fault in 1..=faults {
         let kind = *random.pick(&KINDS);
         let victims = kind.victims(cluster, random.below(NODES))?;
-        let before = load.completed.load(Ordering::Relaxed);
-        eprintln!("bank, fault {fault} of {faults}: {kind:?} of node {}, {before} calls so far", victims[0]);
+        let calls_before = load.completed.load(Ordering::Relaxed);
+        eprintln!(
+            "bank, fault {fault} of {faults}: {kind:?} of node {}, {calls_before} calls so far",
+            victims[0]
+        );
         kind.signal(cluster, &victims).with_context(|| format!("fault {fault}, {kind:?}"))?;
         cluster
             .wait_until_served(SERVED_TIMEOUT)
             .with_context(|| format!("after fault {fault}, {kind:?}"))?;
         until("calls to be answered", SERVED_TIMEOUT, || {
-            ensure!(load.completed.load(Ordering::Relaxed) > before, "no call has completed");
+            ensure!(load.completed.load(Ordering::Relaxed) > calls_before, "no call has completed");
             Ok(())
         })?;
     }

@@ -121,16 +121,16 @@ impl FaultKind {
     /// Returns the affected nodes. `choice` selects among equivalent ones.
     pub(super) fn victims(self, cluster: &Cluster, choice: usize) -> Result<Vec<usize>> {
         let (leader, nodes) = (cluster.leader()?, cluster.size());
-        let other = (leader + 1 + choice % (nodes - 1)) % nodes;
+        let non_leader = (leader + 1 + choice % (nodes - 1)) % nodes;
         Ok(match self {
             FaultKind::KillLeader | FaultKind::HaltLeader | FaultKind::CutOffLeader => vec![leader],
-            FaultKind::KillBoth => vec![leader, other],
+            FaultKind::KillBoth => vec![leader, non_leader],
             FaultKind::KillAll | FaultKind::PowerCut => (0..nodes).collect(),
             FaultKind::TwoApart | FaultKind::Delay => (0..nodes).filter(|index| *index != leader).collect(),
             FaultKind::TwoSites => Sites::split(cluster)?.smaller,
             FaultKind::Loss => Vec::new(),
             FaultKind::ClockSteps if choice.is_multiple_of(2) => vec![leader],
-            _ => vec![other],
+            _ => vec![non_leader],
         })
     }
 

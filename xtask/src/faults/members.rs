@@ -49,7 +49,7 @@ fn remove_and_rejoin(cluster: &mut Cluster, node: usize) -> Result<()> {
         let token = cluster.create_token()?;
         let flags = cluster.join_flags(&token)?;
         cluster.restart_with(node, &flags)?;
-        let joined = cluster.wait("the node to be admitted", STEP_TIMEOUT, |cluster| {
+        let join_result = cluster.wait("the node to be admitted", STEP_TIMEOUT, |cluster| {
             match cluster.node(node).is_running() {
                 true => cluster.status(node).map(drop),
                 false => Err(FatalError("it has ended".into()).into()),
@@ -57,8 +57,8 @@ fn remove_and_rejoin(cluster: &mut Cluster, node: usize) -> Result<()> {
         });
         // A token is valid only while the leader is a node that saw its creation, and the fault may occur
         // now. The node then exits and asks for a new token.
-        if joined.is_ok() || cluster.node(node).is_running() || Instant::now() >= end {
-            return joined;
+        if join_result.is_ok() || cluster.node(node).is_running() || Instant::now() >= end {
+            return join_result;
         }
         // Wait for the exit, so that the node can be restarted.
         cluster.node_mut(node).wait_for_exit(STEP_TIMEOUT)?;
@@ -69,11 +69,11 @@ fn remove_and_rejoin(cluster: &mut Cluster, node: usize) -> Result<()> {
 fn clear(directory: &Path) -> Result<()> {
     for entry in fs::read_dir(directory).with_context(|| directory.display().to_string())? {
         let entry = entry?;
-        let removed = match entry.file_type()?.is_dir() {
+        let remove_result = match entry.file_type()?.is_dir() {
             true => fs::remove_dir_all(entry.path()),
             false => fs::remove_file(entry.path()),
         };
-        removed.with_context(|| entry.path().display().to_string())?;
+        remove_result.with_context(|| entry.path().display().to_string())?;
     }
     Ok(())
 }

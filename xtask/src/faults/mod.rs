@@ -164,12 +164,12 @@ impl Faults {
                 links: links.as_ref(),
             };
             let describe = || format!("{kind:?}, run {number}, seed {}", run.seed);
-            let checked = run.execute(&mut cluster).and_then(|results| {
+            let check_result = run.execute(&mut cluster).and_then(|results| {
                 eprintln!("{}: {}", describe(), results.format_line());
                 results.check(kind.may_fail() || self.upgrade)?;
                 Ok(results)
             });
-            match checked {
+            match check_result {
                 Ok(results) => outcome.add(&results),
                 Err(error) => {
                     eprintln!("{}", cluster.logs());

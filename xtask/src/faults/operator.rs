@@ -119,14 +119,14 @@ impl Operator {
         }
         let id = self.random.pick(&ids).clone();
         self.change_member(&id, "drain")?;
-        let drained = until("the node to be drained", DRAIN_TIMEOUT, || {
+        let drain_result = until("the node to be drained", DRAIN_TIMEOUT, || {
             let nodes = self.list_nodes()?;
             let Some(node) = nodes.iter().find(|node| node.id == id) else { return Ok(false) };
             ensure!(node.shards_owned == 0 || end.load(Ordering::Relaxed), "{node:?}");
             Ok(node.shards_owned == 0)
         });
         // A drain may take longer during a fault. The node is added back regardless.
-        self.stats.drains += usize::from(drained.unwrap_or(false));
+        self.stats.drains += usize::from(drain_result.unwrap_or(false));
         self.change_member(&id, "add")
     }
 
@@ -196,12 +196,12 @@ impl Operator {
         method: &'static str,
         path: &str,
         body: Option<&Value>,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Value> {
         let mut last = anyhow!("there is no node");
         for node in &self.nodes {
             let request =
-                self.http.request(method, format!("{node}{path}")).token(&self.token).timeout(within);
+                self.http.request(method, format!("{node}{path}")).token(&self.token).timeout(timeout);
             let request = match body {
                 Some(body) => request.json(body),
                 None => request,
@@ -239,12 +239,12 @@ impl fmt::Display for OperatorStats {
             rollbacks,
             weighings,
             plans,
-            rejected: refused,
+            rejected: rejections,
         } = self;
         write!(
             f,
             "meanwhile {drains} drains, {deploys} deploys ({canaries} canaries), {promotions} promotions, {rollbacks} rollbacks, \
-             {weighings} runs of a weigher, {plans} plans with moves, {refused} refused"
+             {weighings} runs of a weigher, {plans} plans with moves, {rejections} refused"
         )
     }
 }

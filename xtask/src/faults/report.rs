@@ -107,6 +107,6 @@ impl FaultReport {
 fn median_and_max(times: &[Duration]) -> (Duration, Duration) {
     let mut sorted = times.to_vec();
     sorted.sort_unstable();
-    let at = |index: usize| sorted.get(index).copied().unwrap_or_default();
-    (at(sorted.len() / 2), at(sorted.len().saturating_sub(1)))
+    let time_at = |index: usize| sorted.get(index).copied().unwrap_or_default();
+    (time_at(sorted.len() / 2), time_at(sorted.len().saturating_sub(1)))
 }

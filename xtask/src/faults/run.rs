@@ -113,14 +113,14 @@ impl FaultRun<'_> {
         };
         let name = format!("{:?}-{}-{}", self.kind, self.seed, self.number);
         let nodes = if steady.is_empty() { faulty.clone() } else { steady.clone() };
-        let own = CounterLoad::new(WORKLOAD, nodes, self.clients, &format!("{name}-own"));
+        let counter_load = CounterLoad::new(WORKLOAD, nodes, self.clients, &format!("{name}-own"));
         let clients = self.clients;
         let nodes = cluster.urls();
         // An older build may not support messages, timers or feeds.
-        let stored = DurableCallLoad { nodes, clients: STORED_CLIENTS, name: format!("{name}-stored") };
-        let stored = Some(stored).filter(|_| !self.with_upgrade);
+        let durable_load = DurableCallLoad { nodes, clients: STORED_CLIENTS, name: format!("{name}-stored") };
+        let durable_load = Some(durable_load).filter(|_| !self.with_upgrade);
         let live = (!self.with_upgrade).then(|| LiveLoad::new(cluster, &name, self.seed)).transpose()?;
-        let shared = SharedLoad {
+        let shared_load = SharedLoad {
             healthy: steady,
             faulty,
             clients,
@@ -132,9 +132,9 @@ impl FaultRun<'_> {
         let admin_load =
             self.with_operator.then(|| AdminLoad::new(cluster, self.kind, self.seed)).transpose()?;
         let load = || {
-            own.run_during(|| {
-                shared.run_during(|| {
-                    let mut act = || {
+            counter_load.run_during(|| {
+                shared_load.run_during(|| {
+                    let mut action = || {
                         thread::sleep(BEFORE);
                         if self.with_upgrade {
                             upgrade(
@@ -145,7 +145,8 @@ impl FaultRun<'_> {
                             victims.iter().for_each(|victim| cluster.node_mut(*victim).binary = None);
                         }
                         if let Some(links) = self.links {
-                            delay = Some(delay::inject(cluster, links, &victims, &shared.name, self.seed)?);
+                            delay =
+                                Some(delay::inject(cluster, links, &victims, &shared_load.name, self.seed)?);
                         } else {
                             details = self.kind.inject(cluster, &victims, self.seed)?;
                         }
@@ -160,8 +161,8 @@ impl FaultRun<'_> {
                         Ok(())
                     };
                     let admin_stats = match admin_load {
-                        Some(admin_load) => Some(admin_load.during(act)?),
-                        None => act().map(|()| None)?,
+                        Some(admin_load) => Some(admin_load.during(action)?),
+                        None => action().map(|()| None)?,
                     };
                     wait_until_healthy(cluster)?;
                     if self.with_upgrade {
@@ -171,27 +172,36 @@ impl FaultRun<'_> {
                 })
             })
         };
-        let load = || match stored {
-            Some(stored) => stored.run_during(load),
+        let load = || match durable_load {
+            Some(durable_load) => durable_load.run_during(load),
             None => load().map(|results| (results, DurableCallStats::default())),
         };
         let results = with_feed_load(live.as_ref(), load);
-        let ((((admin_stats, record), counters), carried), feed_stats) =
+        let ((((admin_stats, record), counters), durable_results), feed_stats) =
             results.with_context(|| details.clone())?;
         let summary = record.stats();
         ensure!(counters.writes > 0 && summary.writes > 0, "the load wrote nothing");
-        Ok(RunResults { counters, record, summary, stored: carried, feed_stats, details, admin_stats, delay })
+        Ok(RunResults {
+            counters,
+            record,
+            summary,
+            stored: durable_results,
+            feed_stats,
+            details,
+            admin_stats,
+            delay,
+        })
     }
 }
 
-/// Runs the feed load, if there is one, while `act` runs.
+/// Runs the feed load, if there is one, while `action` runs.
 fn with_feed_load<T>(
     live: Option<&LiveLoad>,
-    act: impl FnOnce() -> Result<T>,
+    action: impl FnOnce() -> Result<T>,
 ) -> Result<(T, Option<LiveStats>)> {
     match live {
-        Some(live) => live.run_during(act).map(|(result, feed_stats)| (result, Some(feed_stats))),
-        None => Ok((act()?, None)),
+        Some(live) => live.run_during(action).map(|(result, feed_stats)| (result, Some(feed_stats))),
+        None => Ok((action()?, None)),
     }
 }
 

@@ -97,10 +97,10 @@ impl Terminal {
         self.deploy()?;
         while !end.load(Ordering::Relaxed) {
             let sums = self.sums.clone();
-            let ((), observed) =
+            let ((), report) =
                 sums.run_during(|| (0..COMMANDS).try_for_each(|_| self.run_random_command()))?;
-            self.expected.merge(&observed);
-            self.stats.calls += observed.acknowledged();
+            self.expected.merge(&report);
+            self.stats.calls += report.acknowledged();
             // A command may have undeployed the workload.
             self.deploy()?;
             self.sums.check(&self.expected)?;
@@ -145,11 +145,11 @@ impl Terminal {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let name = self.sums.workload.clone();
         self.retry(|terminal| {
-            let deployed = terminal.run(&args, false)?;
-            if matches!(&deployed, CommandOutcome::Rejected(reason) if reason.contains("canary")) {
+            let deploy_outcome = terminal.run(&args, false)?;
+            if matches!(&deploy_outcome, CommandOutcome::Rejected(reason) if reason.contains("canary")) {
                 terminal.run(&["rollback", &name], false)?;
             }
-            Ok(deployed)
+            Ok(deploy_outcome)
         })
     }
 
@@ -253,10 +253,10 @@ impl TerminalStats {
 
 impl fmt::Display for TerminalStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let TerminalStats { commands, rejected: refused, interrupted, deletions, backups, calls } = self;
+        let TerminalStats { commands, rejected: rejections, interrupted, deletions, backups, calls } = self;
         write!(
             f,
-            "at the terminals {commands} commands ({refused} refused, {interrupted} interrupted), {deletions} deletions of state, {backups} backups, \
+            "at the terminals {commands} commands ({rejections} refused, {interrupted} interrupted), {deletions} deletions of state, {backups} backups, \
              {calls} calls that count once"
         )
     }

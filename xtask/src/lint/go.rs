@@ -15,19 +15,19 @@ use crate::wasm_target::repository;
 const PLATFORMS: [&[(&str, &str)]; 2] = [&[], &[("GOOS", "wasip1"), ("GOARCH", "wasm")]];
 
 pub(super) fn check(root: &Path, files: &[&str]) -> Result<Vec<String>> {
-    let unformatted = with_go(Command::new("gofmt").arg("-l").args(files).current_dir(root))?.output()?;
-    let mut findings: BTreeSet<String> = String::from_utf8_lossy(&unformatted.stdout)
+    let gofmt_output = with_go(Command::new("gofmt").arg("-l").args(files).current_dir(root))?.output()?;
+    let mut findings: BTreeSet<String> = String::from_utf8_lossy(&gofmt_output.stdout)
         .lines()
         .map(|file| format!("{file}: not formatted; run gofmt -w"))
         .collect();
 
     let packages: BTreeSet<&Path> = files.iter().filter_map(|file| Path::new(file).parent()).collect();
     for package in packages {
-        let staging = tempfile::tempdir()?;
+        let staging_directory = tempfile::tempdir()?;
         let mut directory = root.join(package);
         if enclosing(root, &package.join("go.mod").to_string_lossy(), "go.mod").is_none() {
-            stage_template(&directory, staging.path())?;
-            directory = staging.path().to_owned();
+            stage_template(&directory, staging_directory.path())?;
+            directory = staging_directory.path().to_owned();
         }
         for platform in PLATFORMS {
             let mut vet = Command::new("go");
@@ -54,15 +54,15 @@ fn finding(line: &str, package: &Path, files: &[&str]) -> Option<String> {
 }
 
 /// A template has no module until `shardloom new` writes one. Copies it into one that uses the SDK.
-fn stage_template(template: &Path, into: &Path) -> Result<()> {
+fn stage_template(template: &Path, destination: &Path) -> Result<()> {
     for entry in fs::read_dir(template).with_context(|| template.display().to_string())? {
         let entry = entry?;
         if entry.file_type()?.is_file() {
-            fs::copy(entry.path(), into.join(entry.file_name()))?;
+            fs::copy(entry.path(), destination.join(entry.file_name()))?;
         }
     }
     let sdk = repository().join("sdk/go");
     let module =
         format!("module template\ngo 1.24\nrequire shardloom v0.0.0\nreplace shardloom => {sdk:?}\n");
-    Ok(fs::write(into.join("go.mod"), module)?)
+    Ok(fs::write(destination.join("go.mod"), module)?)
 }

@@ -28,8 +28,8 @@ const CHECKERS: [(&[&str], Checker); 3] = [
 pub(crate) fn run() -> Result<()> {
     eprintln!("==> linters and type checkers");
     let list = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
-    let listed = output(Command::new("git").args(list).current_dir(repository()))?;
-    let files = listed.split_terminator('\0').filter(|file| repository().join(file).exists()).collect();
+    let listing = output(Command::new("git").args(list).current_dir(repository()))?;
+    let files = listing.split_terminator('\0').filter(|file| repository().join(file).exists()).collect();
     let exempt = std::fs::read_to_string(config("exempt.txt"))?;
     let findings = check(repository(), &without_exempt(files, &exempt)?)?;
     ensure!(findings.is_empty(), "the linters or type checkers failed:\n{}", findings.join("\n"));
@@ -92,15 +92,15 @@ mod tests {
 
     use super::*;
 
-    /// Runs the real tools on `checked`, with `exempt` next to them. Returns the files with findings.
-    fn rejected(checked: &[(&'static str, &str)], exempt: &[(&str, &str)]) -> Vec<&'static str> {
+    /// Runs the real tools on `checked_files`, with `exempt` next to them. Returns the files with findings.
+    fn rejected(checked_files: &[(&'static str, &str)], exempt: &[(&str, &str)]) -> Vec<&'static str> {
         let root = tempfile::tempdir().unwrap();
-        for (file, text) in checked.iter().chain(exempt) {
+        for (file, text) in checked_files.iter().chain(exempt) {
             let path = root.path().join(file);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        let files: Vec<&str> = checked.iter().map(|(file, _)| *file).collect();
+        let files: Vec<&str> = checked_files.iter().map(|(file, _)| *file).collect();
         let findings = check(root.path(), &files).unwrap().join("\n");
         println!("{findings}");
         assert!(exempt.iter().all(|(file, _)| !findings.contains(file)));
@@ -109,35 +109,38 @@ mod tests {
 
     #[test]
     fn checks_python() {
-        let untyped = "def one(value):\n    return value\n";
-        let checked = [
+        let untyped_source = "def one(value):\n    return value\n";
+        let checked_files = [
             ("a/good.py", "from old import one\n\n\ndef two() -> int:\n    return int(one(2))\n"),
-            ("a/untyped.py", untyped),
+            ("a/untyped.py", untyped_source),
             ("b/good.py", "ONE: int = 1\n"),
-            ("tests/plain.py", untyped),
+            ("tests/plain.py", untyped_source),
             ("tests/unused.py", "import os\n"),
         ];
-        assert_eq!(rejected(&checked, &[("a/old.py", untyped)]), ["a/untyped.py", "tests/unused.py"]);
+        assert_eq!(
+            rejected(&checked_files, &[("a/old.py", untyped_source)]),
+            ["a/untyped.py", "tests/unused.py"]
+        );
     }
 
     #[test]
     fn checks_javascript() {
-        let untyped = "export const one = (value) => value;\n";
-        let checked = [
+        let untyped_source = "export const one = (value) => value;\n";
+        let checked_files = [
             ("a/good.mjs", "import { one } from './old.mjs';\nexport const two = one(2);\n"),
-            ("a/untyped.mjs", untyped),
+            ("a/untyped.mjs", untyped_source),
             ("a/wrong.mts", "export const one: string = 1;\n"),
-            ("a/plain.test.mjs", untyped),
+            ("a/plain.test.mjs", untyped_source),
             ("a/unused.test.mts", "const one = 1;\n"),
         ];
         let expected = ["a/untyped.mjs", "a/wrong.mts", "a/unused.test.mts"];
-        assert_eq!(rejected(&checked, &[("a/old.mjs", untyped)]), expected);
+        assert_eq!(rejected(&checked_files, &[("a/old.mjs", untyped_source)]), expected);
     }
 
     #[test]
     fn checks_go() {
         let self_assignment = |name| format!("package a\n\nfunc {name}(x int) {{\n\tx = x\n}}\n");
-        let checked = [
+        let checked_files = [
             ("m/a/good.go", "package a\n\nconst One = 1\n"),
             ("m/a/vet.go", &self_assignment("New")),
             ("m/a/format.go", "package a\nconst   Two = 2\n"),
@@ -146,7 +149,7 @@ mod tests {
         ];
         let exempt = [("m/go.mod", "module m\n\ngo 1.24\n"), ("m/a/old.go", &self_assignment("Old"))];
         let expected = ["m/a/vet.go", "m/a/format.go", "m/b/wasm.go", "template/main.go"];
-        assert_eq!(rejected(&checked, &exempt), expected);
+        assert_eq!(rejected(&checked_files, &exempt), expected);
     }
 
     #[test]

@@ -13,11 +13,11 @@ use crate::wasm_target::{repository, tools};
 const PACKAGES: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
 
 pub(super) fn check(root: &Path, files: &[&str]) -> Result<Vec<String>> {
-    let installed = tools()?.join(PACKAGES.join("+"));
-    if !installed.join("bin/ruff").exists() {
-        python_guest::install(&PACKAGES, &installed)?;
+    let install_directory = tools()?.join(PACKAGES.join("+"));
+    if !install_directory.join("bin/ruff").exists() {
+        python_guest::install(&PACKAGES, &install_directory)?;
     }
-    let mut ruff = Command::new(installed.join("bin/ruff"));
+    let mut ruff = Command::new(install_directory.join("bin/ruff"));
     ruff.args(["check", "--no-cache", "--output-format=concise", "--config"]).arg(config("ruff.toml"));
     let mut findings = diagnostics(ruff.args(files).current_dir(root))?;
 
@@ -31,7 +31,7 @@ pub(super) fn check(root: &Path, files: &[&str]) -> Result<Vec<String>> {
         let mut mypy = Command::new("python3");
         mypy.args(["-m", "mypy", "--config-file"]).arg(config("mypy.ini"));
         mypy.arg("--cache-dir").arg(tools()?.join("mypy-cache"));
-        mypy.env("PYTHONPATH", &installed).env("MYPYPATH", &sdks);
+        mypy.env("PYTHONPATH", &install_directory).env("MYPYPATH", &sdks);
         findings.extend(diagnostics(mypy.args(files).current_dir(root))?);
     }
     Ok(findings)

@@ -44,8 +44,9 @@ impl FileTree {
 
     /// Returns the same files under `directory`.
     pub(super) fn with_prefix(&self, directory: &str) -> Self {
-        let moved = |(path, file): (&String, &ArchiveEntry)| (format!("{directory}/{path}"), file.clone());
-        Self { files: self.files.iter().map(moved).collect() }
+        let add_prefix =
+            |(path, file): (&String, &ArchiveEntry)| (format!("{directory}/{path}"), file.clone());
+        Self { files: self.files.iter().map(add_prefix).collect() }
     }
 
     /// Returns the paths and contents of the regular files.
@@ -57,16 +58,16 @@ impl FileTree {
     /// Returns a tar archive of the files and their parent directories. Fails if a path does not fit in a
     /// header.
     pub(super) fn tar(&self, time: u64) -> Result<Vec<u8>> {
-        let mut all = self.files.clone();
+        let mut entries = self.files.clone();
         for path in self.files.keys() {
             for (end, _) in path.match_indices('/') {
                 let parent =
                     ArchiveEntry { bytes: Vec::new(), mode: 0o755, owner: 0, kind: EntryType::Directory };
-                all.entry(path[..end].to_owned()).or_insert(parent);
+                entries.entry(path[..end].to_owned()).or_insert(parent);
             }
         }
         let mut archive = Builder::new(Vec::new());
-        for (path, file) in &all {
+        for (path, file) in &entries {
             let mut header = Header::new_gnu();
             header.set_entry_type(file.kind);
             header.set_size(file.bytes.len() as u64);
@@ -85,9 +86,9 @@ impl FileTree {
 /// Compresses bytes without recording a timestamp or an operating system.
 pub(super) fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
     // The value 255 means "unknown".
-    let mut packed = GzBuilder::new().operating_system(255).write(Vec::new(), Compression::new(9));
-    packed.write_all(bytes)?;
-    Ok(packed.finish()?)
+    let mut encoder = GzBuilder::new().operating_system(255).write(Vec::new(), Compression::new(9));
+    encoder.write_all(bytes)?;
+    Ok(encoder.finish()?)
 }
 
 #[cfg(test)]
@@ -111,9 +112,13 @@ mod tests {
                 (path, entry.header().mode().unwrap(), entry.header().mtime().unwrap())
             })
             .collect();
-        let named = |path: &str, mode| (path.to_owned(), mode, 7);
-        let directories = ["usr/", "usr/bin/"].map(|path| named(path, 0o755));
-        let rest = [named("usr/bin/b", 0o755), named("usr/share/", 0o755), named("usr/share/a", 0o644)];
+        let expected_entry = |path: &str, mode| (path.to_owned(), mode, 7);
+        let directories = ["usr/", "usr/bin/"].map(|path| expected_entry(path, 0o755));
+        let rest = [
+            expected_entry("usr/bin/b", 0o755),
+            expected_entry("usr/share/", 0o755),
+            expected_entry("usr/share/a", 0o644),
+        ];
         assert_eq!(entries, [directories.to_vec(), rest.to_vec()].concat());
         assert_eq!(gzip(&bytes).unwrap(), gzip(&bytes).unwrap());
     }

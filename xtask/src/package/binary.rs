@@ -75,11 +75,11 @@ impl PackagedBinary {
         let context = || path.display().to_string();
         let architecture =
             Architecture::from_elf(&fs::read(&path).with_context(context)?).with_context(context)?;
-        let stripped = work.join(format!("shardloom-{}", architecture.name()));
+        let stripped_path = work.join(format!("shardloom-{}", architecture.name()));
         let strip = architecture.tool("strip")?;
-        run(Command::new(&strip).arg("--strip-all").arg("-o").arg(&stripped).arg(&path))
+        run(Command::new(&strip).arg("--strip-all").arg("-o").arg(&stripped_path).arg(&path))
             .with_context(|| format!("`{strip}` takes the symbols out; it is in Debian's binutils"))?;
-        let bytes = fs::read(&stripped).with_context(|| stripped.display().to_string())?;
+        let bytes = fs::read(&stripped_path).with_context(|| stripped_path.display().to_string())?;
         let libraries = libraries(&path)?;
         Ok(Self { path, architecture, bytes, libraries })
     }
@@ -117,9 +117,10 @@ impl PackagedBinary {
 
 /// Returns a binary's shared libraries, as the loader resolves them on this machine.
 fn libraries(binary: &Path) -> Result<Vec<PathBuf>> {
-    let listed = Command::new("ldd").arg(binary).env("LC_ALL", "C").output().context("`ldd`, of glibc")?;
+    let ldd_output =
+        Command::new("ldd").arg(binary).env("LC_ALL", "C").output().context("`ldd`, of glibc")?;
     // For a static binary, `ldd` prints a notice and fails.
-    let lines = String::from_utf8_lossy(&listed.stdout).into_owned();
+    let lines = String::from_utf8_lossy(&ldd_output.stdout).into_owned();
     ensure!(!lines.contains("not found"), "{} lacks libraries here:\n{lines}", binary.display());
     let paths = lines.lines().filter_map(|line| line.split_whitespace().find(|word| word.starts_with('/')));
     Ok(paths.map(PathBuf::from).collect())
@@ -134,10 +135,10 @@ mod tests {
         let work = tempfile::tempdir().unwrap();
         let program = PackagedBinary::open(&std::env::current_exe().unwrap(), work.path()).unwrap();
         assert_eq!(program.architecture, Architecture::native().unwrap());
-        let has = |name: &str| {
+        let has_library = |name: &str| {
             program.libraries.iter().any(|path| path.exists() && path.to_string_lossy().contains(name))
         };
-        assert!(has("libc.so.6") && has("ld-linux"), "{:?}", program.libraries);
+        assert!(has_library("libc.so.6") && has_library("ld-linux"), "{:?}", program.libraries);
         assert!(program.glibc().is_some_and(|version| version.starts_with("2.")), "{:?}", program.glibc());
     }
 

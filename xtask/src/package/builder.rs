@@ -77,12 +77,15 @@ impl BinaryBuilder {
             fs::remove_dir_all(&counts).with_context(|| counts.display().to_string())?;
         }
         training::run(&self.binary()).context("the training has failed; --no-training builds without it")?;
-        let merged = self.directory.join("training.profdata");
-        step::program(merger, ["merge".as_ref(), "-o".as_ref(), merged.as_os_str(), counts.as_os_str()])
-            .run()?;
+        let merged_profile = self.directory.join("training.profdata");
+        step::program(
+            merger,
+            ["merge".as_ref(), "-o".as_ref(), merged_profile.as_os_str(), counts.as_os_str()],
+        )
+        .run()?;
         // Cargo tracks a profile by its file name, not its contents.
-        let profile = counts.join(digest(&fs::read(&merged)?)).with_extension("profdata");
-        fs::rename(&merged, &profile).with_context(|| profile.display().to_string())?;
+        let profile = counts.join(digest(&fs::read(&merged_profile)?)).with_extension("profdata");
+        fs::rename(&merged_profile, &profile).with_context(|| profile.display().to_string())?;
         self.cargo(Some(("use", &profile)))?.run()?;
         Ok(self.binary())
     }

@@ -53,14 +53,14 @@ fn component(name: &str) -> Result<Vec<u8>> {
 /// Splits concatenated man pages and returns them with their names. Any preamble before a title is repeated
 /// after it.
 fn split_pages(manual: &str) -> Result<Vec<(String, String)>> {
-    let starts: Vec<usize> = manual
+    let start_offsets: Vec<usize> = manual
         .match_indices(PAGE_START)
         .map(|(at, _)| at)
         .filter(|at| *at == 0 || manual.as_bytes()[at - 1] == b'\n')
         .collect();
-    ensure!(!starts.is_empty(), "the binary prints no manual");
-    let ends = starts.iter().skip(1).copied().chain([manual.len()]);
-    let pages = starts.iter().zip(ends).map(|(start, end)| {
+    ensure!(!start_offsets.is_empty(), "the binary prints no manual");
+    let end_offsets = start_offsets.iter().skip(1).copied().chain([manual.len()]);
+    let pages = start_offsets.iter().zip(end_offsets).map(|(start, end)| {
         let page = &manual[*start..end];
         let name = page[PAGE_START.len()..].split_whitespace().next().unwrap_or_default();
         (name.replace('\\', ""), page.to_owned())

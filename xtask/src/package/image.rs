@@ -36,10 +36,11 @@ const HEALTH_START_TIMEOUT: Duration = Duration::from_secs(300);
 pub(super) fn build(input: &PackageInput) -> Result<(String, Vec<u8>)> {
     let architecture = input.program.architecture.name();
     let layer = root(input)?.tar(input.time)?;
-    let packed = gzip(&layer)?;
-    let created = output(Command::new("date").args(["-u", "+%FT%TZ", "-d"]).arg(format!("@{}", input.time)))?;
+    let compressed_layer = gzip(&layer)?;
+    let created_at =
+        output(Command::new("date").args(["-u", "+%FT%TZ", "-d"]).arg(format!("@{}", input.time)))?;
     let config = json!({
-        "created": created,
+        "created": created_at,
         "architecture": architecture,
         "os": "linux",
         "config": {
@@ -70,16 +71,16 @@ pub(super) fn build(input: &PackageInput) -> Result<(String, Vec<u8>)> {
             },
         },
         "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{}", digest(&layer))] },
-        "history": [{ "created": created, "created_by": "cargo xtask package" }],
+        "history": [{ "created": created_at, "created_by": "cargo xtask package" }],
     });
 
     let mut layout = OciLayout::default();
-    let layer = layout.blob("application/vnd.oci.image.layer.v1.tar+gzip", packed);
+    let layer = layout.blob("application/vnd.oci.image.layer.v1.tar+gzip", compressed_layer);
     let config = layout.blob("application/vnd.oci.image.config.v1+json", config.to_string().into_bytes());
     let path =
         |blob: &Value| format!("blobs/{}", blob["digest"].as_str().unwrap_or_default().replace(':', "/"));
     let name = format!("shardloom:{}", input.version);
-    let saved = json!([{ "Config": path(&config), "RepoTags": [name], "Layers": [path(&layer)] }]);
+    let docker_manifest = json!([{ "Config": path(&config), "RepoTags": [name], "Layers": [path(&layer)] }]);
     let kind = "application/vnd.oci.image.manifest.v1+json";
     let manifest = json!({ "schemaVersion": 2, "mediaType": kind, "config": config, "layers": [layer] });
     let mut manifest = layout.blob(kind, manifest.to_string().into_bytes());
@@ -95,7 +96,7 @@ pub(super) fn build(input: &PackageInput) -> Result<(String, Vec<u8>)> {
     });
     layout.files.add_file("index.json", index.to_string());
     layout.files.add_file("oci-layout", json!({ "imageLayoutVersion": "1.0.0" }).to_string());
-    layout.files.add_file("manifest.json", saved.to_string());
+    layout.files.add_file("manifest.json", docker_manifest.to_string());
     let file = format!("shardloom-{}-linux-{architecture}.oci.tar", input.version);
     Ok((file, layout.files.tar(input.time)?))
 }

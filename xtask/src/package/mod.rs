@@ -134,9 +134,9 @@ impl Package {
         let binary = self.binary.clone().map_or_else(|| self.build(), Ok)?;
         let work = tempfile::tempdir()?;
         let program = PackagedBinary::open(&binary, work.path())?;
-        let reported = program.run_with_args(&["--version"])?;
-        if reported.split_whitespace().last() != Some(version) {
-            bail!("{} is {reported}, and this repository has version {version}", binary.display());
+        let version_output = program.run_with_args(&["--version"])?;
+        if version_output.split_whitespace().last() != Some(version) {
+            bail!("{} is {version_output}, and this repository has version {version}", binary.display());
         }
         let files = contents::files(&program)?;
         Ok(PackageInput { program, files, version: version.to_owned(), time })

@@ -73,8 +73,8 @@ pub(super) fn run(binary: &Path) -> Result<()> {
     DurableCallLoad { nodes, clients: 8, name: "stored".to_owned() }.run_during(|| bench(LOADS[0]))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let calls = call_by_http2(cluster.node(0).addresses.http);
-    let called = runtime.block_on(async { timeout(STREAMS_TIMEOUT, calls).await });
-    called.context("the calls by HTTP/2 were not answered in time")??;
+    let call_result = runtime.block_on(async { timeout(STREAMS_TIMEOUT, calls).await });
+    call_result.context("the calls by HTTP/2 were not answered in time")??;
 
     // Exercise handovers, a start from disk, and shard copies.
     cluster.terminate(1)?;

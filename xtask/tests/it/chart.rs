@@ -79,10 +79,10 @@ impl Release {
         }));
     }
 
-    /// Replaces the pods with five, of which all but `down` are ready.
-    fn set_pods_down(&mut self, down: &[u32]) {
+    /// Replaces the pods with five, of which all but `down_pods` are ready.
+    fn set_pods_down(&mut self, down_pods: &[u32]) {
         let pod = |number: u32| {
-            let ready = if down.contains(&number) { "False" } else { "True" };
+            let ready = if down_pods.contains(&number) { "False" } else { "True" };
             json!({
                 "metadata": { "name": format!("one-shardloom-{number}") },
                 "status": { "conditions": [{ "type": "Ready", "status": ready }] },
@@ -92,10 +92,10 @@ impl Release {
     }
 
     fn upgrade(&self, overrides: &str) -> Result<String> {
-        let all = |items: &[Value]| json!({ "default": { "": { "items": items } } });
+        let with_items = |items: &[Value]| json!({ "default": { "": { "items": items } } });
         let global = json!({
             "apps/v1": { "StatefulSet": { "default": { "one-shardloom": self.stateful_set } } },
-            "v1": { "Pod": all(&self.pods), "PersistentVolumeClaim": all(&self.claims) },
+            "v1": { "Pod": with_items(&self.pods), "PersistentVolumeClaim": with_items(&self.claims) },
         });
         let values = self.directory.path().join("live.json");
         fs::write(&values, json!({ "global": global }).to_string())?;
@@ -113,8 +113,8 @@ enum PodState {
 }
 
 /// Checks that Helm failed with a message that contains `expected`.
-fn expect_rejection(rendered: Result<String>, expected: &str) -> Result<()> {
-    let Err(error) = rendered else { bail!("accepted instead of rejected with {expected:?}") };
+fn expect_rejection(render_result: Result<String>, expected: &str) -> Result<()> {
+    let Err(error) = render_result else { bail!("accepted instead of rejected with {expected:?}") };
     let error = error.to_string();
     // Skip the first line, which has the command and so contains the values that were set.
     let (_, message) = error.split_once('\n').with_context(|| error.clone())?;
@@ -123,9 +123,9 @@ fn expect_rejection(rendered: Result<String>, expected: &str) -> Result<()> {
 }
 
 /// Returns the only object of this kind.
-fn object<'a>(rendered: &'a str, kind: &str) -> Result<&'a str> {
+fn object<'a>(manifests: &'a str, kind: &str) -> Result<&'a str> {
     let line = format!("\nkind: {kind}\n");
-    rendered
+    manifests
         .split("\n---\n")
         .find(|document| document.contains(&line))
         .with_context(|| format!("there is no {kind}"))
@@ -137,13 +137,13 @@ fn chart_matches_kubernetes_schemas() -> Result<()> {
     let chart = package("chart", "chart")?;
     stdout_of(Command::new(helm.join("helm/helm")).args(["lint", "--strict"]).arg(&chart))?;
     for overrides in VALUE_SETS {
-        let rendered = tempfile::NamedTempFile::new()?;
-        fs::write(rendered.path(), render(&helm, &chart, overrides)?)?;
+        let manifest_file = tempfile::NamedTempFile::new()?;
+        fs::write(manifest_file.path(), render(&helm, &chart, overrides)?)?;
         for version in VERSIONS {
             let mut check = Command::new("python3");
             check.args(["-m", "kubernetes_validate", "--strict", "--no-warn", "-k", version]);
-            let checked = stdout_of(check.arg(rendered.path()).env("PYTHONPATH", &schemas))?;
-            ensure!(checked.contains("statefulset"), "{version} with {overrides}: {checked}");
+            let check_output = stdout_of(check.arg(manifest_file.path()).env("PYTHONPATH", &schemas))?;
+            ensure!(check_output.contains("statefulset"), "{version} with {overrides}: {check_output}");
         }
     }
     Ok(())
@@ -152,26 +152,26 @@ fn chart_matches_kubernetes_schemas() -> Result<()> {
 #[test]
 fn discovery_includes_unready_pods() -> Result<()> {
     let Some(helm) = tool("helm") else { return Ok(()) };
-    let rendered = render(&helm, &package("chart", "chart-names")?, "nodes=3")?;
-    let documents: Vec<&str> = rendered.split("\n---\n").collect();
+    let manifests = render(&helm, &package("chart", "chart-names")?, "nodes=3")?;
+    let documents: Vec<&str> = manifests.split("\n---\n").collect();
     let headless = documents.iter().find(|document| document.contains("name: one-shardloom-nodes\n"));
     ensure!(
         headless.is_some_and(|document| document.contains("publishNotReadyAddresses: true")),
         "{headless:?}"
     );
-    let found = "--find=dns:one-shardloom-nodes.default.svc.cluster.local\n";
-    ensure!(rendered.contains(found), "the nodes use the wrong discovery address:\n{rendered}");
+    let find_flag = "--find=dns:one-shardloom-nodes.default.svc.cluster.local\n";
+    ensure!(manifests.contains(find_flag), "the nodes use the wrong discovery address:\n{manifests}");
     // Nodes that wait for each other must start in parallel.
-    ensure!(rendered.contains("podManagementPolicy: Parallel"), "the pods are not started in parallel");
+    ensure!(manifests.contains("podManagementPolicy: Parallel"), "the pods are not started in parallel");
     Ok(())
 }
 
 #[test]
 fn nodes_listen_dual_stack() -> Result<()> {
     let Some(helm) = tool("helm") else { return Ok(()) };
-    let rendered = render(&helm, &package("chart", "chart-addresses")?, "nodes=3")?;
+    let manifests = render(&helm, &package("chart", "chart-addresses")?, "nodes=3")?;
     for flag in ["--http=[::]:7080", "--peer=[::]:7081", "--gossip=[::]:7082"] {
-        ensure!(rendered.contains(flag), "{flag} is missing:\n{rendered}");
+        ensure!(manifests.contains(flag), "{flag} is missing:\n{manifests}");
     }
     Ok(())
 }
@@ -180,17 +180,26 @@ fn nodes_listen_dual_stack() -> Result<()> {
 fn scaling_preserves_pods_and_policy() -> Result<()> {
     let Some(helm) = tool("helm") else { return Ok(()) };
     let chart = package("chart", "chart-number")?;
-    let (three, five) = (render(&helm, &chart, "nodes=3")?, render(&helm, &chart, "nodes=5")?);
-    let grown = object(&three, "StatefulSet")?.replace("replicas: 3\n", "replicas: 5\n");
-    ensure!(grown == object(&five, "StatefulSet")?, "more than the replica count differs:\n{three}\n{five}");
+    let (three_nodes, five_nodes) = (render(&helm, &chart, "nodes=3")?, render(&helm, &chart, "nodes=5")?);
+    let grown = object(&three_nodes, "StatefulSet")?.replace("replicas: 3\n", "replicas: 5\n");
     ensure!(
-        object(&five, "ConfigMap")?.contains("nodes: \"5\""),
-        "new nodes expect the wrong node count:\n{five}"
+        grown == object(&five_nodes, "StatefulSet")?,
+        "more than the replica count differs:\n{three_nodes}\n{five_nodes}"
+    );
+    ensure!(
+        object(&five_nodes, "ConfigMap")?.contains("nodes: \"5\""),
+        "new nodes expect the wrong node count:\n{five_nodes}"
     );
     let policy = "ValidatingAdmissionPolicy";
-    ensure!(object(&three, policy)? == object(&five, policy)?, "a rollback would change the policy");
-    let without = render(&helm, &chart, "admissionPolicy=false")?;
-    ensure!(!without.contains(policy), "the chart still needs cluster-wide permissions:\n{without}");
+    ensure!(
+        object(&three_nodes, policy)? == object(&five_nodes, policy)?,
+        "a rollback would change the policy"
+    );
+    let without_policy = render(&helm, &chart, "admissionPolicy=false")?;
+    ensure!(
+        !without_policy.contains(policy),
+        "the chart still needs cluster-wide permissions:\n{without_policy}"
+    );
     Ok(())
 }
 
@@ -242,9 +251,11 @@ fn scale_down_requires_node_removal() -> Result<()> {
         // Kubernetes would also restart the node.
         cluster.restart(3)?;
         cluster.node_mut(3).wait_for_exit(EXIT_TIMEOUT)?;
-        let all = fs::read(cluster.node(3).log_path())?;
-        log = String::from_utf8_lossy(&all[all.len().saturating_sub(TERMINATION_MESSAGE_BYTES_MAX)..])
-            .into_owned();
+        let full_log = fs::read(cluster.node(3).log_path())?;
+        log = String::from_utf8_lossy(
+            &full_log[full_log.len().saturating_sub(TERMINATION_MESSAGE_BYTES_MAX)..],
+        )
+        .into_owned();
         Ok(())
     });
     let set = release.upgrade("nodes=5")?;
@@ -266,10 +277,10 @@ fn scale_down_requires_node_removal() -> Result<()> {
         release.pods.pop();
     }
     release.add_restarted_pod(3, &log, PodState::NotReady);
-    let fewer = release.upgrade("nodes=3")?;
+    let scaled_manifests = release.upgrade("nodes=3")?;
     ensure!(
-        fewer.contains("shardloom/checked: \"3/a1/7\""),
-        "the policy would reject the scale-down:\n{fewer}"
+        scaled_manifests.contains("shardloom/checked: \"3/a1/7\""),
+        "the policy would reject the scale-down:\n{scaled_manifests}"
     );
     Ok(())
 }
@@ -321,13 +332,16 @@ fn values_of<'a>(yaml: &'a str, key: &str) -> Vec<&'a str> {
 #[test]
 fn ports_survive_merge_by_number() -> Result<()> {
     let Some(helm) = tool("helm") else { return Ok(()) };
-    let rendered = render(&helm, &package("chart", "chart-ports")?, "nodes=3")?;
-    let declared = values_of(&rendered, "containerPort");
-    ensure!(declared == ["7080", "7081", "7082"], "each number must be declared once: {declared:?}");
+    let manifests = render(&helm, &package("chart", "chart-ports")?, "nodes=3")?;
+    let container_ports = values_of(&manifests, "containerPort");
+    ensure!(
+        container_ports == ["7080", "7081", "7082"],
+        "each number must be declared once: {container_ports:?}"
+    );
     // Released charts declared 7081 twice, so an upgraded pod may have no name for it.
-    let allowed = values_of(object(&rendered, "NetworkPolicy")?, "port");
-    ensure!(allowed.contains(&"7081"), "{allowed:?}");
-    let targets = values_of(&rendered, "targetPort");
+    let allowed_ports = values_of(object(&manifests, "NetworkPolicy")?, "port");
+    ensure!(allowed_ports.contains(&"7081"), "{allowed_ports:?}");
+    let targets = values_of(&manifests, "targetPort");
     ensure!(targets.contains(&"7081"), "{targets:?}");
     Ok(())
 }
@@ -341,14 +355,14 @@ fn unready_pod_blocks_rollout() -> Result<()> {
         release.set_pods_down(down);
         release.upgrade(new_image).with_context(|| format!("{down:?} are down"))?;
     }
-    let installed = release.upgrade("nodes=5")?;
+    let manifests = release.upgrade("nodes=5")?;
     release.set_pods_down(&[]);
     release.pods[2]["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
     release.pods.remove(0);
     expect_rejection(release.upgrade(new_image), "not ready: one-shardloom-0, one-shardloom-2.")?;
 
     release.set_pods_down(&[1]);
-    let checksum = values_of(&installed, "shardloom/pod-checksum").concat().replace('"', "");
+    let checksum = values_of(&manifests, "shardloom/pod-checksum").concat().replace('"', "");
     release.stateful_set["metadata"]["annotations"] = json!({ "shardloom/pod-checksum": checksum });
     release.upgrade("nodes=7").context("adding nodes must not restart pods")?;
     expect_rejection(release.upgrade(new_image), "shardloom/allow-unready=a1/7")?;

@@ -144,13 +144,16 @@ fn image_runs_unprivileged_and_stops_cleanly() -> Result<()> {
     ensure!(!environment.contains("\"HOME="), "the image has a home: {environment}");
 
     let mut network = Network::loopback()?;
-    let at = network.addresses(0)?;
+    let addresses = network.addresses(0)?;
     // Like `docker run --env`, this sets the variable for both the node and its health check.
-    config["Env"].as_array_mut().context("no variables")?.push(format!("SHARDLOOM_HTTP={}", at.http).into());
-    let flags = format!("node --bootstrap --peer {} --gossip {}", at.peer, at.gossip);
+    config["Env"]
+        .as_array_mut()
+        .context("no variables")?
+        .push(format!("SHARDLOOM_HTTP={}", addresses.http).into());
+    let flags = format!("node --bootstrap --peer {} --gossip {}", addresses.peer, addresses.gossip);
     let args: Vec<String> = flags.split(' ').map(str::to_owned).collect();
     let mut container = Container::start(directory.path(), &config, &args)?;
-    let (http, server) = (HttpClient::new(), format!("http://{}", at.http));
+    let (http, server) = (HttpClient::new(), format!("http://{}", addresses.http));
     until("the node to be ready", TIMEOUT, || {
         http.request("GET", format!("{server}/readyz")).send()?.ensure_ok()
     })?;
@@ -178,8 +181,8 @@ fn image_runs_unprivileged_and_stops_cleanly() -> Result<()> {
 #[test]
 fn packages_are_reproducible() -> Result<()> {
     for kind in ["tarball", "chart"] {
-        let (one, other) = (package(kind, "once")?, package(kind, "again")?);
-        ensure!(fs::read(&one)? == fs::read(&other)?, "{} differs", one.display());
+        let (first, second) = (package(kind, "once")?, package(kind, "again")?);
+        ensure!(fs::read(&first)? == fs::read(&second)?, "{} differs", first.display());
     }
     Ok(())
 }
@@ -196,8 +199,8 @@ fn tarball_has_completions_and_manual() -> Result<()> {
     // Run the completion in bash itself.
     let script = root.join("share/bash-completion/completions/shardloom");
     let probe = "source \"$0\"; COMP_WORDS=(shardloom no); COMP_CWORD=1; _shardloom shardloom no; echo ${COMPREPLY[@]}";
-    let completed = stdout_of(Command::new("bash").args(["-c", probe]).arg(script))?;
-    ensure!(completed.trim() == "node nodes", "bash completes {completed:?}");
+    let completions = stdout_of(Command::new("bash").args(["-c", probe]).arg(script))?;
+    ensure!(completions.trim() == "node nodes", "bash completes {completions:?}");
     let manual = root.join("share/man/man1/shardloom-node.1.gz");
     let manual = stdout_of(Command::new("gzip").arg("-dc").arg(manual))?;
     ensure!(manual.contains("SHARDLOOM_DATA"), "the man page lists no environment variables:\n{manual}");

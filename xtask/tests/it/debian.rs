@@ -23,10 +23,10 @@ struct DebianSystem {
 
 impl DebianSystem {
     /// Boots a copy of a system on a private network.
-    fn start(fresh: &Path, package: &Path) -> Result<Self> {
+    fn start(base_root: &Path, package: &Path) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let root = directory.path().join("debian");
-        stdout_of(Command::new("cp").arg("-a").arg(fresh).arg(&root))?;
+        stdout_of(Command::new("cp").arg("-a").arg(base_root).arg(&root))?;
         fs::copy(package, root.join("shardloom.deb"))?;
         let mut container = Command::new("systemd-nspawn");
         container.args(["--quiet", "--register=no", "--keep-unit", "--private-network", "--boot"]);
@@ -71,9 +71,9 @@ impl Drop for DebianSystem {
 
 #[test]
 fn service_runs_and_keeps_data() -> Result<()> {
-    let Some(fresh) = tool("debian") else { return Ok(()) };
+    let Some(base_root) = tool("debian") else { return Ok(()) };
     let deb = package("deb", "deb")?;
-    let system = match DebianSystem::start(&fresh, &deb) {
+    let system = match DebianSystem::start(&base_root, &deb) {
         Ok(system) => system,
         Err(error) => {
             eprintln!("skipped, this machine runs no system in a container: {error:#}");
@@ -115,12 +115,12 @@ fn service_runs_and_keeps_data() -> Result<()> {
     );
 
     system.run("dpkg --purge shardloom")?;
-    let left = system.run(
+    let leftovers = system.run(
         "ls /var/lib/shardloom; find / -xdev -path /var/lib/shardloom -prune -o -name '*shardloom*' -print",
     )?;
-    ensure!(left.contains("wal"), "purging the package deleted the node's data:\n{left}");
+    ensure!(leftovers.contains("wal"), "purging the package deleted the node's data:\n{leftovers}");
     let stray: Vec<&str> =
-        left.lines().filter(|line| line.starts_with("/usr") || line.starts_with("/etc/")).collect();
+        leftovers.lines().filter(|line| line.starts_with("/usr") || line.starts_with("/etc/")).collect();
     ensure!(stray.is_empty(), "the package leaves {stray:?}");
     Ok(())
 }

@@ -25,13 +25,14 @@ fn referenced_metrics_exist() {
         let samples = metrics.lines().filter(|line| !line.starts_with('#'));
         let names = samples.filter_map(|line| line.split(['{', ' ']).next());
         // This metric has no series until the first move, and a single node never moves shards.
-        let exported: BTreeSet<String> = names.chain(["shardloom_moves_total"]).map(str::to_owned).collect();
+        let exported_metrics: BTreeSet<String> =
+            names.chain(["shardloom_moves_total"]).map(str::to_owned).collect();
         let alerts = package("monitoring", "monitoring")?;
         let manual = artefacts::workspace().join("docs/reference/metrics.md");
         for path in [alerts.with_file_name("shardloom-dashboard.json"), alerts, manual] {
             let used = metric_names(&fs::read_to_string(&path)?);
             ensure!(used.len() > 5, "{} uses too few metrics: {used:?}", path.display());
-            let unknown: Vec<&String> = used.difference(&exported).collect();
+            let unknown: Vec<&String> = used.difference(&exported_metrics).collect();
             ensure!(unknown.is_empty(), "{}: no node exports {unknown:?}", path.display());
         }
         Ok(())

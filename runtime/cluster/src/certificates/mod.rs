@@ -86,18 +86,18 @@ impl ClusterHandle {
             fingerprint: fingerprint(&rotation.next.certificate),
             is_current: false,
         }));
-        let switched = |node: &NodeId| {
-            let switching = rotation.filter(|rotation| rotation.phase == RotationPhase::Switch)?;
-            switching.confirmed.get(node).copied()
+        let switched_fingerprint = |node: &NodeId| {
+            let switch_rotation = rotation.filter(|rotation| rotation.phase == RotationPhase::Switch)?;
+            switch_rotation.confirmed.get(node).copied()
         };
-        let nodes = state.members.keys().map(|node| match switched(node) {
+        let nodes = state.members.keys().map(|node| match switched_fingerprint(node) {
             Some(shown) => {
                 NodeCertificateReport { node: *node, authority: current + 1, fingerprint: Some(shown) }
             }
             None => {
-                let known = certificates.shown.get(node).copied();
-                let fingerprint =
-                    known.or_else(|| self.peers().net().certificate_fingerprint(*node).map(Digest));
+                let known_fingerprint = certificates.shown.get(node).copied();
+                let fingerprint = known_fingerprint
+                    .or_else(|| self.peers().net().certificate_fingerprint(*node).map(Digest));
                 NodeCertificateReport { node: *node, authority: current, fingerprint }
             }
         });
@@ -115,12 +115,12 @@ impl ClusterHandle {
     }
 
     /// Creates a new CA and starts rotating all node certificates to it.
-    pub async fn rotate_certificates(&self, by: Author) -> Result<ControlReply, RotateError> {
+    pub async fn rotate_certificates(&self, author: Author) -> Result<ControlReply, RotateError> {
         let ca =
             ClusterCa::create(self.cluster()).map_err(|error| RotateError::CreateCa(error.to_string()))?;
         let authority =
             CertificateAuthority { certificate: ca.certificate_pem().to_owned(), key: ca.key_pem() };
         let begin = ControlCommand::Certificates(Box::new(CertificateChange::Begin(authority)));
-        Ok(self.write(begin.by(by)).await?)
+        Ok(self.write(begin.by(author)).await?)
     }
 }

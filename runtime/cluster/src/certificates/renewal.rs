@@ -40,34 +40,34 @@ enum RotationStep {
 
 /// Returns the next step for node `me`, given the certificates on its disk. Never undoes a step: the log is
 /// replayed after a restart, so `state` may be older than a state the node has already seen.
-fn next_step(installed: &InstalledCas, state: &ControlState, me: NodeId) -> RotationStep {
+fn next_step(installed_cas: &InstalledCas, state: &ControlState, me: NodeId) -> RotationStep {
     let current_ca = state.ca_certificate();
     if !state.members.contains_key(&me) {
         return RotationStep::Idle;
     }
-    if installed.pending.as_ref().is_some_and(|(ca_pem, _)| ca_pem == current_ca) {
+    if installed_cas.pending.as_ref().is_some_and(|(ca_pem, _)| ca_pem == current_ca) {
         return RotationStep::Retire;
     }
     let Some(rotation) = &state.certificates.rotation else { return RotationStep::Idle };
-    let done = if rotation.confirmed.contains_key(&me) {
+    let confirm_step = if rotation.confirmed.contains_key(&me) {
         RotationStep::Idle
     } else {
         RotationStep::Confirm(rotation.since, rotation.phase)
     };
-    if installed.ca_pem == rotation.next.certificate {
+    if installed_cas.ca_pem == rotation.next.certificate {
         // All steps are done. Confirm again if the cluster lost the confirmation by continuing from an older
         // log.
-        return done;
+        return confirm_step;
     }
-    if installed.ca_pem != current_ca {
+    if installed_cas.ca_pem != current_ca {
         return RotationStep::Idle;
     }
-    let pending = installed.pending.as_ref().filter(|(ca_pem, _)| *ca_pem == rotation.next.certificate);
+    let pending = installed_cas.pending.as_ref().filter(|(ca_pem, _)| *ca_pem == rotation.next.certificate);
     match (rotation.phase, pending) {
-        (RotationPhase::Introduce, Some(_)) => done,
+        (RotationPhase::Introduce, Some(_)) => confirm_step,
         // In this phase the next CA is already the current one.
         (RotationPhase::Retire, _) => RotationStep::Idle,
-        (RotationPhase::Switch, Some((_, true))) => done,
+        (RotationPhase::Switch, Some((_, true))) => confirm_step,
         (RotationPhase::Switch, Some((_, false))) => RotationStep::Switch,
         (RotationPhase::Introduce | RotationPhase::Switch, None) => {
             RotationStep::Introduce(rotation.next.clone())
@@ -116,7 +116,7 @@ impl CertificateRenewer {
                 }
                 Err(error) => return Err(error),
             };
-            let ended = match wait {
+            let is_closed = match wait {
                 WaitFor::Nothing => false,
                 WaitFor::NextEntry => index.changed().await.is_err(),
                 WaitFor::Retry => {
@@ -124,21 +124,21 @@ impl CertificateRenewer {
                     false
                 }
             };
-            if ended {
+            if is_closed {
                 return Ok(());
             }
         }
     }
 
     async fn advance(&self) -> Result<WaitFor, ClusterError> {
-        let Some(installed) = self.identity.lock().installed_cas() else { return Ok(WaitFor::NextEntry) };
+        let Some(installed_cas) = self.identity.lock().installed_cas() else { return Ok(WaitFor::NextEntry) };
         let (step, completed_phase) = {
             let applied = self.applied.read();
             let Some(state) = &applied.control else { return Ok(WaitFor::NextEntry) };
             let rotation = state.certificates.rotation.as_ref();
             let completed_phase = rotation.filter(|_| state.rotation_unconfirmed_members().is_empty());
             (
-                next_step(&installed, state, self.me),
+                next_step(&installed_cas, state, self.me),
                 completed_phase.map(|rotation| (rotation.since, rotation.phase)),
             )
         };
@@ -171,8 +171,8 @@ impl CertificateRenewer {
                 RotationStep::Idle | RotationStep::Confirm(..) => {}
                 RotationStep::Introduce(next) => {
                     let (ca, key) = (ClusterCa::from_pem(&next.certificate, &next.key)?, NodeKey::create()?);
-                    let signed = ca.sign(me, &key.signing_request()?)?;
-                    identity.introduce(&key, signed)?;
+                    let signed_certificates = ca.sign(me, &key.signing_request()?)?;
+                    identity.introduce(&key, signed_certificates)?;
                     tracing::info!(
                         "obtained a certificate from the new CA; trusting both the old and the new CA"
                     );
@@ -239,8 +239,11 @@ mod tests {
     /// CA.
     fn state(current_ca: &str, rotation: Option<(RotationPhase, &str)>) -> ControlState {
         let mut state = None;
-        let founding = BootstrapConfig { ca_certificate: "first".into(), ..BootstrapConfig::example() };
-        ControlState::apply(&mut state, 1, Term(1), ControlCommand::Found(Box::new(founding))).0.unwrap();
+        let bootstrap_config =
+            BootstrapConfig { ca_certificate: "first".into(), ..BootstrapConfig::example() };
+        ControlState::apply(&mut state, 1, Term(1), ControlCommand::Found(Box::new(bootstrap_config)))
+            .0
+            .unwrap();
         let mut state = state.unwrap();
         state.certificates.in_force = (current_ca != "first").then(|| authority(current_ca));
         state.certificates.rotation = rotation.map(|(phase, next)| Rotation {
@@ -252,9 +255,9 @@ mod tests {
         state
     }
 
-    fn held(own: &str, pending: Option<(&str, bool)>) -> InstalledCas {
+    fn held(own_ca: &str, pending: Option<(&str, bool)>) -> InstalledCas {
         InstalledCas {
-            ca_pem: own.into(),
+            ca_pem: own_ca.into(),
             pending: pending.map(|(ca, presented)| (ca.to_owned(), presented)),
         }
     }
@@ -273,25 +276,25 @@ mod tests {
         assert_eq!(next_step(&ready, &introduce, me), RotationStep::Confirm(5, Introduce));
         let switch = state("first", Some((Switch, "next")));
         assert_eq!(next_step(&ready, &switch, me), RotationStep::Switch);
-        let presented = held("first", Some(("next", true)));
-        assert_eq!(next_step(&presented, &switch, me), RotationStep::Confirm(5, Switch));
+        let presenting_cas = held("first", Some(("next", true)));
+        assert_eq!(next_step(&presenting_cas, &switch, me), RotationStep::Confirm(5, Switch));
         let retire = state("next", Some((Retire, "next")));
-        assert_eq!(next_step(&presented, &retire, me), RotationStep::Retire);
+        assert_eq!(next_step(&presenting_cas, &retire, me), RotationStep::Retire);
         assert_eq!(next_step(&held("next", None), &retire, me), RotationStep::Confirm(5, Retire));
-        let mut confirmed = retire.clone();
-        confirmed.certificates.rotation.as_mut().unwrap().confirmed.insert(me, Digest([0; 32]));
-        assert_eq!(next_step(&held("next", None), &confirmed, me), RotationStep::Idle);
+        let mut confirmed_state = retire.clone();
+        confirmed_state.certificates.rotation.as_mut().unwrap().confirmed.insert(me, Digest([0; 32]));
+        assert_eq!(next_step(&held("next", None), &confirmed_state, me), RotationStep::Idle);
         assert_eq!(next_step(&held("next", None), &state("next", None), me), RotationStep::Idle);
     }
 
     #[test]
     fn handles_stale_and_newer_states() {
         let me = NodeId(1);
-        let done = held("next", None);
+        let final_cas = held("next", None);
         let started = held("first", Some(("next", true)));
-        assert_eq!(next_step(&done, &state("first", None), me), RotationStep::Idle);
+        assert_eq!(next_step(&final_cas, &state("first", None), me), RotationStep::Idle);
         assert_eq!(next_step(&started, &state("first", None), me), RotationStep::Idle);
-        for installed in [&done, &started] {
+        for installed in [&final_cas, &started] {
             // The confirmation is rejected if the phase has ended.
             let step = next_step(installed, &state("first", Some((Introduce, "next"))), me);
             assert_eq!(step, RotationStep::Confirm(5, Introduce));
@@ -303,7 +306,7 @@ mod tests {
         // The node was down while this rotation ended and another started.
         let third = state("next", Some((Introduce, "third")));
         assert_eq!(next_step(&started, &third, me), RotationStep::Retire);
-        assert_eq!(next_step(&done, &third, me), RotationStep::Introduce(authority("third")));
+        assert_eq!(next_step(&final_cas, &third, me), RotationStep::Introduce(authority("third")));
     }
 
     #[test]

@@ -133,8 +133,8 @@ mod tests {
         let request = envelope::encode(MessageKind::Build, &()).unwrap();
         assert_eq!(&request[..], b"SL\x01\x0f");
         let build = Build { lowest: FormatLevel(1), highest: FormatLevel(2), version: "0.1.0".into() };
-        let answer = envelope::encode(MessageKind::BuildReply, &build).unwrap();
-        assert_eq!(&answer[..], b"SL\x01\x10\x01\x02\x050.1.0");
+        let reply = envelope::encode(MessageKind::BuildReply, &build).unwrap();
+        assert_eq!(&reply[..], b"SL\x01\x10\x01\x02\x050.1.0");
         assert_eq!(
             envelope::decode(MessageKind::BuildReply, &super::handle_request(&request).unwrap()),
             Ok(Build::current())

@@ -52,9 +52,9 @@ impl LevelRaiser {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tick.tick().await;
-            let leads = self.raft.metrics().borrow().state == ServerState::Leader;
+            let is_leader = self.raft.metrics().borrow().state == ServerState::Leader;
             let active = self.applied.read().level();
-            if leads
+            if is_leader
                 && active < highest()
                 && tokio::time::timeout(RAISE_TIMEOUT, self.try_raise(active)).await.is_err()
             {
@@ -68,8 +68,9 @@ impl LevelRaiser {
         let Some(level) = highest_common_level(builds.values()).filter(|level| *level > active) else {
             return;
         };
-        let proven = builds.into_keys().collect();
-        let command = ControlCommand::RaiseLevel(RaiseLevel { level, proven }).by(Author::Node(self.me));
+        let proven_nodes = builds.into_keys().collect();
+        let command =
+            ControlCommand::RaiseLevel(RaiseLevel { level, proven: proven_nodes }).by(Author::Node(self.me));
         match self.raft.client_write(with_timestamp(command)).await.map(|written| written.data.outcome) {
             Ok(Ok(_)) => {
                 tracing::info!(target: LOG_TARGET, %level, "raised the format level now that all nodes support it");
@@ -98,7 +99,7 @@ mod tests {
 
     #[test]
     fn picks_highest_common_level() {
-        let reported = |lowest, highest| {
+        let reported_build = |lowest, highest| {
             MemberBuild::Reported(Build {
                 lowest: FormatLevel(lowest),
                 highest: FormatLevel(highest),
@@ -106,12 +107,16 @@ mod tests {
             })
         };
         let common = |builds: &[MemberBuild]| highest_common_level(builds);
-        let (newest, above) = (reported(1, LEVEL.0), reported(1, LEVEL.0 + 1));
+        let (newest, newer_build) = (reported_build(1, LEVEL.0), reported_build(1, LEVEL.0 + 1));
         assert_eq!(common(&[newest.clone(), newest.clone()]), Some(LEVEL));
-        assert_eq!(common(&[newest, above]), Some(LEVEL));
-        assert_eq!(common(&[reported(1, 2), reported(1, 3)]), Some(FormatLevel(2)));
-        assert_eq!(common(&[reported(1, 2), reported(1, 1)]), Some(FormatLevel(1)));
-        assert_eq!(common(&[reported(1, 2), MemberBuild::Unreachable]), None, "who is down is waited for");
-        assert_eq!(common(&[reported(1, 1), reported(2, 2)]), None);
+        assert_eq!(common(&[newest, newer_build]), Some(LEVEL));
+        assert_eq!(common(&[reported_build(1, 2), reported_build(1, 3)]), Some(FormatLevel(2)));
+        assert_eq!(common(&[reported_build(1, 2), reported_build(1, 1)]), Some(FormatLevel(1)));
+        assert_eq!(
+            common(&[reported_build(1, 2), MemberBuild::Unreachable]),
+            None,
+            "who is down is waited for"
+        );
+        assert_eq!(common(&[reported_build(1, 1), reported_build(2, 2)]), None);
     }
 }

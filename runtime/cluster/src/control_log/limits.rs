@@ -81,9 +81,9 @@ pub(crate) enum LimitError {
 
 impl ControlLimits {
     fn for_level(self, level: FormatLevel) -> ControlLimits {
-        let ceiling =
+        let state_bytes_ceiling =
             if level < features::LARGE_SNAPSHOTS { LEGACY_STATE_BYTES_MAX } else { STATE_BYTES_CEILING };
-        ControlLimits { state_bytes_max: self.state_bytes_max.min(ceiling), ..self }
+        ControlLimits { state_bytes_max: self.state_bytes_max.min(state_bytes_ceiling), ..self }
     }
 
     fn check(self, before: &ControlState, after: &ControlState) -> Result<(), LimitError> {
@@ -121,17 +121,17 @@ fn adds_user_data(before: &ControlState, after: &ControlState) -> bool {
 /// Returns the size of versions, secrets and pending restores, excluding workloads that are unchanged in
 /// `other`. Versions held by a conversion are included, so that aborting it adds nothing.
 fn user_bytes(state: &ControlState, other: &ControlState) -> u64 {
-    let changed = state.workloads.iter().filter(|(name, workload)| {
+    let changed_workloads = state.workloads.iter().filter(|(name, workload)| {
         other.workloads.get(*name).is_none_or(|other| other.activation != workload.activation)
     });
-    let versions = changed
+    let versions = changed_workloads
         .flat_map(|(_, workload)| workload.retained_versions())
         .map(|version| encoded_bytes(&version.spec));
     let secrets = state.secrets.all().map(|secret| secret.sealed.bytes.len() as u64);
-    let restored = state.restores.under_way.iter().flat_map(|restore| &restore.names);
-    let held = state.admin_operations.converting().flat_map(|(_, original)| &original.versions);
-    let held = held.map(|version| encoded_bytes(&version.spec));
-    versions.chain(held).chain(secrets).chain(restored.map(|name| encoded_bytes(&name))).sum()
+    let restored_names = state.restores.under_way.iter().flat_map(|restore| &restore.names);
+    let held_versions = state.admin_operations.converting().flat_map(|(_, original)| &original.versions);
+    let held_versions = held_versions.map(|version| encoded_bytes(&version.spec));
+    versions.chain(held_versions).chain(secrets).chain(restored_names.map(|name| encoded_bytes(&name))).sum()
 }
 
 /// Returns the state that a command would produce, if the command adds anything that is limited.

@@ -142,8 +142,8 @@ impl ControlWriter {
     pub async fn write_as_leader(&self, command: ControlCommand) -> Result<ControlReply, WriteError> {
         self.check_level(&command).await?;
         // `admit` waits for earlier writes. It times out only if the leader has lost its quorum.
-        let admitted = tokio::time::timeout(WRITE_TIMEOUT, self.quota.admit(command)).await;
-        let (command, _guard) = admitted.map_err(|_| WriteError::NoLeader)?;
+        let admit_result = tokio::time::timeout(WRITE_TIMEOUT, self.quota.admit(command)).await;
+        let (command, _guard) = admit_result.map_err(|_| WriteError::NoLeader)?;
         self.pause.wait_until_resumed().await;
         if !self.has_recent_quorum() {
             return Err(WriteError::NoLeader);
@@ -174,15 +174,16 @@ impl ControlWriter {
     /// Rejects a command that some node cannot read yet. The local state may be stale, but the level only
     /// rises, so this waits for the level if no node blocks it, as in a newly bootstrapped cluster.
     async fn check_level(&self, command: &ControlCommand) -> Result<(), WriteError> {
-        let (needs, until) = (command.level(), Instant::now() + LEVEL_RAISE_TIMEOUT);
+        let (required_level, deadline) = (command.level(), Instant::now() + LEVEL_RAISE_TIMEOUT);
         loop {
             let active = self.applied.read().level();
-            if needs <= active {
+            if required_level <= active {
                 return Ok(());
             }
-            let held_back_by = builds::describe_blockers(&self.builds.fetch_all().await, needs).join(", ");
-            if !held_back_by.is_empty() || Instant::now() >= until {
-                return Err(WriteError::LevelAhead { needs, active, held_back_by });
+            let held_back_by =
+                builds::describe_blockers(&self.builds.fetch_all().await, required_level).join(", ");
+            if !held_back_by.is_empty() || Instant::now() >= deadline {
+                return Err(WriteError::LevelAhead { needs: required_level, active, held_back_by });
             }
             tokio::time::sleep(LEADER_POLL).await;
         }
@@ -214,8 +215,8 @@ impl ControlWriter {
 
     async fn wait_applied(&self, index: u64, deadline: Instant) -> Result<(), WriteError> {
         let mut applied = self.applied.index();
-        let reached = tokio::time::timeout_at(deadline, applied.wait_for(|now| *now >= index)).await;
-        match reached {
+        let wait_result = tokio::time::timeout_at(deadline, applied.wait_for(|now| *now >= index)).await;
+        match wait_result {
             Ok(Ok(_)) => Ok(()),
             _ => Err(WriteError::Unknown(format!(
                 "Raft log entry {index} has not been applied on this node yet"

@@ -34,7 +34,7 @@ impl FirstEntries {
         let founder = members.next().ok_or(ClusterError::NoCluster)?;
         let author = Author::Node(founder.node);
         let ca = ClusterCa::create(ClusterId(random()?))?;
-        let founding = BootstrapConfig {
+        let bootstrap_config = BootstrapConfig {
             cluster: ca.cluster(),
             shard_count: plan.shards,
             replicas: plan.replicas,
@@ -44,7 +44,7 @@ impl FirstEntries {
             admin_token: plan.admin_token,
             founder,
         };
-        let mut entries = vec![ControlCommand::Found(Box::new(founding))];
+        let mut entries = vec![ControlCommand::Found(Box::new(bootstrap_config))];
         for member in members {
             // The control log admits no member without a token. Each token is consumed by the next entry.
             let token = Digest(JoinToken::hash_secret(&member.node.0.to_be_bytes()));
@@ -89,13 +89,13 @@ impl FirstEntries {
         let control = state.control.as_ref().filter(|control| control.members.contains_key(&node));
         let control = control.ok_or(ClusterError::NoCluster)?;
         let ca = ClusterCa::from_pem(control.ca_certificate(), control.ca_key())?;
-        let signed = ca.sign(node, &identity.key()?.signing_request()?)?;
-        let others = control.members.values().filter(|member| member.node != node);
-        let others: BTreeMap<NodeId, Addresses> =
-            others.map(|member| (member.node, member.addresses.clone())).collect();
+        let signed_certificates = ca.sign(node, &identity.key()?.signing_request()?)?;
+        let other_members = control.members.values().filter(|member| member.node != node);
+        let other_members: BTreeMap<NodeId, Addresses> =
+            other_members.map(|member| (member.node, member.addresses.clone())).collect();
         snapshots.save(&SnapshotStore::encode(&state)?)?;
-        identity.save_peers(&others)?;
-        identity.become_member(signed)
+        identity.save_peers(&other_members)?;
+        identity.become_member(signed_certificates)
     }
 }
 
@@ -116,14 +116,15 @@ mod tests {
             admin_token: Digest([7; 32]),
         };
         let entries = FirstEntries::new(&plan, &BTreeMap::from(members)).unwrap();
-        let read: FirstEntries = postcard::from_bytes(&postcard::to_stdvec(&entries).unwrap()).unwrap();
-        let (state, same) = (entries.state(), read.state());
-        assert_eq!(SnapshotStore::encode(&state).unwrap(), SnapshotStore::encode(&same).unwrap());
+        let decoded_entries: FirstEntries =
+            postcard::from_bytes(&postcard::to_stdvec(&entries).unwrap()).unwrap();
+        let (state, decoded_state) = (entries.state(), decoded_entries.state());
+        assert_eq!(SnapshotStore::encode(&state).unwrap(), SnapshotStore::encode(&decoded_state).unwrap());
         let control = state.control.unwrap();
         let ids = [1, 2, 3].map(NodeId);
         assert!(control.members.keys().copied().eq(ids));
         assert!(state.membership.membership().voter_ids().eq(ids));
         assert!(control.tokens.is_empty(), "all are used up");
-        assert!(read.has_member(NodeId(3)) && !read.has_member(NodeId(4)));
+        assert!(decoded_entries.has_member(NodeId(3)) && !decoded_entries.has_member(NodeId(4)));
     }
 }

@@ -29,16 +29,18 @@ impl BootstrapRecord {
     }
 
     fn decode(bytes: &[u8]) -> Result<BootstrapRecord, ClusterError> {
-        let failed = |reason: String| ClusterError::IdentityRecord {
+        let record_error = |reason: String| ClusterError::IdentityRecord {
             path: "gossip.db".into(),
             reason: format!("invalid bootstrap record: {reason}"),
         };
         match bytes.split_first() {
-            Some((&VERSION, body)) => postcard::from_bytes(body).map_err(|error| failed(error.to_string())),
-            Some((newer, _)) => Err(failed(format!(
+            Some((&VERSION, body)) => {
+                postcard::from_bytes(body).map_err(|error| record_error(error.to_string()))
+            }
+            Some((newer, _)) => Err(record_error(format!(
                 "found format {newer}, but this build supports format {VERSION}; start the newer binary"
             ))),
-            None => Err(failed("the record is empty".to_owned())),
+            None => Err(record_error("the record is empty".to_owned())),
         }
     }
 

@@ -36,10 +36,10 @@ impl ResponderParts {
         identity: &IdentityStore,
         net: &PeerNet,
     ) -> Result<ResponderParts, ClusterError> {
-        let shared = SharedSecret::derive(&discovery.secret)?;
-        net.set_shared_secret_identity(shared.identity(identity.node(), &identity.key()?)?)?;
+        let shared_secret = SharedSecret::derive(&discovery.secret)?;
+        net.set_shared_secret_identity(shared_secret.identity(identity.node(), &identity.key()?)?)?;
         let first = BootstrapRecord::read(identity)?.chosen;
-        Ok(ResponderParts { me: identity.node(), proof: shared.token().secret(), first })
+        Ok(ResponderParts { me: identity.node(), proof: shared_secret.token().secret(), first })
     }
 }
 
@@ -67,11 +67,11 @@ impl DiscoveryResponder {
         if proof != self.parts.proof {
             return Ok(Bytes::new());
         }
-        let answer = match request {
+        let response = match request {
             DiscoveryRequestBody::Token => self.issue_token(from).await,
             _ => self.first_entries(from).map_or(DiscoveryResponse::Member, DiscoveryResponse::Chosen),
         };
-        envelope::encode(MessageKind::DiscoveryReply, &answer)
+        envelope::encode(MessageKind::DiscoveryReply, &response)
     }
 
     /// Returns the bootstrap entries if `node` is an initial member. Returns `None` once the CA has been
@@ -90,8 +90,8 @@ impl DiscoveryResponder {
                 "this node must get its initial state from one of the cluster's original members".into(),
             );
         }
-        let by = Author::Node(self.parts.me);
-        match create_join_token(&self.writer, &self.applied, &self.tokens, by, TOKEN_TTL).await {
+        let author = Author::Node(self.parts.me);
+        match create_join_token(&self.writer, &self.applied, &self.tokens, author, TOKEN_TTL).await {
             Ok(token) => DiscoveryResponse::Token(token.to_string()),
             Err(error) => DiscoveryResponse::NotNow(error.to_string()),
         }

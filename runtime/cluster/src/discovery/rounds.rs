@@ -70,7 +70,7 @@ impl DiscoveryRounds {
         me: NodeId,
         net: PeerNet,
         token: JoinToken,
-        own: mpsc::Sender<PendingRequest>,
+        self_sender: mpsc::Sender<PendingRequest>,
     ) -> DiscoveryRounds {
         let DiscoveryConfig { seeds, expect, plan, .. } = discovery;
         DiscoveryRounds {
@@ -80,7 +80,7 @@ impl DiscoveryRounds {
             me,
             net,
             token,
-            local: own,
+            local: self_sender,
             last_logged: String::new(),
         }
     }
@@ -89,16 +89,16 @@ impl DiscoveryRounds {
     pub(super) async fn run(mut self) -> Result<DiscoveryOutcome, ClusterError> {
         let mut complete = 0;
         loop {
-            let found = self.seeds.resolve().await;
-            let (responses, clones) = self.poll_peers(&found.addresses).await;
+            let resolved_seeds = self.seeds.resolve().await;
+            let (responses, clones) = self.poll_peers(&resolved_seeds.addresses).await;
             let mut present = RoundParticipants::default();
-            let chosen = responses.iter().find_map(|(.., answer)| match answer {
+            let chosen_entries = responses.iter().find_map(|(.., answer)| match answer {
                 DiscoveryResponse::Chosen(entries) => {
                     Some(entries).filter(|entries| entries.has_member(self.me))
                 }
                 _ => None,
             });
-            if let Some(entries) = chosen {
+            if let Some(entries) = chosen_entries {
                 return Ok(DiscoveryOutcome::New(entries.clone()));
             }
             for (node, at, answer) in responses {
@@ -109,7 +109,7 @@ impl DiscoveryRounds {
                         present.addresses.extend(at.map(|at| (node, at)));
                     }
                     DiscoveryResponse::Member => {
-                        if let Some(outcome) = self.request_token(at, &found.addresses).await {
+                        if let Some(outcome) = self.request_token(at, &resolved_seeds.addresses).await {
                             return Ok(outcome);
                         }
                         // Never bootstrap while a cluster exists.
@@ -122,7 +122,7 @@ impl DiscoveryRounds {
             let count = present.unjoined.len();
             let too_many = count >= 2 * self.expect;
             complete = if count >= self.expect && !too_many { complete + 1 } else { 0 };
-            self.log_progress(&present, &found.failed, &clones, too_many);
+            self.log_progress(&present, &resolved_seeds.failed, &clones, too_many);
             let first = present.unjoined.keys().next() == Some(&self.me);
             if complete > 0
                 && (first || complete > FALLBACK_ROUNDS)
@@ -137,7 +137,7 @@ impl DiscoveryRounds {
     /// Makes one attempt to bootstrap a cluster from the nodes present.
     async fn propose(&self, present: &RoundParticipants) -> Result<Option<FirstEntries>, ClusterError> {
         let ballot = Ballot { round: present.promised.round + 1, node: self.me };
-        let others: BTreeSet<SocketAddr> = present.addresses.values().copied().collect();
+        let peer_addresses: BTreeSet<SocketAddr> = present.addresses.values().copied().collect();
         let mut proposal = Proposer::new(self.expect);
         // Promise locally first, so that this node cannot reuse the ballot after a crash.
         let Some(DiscoveryResponse::Promised(earlier)) =
@@ -146,36 +146,38 @@ impl DiscoveryRounds {
             return Ok(None);
         };
         proposal.record_promise(self.me, earlier);
-        for (node, _, answer) in self.send_to_others(&others, &DiscoveryRequestBody::Promise(ballot)).await {
+        for (node, _, answer) in
+            self.send_to_others(&peer_addresses, &DiscoveryRequestBody::Promise(ballot)).await
+        {
             if let DiscoveryResponse::Promised(earlier) = answer {
                 proposal.record_promise(node, earlier);
             }
         }
-        let own = FirstEntries::new(&self.plan, &present.unjoined)?;
-        let Some(entries) = proposal.value(|| own) else { return Ok(None) };
-        let mut chosen = false;
+        let own_entries = FirstEntries::new(&self.plan, &present.unjoined)?;
+        let Some(entries) = proposal.value(|| own_entries) else { return Ok(None) };
+        let mut is_chosen = false;
         for (node, _, answer) in
-            self.send_to_all(&others, &DiscoveryRequestBody::Accept(ballot, entries.clone())).await
+            self.send_to_all(&peer_addresses, &DiscoveryRequestBody::Accept(ballot, entries.clone())).await
         {
-            chosen |= matches!(answer, DiscoveryResponse::Done) && proposal.record_acceptance(node);
+            is_chosen |= matches!(answer, DiscoveryResponse::Done) && proposal.record_acceptance(node);
         }
-        if !chosen {
+        if !is_chosen {
             return Ok(None);
         }
         tracing::info!(target: LOG_TARGET, members = present.unjoined.len(), "bootstrapping a new cluster");
-        self.send_to_others(&others, &DiscoveryRequestBody::Chosen(entries.clone())).await;
+        self.send_to_others(&peer_addresses, &DiscoveryRequestBody::Chosen(entries.clone())).await;
         // The chosen value may come from an earlier attempt without this node, which then joins instead.
         Ok(Some(entries).filter(|entries| entries.has_member(self.me)))
     }
 
     async fn request_token(
         &mut self,
-        at: Option<SocketAddr>,
-        all: &BTreeSet<SocketAddr>,
+        address: Option<SocketAddr>,
+        addresses: &BTreeSet<SocketAddr>,
     ) -> Option<DiscoveryOutcome> {
-        match self.send(at?, &DiscoveryRequestBody::Token, TOKEN_TIMEOUT).await?.1 {
+        match self.send(address?, &DiscoveryRequestBody::Token, TOKEN_TIMEOUT).await?.1 {
             DiscoveryResponse::Token(token) => {
-                Some(DiscoveryOutcome::Existing(token.parse().ok()?, all.iter().copied().collect()))
+                Some(DiscoveryOutcome::Existing(token.parse().ok()?, addresses.iter().copied().collect()))
             }
             DiscoveryResponse::NotNow(reason) => {
                 self.log_if_changed(format!("found a cluster but cannot join it yet: {reason}"));
@@ -189,7 +191,7 @@ impl DiscoveryRounds {
     fn log_progress(
         &mut self,
         present: &RoundParticipants,
-        failed: &[String],
+        failures: &[String],
         clones: &[SocketAddr],
         too_many: bool,
     ) {
@@ -208,8 +210,8 @@ impl DiscoveryRounds {
             }
             false => format!("found {count} nodes"),
         };
-        if !failed.is_empty() && count < expect {
-            text = format!("{text}; lookup failed for {}", failed.join(", "));
+        if !failures.is_empty() && count < expect {
+            text = format!("{text}; lookup failed for {}", failures.join(", "));
         }
         if !clones.is_empty() && count < expect {
             text = format!(
@@ -230,60 +232,64 @@ impl DiscoveryRounds {
 
     /// Sends `Hello` to all addresses. Also returns the addresses of clones, which have this node's ID but
     /// different addresses.
-    async fn poll_peers(&self, all: &BTreeSet<SocketAddr>) -> (Vec<NodeResponse>, Vec<SocketAddr>) {
-        let (own, responses) = futures::join!(
+    async fn poll_peers(&self, addresses: &BTreeSet<SocketAddr>) -> (Vec<NodeResponse>, Vec<SocketAddr>) {
+        let (own_response, responses) = futures::join!(
             self.send_to_self(DiscoveryRequestBody::Hello),
-            self.send_to_each(all, &DiscoveryRequestBody::Hello)
+            self.send_to_each(addresses, &DiscoveryRequestBody::Hello)
         );
         let (same_id, mut responses): (Vec<NodeResponse>, Vec<NodeResponse>) =
             responses.into_iter().partition(|(node, ..)| *node == self.me);
-        let is_clone = |answer: &DiscoveryResponse| match (answer, &own) {
-            (DiscoveryResponse::Stranger(other, _), Some(DiscoveryResponse::Stranger(own, _))) => {
-                other.addresses != own.addresses
+        let is_clone = |response: &DiscoveryResponse| match (response, &own_response) {
+            (DiscoveryResponse::Stranger(other, _), Some(DiscoveryResponse::Stranger(own_response, _))) => {
+                other.addresses != own_response.addresses
             }
             _ => false,
         };
         let clones =
-            same_id.iter().filter(|(.., answer)| is_clone(answer)).filter_map(|(_, at, _)| *at).collect();
-        responses.extend(own.map(|own| (self.me, None, own)));
+            same_id.iter().filter(|(.., response)| is_clone(response)).filter_map(|(_, at, _)| *at).collect();
+        responses.extend(own_response.map(|own_response| (self.me, None, own_response)));
         (responses, clones)
     }
 
     /// Sends a request to this node and all others concurrently.
     async fn send_to_all(
         &self,
-        others: &BTreeSet<SocketAddr>,
+        peer_addresses: &BTreeSet<SocketAddr>,
         request: &DiscoveryRequestBody,
     ) -> Vec<NodeResponse> {
-        let (own, mut answers) =
-            futures::join!(self.send_to_self(request.clone()), self.send_to_others(others, request));
-        answers.extend(own.map(|own| (self.me, None, own)));
-        answers
+        let (own_response, mut responses) =
+            futures::join!(self.send_to_self(request.clone()), self.send_to_others(peer_addresses, request));
+        responses.extend(own_response.map(|own_response| (self.me, None, own_response)));
+        responses
     }
 
     async fn send_to_self(&self, request: DiscoveryRequestBody) -> Option<DiscoveryResponse> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, reply_receiver) = oneshot::channel();
         self.local.send((request, reply)).await.ok()?;
-        answer.await.ok()
+        reply_receiver.await.ok()
     }
 
     async fn send_to_others(
         &self,
-        others: &BTreeSet<SocketAddr>,
+        peer_addresses: &BTreeSet<SocketAddr>,
         request: &DiscoveryRequestBody,
     ) -> Vec<NodeResponse> {
         // One of the addresses may be this node's own, and it has already responded.
-        self.send_to_each(others, request).await.into_iter().filter(|(node, ..)| *node != self.me).collect()
+        self.send_to_each(peer_addresses, request)
+            .await
+            .into_iter()
+            .filter(|(node, ..)| *node != self.me)
+            .collect()
     }
 
     async fn send_to_each(
         &self,
-        all: &BTreeSet<SocketAddr>,
+        addresses: &BTreeSet<SocketAddr>,
         request: &DiscoveryRequestBody,
     ) -> Vec<NodeResponse> {
-        let answers = join_all(all.iter().map(|at| self.send(*at, request, RESPONSE_TIMEOUT))).await;
-        let answers = answers.into_iter().zip(all);
-        answers.filter_map(|(answer, at)| answer.map(|(node, answer)| (node, Some(*at), answer))).collect()
+        let responses = join_all(addresses.iter().map(|at| self.send(*at, request, RESPONSE_TIMEOUT))).await;
+        let responses = responses.into_iter().zip(addresses);
+        responses.filter_map(|(answer, at)| answer.map(|(node, answer)| (node, Some(*at), answer))).collect()
     }
 
     async fn send(

@@ -44,15 +44,16 @@ pub(crate) async fn discover(
     if let Some(chosen) = record.chosen {
         return Ok(DiscoveryOutcome::New(chosen));
     }
-    let shared = SharedSecret::derive(&discovery.secret)?;
+    let shared_secret = SharedSecret::derive(&discovery.secret)?;
     let mut options = PeerOptions { unjoined_nodes_max: UNJOINED_MAX, ..PeerOptions::default() };
     options.limits_mut(TrafficClass::Join).total_in_flight_max = UNJOINED_MAX;
     let net = PeerNet::bind_with_secret(listen, identity.endpoint_secret()?, options)?;
-    net.set_identity(&shared.identity(member.node, &identity.key()?)?)?;
+    net.set_identity(&shared_secret.identity(member.node, &identity.key()?)?)?;
     let (requests, mut inbox) = mpsc::channel::<PendingRequest>(QUEUED_REQUESTS_MAX);
-    let proof = shared.token().secret();
+    let proof = shared_secret.token().secret();
     net.serve(Arc::new(DiscoveryHandler { requests: requests.clone(), proof }))?;
-    let rounds = DiscoveryRounds::new(discovery, member.node, net.clone(), shared.token().clone(), requests);
+    let rounds =
+        DiscoveryRounds::new(discovery, member.node, net.clone(), shared_secret.token().clone(), requests);
     let mut rounds = Box::pin(rounds.run());
     let outcome = loop {
         tokio::select! {
@@ -97,7 +98,7 @@ impl BootstrapRecord {
         member: &Member,
         identity: &IdentityStore,
     ) -> Result<DiscoveryResponse, ClusterError> {
-        let answer = match request {
+        let response = match request {
             DiscoveryRequestBody::Hello => {
                 return Ok(DiscoveryResponse::Stranger(Box::new(member.clone()), self.acceptor.promised()));
             }
@@ -115,10 +116,10 @@ impl BootstrapRecord {
                 Ok(DiscoveryResponse::Done)
             }
         };
-        match answer {
-            Ok(answer) => {
+        match response {
+            Ok(response) => {
                 self.write(identity)?;
-                Ok(answer)
+                Ok(response)
             }
             Err(outdated) => Ok(DiscoveryResponse::Outdated(outdated)),
         }
@@ -134,17 +135,17 @@ struct DiscoveryHandler {
 impl PeerHandler for DiscoveryHandler {
     fn handle(&self, incoming: IncomingMessage) -> BoxFuture<'static, Bytes> {
         let message = envelope::decode::<DiscoveryRequest>(MessageKind::Discovery, &incoming.body).ok();
-        let authenticated = message.filter(|message| message.proof == self.proof);
+        let authenticated_message = message.filter(|message| message.proof == self.proof);
         let requests = self.requests.clone();
         Box::pin(async move {
-            let Some(message) = authenticated else { return Bytes::new() };
-            let (reply, answer) = oneshot::channel();
+            let Some(message) = authenticated_message else { return Bytes::new() };
+            let (reply, response) = oneshot::channel();
             if requests.try_send((message.ask, reply)).is_err() {
                 return Bytes::new();
             }
             // There is no response once this node belongs to a cluster.
-            let Ok(answer) = answer.await else { return Bytes::new() };
-            envelope::encode(MessageKind::DiscoveryReply, &answer).unwrap_or_default()
+            let Ok(response) = response.await else { return Bytes::new() };
+            envelope::encode(MessageKind::DiscoveryReply, &response).unwrap_or_default()
         })
     }
 

@@ -68,10 +68,10 @@ impl FormatMark {
 
     /// Durably records that `level` has been seen. Blocks on disk I/O the first time for each level.
     pub fn record(&self, level: FormatLevel) -> Result<(), FormatMarkError> {
-        let mut seen = self.level.lock().unwrap_or_else(PoisonError::into_inner);
-        if level > *seen {
+        let mut recorded_level = self.level.lock().unwrap_or_else(PoisonError::into_inner);
+        if level > *recorded_level {
             write_all(&self.files, level)?;
-            *seen = level;
+            *recorded_level = level;
         }
         Ok(())
     }
@@ -115,8 +115,11 @@ mod tests {
         assert_eq!(*FormatMark::open(dir.path()).unwrap().level.lock().unwrap(), LEVEL);
         mark.record(FormatLevel(LEVEL.0 + 1)).unwrap();
         let rejection = FormatMark::open(dir.path()).unwrap_err();
-        let above = Some(FormatLevel(LEVEL.0 + 1));
-        assert!(matches!(&rejection, FormatMarkError::Newer(newer) if newer.level == above), "{rejection}");
+        let newer_level = Some(FormatLevel(LEVEL.0 + 1));
+        assert!(
+            matches!(&rejection, FormatMarkError::Newer(newer) if newer.level == newer_level),
+            "{rejection}"
+        );
     }
     #[test]
     fn survives_bit_flips() {
@@ -124,13 +127,13 @@ mod tests {
         FormatMark::open(dir.path()).unwrap().record(LEVEL).unwrap();
         let intact = fs::read(dir.path().join(FILE)).unwrap();
         for bit in 0..intact.len() * 8 {
-            let mut flipped = intact.clone();
-            flipped[bit / 8] ^= 1 << (bit % 8);
-            fs::write(dir.path().join(FILE), &flipped).unwrap();
+            let mut flipped_bytes = intact.clone();
+            flipped_bytes[bit / 8] ^= 1 << (bit % 8);
+            fs::write(dir.path().join(FILE), &flipped_bytes).unwrap();
             let mark = FormatMark::open(dir.path()).unwrap();
             mark.record(LEVEL).unwrap();
             assert_eq!(*mark.level.lock().unwrap(), LEVEL, "bit {bit}");
-            if std::str::from_utf8(&flipped).is_ok_and(|text| text.trim().parse::<u32>().is_ok()) {
+            if std::str::from_utf8(&flipped_bytes).is_ok_and(|text| text.trim().parse::<u32>().is_ok()) {
                 // The flip produced another valid level, which cannot be detected.
                 continue;
             }

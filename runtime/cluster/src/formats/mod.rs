@@ -26,8 +26,8 @@ pub(crate) fn encoded_bytes(value: &impl serde::Serialize) -> u64 {
 /// one.
 pub fn highest() -> FormatLevel {
     static HIGHEST: LazyLock<FormatLevel> = LazyLock::new(|| {
-        let configured = std::env::var(LEVEL_MAX_VARIABLE).ok().and_then(|text| text.parse().ok());
-        configured.map_or(LEVEL, |level| FormatLevel(level).clamp(LEVEL_MIN, LEVEL))
+        let configured_level = std::env::var(LEVEL_MAX_VARIABLE).ok().and_then(|text| text.parse().ok());
+        configured_level.map_or(LEVEL, |level| FormatLevel(level).clamp(LEVEL_MIN, LEVEL))
     });
     *HIGHEST
 }

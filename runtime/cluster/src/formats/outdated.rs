@@ -32,8 +32,8 @@ impl OutdatedSignal {
     ///
     /// Cancel safe.
     pub async fn wait(&self) -> NewerBuildError {
-        let mut found = self.found.subscribe();
-        let newer = found.wait_for(Option::is_some).await.ok().and_then(|newer| newer.clone());
+        let mut receiver = self.found.subscribe();
+        let newer = receiver.wait_for(Option::is_some).await.ok().and_then(|newer| newer.clone());
         match newer {
             Some(newer) => newer,
             // The sender lives as long as `self`.

@@ -49,9 +49,9 @@ fn commands(restore: u64) -> Vec<(&'static str, ControlCommand)> {
 fn level_10_encoding_is_stable() {
     let mut state = level_9::applied();
     let restore = state.last.unwrap().index;
-    let written = level_2::apply_and_encode(&mut state, commands(restore));
-    let decoded = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap();
-    let table = decoded.control.unwrap().admin_operations;
+    let encodings = level_2::apply_and_encode(&mut state, commands(restore));
+    let decoded_state = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap();
+    let table = decoded_state.control.unwrap().admin_operations;
     let endings: Vec<EndReason> = table.ended().map(|ended| ended.ending).collect();
     let expected = [
         EndReason::Completed,
@@ -62,5 +62,5 @@ fn level_10_encoding_is_stable() {
     ];
     assert_eq!(endings, expected);
     assert_eq!(table.get(restore + 10).unwrap().restore(), Some(restore + 11));
-    assert_golden(LEVEL_10, &written);
+    assert_golden(LEVEL_10, &encodings);
 }

@@ -83,22 +83,24 @@ pub(super) fn apply_and_encode(
     state: &mut AppliedState,
     commands: Vec<(&'static str, ControlCommand)>,
 ) -> Vec<(String, Vec<u8>)> {
-    let mut written = Vec::new();
-    let before = state.last.map_or(0, |last| last.index);
+    let mut encodings = Vec::new();
+    let last_index = state.last.map_or(0, |last| last.index);
     for (position, (name, command)) in commands.into_iter().enumerate() {
-        let entry =
-            Entry { log_id: log_id_at(before + 1 + position as u64), payload: EntryPayload::Normal(command) };
-        written.push((format!("entry-{name}"), encode_entry(&entry).unwrap().to_vec()));
+        let entry = Entry {
+            log_id: log_id_at(last_index + 1 + position as u64),
+            payload: EntryPayload::Normal(command),
+        };
+        encodings.push((format!("entry-{name}"), encode_entry(&entry).unwrap().to_vec()));
         StateMachine::apply_entry(state, entry, &mut Vec::new());
     }
-    written.push(("snapshot".to_owned(), SnapshotStore::encode(state).unwrap()));
-    written
+    encodings.push(("snapshot".to_owned(), SnapshotStore::encode(state).unwrap()));
+    encodings
 }
 
 #[test]
 fn level_2_encoding_is_stable() {
-    let written = apply_and_encode(&mut super::applied(), commands());
-    assert_golden(LEVEL_2, &written);
+    let encodings = apply_and_encode(&mut super::applied(), commands());
+    assert_golden(LEVEL_2, &encodings);
 }
 
 #[test]

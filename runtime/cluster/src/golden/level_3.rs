@@ -36,8 +36,8 @@ pub(super) fn applied() -> crate::raft::AppliedState {
 #[test]
 fn level_3_encoding_is_stable() {
     let mut state = level_2::applied();
-    let written = level_2::apply_and_encode(&mut state, commands());
+    let encodings = level_2::apply_and_encode(&mut state, commands());
     let control = state.control.unwrap();
     assert!(!control.erasures.is_empty() && control.keys_left_by.contains_key("z"));
-    assert_golden(LEVEL_3, &written);
+    assert_golden(LEVEL_3, &encodings);
 }

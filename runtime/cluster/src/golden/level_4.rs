@@ -29,27 +29,31 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
     let join = |node: u8| {
         let labels = BTreeMap::from([(LABEL.to_owned(), "4".to_owned())]);
         let member = Member { labels, ..member(u64::from(node)) };
-        let by = JoinCredentials { token: Digest([node; 32]), key: Digest([100 + node; 32]) };
-        ControlCommand::Join(Box::new(JoinMember { member, by }))
+        let credentials = JoinCredentials { token: Digest([node; 32]), key: Digest([100 + node; 32]) };
+        ControlCommand::Join(Box::new(JoinMember { member, by: credentials }))
     };
     let restore = |change| ControlCommand::Restore(Box::new(change));
     let backup = Digest([7; 32]);
-    let saved = SavedWorkload {
+    let saved_workload = SavedWorkload {
         current: 2,
         newest: 3,
         versions: vec![SavedVersion { version: 2, before: Some(1), spec: spec(6) }],
         canary: None,
         require_labels: BTreeMap::new(),
     };
-    let left = UndeployedWorkload { newest: 5, shard_function: Some(Digest([9; 32])), key_from: None };
+    let undeployed_workload =
+        UndeployedWorkload { newest: 5, shard_function: Some(Digest([9; 32])), key_from: None };
     // Nodes can join again once the rotation started by the level 2 entries has finished.
     let confirm = |phase| {
         let (node, fingerprint) = (NodeId(1), Digest([1; 32]));
         certificates(CertificateChange::Confirm { rotation: ROTATION, phase, node, fingerprint })
     };
     let end = |phase| certificates(CertificateChange::End { rotation: ROTATION, phase });
-    let name =
-        |name: &str, saved| RestoreChange::Name { restore: FIRST_RESTORE, name: name.into(), kept: saved };
+    let name = |name: &str, saved_workload| RestoreChange::Name {
+        restore: FIRST_RESTORE,
+        name: name.into(),
+        kept: saved_workload,
+    };
     vec![
         (
             "raise-level",
@@ -73,8 +77,8 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
         ("remove-workload", remove("w")),
         ("remove-other-workload", remove("y")),
         ("restore-begin", restore(RestoreChange::Begin { backup })),
-        ("restore-name", restore(name("w", SavedWorkloadState::Deployed(saved)))),
-        ("restore-left-name", restore(name("left", SavedWorkloadState::Undeployed(left)))),
+        ("restore-name", restore(name("w", SavedWorkloadState::Deployed(saved_workload)))),
+        ("restore-left-name", restore(name("left", SavedWorkloadState::Undeployed(undeployed_workload)))),
         ("restore-end", restore(RestoreChange::End { restore: FIRST_RESTORE })),
         ("delete-state", ControlCommand::DeleteState(DeleteState { name: "w".into() })),
         ("restore-begin-again", restore(RestoreChange::Begin { backup })),
@@ -101,11 +105,11 @@ pub(super) fn applied() -> crate::raft::AppliedState {
 #[test]
 fn level_4_encoding_is_stable() {
     let mut state = level_3::applied();
-    let written = level_2::apply_and_encode(&mut state, commands());
+    let encodings = level_2::apply_and_encode(&mut state, commands());
     let control = state.control.unwrap();
     assert_eq!(control.joined.len(), 2);
     assert_eq!(control.restores.ended.map(|(restore, _)| restore), Some(FIRST_RESTORE));
-    assert_golden(LEVEL_4, &written);
+    assert_golden(LEVEL_4, &encodings);
 }
 
 #[test]

@@ -60,10 +60,10 @@ pub(super) fn applied() -> AppliedState {
 #[test]
 fn level_5_encoding_is_stable() {
     let mut state = level_4::applied();
-    let written = level_2::apply_and_encode(&mut state, commands());
+    let encodings = level_2::apply_and_encode(&mut state, commands());
     let control = state.control.unwrap();
     assert_eq!(control.unreachable, [NodeId(5)].into());
     assert_eq!(control.objects_left, ["p".to_owned()].into());
     assert_eq!(control.movable, [("z".to_owned(), MOVABLE + 4)].into());
-    assert_golden(LEVEL_5, &written);
+    assert_golden(LEVEL_5, &encodings);
 }

@@ -45,7 +45,7 @@ pub(super) fn applied() -> AppliedState {
 #[test]
 fn level_6_encoding_is_stable() {
     let mut state = level_5::applied();
-    let written = level_2::apply_and_encode(&mut state, commands());
+    let encodings = level_2::apply_and_encode(&mut state, commands());
     assert_eq!(state.control.unwrap().paused, ["u".to_owned()].into());
-    assert_golden(LEVEL_6, &written);
+    assert_golden(LEVEL_6, &encodings);
 }

@@ -40,7 +40,7 @@ pub(super) fn applied() -> AppliedState {
 #[test]
 fn level_7_encoding_is_stable() {
     let mut state = level_6::applied();
-    let written = level_2::apply_and_encode(&mut state, commands());
+    let encodings = level_2::apply_and_encode(&mut state, commands());
     assert_eq!(state.control.unwrap().messages_retained_until, 1_800_000_000_000);
-    assert_golden(LEVEL_7, &written);
+    assert_golden(LEVEL_7, &encodings);
 }

@@ -18,15 +18,15 @@ const LEVEL_8: &str = include_str!("../level-8.golden");
 
 /// Returns examples of the level 8 additions, which follow the level 7 entries.
 fn commands() -> Vec<(&'static str, ControlCommand)> {
-    let mut guarded = spec(8);
-    guarded.callers = "jwt:https://login.example#shop".parse().unwrap();
-    guarded.key_limits = vec!["*/=100/s".parse().unwrap()];
-    let deploy = DeployWorkload { name: "u".into(), spec: guarded, replaces: 0 };
+    let mut guarded_spec = spec(8);
+    guarded_spec.callers = "jwt:https://login.example#shop".parse().unwrap();
+    guarded_spec.key_limits = vec!["*/=100/s".parse().unwrap()];
+    let deploy = DeployWorkload { name: "u".into(), spec: guarded_spec, replaces: 0 };
     let drain = Decision::Stand(MembershipState::Draining);
-    let sealed = SealedValue { key: 7, bytes: vec![1, 2, 3] };
+    let sealed_value = SealedValue { key: 7, bytes: vec![1, 2, 3] };
     let secrets = ChangeSecrets {
         workload: "u".into(),
-        set: BTreeMap::from([("password".to_owned(), sealed)]),
+        set: BTreeMap::from([("password".to_owned(), sealed_value)]),
         remove: Default::default(),
     };
     let caller = CreateAccessToken { name: "shop".into(), role: TokenRole::Caller, digest: Digest([8; 32]) };
@@ -55,9 +55,9 @@ pub(super) fn applied() -> AppliedState {
 #[test]
 fn level_8_encoding_is_stable() {
     let mut state = level_7::applied();
-    let written = level_2::apply_and_encode(&mut state, commands());
+    let encodings = level_2::apply_and_encode(&mut state, commands());
     let control = state.control.unwrap();
     assert_eq!(control.secrets.all().count(), 1);
     assert!(control.decided.contains_key(&NodeId(4)));
-    assert_golden(LEVEL_8, &written);
+    assert_golden(LEVEL_8, &encodings);
 }

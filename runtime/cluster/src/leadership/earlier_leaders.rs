@@ -90,12 +90,12 @@ impl EarlierLeaders {
     pub async fn unheard_since(&mut self) -> Option<Time> {
         loop {
             let (voter, last_heard) = self.requests.join_next().await?.ok()?;
-            self.last_heard.extend(last_heard.map(|since| (voter, since)));
-            let since = earlier_leaders_last_contact(AllRules, &self.electors, |voter| {
+            self.last_heard.extend(last_heard.map(|last_contact| (voter, last_contact)));
+            let last_contact = earlier_leaders_last_contact(AllRules, &self.electors, |voter| {
                 self.last_heard.get(&voter).copied()
             });
-            if since.is_some() {
-                return since;
+            if last_contact.is_some() {
+                return last_contact;
             }
         }
     }

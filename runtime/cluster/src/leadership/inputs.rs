@@ -55,11 +55,11 @@ const MOVES_LISTED_MAX: usize = 64;
 
 impl MovesSummary {
     /// Summarizes the moves reported by the leader's core.
-    pub fn new(mut list: Vec<MoveStatus>, waiting: usize, ended: MoveTotals) -> MovesSummary {
+    pub fn new(mut list: Vec<MoveStatus>, waiting_count: usize, move_totals: MoveTotals) -> MovesSummary {
         let in_flight = list.len() as u32;
         let bytes_to_go = list.iter().map(MoveStatus::bytes_remaining).sum();
         list.truncate(MOVES_LISTED_MAX);
-        MovesSummary { in_flight, waiting: waiting as u32, bytes_to_go, list, ended }
+        MovesSummary { in_flight, waiting: waiting_count as u32, bytes_to_go, list, ended: move_totals }
     }
 }
 
@@ -131,13 +131,13 @@ impl LeaderDriver {
             changes.leader = Some(leader);
         }
         let term = Term(metrics.current_term);
-        let leads = metrics.state == ServerState::Leader;
-        if self.elected.is_some_and(|elected| !leads || elected != term) {
+        let is_leader = metrics.state == ServerState::Leader;
+        if self.elected.is_some_and(|elected| !is_leader || elected != term) {
             self.elected = None;
             self.unavailable.clear();
             changes.events.push(LeaderEvent::Deposed);
         }
-        if !leads {
+        if !is_leader {
             self.won = None;
         } else if self.won.is_none_or(|(won, _)| won != term) {
             self.won = Some((term, metrics.last_log_index.unwrap_or(0)));
@@ -148,9 +148,12 @@ impl LeaderDriver {
             // The core must know the state written by earlier leaders before it acts.
             changes.events.extend(self.control_changed(applied));
             changes.events.push(LeaderEvent::Elected { term, at: now });
-            let written = metrics.membership_config.log_id().map_or(0, |written| written.leader_id.term);
+            let membership_term = metrics
+                .membership_config
+                .log_id()
+                .map_or(0, |membership_term| membership_term.leader_id.term);
             // If this leader wrote the current membership, those voters are not the ones that elected it.
-            let electors = match written < term.0 && self.ledger.was_elected_here(term) {
+            let electors = match membership_term < term.0 && self.ledger.was_elected_here(term) {
                 true => metrics.membership_config.membership().get_joint_config().clone(),
                 false => Vec::new(),
             };
@@ -198,21 +201,22 @@ impl LeaderDriver {
     /// events.
     pub fn set_compiling(
         &mut self,
-        compiling: BTreeSet<NodeId>,
+        compiling_nodes: BTreeSet<NodeId>,
         applied: &SharedAppliedState,
     ) -> Vec<LeaderEvent> {
-        if self.compiling == compiling {
+        if self.compiling == compiling_nodes {
             return Vec::new();
         }
-        self.compiling = compiling;
+        self.compiling = compiling_nodes;
         self.control_changed(applied)
     }
 
     fn planner_members(&self, state: &ControlState) -> Vec<Member> {
         let zones: BTreeSet<&str> = state.members.values().map(|member| member.zone.as_str()).collect();
         let zone = |name: &str| Zone(zones.range(..name).count() as u32);
-        let admitted = state.members.values().filter(|member| member.standing != MembershipState::Pending);
-        admitted
+        let admitted_members =
+            state.members.values().filter(|member| member.standing != MembershipState::Pending);
+        admitted_members
             .map(|member| Member {
                 replica: Replica { node: member.node, disk: member.disk },
                 capacity: member.capacity,
@@ -235,8 +239,8 @@ impl LeaderDriver {
         let term = self.elected?;
         // Use the newest membership in this node's log, even if uncommitted. See `protocol::voters`.
         let membership = raft.metrics().borrow().membership_config.clone();
-        let sent = quorum_acked_at(&self.ledger, term, membership.membership(), now)?;
-        Some(LeaderEvent::QuorumAcked { sent })
+        let quorum_sent_at = quorum_acked_at(&self.ledger, term, membership.membership(), now)?;
+        Some(LeaderEvent::QuorumAcked { sent: quorum_sent_at })
     }
 
     /// Records that the clock was stalled until `now`.
@@ -259,7 +263,7 @@ impl LeaderDriver {
     pub fn poll_update(
         &mut self,
         unreachable: Vec<NodeId>,
-        full: Vec<NodeId>,
+        full_nodes: Vec<NodeId>,
         moves: impl FnOnce() -> MovesSummary,
         now: Time,
     ) -> Option<LeaderUpdate> {
@@ -272,7 +276,7 @@ impl LeaderDriver {
             term,
             silent: unreachable,
             unavailable: self.unavailable.clone(),
-            full,
+            full: full_nodes,
             moves: moves(),
         })
     }

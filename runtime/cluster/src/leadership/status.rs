@@ -55,9 +55,9 @@ impl StatusCell {
 
     /// Returns the members that recently reported that they are compiling.
     pub fn compiling(&self, now: Time) -> BTreeSet<NodeId> {
-        let mut compiling = self.compiling.lock();
-        compiling.retain(|_, reported_at| now.since(*reported_at) < COMPILING_TTL);
-        compiling.keys().copied().collect()
+        let mut compiling_nodes = self.compiling.lock();
+        compiling_nodes.retain(|_, reported_at| now.since(*reported_at) < COMPILING_TTL);
+        compiling_nodes.keys().copied().collect()
     }
 
     /// Returns a copy of the current status.
@@ -83,17 +83,17 @@ impl StatusCell {
     /// Stores this node's leader counters. Returns whether they changed.
     pub(crate) fn update_counters(&self, term: Term, counters: &MoveCounters) -> bool {
         let mut current = self.current.lock();
-        let changed = current.counters.0 != term || *current.counters.1 != *counters;
-        if changed {
+        let has_changed = current.counters.0 != term || *current.counters.1 != *counters;
+        if has_changed {
             current.counters = (term, Arc::new(counters.clone()));
         }
-        changed
+        has_changed
     }
 
     /// Applies an update from the leader. Returns whether the status changed.
-    pub(crate) fn apply_update(&self, from: NodeId, update: LeaderUpdate, now: Time) -> bool {
+    pub(crate) fn apply_update(&self, sender: NodeId, update: LeaderUpdate, now: Time) -> bool {
         let mut current = self.current.lock();
-        if current.leader != Some((from, update.term)) {
+        if current.leader != Some((sender, update.term)) {
             return false;
         }
         let unreachable: BTreeSet<NodeId> = update.silent.into_iter().collect();
@@ -102,15 +102,15 @@ impl StatusCell {
             current.unreachable_since.entry(*node).or_insert(now);
         }
         let unavailable = update.unavailable.into_iter().collect();
-        let full = update.full.into_iter().collect();
-        let changed = current.unreachable != unreachable
+        let full_nodes = update.full.into_iter().collect();
+        let has_changed = current.unreachable != unreachable
             || current.unavailable != unavailable
-            || current.full != full
+            || current.full != full_nodes
             || *current.moves != update.moves;
-        current.full = full;
+        current.full = full_nodes;
         current.moves = Arc::new(update.moves);
         current.unreachable = unreachable;
         current.unavailable = unavailable;
-        changed
+        has_changed
     }
 }

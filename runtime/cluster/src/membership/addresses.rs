@@ -35,8 +35,8 @@ impl AddressTracker {
         gossip: &Gossip,
     ) -> AddressTracker {
         let gossip = gossip.listener();
-        let persisted = identity.lock().known_peers();
-        AddressTracker { applied, peers, tokens, watch, identity, gossip, persisted }
+        let persisted_peers = identity.lock().known_peers();
+        AddressTracker { applied, peers, tokens, watch, identity, gossip, persisted: persisted_peers }
     }
 
     /// Runs until the node stops. Fails if the disk fails or the node was removed from the cluster.
@@ -44,11 +44,11 @@ impl AddressTracker {
         let mut index = self.applied.index();
         loop {
             self.refresh()?;
-            let ended = tokio::select! {
+            let is_closed = tokio::select! {
                 changed = index.changed() => changed.is_err(),
-                ended = self.gossip.changed() => ended,
+                is_closed = self.gossip.changed() => is_closed,
             };
-            if ended {
+            if is_closed {
                 return Ok(());
             }
         }
@@ -68,16 +68,16 @@ impl AddressTracker {
             state.members.values().map(|member| (member.node, member.addresses.clone())).collect()
         };
         let me = self.peers.me();
-        let peer_of = |all: &BTreeMap<NodeId, Addresses>| {
-            all.iter().map(|(node, addresses)| (*node, addresses.peer.clone())).collect()
+        let peer_of = |all_addresses: &BTreeMap<NodeId, Addresses>| {
+            all_addresses.iter().map(|(node, addresses)| (*node, addresses.peer.clone())).collect()
         };
         self.peers.set_members(&peer_of(&members));
         self.peers.set_gossip(&peer_of(&self.gossip.addresses()));
-        let others: BTreeMap<_, _> = members.into_iter().filter(|(node, _)| *node != me).collect();
-        if others != self.persisted {
-            let written = self.identity.lock().save_peers(&others);
-            match written {
-                Ok(()) => self.persisted = others,
+        let other_members: BTreeMap<_, _> = members.into_iter().filter(|(node, _)| *node != me).collect();
+        if other_members != self.persisted {
+            let save_result = self.identity.lock().save_peers(&other_members);
+            match save_result {
+                Ok(()) => self.persisted = other_members,
                 // The addresses are only hints. They are written once there is free space.
                 Err(ClusterError::Db(error)) if error.is_no_space() => {}
                 Err(error) => return Err(error),

@@ -52,11 +52,11 @@ pub enum LogFreshness {
 
 impl JoinTokenTracker {
     /// Records that this node is about to write a token.
-    pub fn record_own(&self, token: Digest, life: Duration, now: Time) {
-        let mut own = self.own.lock();
-        own.retain(|_, end| now < *end);
-        if own.len() < TOKENS_MAX {
-            own.insert(token, now + life);
+    pub fn record_own(&self, token: Digest, lifetime: Duration, now: Time) {
+        let mut own_token_expiries = self.own.lock();
+        own_token_expiries.retain(|_, end| now < *end);
+        if own_token_expiries.len() < TOKENS_MAX {
+            own_token_expiries.insert(token, now + lifetime);
         }
     }
 
@@ -64,13 +64,15 @@ impl JoinTokenTracker {
     pub fn observe(&self, state: &ControlState, freshness: LogFreshness, now: Time) {
         let mut expires_at = self.expires_at.lock();
         expires_at.retain(|token, _| state.tokens.contains_key(token));
-        let mut own = self.own.lock();
+        let mut own_token_expiries = self.own.lock();
         for (token, life_s) in &state.tokens {
             let created_index = state.token_entries.get(token).copied().unwrap_or(0);
             let is_witnessed =
                 matches!(freshness, LogFreshness::FreshAfter(startup_index) if created_index > startup_index);
             let end = now + Duration::from_secs(u64::from(*life_s));
-            expires_at.entry(*token).or_insert(own.remove(token).or(is_witnessed.then_some(end)));
+            expires_at
+                .entry(*token)
+                .or_insert(own_token_expiries.remove(token).or(is_witnessed.then_some(end)));
         }
     }
 
@@ -82,8 +84,8 @@ impl JoinTokenTracker {
 
     pub fn expired(&self, now: Time) -> Vec<Digest> {
         let expires_at = self.expires_at.lock();
-        let old = |end: &Option<Time>| end.is_none_or(|end| now >= end);
-        expires_at.iter().filter(|(_, end)| old(end)).map(|(token, _)| *token).collect()
+        let is_expired = |end: &Option<Time>| end.is_none_or(|end| now >= end);
+        expires_at.iter().filter(|(_, end)| is_expired(end)).map(|(token, _)| *token).collect()
     }
 }
 
@@ -116,10 +118,10 @@ impl FreshnessMonitor {
         me: NodeId,
         startup_index: u64,
         applied: Arc<SharedAppliedState>,
-        serving: Arc<ServingTable>,
+        serving_table: Arc<ServingTable>,
         status: Arc<StatusCell>,
     ) -> FreshnessMonitor {
-        FreshnessMonitor { me, applied, startup_index, serving, status }
+        FreshnessMonitor { me, applied, startup_index, serving: serving_table, status }
     }
 
     pub fn is_leader(&self) -> bool {
@@ -153,27 +155,27 @@ impl Admission {
         let node = request.member.node;
         let request_to_sign = SigningRequest { der: request.signing_request };
         let key = request_to_sign.key_hash().map_err(|error| JoinRejection::Never(error.to_string()))?;
-        let by = JoinCredentials { token, key: Digest(key) };
+        let credentials = JoinCredentials { token, key: Digest(key) };
         let (member, level) = {
             let applied = self.applied.read();
             let Some(state) = &applied.control else {
                 return Err(retry_later("the cluster has not been bootstrapped yet"));
             };
-            self.check_join(state, node, &by)?;
+            self.check_join(state, node, &credentials)?;
             check_approval(state, node)?;
             state
                 .check_format_support(&request.member)
                 .map_err(|rejection| JoinRejection::Never(rejection.to_string()))?;
-            let standing = match state.founding.join_policy {
+            let membership_state = match state.founding.join_policy {
                 JoinPolicy::Auto => MembershipState::Active,
                 JoinPolicy::Manual => MembershipState::Pending,
             };
-            (Member { standing, ..request.member }, state.level())
+            (Member { standing: membership_state, ..request.member }, state.level())
         };
         let command = match level {
             // At these levels the cluster could not recognize a repeated join.
             FormatLevel(..=3) => ControlCommand::AddMember(AddMember { member, token }),
-            _ => ControlCommand::Join(Box::new(JoinMember { member, by })),
+            _ => ControlCommand::Join(Box::new(JoinMember { member, by: credentials })),
         };
         let reply = self.writer.write_as_leader(command.by(Author::Node(node))).await;
         match reply.map(|reply| reply.outcome) {
@@ -204,14 +206,14 @@ impl Admission {
             return Err(retry_later("the cluster has not been bootstrapped yet"));
         };
         check_approval(state, node)?;
-        let signed = ClusterCa::from_pem(state.ca_certificate(), state.ca_key())
+        let signed_certificates = ClusterCa::from_pem(state.ca_certificate(), state.ca_key())
             .and_then(|ca| ca.sign(node, request))
             .map_err(|error| JoinRejection::Never(error.to_string()))?;
         let members = JoinResponse::seeds(state.members.values().filter(|member| member.node != node));
         Ok(JoinResponse {
             cluster: state.founding.cluster,
-            certificate_pem: signed.certificate_pem,
-            ca_pem: signed.ca_pem,
+            certificate_pem: signed_certificates.certificate_pem,
+            ca_pem: signed_certificates.ca_pem,
             members,
         })
     }
@@ -220,9 +222,9 @@ impl Admission {
         &self,
         state: &ControlState,
         node: NodeId,
-        by: &JoinCredentials,
+        credentials: &JoinCredentials,
     ) -> Result<(), JoinRejection> {
-        let is_retry = state.has_joined(node, by);
+        let is_retry = state.has_joined(node, credentials);
         if state.removed.contains(&node) {
             return Err(JoinRejection::Removed);
         }
@@ -232,8 +234,8 @@ impl Admission {
         state.check_not_switching_certificates().map_err(|rejection| retry_later(&rejection.to_string()))?;
         self.tokens.observe(state, self.watch.freshness(), clock::now());
         // A member that retries its join has already consumed its token.
-        let used = is_retry && !state.tokens.contains_key(&by.token);
-        if !used && !self.tokens.is_valid(by.token, clock::now()) {
+        let used = is_retry && !state.tokens.contains_key(&credentials.token);
+        if !used && !self.tokens.is_valid(credentials.token, clock::now()) {
             return Err(JoinRejection::Never(ControlRejection::UnknownToken.to_string()));
         }
         Ok(())
@@ -255,22 +257,22 @@ impl Admission {
     /// any. Fails if the ID is in use elsewhere or was removed.
     pub async fn attach(
         &self,
-        from: NodeId,
+        sender: NodeId,
         request: AttachRequest,
         alive: Option<Boot>,
     ) -> Result<(), JoinRejection> {
         let member = request.member;
-        if member.node != from {
+        if member.node != sender {
             return Err(JoinRejection::Never("the certificate belongs to another node".into()));
         }
-        let known = {
+        let known_member = {
             let applied = self.applied.read();
             let Some(state) = &applied.control else {
                 return Err(retry_later("the cluster has not been bootstrapped yet"));
             };
-            if state.removed.contains(&from) {
+            if state.removed.contains(&sender) {
                 // The node exits on `Removed`, but its vote may be needed to remove it from the voters.
-                let votes = applied.membership.membership().voter_ids().any(|voter| voter == from);
+                let votes = applied.membership.membership().voter_ids().any(|voter| voter == sender);
                 return Err(if votes {
                     retry_later("the node was removed but is still a voter")
                 } else {
@@ -280,24 +282,24 @@ impl Admission {
             state
                 .check_format_support(&member)
                 .map_err(|rejection| JoinRejection::Never(rejection.to_string()))?;
-            state.members.get(&from).cloned().ok_or(JoinRejection::Removed)?
+            state.members.get(&sender).cloned().ok_or(JoinRejection::Removed)?
         };
         if request.logs == LogStatus::Lost {
-            self.ensure_evicted(&known, &member)?;
+            self.ensure_evicted(&known_member, &member)?;
         }
-        if known == (Member { standing: known.standing, ..member.clone() }) {
+        if known_member == (Member { standing: known_member.standing, ..member.clone() }) {
             return Ok(());
         }
-        if alive.is_some_and(|boot| boot != request.boot) && known.addresses != member.addresses {
+        if alive.is_some_and(|boot| boot != request.boot) && known_member.addresses != member.addresses {
             return Err(JoinRejection::Duplicate);
         }
         match self
             .writer
-            .write_as_leader(ControlCommand::UpdateMember(UpdateMember { member }).by(Author::Node(from)))
+            .write_as_leader(ControlCommand::UpdateMember(UpdateMember { member }).by(Author::Node(sender)))
             .await
         {
             Ok(_) => {
-                self.evictions.remove(from);
+                self.evictions.remove(sender);
                 Ok(())
             }
             Err(error) => Err(retry_later(&error.to_string())),
@@ -309,8 +311,8 @@ impl Admission {
     /// Until then the node responds to no requests, so it counts as down. The membership change that drops it
     /// commits on a quorum without it, after which its earlier acknowledgements and votes no longer count.
     /// Its new disk is recorded only after that, so a known disk means that the node has already rejoined.
-    fn ensure_evicted(&self, known: &Member, member: &Member) -> Result<(), JoinRejection> {
-        if known.disk == member.disk {
+    fn ensure_evicted(&self, known_member: &Member, member: &Member) -> Result<(), JoinRejection> {
+        if known_member.disk == member.disk {
             return Ok(());
         }
         self.evictions.insert(member.node);
@@ -325,8 +327,8 @@ impl Admission {
     pub fn reject_if_sole_voter(&self, node: NodeId) -> Option<JoinRejection> {
         let applied = self.applied.read();
         let mut voters = applied.membership.membership().voter_ids();
-        let only = voters.next() == Some(node) && voters.next().is_none();
-        only.then(|| JoinRejection::Never("it was the only voter in the Raft group".into()))
+        let is_sole_voter = voters.next() == Some(node) && voters.next().is_none();
+        is_sole_voter.then(|| JoinRejection::Never("it was the only voter in the Raft group".into()))
     }
 }
 
@@ -389,11 +391,11 @@ mod tests {
 
     /// Returns a control state in which the entries from index 2 onward created `tokens`.
     fn with_tokens(tokens: &[Digest]) -> ControlState {
-        let found = ControlCommand::Found(Box::new(BootstrapConfig::example()));
+        let bootstrap_command = ControlCommand::Found(Box::new(BootstrapConfig::example()));
         let creates =
             tokens.iter().map(|&token| ControlCommand::CreateToken(CreateToken { token, life_s: 900 }));
         let mut state = None;
-        for (index, command) in (1..).zip([found].into_iter().chain(creates)) {
+        for (index, command) in (1..).zip([bootstrap_command].into_iter().chain(creates)) {
             ControlState::apply(&mut state, index, Term(1), command).0.unwrap();
         }
         state.unwrap()

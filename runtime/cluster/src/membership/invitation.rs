@@ -27,19 +27,19 @@ pub enum CreateTokenError {
     Write(#[from] WriteError),
 }
 
-/// Creates a join token that is valid for `life`, in whole seconds. Only the digest of its secret is stored.
+/// Creates a join token that is valid for `lifetime`, in whole seconds. Only the digest of its secret is stored.
 pub(crate) async fn create_join_token(
     writer: &ControlWriter,
     applied: &SharedAppliedState,
     tokens: &JoinTokenTracker,
-    by: Author,
-    life: Duration,
+    author: Author,
+    lifetime: Duration,
 ) -> Result<JoinToken, CreateTokenError> {
     let create_error = |error: &dyn std::fmt::Display| CreateTokenError::Create(error.to_string());
-    if life > TOKEN_TTL_MAX || life < Duration::from_secs(1) {
+    if lifetime > TOKEN_TTL_MAX || lifetime < Duration::from_secs(1) {
         return Err(CreateTokenError::InvalidTtl);
     }
-    let life_s = u32::try_from(life.as_secs()).unwrap_or(u32::MAX);
+    let life_s = u32::try_from(lifetime.as_secs()).unwrap_or(u32::MAX);
     let token = {
         let applied = applied.read();
         let state = applied
@@ -55,6 +55,6 @@ pub(crate) async fn create_join_token(
     let digest = Digest(token.secret_hash());
     tokens.record_own(digest, Duration::from_secs(life_s.into()), clock::now());
     let command = ControlCommand::CreateToken(CreateToken { token: digest, life_s });
-    writer.write(command.by(by)).await?.outcome.map_err(|rejection| create_error(&rejection))?;
+    writer.write(command.by(author)).await?.outcome.map_err(|rejection| create_error(&rejection))?;
     Ok(token)
 }

@@ -38,11 +38,11 @@ impl MembershipMonitor {
         member: Member,
         boot: Boot,
         peers: Arc<Peers>,
-        serving: Arc<ServingTable>,
+        serving_table: Arc<ServingTable>,
         applied: Arc<SharedAppliedState>,
         writer: ControlWriter,
     ) -> MembershipMonitor {
-        MembershipMonitor { member, boot, peers, serving, applied, writer }
+        MembershipMonitor { member, boot, peers, serving: serving_table, applied, writer }
     }
 
     /// Runs while the node is a member, and then returns the reason that it must stop.
@@ -75,8 +75,10 @@ impl MembershipMonitor {
     /// Returns whether the member record in the control log matches this node's configuration, or is absent.
     fn is_record_current(&self) -> bool {
         let applied = self.applied.read();
-        let known = applied.control.as_ref().and_then(|state| state.members.get(&self.member.node));
-        known.is_none_or(|known| *known == Member { standing: known.standing, ..self.member.clone() })
+        let known_member = applied.control.as_ref().and_then(|state| state.members.get(&self.member.node));
+        known_member.is_none_or(|known_member| {
+            *known_member == Member { standing: known_member.standing, ..self.member.clone() }
+        })
     }
 
     async fn update_record(&self) {

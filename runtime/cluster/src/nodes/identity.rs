@@ -94,9 +94,9 @@ impl IdentityStore {
         let path = dir.join("gossip.db");
         let db = Db::open(&path, "gossip")?;
         let table = db.table("identity")?;
-        let stored = table.get_large(KEY_SELF)?;
+        let stored_bytes = table.get_large(KEY_SELF)?;
         let unreadable = |reason: String| ClusterError::IdentityRecord { path: path.clone(), reason };
-        let record = match &stored {
+        let record = match &stored_bytes {
             Some(bytes) => postcard::from_bytes(bytes).map_err(|error| unreadable(error.to_string()))?,
             None => IdentityRecord {
                 version: VERSION,
@@ -130,8 +130,8 @@ impl IdentityStore {
 
     /// Returns the last known boot. It must never be reused, even if the log that counts boots is lost.
     pub fn last_boot(&self) -> Boot {
-        let stored = self.table.get_large(KEY_BOOT).ok().flatten();
-        Boot(stored.and_then(|bytes| bytes.first_chunk().copied()).map_or(0, u64::from_le_bytes))
+        let stored_bytes = self.table.get_large(KEY_BOOT).ok().flatten();
+        Boot(stored_bytes.and_then(|bytes| bytes.first_chunk().copied()).map_or(0, u64::from_le_bytes))
     }
 
     /// Returns whether this node belongs to a cluster with other members, which can restore data that it has
@@ -171,11 +171,11 @@ impl IdentityStore {
 
     /// Returns the disk with which this node rejoined, if it has not seen the rejoin in the control log yet.
     pub fn pending_rejoin(&self) -> Result<Option<DiskId>, ClusterError> {
-        let stored = self.table.get_large(KEY_REJOINED)?;
+        let stored_bytes = self.table.get_large(KEY_REJOINED)?;
         let disk = |bytes: Vec<u8>| {
             bytes.first_chunk().map_or(self.record.disk, |bytes| DiskId(u64::from_le_bytes(*bytes)))
         };
-        Ok(stored.map(|bytes| disk(bytes.to_vec())))
+        Ok(stored_bytes.map(|bytes| disk(bytes.to_vec())))
     }
 
     /// Durably clears the rejoin marker, once the node has seen the rejoin in the control log or stops
@@ -209,16 +209,16 @@ impl IdentityStore {
 
     /// Returns the certificate to present and the CAs to trust, if this node is a member.
     pub fn credentials(&self) -> Result<Option<Credentials>, ClusterError> {
-        let Some(own) = self.identity()? else { return Ok(None) };
-        let Some(PendingCertificate { key_pem, certificate_pem, ca_pem, shown: presented, .. }) =
+        let Some(own_identity) = self.identity()? else { return Ok(None) };
+        let Some(PendingCertificate { key_pem, certificate_pem, ca_pem, shown: is_presented, .. }) =
             &self.pending
         else {
-            return Ok(Some(Credentials::new(own)));
+            return Ok(Some(Credentials::new(own_identity)));
         };
-        Ok(Some(match presented {
-            false => Credentials::new(own).with_trusted_ca(ca_pem)?,
+        Ok(Some(match is_presented {
+            false => Credentials::new(own_identity).with_trusted_ca(ca_pem)?,
             true => {
-                let own_ca = own.certificates().ca_pem.clone();
+                let own_ca = own_identity.certificates().ca_pem.clone();
                 let next = NodeIdentity::from_pem(key_pem, certificate_pem, ca_pem)?;
                 Credentials::new(next).with_trusted_ca(&own_ca)?
             }
@@ -244,8 +244,8 @@ impl IdentityStore {
 
     /// Durably stores a pending key and its certificate from a new CA. Both CAs are trusted from now on.
     /// Fails if the certificate does not match the key.
-    pub fn introduce(&mut self, key: &NodeKey, signed: NodeCertificates) -> Result<(), ClusterError> {
-        let identity = NodeIdentity::new(key, signed)?;
+    pub fn introduce(&mut self, key: &NodeKey, certificates: NodeCertificates) -> Result<(), ClusterError> {
+        let identity = NodeIdentity::new(key, certificates)?;
         let NodeCertificates { certificate_pem, ca_pem } = identity.certificates().clone();
         let endpoint_secret = self.endpoint_secret()?;
         let pending = PendingCertificate {
@@ -299,16 +299,17 @@ impl IdentityStore {
     /// Returns this node's endpoint secret. It survives key changes, because peers use it to detect that a
     /// process they knew is gone.
     pub fn endpoint_secret(&self) -> Result<[u8; 32], ClusterError> {
-        let stored = self.table.get_large(KEY_ENDPOINT)?.and_then(|bytes| bytes.first_chunk().copied());
-        Ok(match stored {
+        let stored_secret =
+            self.table.get_large(KEY_ENDPOINT)?.and_then(|bytes| bytes.first_chunk().copied());
+        Ok(match stored_secret {
             Some(secret) => secret,
             None => self.key()?.endpoint_secret(),
         })
     }
 
     /// Durably makes this node a member. Fails if the certificate does not match the key.
-    pub fn become_member(&mut self, signed: NodeCertificates) -> Result<NodeIdentity, ClusterError> {
-        let identity = NodeIdentity::new(&self.key()?, signed)?;
+    pub fn become_member(&mut self, certificates: NodeCertificates) -> Result<NodeIdentity, ClusterError> {
+        let identity = NodeIdentity::new(&self.key()?, certificates)?;
         let NodeCertificates { certificate_pem, ca_pem } = identity.certificates().clone();
         self.record.membership =
             Some(MemberCertificate { cluster: identity.cluster(), certificate_pem, ca_pem });
@@ -341,8 +342,8 @@ impl IdentityStore {
     /// Returns the last saved addresses of the other members. They are only hints, so a damaged list is
     /// treated as empty.
     pub fn known_peers(&self) -> BTreeMap<NodeId, Addresses> {
-        let stored = self.table.get_large(KEY_PEERS).ok().flatten();
-        stored.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default()
+        let stored_bytes = self.table.get_large(KEY_PEERS).ok().flatten();
+        stored_bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default()
     }
 
     /// Saves the addresses of the other members.
@@ -412,12 +413,12 @@ mod tests {
             let credentials = identity.credentials().unwrap().unwrap();
             credentials.identity().fingerprint()
         };
-        let installed = |own: &ClusterCa, pending: Option<bool>| InstalledCas {
-            ca_pem: own.certificate_pem().to_owned(),
+        let installed_cas = |own_ca: &ClusterCa, pending: Option<bool>| InstalledCas {
+            ca_pem: own_ca.certificate_pem().to_owned(),
             pending: pending.map(|presented| (new.certificate_pem().to_owned(), presented)),
         };
         let mut identity = reopen();
-        assert_eq!(identity.installed_cas(), Some(installed(&old, None)));
+        assert_eq!(identity.installed_cas(), Some(installed_cas(&old, None)));
         let key = NodeKey::create().unwrap();
         identity.introduce(&key, new.sign(node, &key.signing_request().unwrap()).unwrap()).unwrap();
         drop(identity);
@@ -425,7 +426,7 @@ mod tests {
         let mut identity = reopen();
         assert_eq!(
             (identity.installed_cas(), presented_by(&identity)),
-            (Some(installed(&old, Some(false))), first)
+            (Some(installed_cas(&old, Some(false))), first)
         );
         let next = identity.newest_fingerprint().unwrap();
         assert_ne!(next, first);
@@ -435,13 +436,16 @@ mod tests {
         let mut identity = reopen();
         assert_eq!(
             (identity.installed_cas(), presented_by(&identity)),
-            (Some(installed(&old, Some(true))), next)
+            (Some(installed_cas(&old, Some(true))), next)
         );
         identity.retire().unwrap();
         drop(identity);
 
         let identity = reopen();
-        assert_eq!((identity.installed_cas(), presented_by(&identity)), (Some(installed(&new, None)), next));
+        assert_eq!(
+            (identity.installed_cas(), presented_by(&identity)),
+            (Some(installed_cas(&new, None)), next)
+        );
         assert_eq!((identity.node(), identity.last_boot()), (node, Boot(1)));
         assert_eq!(identity.endpoint_secret().unwrap(), secret, "peers know a dead process by it");
         assert_ne!(identity.key().unwrap().endpoint_secret(), secret);

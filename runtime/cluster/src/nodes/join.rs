@@ -77,11 +77,11 @@ impl JoinResponse {
     pub(crate) fn seeds<'a>(members: impl Iterator<Item = &'a Member>) -> Vec<Member> {
         let mut bytes = 0;
         let seeds = members.map(|member| Member { labels: Default::default(), ..member.clone() });
-        let fitting = seeds.take_while(|seed| {
+        let fitting_seeds = seeds.take_while(|seed| {
             bytes += encoded_bytes(seed);
             bytes <= SEEDS_BYTES_MAX
         });
-        fitting.collect()
+        fitting_seeds.collect()
     }
 }
 
@@ -126,20 +126,20 @@ pub async fn join(
         let mut got_response = false;
         for address in resolve_all(addresses).await {
             let deadline = Instant::now() + RESPONSE_TIMEOUT;
-            let answer = match net.join(address, token, body.clone(), deadline).await {
-                Ok((_, answer)) => answer,
+            let response = match net.join(address, token, body.clone(), deadline).await {
+                Ok((_, response)) => response,
                 Err(error) => {
                     tracing::warn!(%address, %error, "join request failed");
                     continue;
                 }
             };
-            match envelope::decode::<Result<JoinResponse, JoinRejection>>(MessageKind::JoinReply, &answer) {
+            match envelope::decode::<Result<JoinResponse, JoinRejection>>(MessageKind::JoinReply, &response) {
                 Ok(Ok(joined)) => {
-                    let signed = NodeCertificates {
+                    let certificates = NodeCertificates {
                         certificate_pem: joined.certificate_pem.clone(),
                         ca_pem: joined.ca_pem.clone(),
                     };
-                    return Ok((signed, joined));
+                    return Ok((certificates, joined));
                 }
                 Ok(Err(JoinRejection::NotNow(reason))) => {
                     got_response = true;
@@ -167,15 +167,15 @@ pub async fn join(
 
 /// Resolves all names to all their addresses, in the given order.
 async fn resolve_all(addresses: &[String]) -> Vec<SocketAddr> {
-    let mut found = Vec::new();
+    let mut resolved_addresses = Vec::new();
     for address in addresses {
         match tokio::net::lookup_host(address).await {
-            Ok(records) => found.extend(records),
+            Ok(records) => resolved_addresses.extend(records),
             Err(error) => tracing::warn!(address, %error, "cannot resolve address"),
         }
     }
-    found.dedup();
-    found
+    resolved_addresses.dedup();
+    resolved_addresses
 }
 
 /// How long a restarting node looks for the cluster before starting anyway. Long enough for a live leader to
@@ -287,12 +287,14 @@ pub(crate) fn supports_vote_in_response(member: &Member) -> bool {
     LEVEL.min(level::from_labels(&member.labels)) > FormatLevel(1)
 }
 
-fn decode_response(answer: &[u8]) -> Option<AttachResponse> {
-    let with_vote = envelope::decode::<Result<Vote<NodeId>, JoinRejection>>(MessageKind::AttachReply, answer);
-    let without = || envelope::decode::<Result<(), JoinRejection>>(MessageKind::AttachReply, answer);
+fn decode_response(response: &[u8]) -> Option<AttachResponse> {
+    let with_vote =
+        envelope::decode::<Result<Vote<NodeId>, JoinRejection>>(MessageKind::AttachReply, response);
+    let decode_without_vote =
+        || envelope::decode::<Result<(), JoinRejection>>(MessageKind::AttachReply, response);
     match with_vote {
-        Ok(answer) => Some(answer.map(Some)),
-        Err(_) => without().ok().map(|answer| answer.map(|()| None)),
+        Ok(response) => Some(response.map(Some)),
+        Err(_) => decode_without_vote().ok().map(|response| response.map(|()| None)),
     }
 }
 
@@ -339,23 +341,23 @@ mod tests {
         let members = JoinResponse::seeds(std::iter::repeat_n(&member, count));
         assert!(members.len() > 100);
         let pem = "x".repeat(4 << 10);
-        let joined =
+        let join_response =
             JoinResponse { cluster: ClusterId(1), certificate_pem: pem.clone(), ca_pem: pem, members };
-        let reply = encode(MessageKind::JoinReply, &Ok::<_, JoinRejection>(joined)).unwrap();
+        let reply = encode(MessageKind::JoinReply, &Ok::<_, JoinRejection>(join_response)).unwrap();
         assert!(reply.len() <= PeerOptions::default().limits(TrafficClass::Join).body_bytes_max);
     }
 
     #[test]
     fn attach_reply_vote_is_optional() {
         let vote = Vote::new_committed(3, NodeId(7));
-        let answer = |bytes: Bytes| decode_response(&bytes);
+        let decode = |bytes: Bytes| decode_response(&bytes);
         let with_vote = envelope::encode(MessageKind::AttachReply, &Ok::<_, JoinRejection>(vote)).unwrap();
-        assert_eq!(answer(with_vote), Some(Ok(Some(vote))));
+        assert_eq!(decode(with_vote), Some(Ok(Some(vote))));
         let older = envelope::encode(MessageKind::AttachReply, &Ok::<(), JoinRejection>(())).unwrap();
-        assert_eq!(answer(older), Some(Ok(None)));
+        assert_eq!(decode(older), Some(Ok(None)));
         let rejection =
             envelope::encode(MessageKind::AttachReply, &Err::<(), _>(JoinRejection::Removed)).unwrap();
-        assert_eq!(answer(rejection), Some(Err(JoinRejection::Removed)));
-        assert_eq!(answer(Bytes::from_static(b"SL")), None);
+        assert_eq!(decode(rejection), Some(Err(JoinRejection::Removed)));
+        assert_eq!(decode(Bytes::from_static(b"SL")), None);
     }
 }

@@ -41,8 +41,8 @@ impl Outbox {
         while self.tasks.try_join_next().is_some() {}
         let queue = self.queues.entry((node, class)).or_insert_with(|| {
             let (sender, receiver) = mpsc::channel(QUEUE_MAX);
-            let delivering = deliver(self.peers.clone(), node, class, receiver);
-            self.peers.net().threads().spawn_for(class, &mut self.tasks, delivering);
+            let delivery = deliver(self.peers.clone(), node, class, receiver);
+            self.peers.net().threads().spawn_for(class, &mut self.tasks, delivery);
             sender
         });
         queue.try_send(body).is_ok()

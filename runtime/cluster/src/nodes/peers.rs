@@ -85,9 +85,9 @@ impl Peers {
     }
 
     /// Updates the addresses from gossip.
-    pub fn set_gossip(&self, gossiped: &BTreeMap<NodeId, String>) {
+    pub fn set_gossip(&self, gossip_addresses: &BTreeMap<NodeId, String>) {
         let mut addresses = self.lock_addresses();
-        for (&node, address) in gossiped {
+        for (&node, address) in gossip_addresses {
             addresses.entry(node).or_default().gossip = Some(address.clone());
         }
     }
@@ -139,8 +139,8 @@ impl Peers {
     /// Opens a bidirectional byte stream to a member. On failure, the member has received nothing.
     pub async fn tunnel(&self, node: NodeId, deadline: Instant) -> Result<Tunnel, PeerError> {
         let address = self.locate(node).await?;
-        let opened = self.net.tunnel(node, address, deadline).await;
-        Ok(opened.inspect_err(|error| self.record_failure(node, error))?)
+        let tunnel_result = self.net.tunnel(node, address, deadline).await;
+        Ok(tunnel_result.inspect_err(|error| self.record_failure(node, error))?)
     }
 
     /// Sends a one-way message. Messages are ordered within a class, and are lost if the connection breaks.
@@ -153,8 +153,8 @@ impl Peers {
         deadline: Instant,
     ) -> Result<(), PeerError> {
         let address = self.locate(node).await?;
-        let sent = self.net.send(node, address, class, body, deadline).await;
-        Ok(sent.inspect_err(|error| self.record_failure(node, error))?)
+        let send_result = self.net.send(node, address, class, body, deadline).await;
+        Ok(send_result.inspect_err(|error| self.record_failure(node, error))?)
     }
 
     async fn locate(&self, node: NodeId) -> Result<SocketAddr, PeerError> {
@@ -170,16 +170,16 @@ impl Peers {
         for name in names {
             let looked_up = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(&name)).await;
             let looked_up = looked_up.unwrap_or_else(|late| Err(late.into()));
-            let found: Vec<SocketAddr> = match looked_up.map(Iterator::collect) {
-                Ok(found) => found,
+            let resolved_addresses: Vec<SocketAddr> = match looked_up.map(Iterator::collect) {
+                Ok(resolved_addresses) => resolved_addresses,
                 Err(error) => {
                     last = PeerError::Lookup { node, address: name, reason: error.to_string() };
                     continue;
                 }
             };
-            if let Some(address) = found.first().copied() {
+            if let Some(address) = resolved_addresses.first().copied() {
                 if let Some(peer) = self.lock_addresses().get_mut(&node) {
-                    peer.set_resolved(&name, found.into_iter(), &self.seeds);
+                    peer.set_resolved(&name, resolved_addresses.into_iter(), &self.seeds);
                 }
                 return Ok(address);
             }

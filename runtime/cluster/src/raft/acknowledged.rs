@@ -54,16 +54,19 @@ impl AckTracker {
     /// Records that a member has all entries up to `committed` on `disk`.
     pub(super) fn record(&self, node: NodeId, disk: DiskId, committed: LogId) {
         let mut members = self.members();
-        let known = members.entry(node).or_insert((disk, committed));
-        *known = if known.0 == disk { (disk, known.1.max(committed)) } else { (disk, committed) };
+        let known_ack = members.entry(node).or_insert((disk, committed));
+        *known_ack = if known_ack.0 == disk { (disk, known_ack.1.max(committed)) } else { (disk, committed) };
     }
 
     /// Handles a member's request for the newest entry that it has acknowledged.
-    pub fn handle_request(&self, from: NodeId, body: &Bytes) -> Result<Bytes, EnvelopeError> {
+    pub fn handle_request(&self, sender: NodeId, body: &Bytes) -> Result<Bytes, EnvelopeError> {
         let disk: DiskId = envelope::decode(MessageKind::Acknowledged, body)?;
-        let known =
-            self.members().get(&from).filter(|(known_disk, _)| *known_disk == disk).map(|(_, entry)| *entry);
-        envelope::encode(MessageKind::AcknowledgedReply, &known)
+        let known_ack = self
+            .members()
+            .get(&sender)
+            .filter(|(known_disk, _)| *known_disk == disk)
+            .map(|(_, entry)| *entry);
+        envelope::encode(MessageKind::AcknowledgedReply, &known_ack)
     }
 }
 
@@ -79,11 +82,11 @@ pub(crate) async fn query_peers(peers: &Peers, disk: DiskId) -> Option<LogId> {
         peers.known().into_iter().map(|node| peers.request_control(node, body.clone(), ATTACH_WAIT));
     let mut requests: FuturesUnordered<_> = requests.collect();
     let (mut deadline, mut newest) = (Instant::now() + ATTACH_WAIT, None);
-    while let Ok(Some(answer)) = timeout_at(deadline, requests.next()).await {
-        let Ok(answer) = answer else { continue };
+    while let Ok(Some(response)) = timeout_at(deadline, requests.next()).await {
+        let Ok(response) = response else { continue };
         deadline = deadline.min(Instant::now() + OTHERS_WAIT);
-        let known = envelope::decode::<Option<LogId>>(MessageKind::AcknowledgedReply, &answer);
-        newest = newest.max(known.ok().flatten());
+        let known_ack = envelope::decode::<Option<LogId>>(MessageKind::AcknowledgedReply, &response);
+        newest = newest.max(known_ack.ok().flatten());
     }
     newest
 }
@@ -101,31 +104,31 @@ mod tests {
         LogId::new(CommittedLeaderId::new(term, NodeId(1)), index)
     }
 
-    fn query(known: &AckTracker, disk: DiskId) -> Option<LogId> {
+    fn query(tracker: &AckTracker, disk: DiskId) -> Option<LogId> {
         let request = envelope::encode(MessageKind::Acknowledged, &disk).unwrap();
-        envelope::decode(MessageKind::AcknowledgedReply, &known.handle_request(NODE, &request).unwrap())
+        envelope::decode(MessageKind::AcknowledgedReply, &tracker.handle_request(NODE, &request).unwrap())
             .unwrap()
     }
 
     #[test]
     fn reports_newest_ack_per_disk() {
-        let known = AckTracker::new(Arc::new(SharedAppliedState::new(AppliedState::default())));
-        assert_eq!(query(&known, DiskId(1)), None);
-        known.record(NODE, DiskId(1), entry(2, 9));
-        known.record(NODE, DiskId(1), entry(2, 8));
+        let tracker = AckTracker::new(Arc::new(SharedAppliedState::new(AppliedState::default())));
+        assert_eq!(query(&tracker, DiskId(1)), None);
+        tracker.record(NODE, DiskId(1), entry(2, 9));
+        tracker.record(NODE, DiskId(1), entry(2, 8));
         assert_eq!(
-            query(&known, DiskId(1)),
+            query(&tracker, DiskId(1)),
             Some(entry(2, 9)),
             "an old copy that answers takes nothing back"
         );
-        known.record(NODE, DiskId(2), entry(3, 4));
-        assert_eq!((query(&known, DiskId(1)), query(&known, DiskId(2))), (None, Some(entry(3, 4))));
+        tracker.record(NODE, DiskId(2), entry(3, 4));
+        assert_eq!((query(&tracker, DiskId(1)), query(&tracker, DiskId(2))), (None, Some(entry(3, 4))));
     }
 
     #[test]
     fn encoding_is_stable() {
         assert_eq!(&envelope::encode(MessageKind::Acknowledged, &DiskId(5)).unwrap()[..4], b"SL\x01\x13");
-        let answer = envelope::encode(MessageKind::AcknowledgedReply, &Some(entry(3, 4))).unwrap();
-        assert_eq!(&answer[..], b"SL\x01\x14\x01\x03\x01\x04");
+        let reply = envelope::encode(MessageKind::AcknowledgedReply, &Some(entry(3, 4))).unwrap();
+        assert_eq!(&reply[..], b"SL\x01\x14\x01\x03\x01\x04");
     }
 }

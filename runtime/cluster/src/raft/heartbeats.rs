@@ -51,14 +51,14 @@ impl HeartbeatLedger {
         self.state.lock()
     }
 
-    /// Records that `peer` acknowledged an append of `term` that was sent at `sent`.
-    pub fn acknowledge(&self, peer: NodeId, term: u64, sent: Time) {
+    /// Records that `peer` acknowledged an append of `term` that was sent at `sent_at`.
+    pub fn acknowledge(&self, peer: NodeId, term: u64, sent_at: Time) {
         let mut state = self.lock();
-        if sent < state.since {
+        if sent_at < state.since {
             return;
         }
-        let row = state.acknowledged.entry(peer).or_insert((term, sent));
-        *row = (*row).max((term, sent));
+        let row = state.acknowledged.entry(peer).or_insert((term, sent_at));
+        *row = (*row).max((term, sent_at));
     }
 
     /// Returns the send time of the newest append of `term` that `peer` has acknowledged.
@@ -144,15 +144,15 @@ mod tests {
     fn newest_ack_of_term_counts() {
         let ledger = HeartbeatLedger::new(A, Time(0));
         ledger.vote(4, A, || Time(1));
-        let at = |now| ledger.quorum_sent_at(4, &three(), Time(now));
-        assert_eq!(at(100), None);
+        let quorum_sent_at = |now| ledger.quorum_sent_at(4, &three(), Time(now));
+        assert_eq!(quorum_sent_at(100), None);
         ledger.acknowledge(B, 3, Time(90));
-        assert_eq!(at(100), None, "an acknowledgement of an older term counts for nothing");
+        assert_eq!(quorum_sent_at(100), None, "an acknowledgement of an older term counts for nothing");
         ledger.acknowledge(B, 4, Time(50));
-        assert_eq!(at(100), Some(Time(50)));
+        assert_eq!(quorum_sent_at(100), Some(Time(50)));
         ledger.acknowledge(C, 4, Time(70));
         ledger.acknowledge(C, 4, Time(60));
-        assert_eq!(at(100), Some(Time(70)), "a late acknowledgement takes nothing back");
+        assert_eq!(quorum_sent_at(100), Some(Time(70)), "a late acknowledgement takes nothing back");
         assert_eq!(ledger.quorum_sent_at(4, &[[A].into()], Time(9)), Some(Time(9)));
     }
 

@@ -57,9 +57,9 @@ pub struct LogStore {
 }
 
 impl LogStore {
-    /// Creates a store on `wal`. Entries from a newer build are reported to `outdated`.
-    pub fn new(wal: Wal, outdated: Arc<OutdatedSignal>) -> LogStore {
-        LogStore { wal, outdated, ledger: None, snapshots: None, flushes: JoinSet::new() }
+    /// Creates a store on `wal`. Entries from a newer build are reported to `outdated_signal`.
+    pub fn new(wal: Wal, outdated_signal: Arc<OutdatedSignal>) -> LogStore {
+        LogStore { wal, outdated: outdated_signal, ledger: None, snapshots: None, flushes: JoinSet::new() }
     }
 
     /// Reports each vote to `ledger`.
@@ -180,11 +180,11 @@ impl ControlLogReader {
             Bound::Excluded(&end) => end,
             Bound::Unbounded => u64::MAX,
         };
-        let found = self
+        let wal_entries = self
             .wal
             .read(WalLog::CONTROL, wal_index(start)..wal_index(end), bytes_max)
             .map_err(read_error)?;
-        let entries = found.iter().map(|(_, bytes)| decode(ENTRY_MAGIC, bytes));
+        let entries = wal_entries.iter().map(|(_, bytes)| decode(ENTRY_MAGIC, bytes));
         entries.collect::<Result<_, LogDecodeError>>().map_err(|error| {
             if let LogDecodeError::Newer(newer) = &error {
                 self.outdated.set(newer.clone());
@@ -273,8 +273,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let ticket = self.wal.submit_on_reserve(records).await.map_err(write_error)?;
         while self.flushes.try_join_next().is_some() {}
         self.flushes.spawn(async move {
-            let flushed = ticket.durable().await;
-            callback.log_io_completed(flushed.map_err(std::io::Error::other));
+            let flush_result = ticket.durable().await;
+            callback.log_io_completed(flush_result.map_err(std::io::Error::other));
         });
         Ok(())
     }
@@ -324,18 +324,18 @@ mod tests {
         let space = DiskSpace::open(dir.path(), SpaceWatermarks::default()).unwrap();
         let snapshots = Arc::new(SnapshotStore::new(db, space).unwrap());
         let mut log = LogStore::new(wal.clone(), Arc::default()).with_snapshots(snapshots.clone());
-        let upto = entry(FormatLevel(1)).log_id;
+        let purge_id = entry(FormatLevel(1)).log_id;
         {
-            let mut purging = std::pin::pin!(log.purge(upto));
+            let mut purge_future = std::pin::pin!(log.purge(purge_id));
             // openraft purges like this while it is still writing a received snapshot.
-            assert!(futures::poll!(&mut purging).is_pending());
+            assert!(futures::poll!(&mut purge_future).is_pending());
             assert_eq!(wal.register(slots::PURGED), None);
-            snapshots.mark_covered(upto.index);
-            purging.await.unwrap();
+            snapshots.mark_covered(purge_id.index);
+            purge_future.await.unwrap();
         }
-        assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, Some(upto));
+        assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, Some(purge_id));
         snapshots.mark_failed();
-        assert!(log.purge(upto).await.is_err(), "none will be there");
+        assert!(log.purge(purge_id).await.is_err(), "none will be there");
         wal.close().unwrap();
     }
 
@@ -344,13 +344,13 @@ mod tests {
         let bytes = encode_entry(&entry(FormatLevel(2))).unwrap();
         assert_eq!(bytes[4], VERSION + 1);
         assert_eq!(decode::<Entry>(ENTRY_MAGIC, &bytes).unwrap(), entry(FormatLevel(2)));
-        let above = FormatLevel(LEVEL.0 + 1);
-        let bytes = encode_entry(&entry(above)).unwrap();
-        let rejected = decode::<Entry>(ENTRY_MAGIC, &bytes);
-        let newer = NewerBuildError { what: "the Raft log", level: Some(above) };
-        assert!(matches!(rejected, Err(LogDecodeError::Newer(found)) if found == newer));
-        let damaged = decode::<Entry>(ENTRY_MAGIC, b"SLce\x02\xff");
-        assert!(matches!(damaged, Err(LogDecodeError::Body(_))), "damage is no newer build");
+        let newer_level = FormatLevel(LEVEL.0 + 1);
+        let bytes = encode_entry(&entry(newer_level)).unwrap();
+        let newer_result = decode::<Entry>(ENTRY_MAGIC, &bytes);
+        let newer = NewerBuildError { what: "the Raft log", level: Some(newer_level) };
+        assert!(matches!(newer_result, Err(LogDecodeError::Newer(found)) if found == newer));
+        let damaged_result = decode::<Entry>(ENTRY_MAGIC, b"SLce\x02\xff");
+        assert!(matches!(damaged_result, Err(LogDecodeError::Body(_))), "damage is no newer build");
         assert!(matches!(decode::<Entry>(ENTRY_MAGIC, b"SLce\x01"), Err(LogDecodeError::Older(1))));
     }
 }

@@ -151,13 +151,13 @@ pub struct RaftClientFactory {
 
 impl RaftClientFactory {
     /// Creates a factory whose clients send over `peers`. They record acknowledged heartbeats in `ledger`,
-    /// and acknowledged entries in `acknowledged`.
+    /// and acknowledged entries in `ack_tracker`.
     pub fn new(
         peers: Arc<Peers>,
         ledger: Arc<HeartbeatLedger>,
-        acknowledged: Arc<AckTracker>,
+        ack_tracker: Arc<AckTracker>,
     ) -> RaftClientFactory {
-        RaftClientFactory { peers, ledger, acknowledged }
+        RaftClientFactory { peers, ledger, acknowledged: ack_tracker }
     }
 }
 
@@ -209,9 +209,9 @@ impl RaftClient {
             self.peers.request_control(self.target, body, deadline).await
         };
         let reply = reply.map_err(|error| unreachable(&error))?;
-        let answer: RaftResponse<T> = envelope::decode(MessageKind::RaftReply, &reply)
+        let response: RaftResponse<T> = envelope::decode(MessageKind::RaftReply, &reply)
             .map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
-        answer.map_err(|text| RPCError::Network(NetworkError::new(&std::io::Error::other(text))))
+        response.map_err(|text| RPCError::Network(NetworkError::new(&std::io::Error::other(text))))
     }
 
     /// Sends an append, and records what its response proves.
@@ -221,21 +221,21 @@ impl RaftClient {
         deadline: Duration,
     ) -> Result<AppendEntriesResponse<NodeId>, RaftRpcError> {
         let term = rpc.vote.leader_id().term;
-        let sent = clock::now();
-        let (before, last) = (rpc.prev_log_id, last_log_id(&rpc));
+        let sent_at = clock::now();
+        let (previous, last) = (rpc.prev_log_id, last_log_id(&rpc));
         let (committed, disk) = (rpc.leader_commit, self.acknowledged.disk_of(self.target));
         let response: AppendEntriesResponse<NodeId> =
             self.call(&RaftRpc::Append(rpc), false, deadline).await?;
         match &response {
             AppendEntriesResponse::HigherVote(_) => return Ok(response),
-            AppendEntriesResponse::Success => self.matched = self.matched.max(last).max(before),
+            AppendEntriesResponse::Success => self.matched = self.matched.max(last).max(previous),
             AppendEntriesResponse::PartialSuccess(matched) => self.matched = self.matched.max(*matched),
-            AppendEntriesResponse::Conflict if before.is_some() && before <= self.matched => {
+            AppendEntriesResponse::Conflict if previous.is_some() && previous <= self.matched => {
                 return Err(self.reject_old_log().await);
             }
             AppendEntriesResponse::Conflict => {}
         }
-        self.ledger.acknowledge(self.target, term, sent);
+        self.ledger.acknowledge(self.target, term, sent_at);
         if let (Some(disk), Some(matched)) = (disk, self.matched.min(committed)) {
             self.acknowledged.record(self.target, disk, matched);
         }
@@ -250,11 +250,11 @@ impl RaftClient {
         let deadline = TRANSFER_SLACK + transfer_time(body.len() as u64);
         Ok(AppendTransfer::start(rpc, async move {
             let Ok(reply) = peers.fetch_bulk(target, body, deadline).await else { return false };
-            let answer = envelope::decode::<RaftResponse<AppendEntriesResponse<NodeId>>>(
+            let response = envelope::decode::<RaftResponse<AppendEntriesResponse<NodeId>>>(
                 MessageKind::RaftReply,
                 &reply,
             );
-            matches!(answer, Ok(Ok(AppendEntriesResponse::Success)))
+            matches!(response, Ok(Ok(AppendEntriesResponse::Success)))
         }))
     }
 
@@ -267,26 +267,29 @@ impl RaftClient {
         rpc: AppendEntriesRequest<TypeConfig>,
         deadline: Duration,
     ) -> Result<AppendEntriesResponse<NodeId>, RaftRpcError> {
-        let stored = self.transfer.as_ref().filter(|transfer| transfer.state == TransferState::Stored);
-        let confirmed = stored.map(|transfer| transfer.last);
-        let previous = confirmed.unwrap_or(rpc.prev_log_id);
+        let stored_transfer =
+            self.transfer.as_ref().filter(|transfer| transfer.state == TransferState::Stored);
+        let confirmed_log_id = stored_transfer.map(|transfer| transfer.last);
+        let previous = confirmed_log_id.unwrap_or(rpc.prev_log_id);
         let heartbeat = AppendEntriesRequest { prev_log_id: previous, entries: Vec::new(), ..rpc };
-        let sent = Instant::now();
+        let sent_at = Instant::now();
         let response = self.append(heartbeat, deadline).await?;
         let retry = |reason| Err(RPCError::Network(NetworkError::new(&std::io::Error::other(reason))));
-        if confirmed.is_some() || response != AppendEntriesResponse::Success {
+        if confirmed_log_id.is_some() || response != AppendEntriesResponse::Success {
             self.transfer = None;
         }
         if let Some(transfer) = &mut self.transfer {
             // openraft tries again at once, so this wait sets the pace of the heartbeats.
-            transfer.wait((deadline / 2).saturating_sub(sent.elapsed())).await;
+            transfer.wait((deadline / 2).saturating_sub(sent_at.elapsed())).await;
         }
         match response {
             // openraft does not accept a partial success without a matching entry.
             AppendEntriesResponse::Success if previous.is_none() => retry("the first entries are in flight"),
             AppendEntriesResponse::Success => Ok(AppendEntriesResponse::PartialSuccess(previous)),
             // openraft would attribute this conflict to the previous entry of `rpc`.
-            AppendEntriesResponse::Conflict if confirmed.is_some() => retry("the follower lost the entries"),
+            AppendEntriesResponse::Conflict if confirmed_log_id.is_some() => {
+                retry("the follower lost the entries")
+            }
             response => Ok(response),
         }
     }

@@ -96,15 +96,15 @@ impl SnapshotStore {
             let store = SnapshotStore::new(Db::open(path, "raft")?, space.clone())?;
             store.load().map(|_| store)
         };
-        let opened = match open(&dir.join(NAME)) {
+        let opened_db = match open(&dir.join(NAME)) {
             Err(error) if error.is_damaged() => {
                 let aside = dir.move_aside(NAME)?;
                 tracing::error!(?error, put_aside = %aside.display(), "raft.db is damaged: rebuilding it");
                 open(&dir.join(NAME))
             }
-            opened => opened,
+            opened_db => opened_db,
         };
-        opened.map_err(|error| match error {
+        opened_db.map_err(|error| match error {
             SnapshotError::Store(error) => error.into(),
             error => error.into(),
         })
@@ -134,10 +134,16 @@ impl SnapshotStore {
     ///
     /// Cancel safe.
     pub async fn wait_for(&self, index: u64) -> Result<(), SnapshotError> {
-        let mut covered = self.covered.subscribe();
-        let found = covered.wait_for(|covered| covered.is_none_or(|covered| covered >= index)).await;
+        let mut covered_index = self.covered.subscribe();
+        let wait_result = covered_index
+            .wait_for(|covered_index| covered_index.is_none_or(|covered_index| covered_index >= index))
+            .await;
         // The sender lives as long as `self`.
-        if found.is_ok_and(|found| found.is_some()) { Ok(()) } else { Err(SnapshotError::NotWritten) }
+        if wait_result.is_ok_and(|wait_result| wait_result.is_some()) {
+            Ok(())
+        } else {
+            Err(SnapshotError::NotWritten)
+        }
     }
 
     /// Waits until there is disk space for a snapshot of this size. Raft treats any error as fatal, and the
@@ -147,13 +153,13 @@ impl SnapshotStore {
     ///
     /// Cancel safe.
     pub async fn wait_for_space(&self, bytes: usize) -> Result<(), SnapshotError> {
-        let mut warned = false;
+        let mut has_warned = false;
         loop {
             match self.reserve_space(bytes) {
                 Err(SnapshotError::Store(error)) if error.is_no_space() => {}
                 result => return result,
             }
-            if !std::mem::replace(&mut warned, true) {
+            if !std::mem::replace(&mut has_warned, true) {
                 tracing::warn!("waiting for disk space to store a control state snapshot");
             }
             tokio::time::sleep(SPACE_POLL).await;
@@ -262,11 +268,11 @@ mod tests {
     #[test]
     fn round_trips_and_rejects_other_versions() {
         let mut state = AppliedState::default();
-        let found = ControlCommand::Found(Box::new(BootstrapConfig::example()));
-        ControlState::apply(&mut state.control, 1, Term(1), found).0.unwrap();
+        let bootstrap_command = ControlCommand::Found(Box::new(BootstrapConfig::example()));
+        ControlState::apply(&mut state.control, 1, Term(1), bootstrap_command).0.unwrap();
         let mut bytes = SnapshotStore::encode(&state).unwrap();
-        let decoded = SnapshotStore::decode(&bytes).unwrap().control;
-        assert_eq!(format!("{decoded:?}"), format!("{:?}", state.control));
+        let decoded_state = SnapshotStore::decode(&bytes).unwrap().control;
+        assert_eq!(format!("{decoded_state:?}"), format!("{:?}", state.control));
 
         bytes[4] = VERSION - 1;
         assert!(matches!(SnapshotStore::decode(&bytes), Err(SnapshotError::OlderVersion { .. })));
@@ -283,9 +289,9 @@ mod tests {
             ControlState::apply(&mut state.control, index, Term(1), command).0.unwrap();
         };
         apply(&mut state, 1, ControlCommand::Found(Box::new(BootstrapConfig::example())));
-        let before = SnapshotStore::encode(&state).unwrap();
-        assert_eq!(before[4], VERSION);
-        assert_eq!(SnapshotStore::decode(&before).unwrap().control.unwrap().level(), FormatLevel(1));
+        let bytes_before = SnapshotStore::encode(&state).unwrap();
+        assert_eq!(bytes_before[4], VERSION);
+        assert_eq!(SnapshotStore::decode(&bytes_before).unwrap().control.unwrap().level(), FormatLevel(1));
         let founder = BootstrapConfig::example().founder.node;
         for level in 2..=LEVEL.0 {
             let raise =
@@ -293,10 +299,10 @@ mod tests {
             apply(&mut state, u64::from(level), raise);
             let newest = SnapshotStore::encode(&state).unwrap();
             assert_eq!(u32::from(newest[4] - VERSION), level - 1);
-            let decoded = SnapshotStore::decode(&newest).unwrap().control.unwrap();
+            let decoded_state = SnapshotStore::decode(&newest).unwrap().control.unwrap();
             let control = state.control.as_ref().unwrap();
-            assert_eq!(decoded.level(), FormatLevel(level));
-            assert_eq!(format!("{decoded:?}"), format!("{control:?}"));
+            assert_eq!(decoded_state.level(), FormatLevel(level));
+            assert_eq!(format!("{decoded_state:?}"), format!("{control:?}"));
         }
     }
 }

@@ -81,9 +81,9 @@ impl StoppedNode {
         }
         let snapshots = SnapshotStore::new(Db::open(&dir.join("raft.db"), "raft")?, space)?;
         let mut state = snapshots.load()?.unwrap_or_default();
-        let outdated = Arc::new(OutdatedSignal::default());
-        let storage = |error| outdated.get().map_or_else(|| storage_error(error), ClusterError::Newer);
-        let mut log = LogStore::new(wal.clone(), outdated.clone());
+        let outdated_signal = Arc::new(OutdatedSignal::default());
+        let storage = |error| outdated_signal.get().map_or_else(|| storage_error(error), ClusterError::Newer);
+        let mut log = LogStore::new(wal.clone(), outdated_signal.clone());
         let vote = log.read_vote().await.map_err(storage)?.map_or(0, |vote| vote.leader_id.term);
         if state.last < log.purged().map_err(storage)? {
             return Err(ClusterError::SnapshotLost { why: "the Raft log alone is not enough to rebuild it" });
@@ -117,22 +117,22 @@ impl StoppedNode {
             self.state.last.map_or((0, 0), |last| (last.leader_id.term, last.index));
         let node = self.identity.node();
         let term = self.vote.max(last_term) + TERM_GAP;
-        let at = LogId::new(CommittedLeaderId::new(term, node), last_index + INDEX_GAP);
-        let alone = BTreeSet::from([node]);
+        let log_id = LogId::new(CommittedLeaderId::new(term, node), last_index + INDEX_GAP);
+        let sole_voter = BTreeSet::from([node]);
         let nodes: BTreeMap<NodeId, EmptyNode> = BTreeMap::from([(node, EmptyNode::default())]);
-        self.state.last = Some(at);
-        self.state.membership = StoredMembership::new(Some(at), Membership::new(vec![alone], nodes));
+        self.state.last = Some(log_id);
+        self.state.membership = StoredMembership::new(Some(log_id), Membership::new(vec![sole_voter], nodes));
         // Save the snapshot first, or the purge would lose the state. A crash after this leaves a snapshot
         // beyond the log, and the log with the gap is then discarded.
         self.snapshots.save(&SnapshotStore::encode(&self.state)?)?;
         let mut log = LogStore::new(self.wal.clone(), Arc::default());
         log.save_vote(&Vote::new(term, node)).await.map_err(storage_error)?;
-        log.save_committed(Some(at)).await.map_err(storage_error)?;
-        log.purge(at).await.map_err(storage_error)?;
+        log.save_committed(Some(log_id)).await.map_err(storage_error)?;
+        log.purge(log_id).await.map_err(storage_error)?;
         self.wal.submit(Vec::new()).await?.durable().await?;
         // No node is left to catch up from, and this node's state has been declared authoritative.
         self.identity.clear_pending_rejoin()?;
         self.wal.close()?;
-        Ok(at.index)
+        Ok(log_id.index)
     }
 }

@@ -35,12 +35,12 @@ impl StateMachine {
     /// damaged or has a newer format.
     ///
     /// Applied batches are sent on `events`, which is bounded, so a slow shell applies backpressure. The
-    /// highest format level is recorded in `mark`, and data from a newer build is reported to `outdated`.
+    /// highest format level is recorded in `mark`, and data from a newer build is reported to `outdated_signal`.
     pub fn open(
         snapshots: Arc<SnapshotStore>,
         events: mpsc::Sender<AppliedEvent>,
         mark: FormatMark,
-        outdated: Arc<OutdatedSignal>,
+        outdated_signal: Arc<OutdatedSignal>,
     ) -> Result<StateMachine, crate::ClusterError> {
         let state = snapshots.load()?.unwrap_or_default();
         mark.record(state.level())?;
@@ -50,7 +50,7 @@ impl StateMachine {
             snapshots,
             events,
             mark,
-            outdated,
+            outdated: outdated_signal,
         })
     }
 
@@ -61,7 +61,7 @@ impl StateMachine {
     pub(crate) fn apply_entry(
         state: &mut AppliedState,
         entry: Entry,
-        changed: &mut Vec<ShardId>,
+        changed_shards: &mut Vec<ShardId>,
     ) -> ControlReply {
         let term = Term(entry.log_id.leader_id.term);
         let index = entry.log_id.index;
@@ -82,7 +82,7 @@ impl StateMachine {
             }
             EntryPayload::Normal(command) => {
                 let (outcome, shards) = ControlState::apply(&mut state.control, index, term, command);
-                changed.extend(shards);
+                changed_shards.extend(shards);
                 outcome
             }
         };
@@ -107,8 +107,8 @@ fn changed_voters(
     now: &Membership<NodeId, EmptyNode>,
 ) -> Option<Vec<NodeId>> {
     let complete = now.get_joint_config().len() == 1;
-    let differs = before.get_joint_config() != now.get_joint_config();
-    (complete && differs).then(|| now.voter_ids().collect())
+    let is_different = before.get_joint_config() != now.get_joint_config();
+    (complete && is_different).then(|| now.voter_ids().collect())
 }
 
 type StateMachineResult<T> = Result<T, StorageError<NodeId>>;
@@ -132,17 +132,20 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut changed = Vec::new();
+        let mut changed_shards = Vec::new();
         let (replies, index, newest_proposal, level) = self.applied.write(|state| {
-            let replies: Vec<ControlReply> =
-                entries.into_iter().map(|entry| Self::apply_entry(state, entry, &mut changed)).collect();
+            let replies: Vec<ControlReply> = entries
+                .into_iter()
+                .map(|entry| Self::apply_entry(state, entry, &mut changed_shards))
+                .collect();
             (replies, state.last.map_or(0, |id| id.index), state.newest_proposal(), state.level())
         });
         // Record the level before publishing it, so that nothing at that level is written to this disk first.
         self.mark.record(level).map_err(write_error)?;
-        changed.sort_unstable();
-        changed.dedup();
-        self.notify_shell(AppliedEvent { index, newest_proposal, changed, replaced: false }).await;
+        changed_shards.sort_unstable();
+        changed_shards.dedup();
+        self.notify_shell(AppliedEvent { index, newest_proposal, changed: changed_shards, replaced: false })
+            .await;
         self.applied.publish_index(index);
         Ok(replies)
     }
@@ -160,8 +163,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta<NodeId, EmptyNode>,
         snapshot: Box<Vec<u8>>,
     ) -> StateMachineResult<()> {
-        let (decoded, snapshot) = blocking(move || (SnapshotStore::decode(&snapshot), *snapshot)).await;
-        let mut state = decoded.map_err(|error| {
+        let (decode_result, snapshot) = blocking(move || (SnapshotStore::decode(&snapshot), *snapshot)).await;
+        let mut state = decode_result.map_err(|error| {
             if let SnapshotError::Newer(newer) = &error {
                 self.outdated.set(newer.clone());
             }
@@ -213,18 +216,23 @@ async fn persist_snapshot(
     index: u64,
 ) -> StateMachineResult<Vec<u8>> {
     let store = snapshots.clone();
-    let saved = match snapshots.wait_for_space(bytes.len()).await {
+    let save_result = match snapshots.wait_for_space(bytes.len()).await {
         Ok(()) => blocking(move || store.save_if_newer(&bytes, index).map(|()| bytes)).await,
         Err(error) => Err(error),
     };
-    match &saved {
+    match &save_result {
         Ok(_) => snapshots.mark_covered(index),
         Err(_) => snapshots.mark_failed(),
     }
-    saved.map_err(write_error)
+    save_result.map_err(write_error)
 }
 
 fn meta_of(state: &AppliedState) -> SnapshotMeta<NodeId, EmptyNode> {
-    let at = state.last.map_or_else(|| "empty".into(), |id| format!("{}-{}", id.leader_id.term, id.index));
-    SnapshotMeta { last_log_id: state.last, last_membership: state.membership.clone(), snapshot_id: at }
+    let log_position =
+        state.last.map_or_else(|| "empty".into(), |id| format!("{}-{}", id.leader_id.term, id.index));
+    SnapshotMeta {
+        last_log_id: state.last,
+        last_membership: state.membership.clone(),
+        snapshot_id: log_position,
+    }
 }

@@ -9,9 +9,9 @@ pub struct VotingRight {
 }
 
 impl VotingRight {
-    /// If `granted` is false, the node must wait for [`crate::voting::candidacy`] to grant the right.
-    pub fn new(granted: bool) -> VotingRight {
-        VotingRight { granted: AtomicBool::new(granted) }
+    /// If `is_granted` is false, the node must wait for [`crate::voting::candidacy`] to grant the right.
+    pub fn new(is_granted: bool) -> VotingRight {
+        VotingRight { granted: AtomicBool::new(is_granted) }
     }
 
     /// Returns whether the node may vote and stand for election.

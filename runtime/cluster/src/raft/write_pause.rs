@@ -52,9 +52,9 @@ mod tests {
         writes.wait_until_resumed().await;
         let (first, second) = (writes.begin(), writes.clone().begin());
         drop(first);
-        let mut over = std::pin::pin!(writes.wait_until_resumed());
-        assert!(futures::poll!(&mut over).is_pending());
+        let mut resume_future = std::pin::pin!(writes.wait_until_resumed());
+        assert!(futures::poll!(&mut resume_future).is_pending());
         drop(second);
-        over.await;
+        resume_future.await;
     }
 }

@@ -38,10 +38,10 @@ impl LogEnds {
     ///
     /// Cancel safe.
     pub async fn read(&self, shards: Vec<ShardId>) -> Result<Vec<(ShardId, Tail)>, StateError> {
-        let ends = self.clone();
+        let log_ends = self.clone();
         blocking(move || {
-            let intact = shards.into_iter().filter(|shard| !ends.db.is_damaged(*shard));
-            intact.map(|shard| Ok((shard, ends.end(shard)?))).collect()
+            let intact = shards.into_iter().filter(|shard| !log_ends.db.is_damaged(*shard));
+            intact.map(|shard| Ok((shard, log_ends.end(shard)?))).collect()
         })
         .await
     }

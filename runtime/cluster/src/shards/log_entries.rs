@@ -68,13 +68,13 @@ impl ShardLogReader {
         last: Position,
         bytes_max: usize,
     ) -> Result<Vec<LoggedEntry>, ShardLogError> {
-        let found = self.wal.read(LogId::shard(shard), first.0..last.0 + 1, bytes_max)?;
+        let wal_entries = self.wal.read(LogId::shard(shard), first.0..last.0 + 1, bytes_max)?;
         let entry = |(index, bytes): (u64, Bytes)| {
             let (stamp, batch) =
                 decode(&bytes).ok_or(ShardLogError::Unreadable { what: "a log entry", shard })?;
             Ok(LoggedEntry { at: Tail { stamp, position: Position(index) }, batch })
         };
-        found.into_iter().map(entry).collect()
+        wal_entries.into_iter().map(entry).collect()
     }
 }
 

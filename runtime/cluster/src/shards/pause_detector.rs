@@ -47,8 +47,8 @@ impl PauseDetector {
     }
 
     fn unaccounted_at(&self, offset_ns: i64) -> Duration {
-        let more = offset_ns.saturating_sub(self.accounted_ns.load(Ordering::SeqCst));
-        if more < PAUSE_MIN_NS { Duration::ZERO } else { Duration::from_nanos(more.unsigned_abs()) }
+        let extra_ns = offset_ns.saturating_sub(self.accounted_ns.load(Ordering::SeqCst));
+        if extra_ns < PAUSE_MIN_NS { Duration::ZERO } else { Duration::from_nanos(extra_ns.unsigned_abs()) }
     }
 
     /// Records that the lease now accounts for an additional `span`.

@@ -128,12 +128,12 @@ impl ServingTable {
         self.changed.subscribe()
     }
 
-    pub(crate) fn set_lease(&self, until: Time) {
-        let apply = |until: Time| self.lease_until.store(until.0, Ordering::SeqCst);
+    pub(crate) fn set_lease(&self, deadline: Time) {
+        let apply = |deadline: Time| self.lease_until.store(deadline.0, Ordering::SeqCst);
         #[cfg(feature = "failpoints")]
-        self.failpoints.update_lease(until, apply);
+        self.failpoints.update_lease(deadline, apply);
         #[cfg(not(feature = "failpoints"))]
-        apply(until);
+        apply(deadline);
         self.notify_lease_change();
     }
 
@@ -164,9 +164,9 @@ impl ServingTable {
         }
     }
 
-    pub(crate) fn hold(&self, shard: ShardId, held: bool) {
+    pub(crate) fn hold(&self, shard: ShardId, is_held: bool) {
         if let Some(row) = self.row(shard) {
-            row.held.store(held, Ordering::SeqCst);
+            row.held.store(is_held, Ordering::SeqCst);
         }
     }
 

@@ -46,19 +46,19 @@ impl ShardLogs {
         let reader = ShardLogReader::new(wal.clone());
         let (last, garbage) = (BTreeMap::new(), Vec::new());
         let mut logs = ShardLogs { wal, reader, seals, last, state, unflushed, garbage };
-        let mut stored = Vec::new();
+        let mut stored_shards = Vec::new();
         for shard in logs.seals.shards() {
             let applied = logs.state.current(shard).meta.applied;
-            let damaged = logs.state.is_damaged(shard);
-            let state = if damaged { StoredState::Damaged } else { StoredState::Intact };
+            let is_damaged = logs.state.is_damaged(shard);
+            let state = if is_damaged { StoredState::Damaged } else { StoredState::Intact };
             let log = logs.read_index(shard, applied, state)?;
             let seal = logs.seals.get(shard);
             if seal != Epoch(0) || log.is_some() {
                 let log = log.unwrap_or_default();
-                stored.push(StoredShard { shard, seal, log, applied: applied.position, state });
+                stored_shards.push(StoredShard { shard, seal, log, applied: applied.position, state });
             }
         }
-        Ok((logs, stored))
+        Ok((logs, stored_shards))
     }
 
     /// Builds the stamp index of a log. After a purge, the index starts at an entry whose stamp is known: the
@@ -73,19 +73,19 @@ impl ShardLogs {
         let id = LogId::shard(shard);
         let Some(last) = self.wal.last_index(id) else { return Ok(None) };
         self.last.insert(shard, Position(last));
-        let purged = self.wal.purged_index(id).unwrap_or(0);
+        let purged_index = self.wal.purged_index(id).unwrap_or(0);
         let entries = match self.wal.first_index(id) {
             Some(first) => self.read(shard, Position(first), Position(last))?,
             None => Vec::new(),
         };
         let mut entries = entries.into_iter().map(|entry| entry.at);
-        let mut index = if purged == 0 {
+        let mut index = if purged_index == 0 {
             LogIndex::default()
         } else if state == StoredState::Damaged {
-            let known = Some(applied).filter(|applied| applied.position.0 == purged);
-            let unknown = Tail { stamp: Epoch(0), position: Position(purged) };
-            LogIndex::starting_after(entries.next().or(known).unwrap_or(unknown))
-        } else if applied.position.0 > purged {
+            let known_base = Some(applied).filter(|applied| applied.position.0 == purged_index);
+            let unknown = Tail { stamp: Epoch(0), position: Position(purged_index) };
+            LogIndex::starting_after(entries.next().or(known_base).unwrap_or(unknown))
+        } else if applied.position.0 > purged_index {
             LogIndex::starting_after(entries.next().unwrap_or(applied))
         } else {
             LogIndex::starting_after(applied)
@@ -105,10 +105,10 @@ impl ShardLogs {
     ) -> Result<Vec<LoggedEntry>, ShardLogError> {
         let (mut entries, mut next) = (Vec::new(), first);
         while next <= last {
-            let mut found = self.reader.read(shard, next, last, READ_BYTES_MAX)?;
-            let Some(end) = found.last() else { break };
+            let mut log_entries = self.reader.read(shard, next, last, READ_BYTES_MAX)?;
+            let Some(end) = log_entries.last() else { break };
             next = end.at.position.next();
-            entries.append(&mut found);
+            entries.append(&mut log_entries);
         }
         Ok(entries)
     }
@@ -130,7 +130,7 @@ impl ShardLogs {
     pub(crate) fn translate(&mut self, records: Vec<CoreRecord>) -> Result<Vec<Vec<Record>>, StateError> {
         let (mut submissions, mut out, mut bytes) = (Vec::new(), Vec::new(), 0);
         for record in records {
-            let from = out.len();
+            let start_index = out.len();
             match record {
                 CoreRecord::Seal { epoch, shards } => self.seals.seal(epoch, &shards, &mut out),
                 CoreRecord::Append { shard, previous, entries } => {
@@ -141,8 +141,8 @@ impl ShardLogs {
                 }
                 CoreRecord::Snapshot { shard, base, snapshot } => {
                     self.unflushed.mark_replaced(shard);
-                    let (generation, old) = self.state.install(StateCopy::from_snapshot_id(snapshot))?;
-                    self.garbage.push(old);
+                    let (generation, old_copy) = self.state.install(StateCopy::from_snapshot_id(snapshot))?;
+                    self.garbage.push(old_copy);
                     self.last.insert(shard, base.position);
                     out.push(generation.record(shard));
                     out.push(Record::Drop { log: LogId::shard(shard) });
@@ -150,22 +150,22 @@ impl ShardLogs {
                 }
                 CoreRecord::Restore { shard, base, snapshot } => {
                     self.unflushed.mark_replaced(shard);
-                    let (generation, old) = self.state.install(StateCopy::from_snapshot_id(snapshot))?;
-                    self.garbage.push(old);
+                    let (generation, old_copy) = self.state.install(StateCopy::from_snapshot_id(snapshot))?;
+                    self.garbage.push(old_copy);
                     out.push(generation.record(shard));
                     out.push(Record::Purge { log: LogId::shard(shard), upto: base.position.0 });
                 }
                 CoreRecord::Drop { shard } => {
                     if self.last.remove(&shard).is_some() {
                         self.unflushed.mark_replaced(shard);
-                        let (generation, old) = self.state.reset(shard);
-                        self.garbage.push(old);
+                        let (generation, old_copy) = self.state.reset(shard);
+                        self.garbage.push(old_copy);
                         out.push(generation.record(shard));
                         out.push(Record::Drop { log: LogId::shard(shard) });
                     }
                 }
             }
-            bytes += out[from..].iter().map(record_bytes).sum::<usize>();
+            bytes += out[start_index..].iter().map(record_bytes).sum::<usize>();
             if bytes >= SUBMIT_BYTES_MAX {
                 submissions.push(std::mem::take(&mut out));
                 bytes = 0;

@@ -221,7 +221,7 @@ impl Shell {
         let yields_max = if batches.is_empty() { 0 } else { GATHER_YIELDS_MAX };
         for _ in 0..yields_max {
             tokio::task::yield_now().await;
-            let before = messages.len() + batches.len();
+            let count_before = messages.len() + batches.len();
             while messages.len() < ITERATION_MESSAGES_MAX
                 && let Ok(message) = self.parts.incoming.try_recv()
             {
@@ -232,7 +232,7 @@ impl Shell {
             {
                 batches.push(batch);
             }
-            if messages.len() + batches.len() == before {
+            if messages.len() + batches.len() == count_before {
                 break;
             }
         }
@@ -249,10 +249,11 @@ impl Shell {
         // Notify before any lease that depends on this state, so that a reader that checks the lease first
         // then sees at least this state.
         self.parts.serving.notify_changed();
-        let changed = if event.replaced { ChangedShards::All } else { ChangedShards::Shards(event.changed) };
+        let changed_shards =
+            if event.replaced { ChangedShards::All } else { ChangedShards::Shards(event.changed) };
         let newest_proposal = event.newest_proposal;
-        self.node_step(NodeEvent::Applied { changed: changed.clone(), newest_proposal });
-        self.leader_step(LeaderEvent::Applied { changed });
+        self.node_step(NodeEvent::Applied { changed: changed_shards.clone(), newest_proposal });
+        self.leader_step(LeaderEvent::Applied { changed: changed_shards });
         for event in self.parts.driver.control_changed(&self.parts.applied) {
             self.leader_step(event);
         }
@@ -264,13 +265,13 @@ impl Shell {
         Ok(())
     }
 
-    async fn on_durable(&mut self, upto: StoreSeq) -> Result<(), ClusterError> {
+    async fn on_durable(&mut self, durable_seq: StoreSeq) -> Result<(), ClusterError> {
         let mut reached = None;
-        while let Some((_, seq)) = self.unsynced.pop_front_if(|(stored, _)| *stored <= upto) {
+        while let Some((_, seq)) = self.unsynced.pop_front_if(|(stored, _)| *stored <= durable_seq) {
             reached = Some(seq);
         }
-        if let Some(upto) = reached {
-            self.node_step(NodeEvent::Durable { upto });
+        if let Some(durable_seq) = reached {
+            self.node_step(NodeEvent::Durable { upto: durable_seq });
             self.run_commands().await?;
         }
         Ok(())
@@ -325,8 +326,8 @@ impl Shell {
         if let Some(event) = self.parts.driver.tick(&self.parts.raft, now) {
             self.leader_step(event);
         }
-        let compiling = self.parts.status.compiling(now);
-        for event in self.parts.driver.set_compiling(compiling, &self.parts.applied) {
+        let compiling_nodes = self.parts.status.compiling(now);
+        for event in self.parts.driver.set_compiling(compiling_nodes, &self.parts.applied) {
             self.leader_step(event);
         }
         self.leader_step(LeaderEvent::Tick);
@@ -338,12 +339,14 @@ impl Shell {
     }
 
     /// Routes a message to the appropriate core.
-    fn deliver(&mut self, from: NodeId, message: PeerMessage) {
+    fn deliver(&mut self, sender: NodeId, message: PeerMessage) {
         match message {
-            PeerMessage::ToLeader(message) => self.leader_step(LeaderEvent::Message { from, message }),
+            PeerMessage::ToLeader(message) => {
+                self.leader_step(LeaderEvent::Message { from: sender, message })
+            }
             message => {
                 if let Some(message) = self.filter_for_space(message) {
-                    self.node_step(NodeEvent::Message { from, message });
+                    self.node_step(NodeEvent::Message { from: sender, message });
                 }
             }
         }
@@ -372,13 +375,13 @@ impl Shell {
     }
 
     fn execute_plan(&mut self, order: RebalanceOrder) -> Result<AcceptedPlan, PlanRejection> {
-        let ordered = {
+        let rebalance_outcome = {
             let applied = self.parts.applied.read();
             let control = applied.control.as_ref().ok_or(PlanRejection::NotLeader)?;
             self.parts.leader.rebalance(clock::now(), &control.shards, order)?
         };
         self.leader_step(LeaderEvent::Tick);
-        Ok(ordered)
+        Ok(rebalance_outcome)
     }
 
     /// Executes the cores' commands until they emit no more.

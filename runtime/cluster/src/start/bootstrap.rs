@@ -48,13 +48,13 @@ pub(super) async fn bootstrap_cluster(
         return Err(ClusterError::NoCluster);
     };
     let node = member.node;
-    let initialized = group.raft.is_initialized().await.map_err(|error| raft_error(&error))?;
-    if !initialized {
+    let is_initialized = group.raft.is_initialized().await.map_err(|error| raft_error(&error))?;
+    if !is_initialized {
         let voters = BTreeMap::from([(node, openraft::EmptyNode::default())]);
         group.raft.initialize(voters).await.map_err(|error| raft_error(&error))?;
     }
     let ca = ClusterCa::create(ClusterId(random()?))?;
-    let founding = BootstrapConfig {
+    let bootstrap_config = BootstrapConfig {
         cluster: ca.cluster(),
         shard_count: *shards,
         replicas: *replicas,
@@ -65,8 +65,9 @@ pub(super) async fn bootstrap_cluster(
         founder: member.clone(),
     };
     let writer = group.writer();
-    let written = writer.write(ControlCommand::Found(Box::new(founding)).by(Author::Node(node))).await;
-    written.map_err(|error| raft_error(&error))?;
+    let write_result =
+        writer.write(ControlCommand::Found(Box::new(bootstrap_config)).by(Author::Node(node))).await;
+    write_result.map_err(|error| raft_error(&error))?;
     let applied = group.applied.read();
     let state = applied.control.as_ref().ok_or(ClusterError::NoCluster)?;
     let ca = ClusterCa::from_pem(state.ca_certificate(), state.ca_key())?;

@@ -34,8 +34,8 @@ pub(super) async fn open_databases(
         %node, %disk,
         "this node has lost its logs and is inactive until the cluster readmits it"
     );
-    let others = storage.identity.known_peers().into_iter();
-    peers.set_gossip(&others.map(|(node, addresses)| (node, addresses.peer)).collect());
+    let known_peers = storage.identity.known_peers().into_iter();
+    peers.set_gossip(&known_peers.map(|(node, addresses)| (node, addresses.peer)).collect());
     let led_by = join::rejoin(peers, &local_member(options, node, disk), storage.recovery.boot).await?;
     tracing::warn!(target: LOG_TARGET, %node, %disk, "readmitted to the cluster; rebuilding all data from the other members");
     if let Some(vote) = led_by {
@@ -74,8 +74,9 @@ pub(super) async fn become_reachable(
         peer_addresses.remove(&member.node);
         peers.set_gossip(&peer_addresses);
         let acknowledged_request = acknowledged::query_peers(peers, member.disk);
-        let (attached, acknowledged) = tokio::join!(join::attach(peers, member, boot), acknowledged_request);
-        attached?;
+        let (attach_result, acknowledged) =
+            tokio::join!(join::attach(peers, member, boot), acknowledged_request);
+        attach_result?;
         if newest < acknowledged {
             tracing::error!(target: LOG_TARGET,
                 ?newest,
@@ -87,14 +88,15 @@ pub(super) async fn become_reachable(
         return Ok(());
     }
     if let StartMode::Join { addresses, token } = &options.start_mode {
-        let (signed, joined) =
+        let (certificates, joined) =
             join::join(net, &identity.key()?, token, addresses, member, options.join_backoff).await?;
-        let others: BTreeMap<NodeId, Addresses> =
+        let other_members: BTreeMap<NodeId, Addresses> =
             joined.members.into_iter().map(|other| (other.node, other.addresses)).collect();
-        identity.save_peers(&others)?;
-        let known: NodeIdentity = identity.become_member(signed)?;
-        net.set_identity(&known)?;
-        peers.set_gossip(&others.into_iter().map(|(node, addresses)| (node, addresses.peer)).collect());
+        identity.save_peers(&other_members)?;
+        let node_identity: NodeIdentity = identity.become_member(certificates)?;
+        net.set_identity(&node_identity)?;
+        peers
+            .set_gossip(&other_members.into_iter().map(|(node, addresses)| (node, addresses.peer)).collect());
         tracing::info!(target: LOG_TARGET, cluster = %joined.cluster, node = %member.node, "joined");
     }
     Ok(())

@@ -61,8 +61,15 @@ impl RaftGroup {
         voting_right: Arc<VotingRight>,
         snapshots: Arc<SnapshotStore>,
     ) -> RaftServer {
-        let (raft, ledger, outdated) = (self.raft.clone(), self.ledger.clone(), self.outdated.clone());
-        RaftServer { raft, voting_right, ledger, snapshots, outdated, applied: self.applied.clone() }
+        let (raft, ledger, outdated_signal) = (self.raft.clone(), self.ledger.clone(), self.outdated.clone());
+        RaftServer {
+            raft,
+            voting_right,
+            ledger,
+            snapshots,
+            outdated: outdated_signal,
+            applied: self.applied.clone(),
+        }
     }
 }
 
@@ -78,30 +85,30 @@ pub(super) async fn start_raft_group(
 ) -> Result<RaftGroup, ClusterError> {
     let raft_error = |error: &dyn std::fmt::Display| ClusterError::Raft { reason: error.to_string() };
     let (sender, mut events) = mpsc::channel(EVENTS_MAX);
-    let outdated = Arc::new(OutdatedSignal::default());
-    let machine = StateMachine::open(snapshots.clone(), sender, mark, outdated.clone())?;
+    let outdated_signal = Arc::new(OutdatedSignal::default());
+    let machine = StateMachine::open(snapshots.clone(), sender, mark, outdated_signal.clone())?;
     let applied = machine.applied();
     let ledger = Arc::new(HeartbeatLedger::new(node, clock::now()));
-    let acknowledged = Arc::new(AckTracker::new(applied.clone()));
-    let network = RaftClientFactory::new(peers.clone(), ledger.clone(), acknowledged.clone());
+    let ack_tracker = Arc::new(AckTracker::new(applied.clone()));
+    let network = RaftClientFactory::new(peers.clone(), ledger.clone(), ack_tracker.clone());
     let mut config = options.raft.config().map_err(|error| raft_error(&error))?;
     config.enable_elect = voting_right.is_held();
-    let mut log = LogStore::new(wal.clone(), outdated.clone())
+    let mut log = LogStore::new(wal.clone(), outdated_signal.clone())
         .with_ledger(ledger.clone())
         .with_snapshots(snapshots.clone());
-    let old = log.get_log_state().await.map_err(|error| raft_error(&error))?;
-    let startup_log_index = old.last_log_id.map_or(0, |last| last.index);
-    let mut starting = pin!(Raft::new(node, Arc::new(config), network, log, machine));
+    let initial_log_state = log.get_log_state().await.map_err(|error| raft_error(&error))?;
+    let startup_log_index = initial_log_state.last_log_id.map_or(0, |last| last.index);
+    let mut raft_future = pin!(Raft::new(node, Arc::new(config), network, log, machine));
     let raft = loop {
         tokio::select! {
-            raft = &mut starting => break raft,
+            raft = &mut raft_future => break raft,
             // Raft applies its whole log first, and would block on a full event channel. The events can be
             // dropped, because the shell starts from the resulting state.
             Some(_) = events.recv() => {}
         }
     };
     let raft =
-        raft.map_err(|error| outdated.get().map_or_else(|| raft_error(&error), ClusterError::Newer))?;
+        raft.map_err(|error| outdated_signal.get().map_or_else(|| raft_error(&error), ClusterError::Newer))?;
     let boots = Arc::new(BootTracker::new(options.timing.lease));
     let builds = Arc::new(BuildFetcher::new(peers.clone(), applied.clone()));
     let pause = WritePause::default();
@@ -112,11 +119,11 @@ pub(super) async fn start_raft_group(
         events,
         peers,
         ledger,
-        acknowledged,
+        acknowledged: ack_tracker,
         pause,
         boots,
         builds,
-        outdated,
+        outdated: outdated_signal,
         quota,
         startup_log_index,
     })
@@ -132,10 +139,11 @@ pub(super) async fn log_end(wal: &Wal) -> Result<Option<LogId>, ClusterError> {
 /// durable when this returns.
 pub(super) async fn adopt_vote(wal: &Wal, vote: Vote<NodeId>) -> Result<(), ClusterError> {
     let mut log = LogStore::new(wal.clone(), Arc::default());
-    let failed = |error: openraft::StorageError<NodeId>| ClusterError::Raft { reason: error.to_string() };
-    let known = log.read_vote().await.map_err(failed)?;
-    if known.is_none_or(|known| known < vote) {
-        log.save_vote(&vote).await.map_err(failed)?;
+    let storage_error =
+        |error: openraft::StorageError<NodeId>| ClusterError::Raft { reason: error.to_string() };
+    let stored_vote = log.read_vote().await.map_err(storage_error)?;
+    if stored_vote.is_none_or(|stored_vote| stored_vote < vote) {
+        log.save_vote(&vote).await.map_err(storage_error)?;
     }
     Ok(())
 }
@@ -196,8 +204,8 @@ mod tests {
         let (leader, earlier) = (Vote::new_committed(3, NodeId(7)), Vote::new_committed(2, NodeId(8)));
         for vote in [leader, earlier] {
             adopt_vote(&wal, vote).await.unwrap();
-            let known = LogStore::new(wal.clone(), Arc::default()).read_vote().await.unwrap();
-            assert_eq!(known, Some(leader));
+            let stored_vote = LogStore::new(wal.clone(), Arc::default()).read_vote().await.unwrap();
+            assert_eq!(stored_vote, Some(leader));
         }
         wal.close().unwrap();
     }

@@ -39,9 +39,9 @@ pub(super) async fn ensure_snapshot(
     peers: &Peers,
 ) -> Result<(), ClusterError> {
     let mut log = LogStore::new(wal.clone(), Arc::default());
-    let Some(purged) = log.purged().map_err(storage_error)? else { return Ok(()) };
+    let Some(purged_id) = log.purged().map_err(storage_error)? else { return Ok(()) };
     let store = snapshots.clone();
-    if blocking(move || store.load()).await?.and_then(|state| state.last) >= Some(purged) {
+    if blocking(move || store.load()).await?.and_then(|state| state.last) >= Some(purged_id) {
         return Ok(());
     }
     if !identity.has_peers() {
@@ -52,7 +52,7 @@ pub(super) async fn ensure_snapshot(
     }
     tracing::warn!("control state snapshot is damaged or missing: fetching it from another member");
     peers.set_gossip(&identity.known_peers().into_iter().map(|(node, at)| (node, at.peer)).collect());
-    let (last, bytes) = fetch(peers, purged).await?;
+    let (last, bytes) = fetch(peers, purged_id).await?;
 
     // The snapshot may be from a term that this node has not seen. It must not follow an earlier leader.
     adopt_vote(wal, Vote::new(last.leader_id.term, last.leader_id.node_id)).await?;
@@ -74,14 +74,14 @@ fn storage_error(error: StorageError<NodeId>) -> ClusterError {
     ClusterError::Raft { reason: error.to_string() }
 }
 
-/// Asks one member after another for a snapshot that reaches `purged`. Returns it with its last entry.
-async fn fetch(peers: &Peers, purged: LogId) -> Result<(LogId, Bytes), ClusterError> {
+/// Asks one member after another for a snapshot that reaches `purged_id`. Returns it with its last entry.
+async fn fetch(peers: &Peers, purged_id: LogId) -> Result<(LogId, Bytes), ClusterError> {
     let started = Instant::now();
     while started.elapsed() < RETRY_WINDOW {
         for node in peers.known() {
             let Some(bytes) = request(peers, node).await else { continue };
             let (state, bytes) = blocking(move || (SnapshotStore::decode(&bytes), bytes)).await;
-            if let Some(last) = state?.last.filter(|last| *last >= purged) {
+            if let Some(last) = state?.last.filter(|last| *last >= purged_id) {
                 return Ok((last, bytes));
             }
         }

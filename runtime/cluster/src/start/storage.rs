@@ -95,8 +95,9 @@ impl NodeStorage {
     /// a runtime.
     pub(super) fn open_databases(self) -> Result<OpenedStorage, ClusterError> {
         let snapshots = Arc::new(SnapshotStore::open(&self.dir, &self.space)?);
-        let others = if self.identity.has_peers() { PeerAvailability::Known } else { PeerAvailability::None };
-        let state = state::open(&self.dir, &self.wal, self.recovery.disk, &self.space, others)?;
+        let peer_availability =
+            if self.identity.has_peers() { PeerAvailability::Known } else { PeerAvailability::None };
+        let state = state::open(&self.dir, &self.wal, self.recovery.disk, &self.space, peer_availability)?;
         Ok(OpenedStorage { storage: self, snapshots, state })
     }
 }

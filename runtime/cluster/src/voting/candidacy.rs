@@ -37,18 +37,18 @@ pub struct ElectionGate {
 }
 
 impl ElectionGate {
-    /// Creates the gate for node `me`, which was readmitted with the disk `awaited` and now has `disk`.
+    /// Creates the gate for node `me`, which was readmitted with the disk `awaited_disk` and now has `disk`.
     /// `raft` must have been started with elections disabled.
     pub fn new(
         me: NodeId,
-        awaited: DiskId,
+        awaited_disk: DiskId,
         disk: DiskId,
         raft: Raft,
         applied: Arc<SharedAppliedState>,
         identity: SharedIdentity,
         voting_right: Arc<VotingRight>,
     ) -> ElectionGate {
-        ElectionGate { me, awaited, disk, raft, applied, identity, voting_right }
+        ElectionGate { me, awaited: awaited_disk, disk, raft, applied, identity, voting_right }
     }
 
     /// Waits until the node may vote and campaign, and then enables both.

@@ -56,10 +56,15 @@ enum Liveness {
 impl Liveness {
     /// Returns the liveness after another observation. `last` is the send time of the newest message that the
     /// node has answered.
-    fn next(before: Option<Liveness>, last: Option<Time>, now: Time, election_timeout: Duration) -> Liveness {
+    fn next(
+        previous: Option<Liveness>,
+        last: Option<Time>,
+        now: Time,
+        election_timeout: Duration,
+    ) -> Liveness {
         let is_responding =
             last.is_some_and(|last| now.since(last) <= election_timeout * UNREACHABLE_TIMEOUTS);
-        match (is_responding, before) {
+        match (is_responding, previous) {
             (true, Some(same @ Liveness::UpSince(_))) | (false, Some(same @ Liveness::DownSince(_))) => same,
             (true, _) => Liveness::UpSince(now),
             (false, _) => Liveness::DownSince(now),
@@ -121,8 +126,8 @@ impl GroupObserver {
             .filter(|member| member.standing != MembershipState::Pending)
             .map(|m| (m.node, m))
             .collect();
-        let all: BTreeSet<NodeId> = nodes.iter().chain(members.keys()).copied().collect();
-        let health = self.health(&metrics, &all);
+        let all_nodes: BTreeSet<NodeId> = nodes.iter().chain(members.keys()).copied().collect();
+        let health = self.health(&metrics, &all_nodes);
         let peer = |node: &NodeId| PeerView {
             node: *node,
             zone: members.get(node).map(|member| member.zone.clone()).unwrap_or_default(),
@@ -132,7 +137,7 @@ impl GroupObserver {
         };
         Some(GroupView {
             leader: self.me(),
-            peers: all.iter().map(peer).collect(),
+            peers: all_nodes.iter().map(peer).collect(),
             voters: membership.get_joint_config().clone(),
             nodes,
             committed: *metrics.membership_config.log_id() <= applied.last,
@@ -156,10 +161,10 @@ impl GroupObserver {
         self.me.1
     }
 
-    /// Returns whether a node has announced its shutdown in the last `within`, in which case others may
+    /// Returns whether a node has announced its shutdown in the last `window`, in which case others may
     /// follow.
-    pub fn has_recent_shutdown(&self, within: Duration) -> bool {
-        self.boots.last_stop_announced().is_some_and(|at| clock::now().since(at) < within)
+    pub fn has_recent_shutdown(&self, window: Duration) -> bool {
+        self.boots.last_stop_announced().is_some_and(|at| clock::now().since(at) < window)
     }
 
     fn lifecycle(&self, node: NodeId, status: Option<MembershipState>) -> NodeLifecycle {
@@ -192,8 +197,8 @@ impl GroupObserver {
 
     fn behind(&self, metrics: &RaftMetrics, node: NodeId) -> u64 {
         let replication = metrics.replication.as_ref();
-        let matched = replication.and_then(|all| all.get(&node).copied().flatten()).map(|id| id.index);
-        match matched {
+        let matched_index = replication.and_then(|all| all.get(&node).copied().flatten()).map(|id| id.index);
+        match matched_index {
             _ if node == self.me() => 0,
             Some(index) => metrics.last_log_index.unwrap_or(0).saturating_sub(index),
             None => u64::MAX,
@@ -208,12 +213,12 @@ mod tests {
     #[test]
     fn health_follows_response_history() {
         let election_timeout = Duration::from_millis(500);
-        let at = |ms: u64| Time(ms * 1_000_000);
+        let time_at = |ms: u64| Time(ms * 1_000_000);
         let mut known = None;
         let mut observe = |now: u64, last: Option<u64>| {
-            let liveness = Liveness::next(known, last.map(at), at(now), election_timeout);
+            let liveness = Liveness::next(known, last.map(time_at), time_at(now), election_timeout);
             known = Some(liveness);
-            liveness.health(last.map(at), at(now), election_timeout)
+            liveness.health(last.map(time_at), time_at(now), election_timeout)
         };
         assert_eq!(observe(0, None), NodeHealth::Away);
         assert_eq!(observe(250, Some(200)), NodeHealth::Up);

@@ -47,11 +47,11 @@ impl ReachabilityReporter {
     pub(crate) async fn run(self) {
         let mut tick = tokio::time::interval(CHECK_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut before = BTreeSet::new();
+        let mut previous_changes = BTreeSet::new();
         loop {
             tick.tick().await;
-            let changed = self.observer.observe().map(|group| self.changed(&group)).unwrap_or_default();
-            for (node, reachable) in changed.intersection(&before).copied() {
+            let changes = self.observer.observe().map(|group| self.changed(&group)).unwrap_or_default();
+            for (node, reachable) in changes.intersection(&previous_changes).copied() {
                 let command = ControlCommand::SetReachable(SetReachable { node, reachable });
                 // Without a majority the write never completes. A later check then reports the change.
                 match timeout(WRITE_TIMEOUT, self.raft.client_write(command)).await {
@@ -62,7 +62,7 @@ impl ReachabilityReporter {
                     Err(_) => tracing::debug!(%node, reachable, "timed out recording reachability change"),
                 }
             }
-            before = changed;
+            previous_changes = changes;
         }
     }
 
@@ -74,12 +74,12 @@ impl ReachabilityReporter {
         else {
             return BTreeSet::new();
         };
-        let known = group.peers.iter().filter(|peer| {
+        let known_peers = group.peers.iter().filter(|peer| {
             // A node that has only just joined is not in the group yet.
             group.nodes.contains(&peer.node) && state.members.contains_key(&peer.node)
         });
-        let observed =
-            known.map(|peer| (peer.node, matches!(peer.health, NodeHealth::Steady | NodeHealth::Up)));
-        observed.filter(|(node, reachable)| *reachable == state.unreachable.contains(node)).collect()
+        let observations =
+            known_peers.map(|peer| (peer.node, matches!(peer.health, NodeHealth::Steady | NodeHealth::Up)));
+        observations.filter(|(node, reachable)| *reachable == state.unreachable.contains(node)).collect()
     }
 }

@@ -126,7 +126,7 @@ impl LeadershipTransfer {
     }
 
     /// Handles a peer's request.
-    pub async fn handle_request(&self, from: NodeId, body: &Bytes) -> Result<Bytes, EnvelopeError> {
+    pub async fn handle_request(&self, sender: NodeId, body: &Bytes) -> Result<Bytes, EnvelopeError> {
         let result = match envelope::decode(MessageKind::StepDown, body)? {
             LeadershipRequest::StepDown if self.metrics().state == ServerState::Leader => {
                 self.transfer().await
@@ -138,14 +138,15 @@ impl LeadershipTransfer {
             }
             LeadershipRequest::Succeed => self.campaign().await,
             LeadershipRequest::End(boot) => {
-                self.observer.record_shutdown(from, boot);
-                let may_end = self.observer.observe().is_some_and(|group| group.may_stop(from));
+                self.observer.record_shutdown(sender, boot);
+                let may_end = self.observer.observe().is_some_and(|group| group.may_stop(sender));
                 return envelope::encode(MessageKind::StepDownReply, &may_end);
             }
             LeadershipRequest::OldLog => {
-                let leads = self.metrics().current_leader == Some(from);
-                self.stale_log.send_if_modified(|reported| leads && !std::mem::replace(reported, true));
-                return envelope::encode(MessageKind::StepDownReply, &leads);
+                let is_from_leader = self.metrics().current_leader == Some(sender);
+                self.stale_log
+                    .send_if_modified(|reported| is_from_leader && !std::mem::replace(reported, true));
+                return envelope::encode(MessageKind::StepDownReply, &is_from_leader);
             }
         };
         envelope::encode(MessageKind::StepDownReply, &result)
@@ -235,13 +236,13 @@ impl LeadershipTransfer {
             &LeadershipRequest::Succeed,
             STEP_DOWN_WAIT,
         );
-        let deposed = async {
+        let until_deposed = async {
             self.wait_for_term(term).await;
             // Recent entries may exist only on this node. Then the successor cannot be elected, and this node
             // must be.
             drop(silence);
         };
-        let (_, (), leader) = tokio::join!(response, deposed, self.wait_for_leader(term));
+        let (_, (), leader) = tokio::join!(response, until_deposed, self.wait_for_leader(term));
         leader.filter(|leader| *leader != self.me()).ok_or(StepDownError::NotElected(successor))
     }
 

@@ -108,52 +108,56 @@ impl GroupView {
         if !self.committed || !self.voters.iter().all(|voters| is_majority(voters, is_responding)) {
             return MembershipStep::Idle;
         }
-        let new =
+        let is_new =
             |peer: &&PeerView| peer.lifecycle != NodeLifecycle::Gone && !self.nodes.contains(&peer.node);
-        if let Some(new) = self.peers.iter().find(new) {
-            return MembershipStep::AddLearner(new.node);
+        if let Some(is_new) = self.peers.iter().find(is_new) {
+            return MembershipStep::AddLearner(is_new.node);
         }
-        let wanted = self.desired_voters();
-        if self.voters != [wanted.clone()] {
-            return MembershipStep::SetVoters(wanted);
+        let desired_voters = self.desired_voters();
+        if self.voters != [desired_voters.clone()] {
+            return MembershipStep::SetVoters(desired_voters);
         }
         let is_gone =
-            |node: &&NodeId| self.lifecycle(**node) == NodeLifecycle::Gone && !wanted.contains(*node);
-        let gone: BTreeSet<NodeId> =
+            |node: &&NodeId| self.lifecycle(**node) == NodeLifecycle::Gone && !desired_voters.contains(*node);
+        let gone_nodes: BTreeSet<NodeId> =
             self.nodes.iter().filter(is_gone).copied().filter(|node| *node != self.leader).collect();
-        if !gone.is_empty() {
-            return MembershipStep::RemoveNodes(gone);
+        if !gone_nodes.is_empty() {
+            return MembershipStep::RemoveNodes(gone_nodes);
         }
-        if wanted.contains(&self.leader) { MembershipStep::Idle } else { MembershipStep::StepDown }
+        if desired_voters.contains(&self.leader) { MembershipStep::Idle } else { MembershipStep::StepDown }
     }
 
     /// Returns whether the voters allow a node to shut down. That is the case if the remaining nodes are a
     /// majority of the voters without it, or if no node could take over its vote.
     pub fn may_stop(&self, node: NodeId) -> bool {
-        let others = self.with_stopping(node);
-        if others.has_no_live_member() {
+        let group_after_stop = self.with_stopping(node);
+        if group_after_stop.has_no_live_member() {
             return true;
         }
         let [voters] = self.voters.as_slice() else { return false };
-        let mut learners =
-            others.peers.iter().filter(|peer| others.is_staying(peer.node) && !voters.contains(&peer.node));
+        let mut learners = group_after_stop
+            .peers
+            .iter()
+            .filter(|peer| group_after_stop.is_staying(peer.node) && !voters.contains(&peer.node));
         let can_do_without =
-            !voters.contains(&node) || is_majority(voters, |voter| others.is_staying(*voter));
+            !voters.contains(&node) || is_majority(voters, |voter| group_after_stop.is_staying(*voter));
         self.committed
-            && (can_do_without || (learners.next().is_none() && others.desired_voters() == *voters))
+            && (can_do_without || (learners.next().is_none() && group_after_stop.desired_voters() == *voters))
     }
 
     /// Returns the next leader if this one steps down. That is the voter with the longest log or, if no other
     /// node can be elected, the learner that would receive the leader's sole vote.
     pub fn successor(&self) -> Option<Successor> {
-        let others =
+        let other_peers =
             || self.peers.iter().filter(|peer| peer.node != self.leader && self.is_staying(peer.node));
         let votes = |peer: &&PeerView| self.voters.iter().all(|voters| voters.contains(&peer.node));
-        if let Some(voter) = others().filter(votes).min_by_key(|peer| (peer.behind, Reverse(peer.node))) {
+        if let Some(voter) = other_peers().filter(votes).min_by_key(|peer| (peer.behind, Reverse(peer.node)))
+        {
             return Some(Successor::Voter(voter.node));
         }
-        let alone = self.voters == [BTreeSet::from([self.leader])];
-        let learner = others().filter(|peer| alone && self.may_vote(peer)).min_by_key(|peer| peer.behind);
+        let is_sole_voter = self.voters == [BTreeSet::from([self.leader])];
+        let learner =
+            other_peers().filter(|peer| is_sole_voter && self.may_vote(peer)).min_by_key(|peer| peer.behind);
         learner.map(|learner| Successor::Learner(learner.node))
     }
 
@@ -182,28 +186,35 @@ impl GroupView {
     /// risk.
     fn desired_voters(&self) -> BTreeSet<NodeId> {
         let present = self.voters.last().cloned().unwrap_or_default();
-        let best = self.ideal_voters();
-        let no_worse = self.may_stay(&present) && !self.improves(&present, &best);
-        if best.is_empty() || no_worse || self.is_premature(&present, &best) { present } else { best }
+        let ideal_voters = self.ideal_voters();
+        let no_worse = self.may_stay(&present) && !self.improves(&present, &ideal_voters);
+        if ideal_voters.is_empty() || no_worse || self.is_premature(&present, &ideal_voters) {
+            present
+        } else {
+            ideal_voters
+        }
     }
 
-    /// Returns whether `best` tolerates more than `present`: first the loss of a zone, then node failures. If
+    /// Returns whether `ideal_voters` tolerates more than `present`: first the loss of a zone, then node failures. If
     /// both are equal, an even spread over the zones decides.
-    fn improves(&self, present: &BTreeSet<NodeId>, best: &BTreeSet<NodeId>) -> bool {
+    fn improves(&self, present: &BTreeSet<NodeId>, ideal_voters: &BTreeSet<NodeId>) -> bool {
         let now = (self.survives_zone_loss(present), self.tolerated_failures(present));
-        let then = (self.survives_zone_loss(best), best.len() / 2);
-        let spreads = || present.len() == best.len() && self.largest_zone(best) < self.largest_zone(present);
-        then > now || (then == now && spreads())
+        let ideal_score = (self.survives_zone_loss(ideal_voters), ideal_voters.len() / 2);
+        let spreads = || {
+            present.len() == ideal_voters.len()
+                && self.largest_zone(ideal_voters) < self.largest_zone(present)
+        };
+        ideal_score > now || (ideal_score == now && spreads())
     }
 
     /// Returns whether a majority of these voters remains after the loss of any one zone. A restarting voter
     /// counts as up.
     fn survives_zone_loss(&self, voters: &BTreeSet<NodeId>) -> bool {
-        let up = || {
+        let live_voters = || {
             self.peers.iter().filter(|peer| voters.contains(&peer.node) && peer.health != NodeHealth::Down)
         };
-        let outside = |zone: &str| up().filter(|peer| peer.zone != zone).count();
-        up().map(|peer| outside(&peer.zone)).min().is_some_and(|left| left * 2 > voters.len())
+        let count_outside = |zone: &str| live_voters().filter(|peer| peer.zone != zone).count();
+        live_voters().map(|peer| count_outside(&peer.zone)).min().is_some_and(|left| left * 2 > voters.len())
     }
 
     /// Returns the highest number of these voters in one zone.
@@ -214,10 +225,11 @@ impl GroupView {
 
     /// Returns whether the change would drop below three voters only briefly, because a node that has just
     /// started responding or is restarting can soon be a voter. Until then, a draining node keeps its vote.
-    fn is_premature(&self, present: &BTreeSet<NodeId>, best: &BTreeSet<NodeId>) -> bool {
-        let soon =
+    fn is_premature(&self, present: &BTreeSet<NodeId>, ideal_voters: &BTreeSet<NodeId>) -> bool {
+        let may_vote_soon =
             |peer: &&PeerView| peer.lifecycle == NodeLifecycle::Active && peer.health != NodeHealth::Down;
-        best.len() < VOTERS_MIN.min(present.len()) && self.peers.iter().filter(soon).count() >= VOTERS_MIN
+        ideal_voters.len() < VOTERS_MIN.min(present.len())
+            && self.peers.iter().filter(may_vote_soon).count() >= VOTERS_MIN
     }
 
     /// Returns whether these nodes can remain the voters. A node that shuts down is expected back, so it
@@ -232,10 +244,10 @@ impl GroupView {
 
     /// Returns how many more of these voters may fail. A restarting voter does not count as lost.
     fn tolerated_failures(&self, voters: &BTreeSet<NodeId>) -> usize {
-        let up = voters
+        let live_voters = voters
             .iter()
             .filter(|node| self.peer(**node).is_some_and(|peer| peer.health != NodeHealth::Down));
-        up.count().saturating_sub(voters.len() / 2 + 1)
+        live_voters.count().saturating_sub(voters.len() / 2 + 1)
     }
 
     /// Returns the ideal voters: [`voter_count`] nodes, spread evenly over the zones. Within that spread, the
@@ -244,10 +256,10 @@ impl GroupView {
         let mut candidates: Vec<&PeerView> = self.peers.iter().filter(|peer| self.may_vote(peer)).collect();
         candidates.extend(self.returning_voters(candidates.len()));
         let count = voter_count(candidates.iter().map(|peer| peer.zone.as_str()), self.replicas);
-        let mut chosen: Vec<&PeerView> = Vec::new();
-        while chosen.len() < count {
+        let mut chosen_peers: Vec<&PeerView> = Vec::new();
+        while chosen_peers.len() < count {
             candidates.sort_by_cached_key(|peer| {
-                let in_zone = chosen.iter().filter(|other| other.zone == peer.zone).count();
+                let in_zone = chosen_peers.iter().filter(|other| other.zone == peer.zone).count();
                 (
                     !self.is_staying(peer.node),
                     in_zone,
@@ -256,15 +268,15 @@ impl GroupView {
                     peer.node,
                 )
             });
-            chosen.push(candidates.remove(0));
+            chosen_peers.push(candidates.remove(0));
         }
-        chosen.iter().map(|peer| peer.node).collect()
+        chosen_peers.iter().map(|peer| peer.node).collect()
     }
 
     /// Returns whether the node is eligible for a new set of voters.
     fn may_vote(&self, peer: &PeerView) -> bool {
-        let proven = peer.health == NodeHealth::Steady && peer.behind <= PROMOTION_LAG_MAX;
-        self.is_staying(peer.node) && (proven || self.is_voter(peer.node))
+        let is_proven = peer.health == NodeHealth::Steady && peer.behind <= PROMOTION_LAG_MAX;
+        self.is_staying(peer.node) && (is_proven || self.is_voter(peer.node))
     }
 
     /// Returns voters that are offline or shutting down, and that can restart with their current log. There
@@ -275,14 +287,15 @@ impl GroupView {
             let member = matches!(peer.lifecycle, NodeLifecycle::Active | NodeLifecycle::Stopping);
             member && self.is_voter(peer.node) && !self.is_staying(peer.node)
         };
-        let mut back: Vec<&PeerView> = self.peers.iter().filter(returns).collect();
-        back.sort_by_key(|peer| !self.is_responding(peer.node));
-        back.truncate(VOTERS_MIN.saturating_sub(eligible));
-        let answering = eligible + back.iter().filter(|peer| self.is_responding(peer.node)).count();
-        if eligible == 0 || answering * 2 < VOTERS_MIN {
-            back.clear();
+        let mut returning_peers: Vec<&PeerView> = self.peers.iter().filter(returns).collect();
+        returning_peers.sort_by_key(|peer| !self.is_responding(peer.node));
+        returning_peers.truncate(VOTERS_MIN.saturating_sub(eligible));
+        let responding_count =
+            eligible + returning_peers.iter().filter(|peer| self.is_responding(peer.node)).count();
+        if eligible == 0 || responding_count * 2 < VOTERS_MIN {
+            returning_peers.clear();
         }
-        back
+        returning_peers
     }
 
     /// Returns whether the node is responding, and is not known to be leaving.
@@ -352,49 +365,49 @@ mod tests {
 
     #[test]
     fn healthy_voters_are_retained() {
-        let mut all = group(6, &[1, 3, 4, 5, 6]);
-        assert_eq!(all.next_step(), MembershipStep::Idle);
-        all.peers[3].health = NodeHealth::Away;
-        assert_eq!(all.next_step(), MembershipStep::Idle, "it may be starting again");
-        all.peers[3].health = NodeHealth::Down;
-        assert_eq!(all.next_step(), voters(&[1, 2, 3, 5, 6]));
-        let mut three = group(3, &[1, 2, 3]);
-        three.peers[2].health = NodeHealth::Down;
-        assert_eq!(three.next_step(), MembershipStep::Idle, "nobody is there to take its place");
-        let mut five = group(5, &[1, 2, 3, 4, 5]);
-        five.peers[3].health = NodeHealth::Down;
-        five.peers[4].health = NodeHealth::Down;
-        assert_eq!(five.next_step(), voters(&[1, 2, 3]), "one more may fail then");
+        let mut cluster = group(6, &[1, 3, 4, 5, 6]);
+        assert_eq!(cluster.next_step(), MembershipStep::Idle);
+        cluster.peers[3].health = NodeHealth::Away;
+        assert_eq!(cluster.next_step(), MembershipStep::Idle, "it may be starting again");
+        cluster.peers[3].health = NodeHealth::Down;
+        assert_eq!(cluster.next_step(), voters(&[1, 2, 3, 5, 6]));
+        let mut three_nodes = group(3, &[1, 2, 3]);
+        three_nodes.peers[2].health = NodeHealth::Down;
+        assert_eq!(three_nodes.next_step(), MembershipStep::Idle, "nobody is there to take its place");
+        let mut five_nodes = group(5, &[1, 2, 3, 4, 5]);
+        five_nodes.peers[3].health = NodeHealth::Down;
+        five_nodes.peers[4].health = NodeHealth::Down;
+        assert_eq!(five_nodes.next_step(), voters(&[1, 2, 3]), "one more may fail then");
     }
 
     #[test]
     fn new_voters_spread_across_zones() {
-        let mut all = group(5, &[1]);
-        for (peer, zone) in all.peers.iter_mut().zip(["a", "a", "a", "b", "c"]) {
+        let mut cluster = group(5, &[1]);
+        for (peer, zone) in cluster.peers.iter_mut().zip(["a", "a", "a", "b", "c"]) {
             peer.zone = zone.into();
         }
-        all.peers[1].lifecycle = NodeLifecycle::Draining;
-        assert_eq!(all.next_step(), voters(&[1, 4, 5]));
+        cluster.peers[1].lifecycle = NodeLifecycle::Draining;
+        assert_eq!(cluster.next_step(), voters(&[1, 4, 5]));
     }
 
     #[test]
     fn founders_shrink_to_five_voters() {
-        let all: Vec<u64> = (1..=15).collect();
-        assert_eq!(group(15, &all).next_step(), voters(&[1, 2, 3, 4, 5]));
+        let all_nodes: Vec<u64> = (1..=15).collect();
+        assert_eq!(group(15, &all_nodes).next_step(), voters(&[1, 2, 3, 4, 5]));
     }
 
     #[test]
     fn restart_keeps_zone_spread() {
-        let mut all = group(6, &[1, 5, 6]);
-        all.peers.iter_mut().zip("aaaabc".chars()).for_each(|(peer, zone)| peer.zone = zone.into());
-        assert_eq!(all.next_step(), MembershipStep::Idle, "five voters would give zone a the majority");
-        all.peers[5].health = NodeHealth::Away;
-        assert_eq!(all.next_step(), MembershipStep::Idle);
-        all.peers[5].health = NodeHealth::Down;
-        assert_eq!(all.next_step(), voters(&[1, 2, 3, 4, 5]));
-        all.voters = vec![set(&[1, 2, 3, 4, 5])];
-        all.peers[5].health = NodeHealth::Steady;
-        assert_eq!(all.next_step(), voters(&[1, 5, 6]));
+        let mut cluster = group(6, &[1, 5, 6]);
+        cluster.peers.iter_mut().zip("aaaabc".chars()).for_each(|(peer, zone)| peer.zone = zone.into());
+        assert_eq!(cluster.next_step(), MembershipStep::Idle, "five voters would give zone a the majority");
+        cluster.peers[5].health = NodeHealth::Away;
+        assert_eq!(cluster.next_step(), MembershipStep::Idle);
+        cluster.peers[5].health = NodeHealth::Down;
+        assert_eq!(cluster.next_step(), voters(&[1, 2, 3, 4, 5]));
+        cluster.voters = vec![set(&[1, 2, 3, 4, 5])];
+        cluster.peers[5].health = NodeHealth::Steady;
+        assert_eq!(cluster.next_step(), voters(&[1, 5, 6]));
     }
 
     #[test]
@@ -402,23 +415,27 @@ mod tests {
         for (health, behind) in
             [(NodeHealth::Steady, 101), (NodeHealth::Up, 0), (NodeHealth::Away, 0), (NodeHealth::Down, 0)]
         {
-            let mut all = group(3, &[1]);
-            (all.peers[2].health, all.peers[2].behind) = (health, behind);
-            assert_eq!(all.next_step(), MembershipStep::Idle, "{health:?}, {behind} entries behind");
+            let mut cluster = group(3, &[1]);
+            (cluster.peers[2].health, cluster.peers[2].behind) = (health, behind);
+            assert_eq!(cluster.next_step(), MembershipStep::Idle, "{health:?}, {behind} entries behind");
         }
     }
 
     #[test]
     fn draining_voter_needs_responsive_replacement() {
-        let mut two = group(2, &[1]);
-        two.peers[0].lifecycle = NodeLifecycle::Draining;
-        assert_eq!(two.next_step(), voters(&[2]));
-        assert!(!two.may_stop(NodeId(1)));
-        two.peers[1].health = NodeHealth::Down;
-        assert_eq!(two.next_step(), MembershipStep::Idle, "a silent node cannot take it");
-        let mut drained = group(4, &[2, 3, 4]);
-        drained.peers[0].lifecycle = NodeLifecycle::Draining;
-        assert_eq!(drained.next_step(), MembershipStep::StepDown, "who has no vote does not go on leading");
+        let mut two_nodes = group(2, &[1]);
+        two_nodes.peers[0].lifecycle = NodeLifecycle::Draining;
+        assert_eq!(two_nodes.next_step(), voters(&[2]));
+        assert!(!two_nodes.may_stop(NodeId(1)));
+        two_nodes.peers[1].health = NodeHealth::Down;
+        assert_eq!(two_nodes.next_step(), MembershipStep::Idle, "a silent node cannot take it");
+        let mut drained_group = group(4, &[2, 3, 4]);
+        drained_group.peers[0].lifecycle = NodeLifecycle::Draining;
+        assert_eq!(
+            drained_group.next_step(),
+            MembershipStep::StepDown,
+            "who has no vote does not go on leading"
+        );
     }
 
     #[test]
@@ -432,10 +449,10 @@ mod tests {
         assert_eq!(four.next_step(), voters(&[1, 2, 4]));
         four.voters = vec![set(&[1, 2, 4])];
         assert!(four.may_stop(NodeId(2)));
-        let mut two = group(2, &[1]);
-        assert!(!two.may_stop(NodeId(1)));
-        two.peers[0].lifecycle = NodeLifecycle::Stopping;
-        assert_eq!(two.next_step(), voters(&[2]));
+        let mut two_nodes = group(2, &[1]);
+        assert!(!two_nodes.may_stop(NodeId(1)));
+        two_nodes.peers[0].lifecycle = NodeLifecycle::Stopping;
+        assert_eq!(two_nodes.next_step(), voters(&[2]));
     }
 
     #[test]
@@ -454,25 +471,25 @@ mod tests {
 
     #[test]
     fn gradual_shutdown_keeps_three_voters() {
-        let mut three = group(3, &[1, 2, 3]);
+        let mut three_nodes = group(3, &[1, 2, 3]);
         for node in [2, 1, 0] {
-            assert!(three.may_stop(three.peers[node].node));
-            three.peers[node].lifecycle = NodeLifecycle::Stopping;
-            assert_eq!(three.next_step(), MembershipStep::Idle);
-            three.peers[node].health = NodeHealth::Down;
+            assert!(three_nodes.may_stop(three_nodes.peers[node].node));
+            three_nodes.peers[node].lifecycle = NodeLifecycle::Stopping;
+            assert_eq!(three_nodes.next_step(), MembershipStep::Idle);
+            three_nodes.peers[node].health = NodeHealth::Down;
         }
     }
 
     #[test]
     fn no_change_without_quorum() {
-        let mut all = group(4, &[1, 2, 3]);
-        all.peers[3].lifecycle = NodeLifecycle::Gone;
-        assert_eq!(all.next_step(), MembershipStep::RemoveNodes(set(&[4])));
-        all.committed = false;
-        assert_eq!(all.next_step(), MembershipStep::Idle);
-        all.committed = true;
-        all.peers[1].health = NodeHealth::Away;
-        all.peers[2].health = NodeHealth::Away;
-        assert_eq!(all.next_step(), MembershipStep::Idle);
+        let mut cluster = group(4, &[1, 2, 3]);
+        cluster.peers[3].lifecycle = NodeLifecycle::Gone;
+        assert_eq!(cluster.next_step(), MembershipStep::RemoveNodes(set(&[4])));
+        cluster.committed = false;
+        assert_eq!(cluster.next_step(), MembershipStep::Idle);
+        cluster.committed = true;
+        cluster.peers[1].health = NodeHealth::Away;
+        cluster.peers[2].health = NodeHealth::Away;
+        assert_eq!(cluster.next_step(), MembershipStep::Idle);
     }
 }

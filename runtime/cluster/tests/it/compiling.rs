@@ -21,20 +21,22 @@ async fn compiling_member_owns_no_shards() {
     for _ in 0..3 {
         cluster.add_node().await;
     }
-    let owned = |node: usize| cluster.served_by(node);
-    let all = || (0..3).map(owned).sum::<usize>();
+    let owned_count = |node: usize| cluster.served_by(node);
+    let total_owned = || (0..3).map(owned_count).sum::<usize>();
     let holds = |holds: bool, state: &str| if holds { Ok(()) } else { Err(state.to_owned()) };
-    cluster.until("shards on all nodes", || holds(owned(2) > 0, "none on the last")).await;
-    let moved = || {
+    cluster.until("shards on all nodes", || holds(owned_count(2) > 0, "none on the last")).await;
+    let check_moved = || {
         report_compiling(&cluster, &[2]);
-        holds(owned(2) == 0 && all() == SHARDS as usize, "it owns some")
+        holds(owned_count(2) == 0 && total_owned() == SHARDS as usize, "it owns some")
     };
-    cluster.until("the others to own all shards", moved).await;
-    cluster.until("shards on it again", || holds(owned(2) > 0, "none")).await;
+    cluster.until("the others to own all shards", check_moved).await;
+    cluster.until("shards on it again", || holds(owned_count(2) > 0, "none")).await;
     let compiles_everywhere = || {
         report_compiling(&cluster, &[0, 1, 2]);
         holds(cluster.handle(0).status().compiling(clock::now()).len() == 3, "not heard")
     };
     cluster.until("all to compile", compiles_everywhere).await;
-    cluster.until("all shards served all the same", || holds(all() == SHARDS as usize, "some are not")).await;
+    cluster
+        .until("all shards served all the same", || holds(total_owned() == SHARDS as usize, "some are not"))
+        .await;
 }

@@ -38,9 +38,9 @@ async fn fill(cluster: &TestCluster, nodes: usize) {
         write(cluster, number).await;
     }
     let rounds = |node| cluster.handle(node).states().flush_stats().rounds;
-    let before: Vec<u64> = (0..nodes).map(rounds).collect();
+    let rounds_before: Vec<u64> = (0..nodes).map(rounds).collect();
     for number in WRITES..20 * WRITES {
-        if (0..nodes).all(|node| rounds(node) >= before[node] + 2) {
+        if (0..nodes).all(|node| rounds(node) >= rounds_before[node] + 2) {
             return;
         }
         write(cluster, number).await;

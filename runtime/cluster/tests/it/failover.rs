@@ -15,7 +15,7 @@ use crate::test_cluster::{ClusterAccess, TIMEOUT, TestCluster, WORKLOAD, batch, 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive_owner_crash() {
     let mut cluster = TestCluster::start(3, 8).await;
-    let mut written: BTreeMap<(u32, String), String> = BTreeMap::new();
+    let mut written_rows: BTreeMap<(u32, String), String> = BTreeMap::new();
     let mut request = 0;
     for round in 0..3 {
         for number in 0..120_u32 {
@@ -23,11 +23,11 @@ async fn acknowledged_writes_survive_owner_crash() {
             let value = format!("{round} {number}");
             request += 1;
             cluster.write(ShardId(shard), request, &[(&key, Some(&value))]).await;
-            written.insert((shard, key), value);
+            written_rows.insert((shard, key), value);
         }
         let (owner, _) = cluster.owner(ShardId(round)).await;
         cluster.kill(owner).await;
-        for ((shard, key), value) in &written {
+        for ((shard, key), value) in &written_rows {
             assert_eq!(
                 cluster.read(ShardId(*shard), key).await.unwrap(),
                 value.as_str(),
@@ -49,35 +49,35 @@ struct Load {
 impl Load {
     /// Waits until more writes have been acknowledged.
     async fn wait_for_progress(&self) {
-        let before = self.calls.load(Ordering::SeqCst);
-        until("writes to be acknowledged", || self.calls.load(Ordering::SeqCst) >= before + 200).await;
+        let calls_before = self.calls.load(Ordering::SeqCst);
+        until("writes to be acknowledged", || self.calls.load(Ordering::SeqCst) >= calls_before + 200).await;
     }
 }
 
 /// Increments the counter in one key with read-modify-write until stopped. Returns the last acknowledged
 /// value.
 async fn increment_until_stopped(access: ClusterAccess, shard: ShardId, caller: u32, load: Arc<Load>) -> u64 {
-    let (key, mut acknowledged) = (format!("counter {caller}"), 0);
+    let (key, mut acknowledged_count) = (format!("counter {caller}"), 0);
     while !load.stop.load(Ordering::SeqCst) {
         let (_, state) = access.owner(shard).await;
-        let Ok(found) = state.get(WORKLOAD, key.as_bytes()) else { continue };
-        let found =
-            found.map_or(0, |value| std::str::from_utf8(&value).unwrap().trim().parse::<u64>().unwrap());
+        let Ok(stored_value) = state.get(WORKLOAD, key.as_bytes()) else { continue };
+        let stored_value = stored_value
+            .map_or(0, |value| std::str::from_utf8(&value).unwrap().trim().parse::<u64>().unwrap());
         // The value can exceed the acknowledged one, because of unacknowledged calls, but can never be lower.
         assert!(
-            found >= acknowledged,
-            "shard {shard}: {found} is read after {acknowledged} was acknowledged"
+            stored_value >= acknowledged_count,
+            "shard {shard}: {stored_value} is read after {acknowledged_count} was acknowledged"
         );
-        let next = format!("{:<300}", found + 1);
-        let request = u128::from(caller) << 64 | u128::from(found + 1);
+        let next = format!("{:<300}", stored_value + 1);
+        let request = u128::from(caller) << 64 | u128::from(stored_value + 1);
         let Ok(position) = state.write(&batch(request, &[(&key, Some(&next))])).await else { continue };
         let mut committed = state.committed();
-        let reached = committed.wait_for(|reached| *reached >= position);
-        let reached = tokio::time::timeout(TIMEOUT, reached).await.unwrap().is_ok();
+        let commit_reached = committed.wait_for(|commit_reached| *commit_reached >= position);
+        let commit_reached = tokio::time::timeout(TIMEOUT, commit_reached).await.unwrap().is_ok();
         // A state keeps its node's database open, so it must be dropped before that node restarts.
         drop(state);
-        if reached {
-            acknowledged = found + 1;
+        if commit_reached {
+            acknowledged_count = stored_value + 1;
             load.calls.fetch_add(1, Ordering::SeqCst);
             let (_, state) = access.owner(shard).await;
             if let Ok(PriorOutcome::Replied(_, reply)) = state.prior_outcome(request) {
@@ -85,7 +85,7 @@ async fn increment_until_stopped(access: ClusterAccess, shard: ShardId, caller: 
             }
         }
     }
-    acknowledged
+    acknowledged_count
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -129,7 +129,7 @@ async fn counters_stay_monotonic_across_crashes() {
     cluster.wait_until_served().await;
     load.wait_for_progress().await;
     load.stop.store(true, Ordering::SeqCst);
-    let counted = callers.join_all().await;
-    assert!(counted.iter().all(|acknowledged| *acknowledged > 0));
+    let counts = callers.join_all().await;
+    assert!(counts.iter().all(|acknowledged| *acknowledged > 0));
     println!("{} calls", load.calls.load(Ordering::SeqCst));
 }

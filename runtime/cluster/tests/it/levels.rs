@@ -11,8 +11,8 @@ use crate::test_cluster::{TestCluster, until};
 
 /// Waits until these nodes have applied the raise to this build's level.
 async fn until_level(cluster: &TestCluster, nodes: &[usize]) {
-    let at = |node: &usize| cluster.handle(*node).applied().read().level() == LEVEL;
-    until("the cluster is at this build's level", || nodes.iter().all(at)).await;
+    let is_at_level = |node: &usize| cluster.handle(*node).applied().read().level() == LEVEL;
+    until("the cluster is at this build's level", || nodes.iter().all(is_at_level)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -20,9 +20,9 @@ async fn level_rises_and_rejects_higher_commands() {
     let mut cluster = TestCluster::start(3, 8).await;
     until_level(&cluster, &[0, 1, 2]).await;
     for node in 0..3 {
-        let above =
+        let raise_command =
             ControlCommand::RaiseLevel(RaiseLevel { level: FormatLevel(LEVEL.0 + 1), proven: Vec::new() });
-        let error = cluster.handle(node).write(above).await.unwrap_err();
+        let error = cluster.handle(node).write(raise_command).await.unwrap_err();
         let WriteError::LevelAhead { needs, active, held_back_by } = &error else {
             panic!("refused otherwise: {error}")
         };

@@ -41,13 +41,13 @@ fn name(number: u64) -> String {
 
 async fn deploy(cluster: &TestCluster, number: u64, config_bytes: usize) -> Result<u64, String> {
     let (name, handle) = (name(number), cluster.handle(0));
-    let replaces = {
+    let replaced_activation = {
         let applied = handle.applied().read();
         applied.control.as_ref().unwrap().workloads.get(&name).map_or(0, |workload| workload.activation)
     };
     let config = BTreeMap::from([("rules".to_owned(), "x".repeat(config_bytes))]);
     let spec = WorkloadSpec { config, ..WorkloadSpec::new(Digest([1; 32])) };
-    write(cluster, ControlCommand::deploy(name, spec, replaces, Labels::new())).await
+    write(cluster, ControlCommand::deploy(name, spec, replaced_activation, Labels::new())).await
 }
 
 /// Enough entries for a snapshot, and for a purge of the log before them.
@@ -80,13 +80,13 @@ async fn full_cluster_restarts_and_serves() {
     'fill: for number in 0.. {
         let set = BTreeMap::from([("key".to_owned(), SealedValue { key: number, bytes: vec![7; 65_000] })]);
         let secrets = ChangeSecrets { workload: name(number), set, remove: BTreeSet::new() };
-        let mut written = write(&cluster, ControlCommand::ChangeSecrets(Box::new(secrets))).await;
+        let mut write_result = write(&cluster, ControlCommand::ChangeSecrets(Box::new(secrets))).await;
         for _ in 0..VERSIONS_RETAINED_MAX {
-            if let Err(reason) = written {
+            if let Err(reason) = write_result {
                 assert!(reason.contains("control_state_bytes_max"), "{reason}");
                 break 'fill;
             }
-            written = deploy(&cluster, number, 65_000).await;
+            write_result = deploy(&cluster, number, 65_000).await;
         }
     }
     // A full state still accepts tokens and members, and deploys that do not enlarge it.
@@ -95,8 +95,8 @@ async fn full_cluster_restarts_and_serves() {
         let (name, digest) =
             (format!("t{number:0width$}", width = ACCESS_NAME_BYTES_MAX - 1), Digest([number as u8; 32]));
         let token = CreateAccessToken { name, role: TokenRole::Reader, digest };
-        let written = write(&cluster, ControlCommand::CreateAccessToken(token)).await;
-        assert_eq!(written.is_ok(), number < ACCESS_TOKENS_MAX, "{written:?}");
+        let write_result = write(&cluster, ControlCommand::CreateAccessToken(token)).await;
+        assert_eq!(write_result.is_ok(), number < ACCESS_TOKENS_MAX, "{write_result:?}");
     }
     write_notes(&cluster, PURGE_ENTRIES).await;
     cluster.add_node().await;
@@ -125,8 +125,8 @@ async fn oversized_state_starts_and_shrinks() {
         deploy(&cluster, number, 2_000_000).await.unwrap();
     }
     write_notes(&cluster, 100).await;
-    let stored = || std::fs::metadata(cluster.data(0).join("raft.db/db")).unwrap().len();
-    until("the snapshot is stored", || stored() > 64 << 20).await;
+    let db_size = || std::fs::metadata(cluster.data(0).join("raft.db/db")).unwrap().len();
+    until("the snapshot is stored", || db_size() > 64 << 20).await;
     cluster.close(0).await;
     cluster.limits = ControlLimits::default();
     cluster.restart(0).await;

@@ -124,17 +124,18 @@ impl SharedRuntimeCluster {
 
     /// Stops every node cleanly, without handing anything over.
     pub(crate) async fn stop_all(&mut self) {
-        let running: Vec<Cluster> = self.nodes.iter_mut().filter_map(|node| node.cluster.take()).collect();
-        for cluster in running {
+        let running_nodes: Vec<Cluster> =
+            self.nodes.iter_mut().filter_map(|node| node.cluster.take()).collect();
+        for cluster in running_nodes {
             cluster.close().await;
         }
     }
 
     /// Restarts all nodes from their disks, concurrently.
     pub(crate) async fn start_all(&mut self) {
-        let starting = (0..self.nodes.len())
+        let start_futures = (0..self.nodes.len())
             .map(|index| shardloom_cluster::start(self.options(index, StartMode::Restart)));
-        let started = futures::future::join_all(starting).await;
+        let started = futures::future::join_all(start_futures).await;
         for (node, started) in self.nodes.iter_mut().zip(started) {
             node.cluster = Some(started.unwrap());
         }
@@ -161,8 +162,9 @@ impl SharedRuntimeCluster {
     }
 
     /// Cuts all links between two groups of nodes. Links within a group stay up.
-    pub(crate) fn cut_between(&self, side: &[usize], others: &[usize]) {
-        for (node, other) in side.iter().flat_map(|node| others.iter().map(move |other| (*node, *other))) {
+    pub(crate) fn cut_between(&self, side: &[usize], other_nodes: &[usize]) {
+        for (node, other) in side.iter().flat_map(|node| other_nodes.iter().map(move |other| (*node, *other)))
+        {
             self.handle(node).peers().net().partition(self.nodes[other].peer);
             self.handle(other).peers().net().partition(self.nodes[node].peer);
         }
@@ -185,43 +187,56 @@ impl SharedRuntimeCluster {
 
     /// Returns the number of shards that a node currently serves.
     pub(crate) fn served_by(&self, index: usize) -> usize {
-        let serving = self.handle(index).serving().clone();
-        if !serving.lease_live() {
+        let serving_table = self.handle(index).serving().clone();
+        if !serving_table.lease_live() {
             return 0;
         }
-        (0..self.shards).filter(|shard| serving.serving(ShardId(*shard)).is_some()).count()
+        (0..self.shards).filter(|shard| serving_table.serving(ShardId(*shard)).is_some()).count()
     }
 
     /// Waits until these nodes together serve every shard, and returns how long that took.
-    pub(crate) async fn until_served(&self, by: &[usize]) -> Duration {
+    pub(crate) async fn until_served(&self, nodes: &[usize]) -> Duration {
         self.until("every shard served", || {
-            let served: usize = by.iter().map(|index| self.served_by(*index)).sum();
-            if served == self.shards as usize { Ok(()) } else { Err(format!("{served} of {}", self.shards)) }
+            let served_count: usize = nodes.iter().map(|index| self.served_by(*index)).sum();
+            if served_count == self.shards as usize {
+                Ok(())
+            } else {
+                Err(format!("{served_count} of {}", self.shards))
+            }
         })
         .await
     }
 
     /// Waits until each of these nodes serves its share of the shards, and none serves more than 1.5 times
     /// its share.
-    pub(crate) async fn until_balanced(&self, by: &[usize]) -> Duration {
-        let share = self.shards as usize / by.len();
+    pub(crate) async fn until_balanced(&self, nodes: &[usize]) -> Duration {
+        let fair_share = self.shards as usize / nodes.len();
         self.until("level shares", || {
-            let served: Vec<usize> = by.iter().map(|index| self.served_by(*index)).collect();
-            let balanced = served.iter().all(|count| (share / 2..=share + share / 2 + 1).contains(count));
-            let whole = served.iter().sum::<usize>() == self.shards as usize;
-            if balanced && whole { Ok(()) } else { Err(format!("{served:?}")) }
+            let served_counts: Vec<usize> = nodes.iter().map(|index| self.served_by(*index)).collect();
+            let is_balanced = served_counts
+                .iter()
+                .all(|count| (fair_share / 2..=fair_share + fair_share / 2 + 1).contains(count));
+            let is_complete = served_counts.iter().sum::<usize>() == self.shards as usize;
+            if is_balanced && is_complete { Ok(()) } else { Err(format!("{served_counts:?}")) }
         })
         .await
     }
 
     /// Polls until `check` succeeds, and returns how long that took.
-    pub(crate) async fn until(&self, what: &str, mut check: impl FnMut() -> Result<(), String>) -> Duration {
+    pub(crate) async fn until(
+        &self,
+        description: &str,
+        mut check: impl FnMut() -> Result<(), String>,
+    ) -> Duration {
         let started = Instant::now();
         loop {
             match check() {
                 Ok(()) => return started.elapsed(),
                 Err(state) => {
-                    assert!(started.elapsed() < HEAL_TIMEOUT, "{what}: not after {HEAL_TIMEOUT:?}: {state}")
+                    assert!(
+                        started.elapsed() < HEAL_TIMEOUT,
+                        "{description}: not after {HEAL_TIMEOUT:?}: {state}"
+                    )
                 }
             }
             tokio::time::sleep(POLL).await;

@@ -30,38 +30,47 @@ async fn three_nodes() -> SharedRuntimeCluster {
 
 /// Asserts that the partitioned node has stopped serving every shard that the others serve. It is checked
 /// after them.
-fn assert_no_shard_served_twice(cluster: &SharedRuntimeCluster, away: usize, others: &[usize]) {
+fn assert_no_shard_served_twice(cluster: &SharedRuntimeCluster, isolated_node: usize, other_nodes: &[usize]) {
     for shard in (0..SHARDS).map(ShardId) {
-        let elsewhere = others.iter().any(|index| cluster.handle(*index).serving().enter(shard).is_ok());
-        if elsewhere {
-            let here = cluster.handle(away).serving().enter(shard);
-            assert!(here.is_err(), "shard {shard} is served by two nodes");
+        let is_served_elsewhere =
+            other_nodes.iter().any(|index| cluster.handle(*index).serving().enter(shard).is_ok());
+        if is_served_elsewhere {
+            let enter_result = cluster.handle(isolated_node).serving().enter(shard);
+            assert!(enter_result.is_err(), "shard {shard} is served by two nodes");
         }
     }
 }
 
-async fn partition_and_heal(cluster: &SharedRuntimeCluster, away: usize) {
-    let others: Vec<usize> = (0..cluster.size()).filter(|index| *index != away).collect();
-    let served_before = cluster.served_by(away);
+async fn partition_and_heal(cluster: &SharedRuntimeCluster, isolated_node: usize) {
+    let other_nodes: Vec<usize> = (0..cluster.size()).filter(|index| *index != isolated_node).collect();
+    let served_before = cluster.served_by(isolated_node);
     assert!(served_before > 0);
-    cluster.cut(away);
+    cluster.cut(isolated_node);
     cluster
         .until("the others to serve every shard", || {
-            assert_no_shard_served_twice(cluster, away, &others);
-            let served: usize = others.iter().map(|index| cluster.served_by(*index)).sum();
-            if served == SHARDS as usize { Ok(()) } else { Err(format!("{served} of {SHARDS}")) }
+            assert_no_shard_served_twice(cluster, isolated_node, &other_nodes);
+            let served_shards: usize = other_nodes.iter().map(|index| cluster.served_by(*index)).sum();
+            if served_shards == SHARDS as usize {
+                Ok(())
+            } else {
+                Err(format!("{served_shards} of {SHARDS}"))
+            }
         })
         .await;
-    assert!(!cluster.handle(away).serving().lease_live(), "a node that is cut off has no lease");
-    assert_eq!(cluster.served_by(away), 0);
+    assert!(!cluster.handle(isolated_node).serving().lease_live(), "a node that is cut off has no lease");
+    assert_eq!(cluster.served_by(isolated_node), 0);
 
-    cluster.heal(away);
+    cluster.heal(isolated_node);
     cluster
         .until("the node to be back with shards of its own", || {
             let all_nodes: Vec<usize> = (0..cluster.size()).collect();
-            let served: Vec<usize> = all_nodes.iter().map(|index| cluster.served_by(*index)).collect();
-            let whole = served.iter().sum::<usize>() == SHARDS as usize;
-            if whole && served[away] > 0 { Ok(()) } else { Err(format!("{served:?}")) }
+            let served_shards: Vec<usize> = all_nodes.iter().map(|index| cluster.served_by(*index)).collect();
+            let is_complete = served_shards.iter().sum::<usize>() == SHARDS as usize;
+            if is_complete && served_shards[isolated_node] > 0 {
+                Ok(())
+            } else {
+                Err(format!("{served_shards:?}"))
+            }
         })
         .await;
 }
@@ -100,10 +109,10 @@ async fn minority_site_leader_has_no_lease() {
         .await;
     let leader = cluster.leader(0).unwrap();
     let voters = cluster.handle(leader).voters().into_iter().filter_map(|node| cluster.index_of(node));
-    let others: Vec<usize> = voters.filter(|index| *index != leader).collect();
+    let other_voters: Vec<usize> = voters.filter(|index| *index != leader).collect();
     // The leader, one more voter and the two learners are four of seven nodes, but only two of five voters.
     let (smaller, larger): (Vec<usize>, Vec<usize>) =
-        (0..cluster.size()).partition(|index| !others[1..].contains(index));
+        (0..cluster.size()).partition(|index| !other_voters[1..].contains(index));
     cluster.cut_between(&smaller, &larger);
     let with_lease = |index: &&usize| cluster.handle(**index).serving().lease_live();
     cluster
@@ -129,10 +138,10 @@ async fn minority_site_leader_has_no_lease() {
 async fn partitioned_node_learns_of_removal() {
     let mut cluster = three_nodes().await;
     let leader = cluster.leader(0).unwrap();
-    let (away, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
-    cluster.cut(away);
-    cluster.until_served(&others).await;
-    let node = cluster.handle(away).me();
+    let (isolated_node, other_nodes) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
+    cluster.cut(isolated_node);
+    cluster.until_served(&other_nodes).await;
+    let node = cluster.handle(isolated_node).me();
     let removal =
         ControlCommand::RemoveMember(RemoveMember { node, force: true }).by(Author::Token("test".into()));
     cluster.handle(leader).write(removal).await.unwrap();
@@ -142,9 +151,9 @@ async fn partitioned_node_learns_of_removal() {
             _ => Ok(()),
         })
         .await;
-    cluster.heal(away);
-    let failed = cluster.failed(away).await;
-    assert!(matches!(failed, ClusterError::Removed { node: removed } if removed == node), "{failed}");
+    cluster.heal(isolated_node);
+    let failure = cluster.failed(isolated_node).await;
+    assert!(matches!(failure, ClusterError::Removed { node: removed } if removed == node), "{failure}");
     cluster.stop_all().await;
 }
 
@@ -161,20 +170,24 @@ async fn partitioned_leader_reports_no_false_removal() {
             leader => Err(format!("{leader:?} leads")),
         })
         .await;
-    let old = cluster.leader(0).unwrap();
-    let others: Vec<usize> = (0..3).filter(|index| *index != old).collect();
-    cluster.cut_between(&[old], &others);
+    let old_leader = cluster.leader(0).unwrap();
+    let other_nodes: Vec<usize> = (0..3).filter(|index| *index != old_leader).collect();
+    cluster.cut_between(&[old_leader], &other_nodes);
     cluster
         .until("a new leader", || match cluster.leader(0) {
-            Some(leader) if leader != old => Ok(()),
+            Some(leader) if leader != old_leader => Ok(()),
             leader => Err(format!("{leader:?} leads")),
         })
         .await;
     cluster.add_node().await;
-    cluster.cut_between(&[3], &others);
+    cluster.cut_between(&[3], &other_nodes);
     let newcomer = cluster.handle(3);
     let member = newcomer.applied().read().control.as_ref().unwrap().members[&newcomer.me()].clone();
-    assert_eq!(cluster.leader(old), Some(old), "the old one does not know that it leads no more");
+    assert_eq!(
+        cluster.leader(old_leader),
+        Some(old_leader),
+        "the old one does not know that it leads no more"
+    );
     assert!(!join::was_removed(newcomer.peers(), &member, Boot(1)).await.unwrap());
     cluster.stop_all().await;
 }

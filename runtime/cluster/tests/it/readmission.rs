@@ -27,8 +27,8 @@ fn is_membership(entry: &Entry) -> bool {
 
 /// Truncates a node's control log just before the membership change that follows the first membership with
 /// `voters` voters. This simulates a crash at that point of the rebuild. No node may be running, because a
-/// leader remembers the progress of other logs. `readmitted` marks the node as readmitted.
-async fn truncate_control_log(data: &Path, voters: usize, readmitted: bool) {
+/// leader remembers the progress of other logs. `is_readmitted` marks the node as readmitted.
+async fn truncate_control_log(data: &Path, voters: usize, is_readmitted: bool) {
     let dir = DataDir::open(data).unwrap();
     let space = DiskSpace::open(data, SpaceWatermarks { low_bytes: 0, high_bytes: 0 }).unwrap();
     let mut identity = IdentityStore::open(&dir, &space).unwrap();
@@ -37,12 +37,13 @@ async fn truncate_control_log(data: &Path, voters: usize, readmitted: bool) {
     assert_eq!(identity.start(recovery.disk, recovery.boot).unwrap(), LogStatus::Kept);
     let mut log = LogStore::new(wal.clone(), Arc::new(OutdatedSignal::default()));
     let entries = log.try_get_log_entries(0..).await.unwrap();
-    let given = entries.iter().position(|entry| voter_count(entry) == Some(voters)).unwrap();
-    let cut = given + 1 + entries[given + 1..].iter().position(is_membership).unwrap();
-    log.truncate(entries[cut].log_id).await.unwrap();
-    log.save_committed(Some(entries[cut - 1].log_id)).await.unwrap();
+    let membership_index = entries.iter().position(|entry| voter_count(entry) == Some(voters)).unwrap();
+    let cut_index =
+        membership_index + 1 + entries[membership_index + 1..].iter().position(is_membership).unwrap();
+    log.truncate(entries[cut_index].log_id).await.unwrap();
+    log.save_committed(Some(entries[cut_index - 1].log_id)).await.unwrap();
     wal.close().unwrap();
-    if readmitted {
+    if is_readmitted {
         identity.record_rejoin(recovery.disk).unwrap();
     }
 }
@@ -75,10 +76,10 @@ async fn stale_sole_voter_does_not_self_elect() {
     cluster.wait_until_replicated().await;
     assert_eq!(cluster.read(ShardId(0), "key").await.as_deref(), Some(&b"value"[..]));
     until("all agree on a leader", || cluster.leader().is_some()).await;
-    let before = cluster.leader();
+    let old_leader = cluster.leader();
     // It may vote from now on. With the third node down, one of the remaining two must become the leader with
     // the other's vote.
-    let (leader, term) = before.unwrap();
+    let (leader, term) = old_leader.unwrap();
     cluster.kill(leader).await;
     until("another leads", || cluster.leader().is_some_and(|(_, next)| next > term)).await;
 }
@@ -86,14 +87,14 @@ async fn stale_sole_voter_does_not_self_elect() {
 #[tokio::test(flavor = "multi_thread")]
 async fn readmitted_node_elects_no_stale_leader() {
     let (mut cluster, up_to_date) = with_readmitted_node().await;
-    let behind = 3 - up_to_date;
+    let lagging_node = 3 - up_to_date;
     // Together, these two would be a majority of the three voters that they know of.
     truncate_control_log(&cluster.data(0), 3, true).await;
-    truncate_control_log(&cluster.data(behind), 3, false).await;
+    truncate_control_log(&cluster.data(lagging_node), 3, false).await;
     cluster.restart(0).await;
-    cluster.restart(behind).await;
-    let initial_term = cluster.term(behind);
-    until("three elections in vain", || cluster.term(behind).0 >= initial_term.0 + 3).await;
+    cluster.restart(lagging_node).await;
+    let initial_term = cluster.term(lagging_node);
+    until("three elections in vain", || cluster.term(lagging_node).0 >= initial_term.0 + 3).await;
     assert_eq!(cluster.leader(), None);
     cluster.restart(up_to_date).await;
     cluster.wait_until_replicated().await;

@@ -84,25 +84,25 @@ async fn bootstrap_fails_at_claimed_address() {
     let cluster = world.handle(0).cluster();
     world.stop(0).await;
     let options = world.options(0, world.bootstrap_mode());
-    let again = ClusterOptions {
+    let retry_options = ClusterOptions {
         data: options.data.with_extension("new"),
         bootstrap_listen_time: Duration::from_secs(30),
         ..options
     };
-    match shardloom_cluster::start(again).await {
+    match shardloom_cluster::start(retry_options).await {
         Err(ClusterError::AddressInUseByMember { cluster: theirs, .. }) => assert_eq!(theirs, cluster),
         other => panic!("it has made a cluster: {:?}", other.map(drop)),
     }
     // Bootstrapping succeeds at an address where no cluster expects a member.
-    let elsewhere = world.reserve_node();
+    let other_node = world.reserve_node();
     let listen_first = Duration::from_millis(200);
     let free = ClusterOptions {
         bootstrap_listen_time: listen_first,
-        ..world.options(elsewhere, world.bootstrap_mode())
+        ..world.options(other_node, world.bootstrap_mode())
     };
-    let founded = shardloom_cluster::start(free).await.unwrap();
-    assert_ne!(founded.handle().cluster(), cluster);
-    founded.close().await;
+    let new_cluster = shardloom_cluster::start(free).await.unwrap();
+    assert_ne!(new_cluster.handle().cluster(), cluster);
+    new_cluster.close().await;
     world.start_node(0, StartMode::Restart).await;
     world.until_served(&[0, 1, 2]).await;
     world.stop_all().await;
@@ -139,8 +139,8 @@ async fn pending_node_gets_no_certificate() {
     wait_for_newest_level(&cluster).await;
     let (newcomer, token) = (cluster.reserve_node(), cluster.token().await);
     let options = cluster.options(newcomer, cluster.join_mode(token));
-    let mut joining = pin!(join_and_drop_reply(&options));
-    assert!(timeout(Duration::from_secs(3), &mut joining).await.is_err(), "it has a certificate");
+    let mut join_future = pin!(join_and_drop_reply(&options));
+    assert!(timeout(Duration::from_secs(3), &mut join_future).await.is_err(), "it has a certificate");
 
     let pending = {
         let (applied, handle) = (cluster.handle(0).applied().clone(), cluster.handle(0));
@@ -151,6 +151,6 @@ async fn pending_node_gets_no_certificate() {
     let command =
         ControlCommand::SetStanding(SetMemberStatus { node: pending[0], standing: MembershipState::Active });
     cluster.handle(0).write(command.by(Author::Token("test".into()))).await.unwrap();
-    joining.await;
+    join_future.await;
     cluster.stop_all().await;
 }

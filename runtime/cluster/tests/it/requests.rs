@@ -47,10 +47,11 @@ impl Calls {
 #[tokio::test(flavor = "multi_thread")]
 async fn executed_call_is_known_after_moves() {
     let mut cluster = TestCluster::start_with(3, 1, Timing::DEFAULT, eager()).await;
-    let mut unanswered = OpenRequests::new(1);
-    let (executed, lost) = (unanswered.begin(1), unanswered.begin(2));
-    let mut calls = Calls { executed, lost, others: OpenRequests::new(2), now: 10 };
-    cluster.write(SHARD, executed.0, &[("asked", Some("1"))]).await;
+    let mut open_requests = OpenRequests::new(1);
+    let (executed_request, lost_request) = (open_requests.begin(1), open_requests.begin(2));
+    let mut calls =
+        Calls { executed: executed_request, lost: lost_request, others: OpenRequests::new(2), now: 10 };
+    cluster.write(SHARD, executed_request.0, &[("asked", Some("1"))]).await;
     calls.write(&cluster).await;
     calls.check(&cluster, "the first owner").await;
 

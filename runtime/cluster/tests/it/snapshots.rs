@@ -41,10 +41,10 @@ async fn check(cluster: &TestCluster, round: u32) {
                 (rows, earlier) => Some((bytes, rows.unwrap(), earlier.unwrap())),
             }
         };
-        let (counted, rows, earlier) = until_some("the shard is read", read).await;
+        let (counted_bytes, rows, earlier) = until_some("the shard is read", read).await;
         assert_eq!(rows.len(), 120, "shard {shard}");
         let bytes: usize = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
-        assert_eq!(counted, bytes as u64);
+        assert_eq!(counted_bytes, bytes as u64);
         assert!(rows.iter().all(|(_, value)| value.starts_with(format!("{round} ").as_bytes())));
         let done = format!("done {last}");
         assert!(matches!(&earlier, PriorOutcome::Replied(_, reply) if *reply == done), "{earlier:?}");
@@ -90,8 +90,8 @@ async fn damaged_state_is_rebuilt_from_peers() {
             _ => {
                 let file = dir.join("db");
                 let mut bytes = std::fs::read(&file).unwrap();
-                let whole = bytes.len();
-                bytes[whole / 4..whole / 2].fill(0x5a);
+                let file_len = bytes.len();
+                bytes[file_len / 4..file_len / 2].fill(0x5a);
                 std::fs::write(&file, bytes).unwrap();
             }
         }
@@ -122,8 +122,8 @@ async fn replicas_move_to_new_node() {
     cluster.wait_until_served().await;
     check(&cluster, 2).await;
     for node in 0..4 {
-        let aside = cluster.data(node).join("state.db.damaged-1");
-        assert!(!aside.exists(), "node {node} took its state for damaged");
+        let moved_path = cluster.data(node).join("state.db.damaged-1");
+        assert!(!moved_path.exists(), "node {node} took its state for damaged");
     }
 }
 
@@ -133,20 +133,21 @@ async fn large_state_transfers_during_writes() {
     let mut cluster = TestCluster::start_with(3, 1, Timing::DEFAULT, eager()).await;
     let value = "v".repeat(50_000);
     write_to(&cluster, 0, &value).await;
-    let away = (0..3).find(|node| cluster.served(SHARD).is_some_and(|(owner, _)| owner != *node)).unwrap();
-    cluster.kill(away).await;
+    let absent_node =
+        (0..3).find(|node| cluster.served(SHARD).is_some_and(|(owner, _)| owner != *node)).unwrap();
+    cluster.kill(absent_node).await;
     for number in 1..200 {
         write_to(&cluster, number, &value).await;
     }
-    cluster.restart(away).await;
+    cluster.restart(absent_node).await;
     for number in 200..600 {
         write_to(&cluster, number, &value).await;
     }
-    cluster.move_all_shards_to(away).await;
+    cluster.move_all_shards_to(absent_node).await;
     let (_, state) = cluster.served(SHARD).unwrap();
     for key in 0..200_u32 {
-        let found = state.get(WORKLOAD, format!("key {key:03}").as_bytes()).unwrap().unwrap();
-        assert!(found.starts_with(format!("{} ", key + 400).as_bytes()), "key {key}");
+        let stored_value = state.get(WORKLOAD, format!("key {key:03}").as_bytes()).unwrap().unwrap();
+        assert!(stored_value.starts_with(format!("{} ", key + 400).as_bytes()), "key {key}");
     }
     assert_eq!(state.scan(WORKLOAD, b"", None, ALL).unwrap().len(), 200);
 }
@@ -204,7 +205,7 @@ async fn copy_completes_under_heavy_writes() {
     // The four megabytes take about six seconds.
     cluster.set(Setting::MoveRate, 512 << 10).await;
     cluster.add_node().await;
-    let writing = async {
+    let writer = async {
         for number in 200.. {
             let began = Instant::now();
             write_to(&cluster, number, &value).await;
@@ -213,7 +214,7 @@ async fn copy_completes_under_heavy_writes() {
         }
     };
     tokio::select! {
-        () = writing => {}
+        () = writer => {}
         () = cluster.wait_until_replicated() => {}
     }
 }

@@ -33,8 +33,8 @@ async fn writes_are_visible_and_ordered() {
     assert_eq!(state.bytes(WORKLOAD), 2 + 4);
     assert_eq!(reply_of(&state, 2), (second, "done 2".into()));
     let mut committed = state.committed();
-    let reached = committed.wait_for(|reached| *reached >= second);
-    tokio::time::timeout(TIMEOUT, reached).await.unwrap().unwrap();
+    let commit_wait = committed.wait_for(|commit_wait| *commit_wait >= second);
+    tokio::time::timeout(TIMEOUT, commit_wait).await.unwrap().unwrap();
     let handle = cluster.handle(0);
     assert!(handle.states().open(SHARD, state.at().epoch).is_some());
     assert!(handle.states().open(SHARD, Epoch(0)).is_none());
@@ -52,9 +52,13 @@ async fn scan_stops_only_at_limit() {
     }
     for halves in 1..2 * ROWS {
         let limit = ScanLimit { rows: 1_000, bytes: halves * VALUE_BYTES_MAX / 2 };
-        let found = state.scan(WORKLOAD, b"", None, limit).unwrap();
-        let bytes: usize = found.iter().map(|(key, value)| key.len() + value.len()).sum();
-        assert!(found.len() == ROWS || bytes >= limit.bytes, "{} rows for {limit:?}", found.len());
+        let scanned_rows = state.scan(WORKLOAD, b"", None, limit).unwrap();
+        let bytes: usize = scanned_rows.iter().map(|(key, value)| key.len() + value.len()).sum();
+        assert!(
+            scanned_rows.len() == ROWS || bytes >= limit.bytes,
+            "{} rows for {limit:?}",
+            scanned_rows.len()
+        );
     }
 }
 
@@ -62,7 +66,7 @@ async fn scan_stops_only_at_limit() {
 async fn oversized_write_has_no_effect() {
     let cluster = TestCluster::start(1, 4).await;
     let (_, state) = cluster.owner(SHARD).await;
-    let before = state.last();
+    let position_before = state.last();
     let sized_batch = |key: usize, value: usize, copies: usize| WriteBatch {
         changes: vec![Change { key: vec![b'k'; key].into(), value: Some(vec![0; value].into()) }; copies],
         ..batch(1, &[])
@@ -75,7 +79,7 @@ async fn oversized_write_has_no_effect() {
         let error = state.write(&large).await.unwrap_err();
         assert!(matches!(error, BatchWriteError::TooLarge { what: found, .. } if found == what), "{error}");
     }
-    assert_eq!(state.last(), before);
+    assert_eq!(state.last(), position_before);
     // The maximum sizes are accepted.
     state.write(&sized_batch(KEY_BYTES_MAX, VALUE_BYTES_MAX, 1)).await.unwrap();
     // For an oversized reply, only the fact that the call was executed is retained.
@@ -156,18 +160,18 @@ async fn former_replica_deletes_shard_data() {
         let handle = cluster.handle(node);
         let applied = handle.applied().read();
         let map = applied.control.as_ref().unwrap().shards.committed();
-        let holds = |shard: &ShardId| map.replicas(*shard).any(|replica| replica.node == handle.me());
-        (0..SHARDS).map(ShardId).filter(|shard| !holds(shard)).collect::<Vec<ShardId>>()
+        let has_replica = |shard: &ShardId| map.replicas(*shard).any(|replica| replica.node == handle.me());
+        (0..SHARDS).map(ShardId).filter(|shard| !has_replica(shard)).collect::<Vec<ShardId>>()
     };
     assert!((0..3).any(|node| !orphans(node).is_empty()), "every node holds every shard still");
     let deadline = std::time::Instant::now() + TIMEOUT;
     for node in 0..4 {
         loop {
-            let ends = cluster.handle(node).log_ends().read(orphans(node)).await.unwrap();
-            if ends.iter().all(|(_, tail)| *tail == Tail::default()) {
+            let log_ends = cluster.handle(node).log_ends().read(orphans(node)).await.unwrap();
+            if log_ends.iter().all(|(_, tail)| *tail == Tail::default()) {
                 break;
             }
-            assert!(std::time::Instant::now() < deadline, "node {node} keeps {ends:?}");
+            assert!(std::time::Instant::now() < deadline, "node {node} keeps {log_ends:?}");
             tokio::task::yield_now().await;
         }
     }
@@ -180,13 +184,13 @@ async fn former_replica_deletes_shard_data() {
 async fn served_state_ends_with_epoch() {
     let cluster = TestCluster::start(3, 4).await;
     cluster.write(SHARD, 1, &[("a", Some("1"))]).await;
-    let (owner, old) = cluster.owner(SHARD).await;
-    let committed = old.committed();
+    let (owner, old_state) = cluster.owner(SHARD).await;
+    let committed = old_state.committed();
     cluster.leave(owner).await;
     until("another node serves", || cluster.served(SHARD).is_some_and(|(node, _)| node != owner)).await;
     until("nobody commits any more", || committed.has_changed().is_err()).await;
-    assert!(matches!(old.get(WORKLOAD, b"a"), Err(StateError::NotServed)));
-    assert!(matches!(old.scan(WORKLOAD, b"", None, ALL), Err(StateError::NotServed)));
-    assert!(matches!(old.write(&batch(2, &[])).await, Err(BatchWriteError::NotServed)));
+    assert!(matches!(old_state.get(WORKLOAD, b"a"), Err(StateError::NotServed)));
+    assert!(matches!(old_state.scan(WORKLOAD, b"", None, ALL), Err(StateError::NotServed)));
+    assert!(matches!(old_state.write(&batch(2, &[])).await, Err(BatchWriteError::NotServed)));
     assert_eq!(cluster.read(SHARD, "a").await.unwrap(), "1");
 }

@@ -34,18 +34,18 @@ const POLL: Duration = Duration::from_millis(10);
 pub(crate) const WORKLOAD: &str = "kv";
 
 /// Waits for a condition.
-pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
-    until_some(what, || condition().then_some(())).await;
+pub(crate) async fn until(description: &str, condition: impl Fn() -> bool) {
+    until_some(description, || condition().then_some(())).await;
 }
 
 /// Polls until `poll` returns a value.
-pub(crate) async fn until_some<T>(what: &str, poll: impl Fn() -> Option<T>) -> T {
+pub(crate) async fn until_some<T>(description: &str, poll: impl Fn() -> Option<T>) -> T {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = poll() {
             return found;
         }
-        assert!(Instant::now() < deadline, "in vain: {what}");
+        assert!(Instant::now() < deadline, "in vain: {description}");
         tokio::time::sleep(POLL).await;
     }
 }
@@ -108,9 +108,10 @@ impl ClusterAccess {
             let (_, state) = self.owner(shard).await;
             let Ok(position) = state.write(&batch).await else { continue };
             let mut committed = state.committed();
-            let reached =
-                tokio::time::timeout(TIMEOUT, committed.wait_for(|reached| *reached >= position)).await;
-            if reached.unwrap().is_ok() {
+            let wait_result =
+                tokio::time::timeout(TIMEOUT, committed.wait_for(|wait_result| *wait_result >= position))
+                    .await;
+            if wait_result.unwrap().is_ok() {
                 return position;
             }
         }
@@ -282,8 +283,9 @@ impl TestCluster {
         let applied = handle.applied().read();
         let Some(state) = &applied.control else { return 0 };
         let map = state.shards.committed();
-        let has = |shard: &u32| map.replicas(ShardId(*shard)).any(|replica| replica.node == handle.me());
-        (0..self.shards).filter(has).count()
+        let has_replica =
+            |shard: &u32| map.replicas(ShardId(*shard)).any(|replica| replica.node == handle.me());
+        (0..self.shards).filter(has_replica).count()
     }
 
     /// Returns handles to the running nodes.
@@ -306,11 +308,11 @@ impl TestCluster {
 
     /// Returns the leader and its term, if all running nodes agree on it and it is running.
     pub(crate) fn leader(&self) -> Option<(usize, Term)> {
-        let mut known = self.running().map(|node| self.handle(node).status().read().leader);
-        let first = known.next()??;
-        let agreed = known.all(|leader| leader == Some(first));
+        let mut known_leaders = self.running().map(|node| self.handle(node).status().read().leader);
+        let first = known_leaders.next()??;
+        let is_unanimous = known_leaders.all(|leader| leader == Some(first));
         let leader = self.running().find(|node| self.handle(*node).me() == first.0)?;
-        agreed.then_some((leader, first.1))
+        is_unanimous.then_some((leader, first.1))
     }
 
     /// Returns the newest term that a node knows of.
@@ -350,9 +352,9 @@ impl TestCluster {
                 state.members.get(&replica.node).is_some_and(|member| member.disk == replica.disk)
             };
             let map = state.shards.committed();
-            let whole = (0..self.shards)
+            let is_replicated = (0..self.shards)
                 .all(|shard| map.replicas(ShardId(shard)).filter(is_current).count() == replicas);
-            whole && voters && state.shards.pending_proposals().len() == 0
+            is_replicated && voters && state.shards.pending_proposals().len() == 0
         })
         .await;
         self.wait_until_served().await;

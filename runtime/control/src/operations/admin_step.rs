@@ -249,21 +249,24 @@ impl ControlState {
         Ok(())
     }
 
-    /// Checks that none of these workloads was deployed, rolled back, deleted or restored after `since`.
-    fn check_unchanged(&self, names: &[&str], since: u64) -> Result<(), OperationError> {
-        let changed = names.iter().find(|name| {
+    /// Checks that none of these workloads was deployed, rolled back, deleted or restored after `since_index`.
+    fn check_unchanged(&self, names: &[&str], since_index: u64) -> Result<(), OperationError> {
+        let changed_name = names.iter().find(|name| {
             let activation = self.workloads.get(**name).map_or(0, |workload| workload.activation);
-            activation.max(self.erasures.last(name)).max(self.admin_operations.unlocked_at(name)) > since
+            activation.max(self.erasures.last(name)).max(self.admin_operations.unlocked_at(name))
+                > since_index
         });
-        changed.map_or(Ok(()), |name| Err(OperationError::Outdated { subject: (*name).to_owned() }))
+        changed_name.map_or(Ok(()), |name| Err(OperationError::Outdated { subject: (*name).to_owned() }))
     }
 
     /// Returns the error for a restore that cannot begin because a different one is running.
     pub(crate) fn restore_conflict_error(&self) -> ControlRejection {
-        let Some(running) = self.admin_operations.restoring() else { return RestoreError::Another.into() };
+        let Some(running_restore) = self.admin_operations.restoring() else {
+            return RestoreError::Another.into();
+        };
         let activity = "only one restore runs at a time, and another backup is being restored, or the same one \
                         with other options";
-        OperationError::Locked { id: running.id, activity: activity.to_owned() }.into()
+        OperationError::Locked { id: running_restore.id, activity: activity.to_owned() }.into()
     }
 
     /// Registers in `admin_operations` a restore that began before the cluster reached the format level
@@ -278,7 +281,7 @@ impl ControlState {
     }
 
     /// Ends the operation that runs a restore.
-    pub(crate) fn end_restore_operation(&mut self, index: u64, restore: u64, ending: EndReason) {
+    pub(crate) fn end_restore_operation(&mut self, index: u64, restore: u64, end_reason: EndReason) {
         let table = Arc::clone(&self.admin_operations);
         let Some(operation) = table.running().find(|operation| operation.restore() == Some(restore)) else {
             return;
@@ -290,7 +293,7 @@ impl ControlState {
         {
             self.paused.remove(&conversion.name);
         }
-        self.operations_mut().end(operation.id, index, ending);
+        self.operations_mut().end(operation.id, index, end_reason);
     }
 
     fn restore_converted(
@@ -317,15 +320,15 @@ impl ControlState {
     }
 
     /// Ends a backup. Repeating the step succeeds, because its reply may have been lost.
-    fn end_backup(&mut self, index: u64, id: u64, ending: EndReason) -> Result<(), ControlRejection> {
-        if self.admin_operations.end_reason(id) == Some(ending) {
+    fn end_backup(&mut self, index: u64, id: u64, end_reason: EndReason) -> Result<(), ControlRejection> {
+        if self.admin_operations.end_reason(id) == Some(end_reason) {
             return Ok(());
         }
         let backup = self.admin_operations.get(id)?.clone();
         if !backup.kind.is_backup() {
             return Err(invalid(format!("operation {id} is not a backup")));
         }
-        self.release_backup(&backup, index, ending);
+        self.release_backup(&backup, index, end_reason);
         Ok(())
     }
 
@@ -342,8 +345,9 @@ impl ControlState {
                 && directory.is_some()
                 && other.invocation.directory == *directory
         };
-        let nested = self.admin_operations.running().find(is_nested).filter(|_| !operation.kind.is_backup());
-        if let Some(backup) = nested.map(|backup| backup.id) {
+        let nested_operation =
+            self.admin_operations.running().find(is_nested).filter(|_| !operation.kind.is_backup());
+        if let Some(backup) = nested_operation.map(|backup| backup.id) {
             self.end_backup(index, backup, EndReason::Aborted)?;
         }
         match (operation.restore(), operation.kind) {
@@ -361,10 +365,10 @@ impl ControlState {
         conversion: Conversion,
     ) -> Result<(), ControlRejection> {
         let Conversion { name, original, .. } = conversion;
-        let missing = || invalid(format!("operation {id} has no versions of {name}"));
-        let original = original.ok_or_else(missing)?;
+        let missing_error = || invalid(format!("operation {id} has no versions of {name}"));
+        let original = original.ok_or_else(missing_error)?;
         let labels = original.require_labels.clone();
-        let workload = workload_from_saved(index, original).ok_or_else(missing)?;
+        let workload = workload_from_saved(index, original).ok_or_else(missing_error)?;
         let (version, component) = (workload.current.version, workload.current.spec.component);
         self.exclusions.set_required_labels(&name, labels);
         self.clear_undeployed_placement(&name);

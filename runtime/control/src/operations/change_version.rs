@@ -58,7 +58,7 @@ impl Operation for ChangeVersion {
         let Some(workload) = state.workloads.get_mut(name) else {
             return Err(ControlRejection::UnknownWorkload { name: name.clone() });
         };
-        let changed = match change {
+        let change_result = match change {
             VersionChange::Canary { spec, share } => {
                 let shards = canary::choose(state.shards.committed(), *share, name, workload.newest + 1);
                 workload.start_canary(name, index, (**spec).clone(), *share, shards)
@@ -67,7 +67,7 @@ impl Operation for ChangeVersion {
             VersionChange::RollBack { to } => workload.roll_back(name, index, *to),
         };
         let version =
-            changed.map_err(|rejection| ControlRejection::Version { reason: rejection.to_string() })?;
+            change_result.map_err(|rejection| ControlRejection::Version { reason: rejection.to_string() })?;
         state.movable.remove(name);
         let name = name.clone();
         state.record_event(
@@ -122,8 +122,8 @@ mod tests {
         state
     }
 
-    fn events(state: &Option<ControlState>, since: u64) -> Vec<(u64, Event)> {
-        state.as_ref().unwrap().events.after(since, usize::MAX).events
+    fn events(state: &Option<ControlState>, since_index: u64) -> Vec<(u64, Event)> {
+        state.as_ref().unwrap().events.after(since_index, usize::MAX).events
     }
 
     #[test]
@@ -138,10 +138,10 @@ mod tests {
         ControlState::apply(&mut state, 3, Term(1), deploy(0)).0.unwrap_err();
         ControlState::apply(&mut state, 4, Term(1), deploy(2)).0.unwrap();
         let (name, change) = ("w".to_owned(), VersionChange::RollBack { to: None });
-        let back = ControlCommand::ChangeVersion(ChangeVersion { name: name.clone(), base: 4, change });
-        ControlState::apply(&mut state, 5, Term(1), back).0.unwrap();
-        let deployed = |version| Event::Deployed { name: "w".into(), version, component };
-        let back = Event::RolledBack { name, version: 1 };
-        assert_eq!(events(&state, 1), [(2, deployed(1)), (4, deployed(2)), (5, back)]);
+        let rollback = ControlCommand::ChangeVersion(ChangeVersion { name: name.clone(), base: 4, change });
+        ControlState::apply(&mut state, 5, Term(1), rollback).0.unwrap();
+        let deployed_event = |version| Event::Deployed { name: "w".into(), version, component };
+        let rollback = Event::RolledBack { name, version: 1 };
+        assert_eq!(events(&state, 1), [(2, deployed_event(1)), (4, deployed_event(2)), (5, rollback)]);
     }
 }

@@ -56,16 +56,16 @@ fn shards_moved_event(
     epoch: Epoch,
     before: &BTreeMap<ShardId, Assignment>,
     after: &ShardMap,
-    changed: &[ShardId],
+    changed_shards: &[ShardId],
 ) -> Option<Event> {
     let mut by_owners: BTreeMap<(Option<NodeId>, Option<NodeId>), Vec<ShardId>> = BTreeMap::new();
-    for shard in changed {
-        let from = before.get(shard).and_then(|before| before.owner);
-        by_owners.entry((from, after.owner(*shard))).or_default().push(*shard);
+    for shard in changed_shards {
+        let old_owner = before.get(shard).and_then(|before| before.owner);
+        by_owners.entry((old_owner, after.owner(*shard))).or_default().push(*shard);
     }
     let moves: Vec<ShardMove> = by_owners
         .into_iter()
-        .map(|((from, to), shards)| ShardMove { from, to, shards: ranges(shards) })
+        .map(|((old_owner, to), shards)| ShardMove { from: old_owner, to, shards: ranges(shards) })
         .collect();
     (!moves.is_empty()).then_some(Event::ShardsMoved { epoch, moves })
 }
@@ -88,8 +88,8 @@ mod tests {
         state
     }
 
-    fn events(state: &Option<ControlState>, since: u64) -> Vec<(u64, Event)> {
-        state.as_ref().unwrap().events.after(since, usize::MAX).events
+    fn events(state: &Option<ControlState>, since_index: u64) -> Vec<(u64, Event)> {
+        state.as_ref().unwrap().events.after(since_index, usize::MAX).events
     }
 
     fn propose(shards: &[u32], base: u64, node: u64) -> ControlCommand {
@@ -125,7 +125,7 @@ mod tests {
         apply(5, ControlCommand::Commit(Commit { epoch: Epoch(4), term: Term(9), shards: vec![ShardId(3)] }));
         apply(6, ControlCommand::Commit(Commit { epoch: Epoch(4), term: Term(1), shards: vec![ShardId(3)] }));
         let range = |first, last| ShardRange { first: ShardId(first), last: ShardId(last) };
-        let moved = |from: Option<u64>, to: u64, shards| ShardMove {
+        let shard_move = |from: Option<u64>, to: u64, shards| ShardMove {
             from: from.map(NodeId),
             to: Some(NodeId(to)),
             shards,
@@ -135,11 +135,14 @@ mod tests {
             events(&state, 1),
             [
                 (2, Event::ShardsProposed { epoch: Epoch(2), shards: first.clone() }),
-                (3, Event::ShardsMoved { epoch: Epoch(2), moves: vec![moved(None, 1, first)] }),
+                (3, Event::ShardsMoved { epoch: Epoch(2), moves: vec![shard_move(None, 1, first)] }),
                 (4, Event::ShardsProposed { epoch: Epoch(4), shards: vec![range(3, 3)] }),
                 (
                     6,
-                    Event::ShardsMoved { epoch: Epoch(4), moves: vec![moved(Some(1), 2, vec![range(3, 3)])] }
+                    Event::ShardsMoved {
+                        epoch: Epoch(4),
+                        moves: vec![shard_move(Some(1), 2, vec![range(3, 3)])]
+                    }
                 ),
             ]
         );

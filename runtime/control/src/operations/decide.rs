@@ -54,8 +54,9 @@ impl Operation for Decide {
         context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let Decide { node, seen, decision } = *self;
-        let standing = state.members.get(&node).map(|member| member.standing);
-        let is_unchanged = standing.is_some_and(|standing| decision == Decision::Stand(standing));
+        let membership_state = state.members.get(&node).map(|member| member.standing);
+        let is_unchanged =
+            membership_state.is_some_and(|membership_state| decision == Decision::Stand(membership_state));
         if state.decided.get(&node).is_some_and(|decided| *decided > seen) && !is_unchanged {
             return Err(ControlRejection::DecidedSince { node });
         }
@@ -88,9 +89,9 @@ mod tests {
     const NODE: NodeId = NodeId(9);
 
     fn bootstrapped() -> ControlState {
-        let founding = BootstrapConfig::example();
-        let member = Member { node: NODE, disk: DiskId(9), ..founding.founder.clone() };
-        let mut state = ControlState::bootstrap(1, founding);
+        let bootstrap_config = BootstrapConfig::example();
+        let member = Member { node: NODE, disk: DiskId(9), ..bootstrap_config.founder.clone() };
+        let mut state = ControlState::bootstrap(1, bootstrap_config);
         state.level = LEVEL;
         state.members.insert(NODE, member);
         state
@@ -99,10 +100,10 @@ mod tests {
     fn decide(
         state: &mut Option<ControlState>,
         index: u64,
-        seen: u64,
+        seen_index: u64,
         decision: Decision,
     ) -> Result<ControlOutcome, ControlRejection> {
-        let decision = ControlCommand::Decide(Decide { node: NODE, seen, decision });
+        let decision = ControlCommand::Decide(Decide { node: NODE, seen: seen_index, decision });
         ControlState::apply(state, index, Term(1), decision).0
     }
 

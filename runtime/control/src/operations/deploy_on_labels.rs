@@ -43,7 +43,7 @@ impl Operation for DeployOnLabels {
 
     fn audit_summary(&self) -> Option<AuditSummary> {
         let labels: Vec<String> = self.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        let what = format!("deploy {} with required labels {}", self.name, labels.join(", "));
-        Some((what, Some(self.spec.component)))
+        let summary = format!("deploy {} with required labels {}", self.name, labels.join(", "));
+        Some((summary, Some(self.spec.component)))
     }
 }

@@ -74,9 +74,9 @@ mod tests {
         ControlState::apply(state, 2, Term(1), command).0
     }
 
-    fn raise(level: u32, proven: &[u64]) -> ControlCommand {
-        let proven = proven.iter().copied().map(NodeId).collect();
-        ControlCommand::RaiseLevel(RaiseLevel { level: FormatLevel(level), proven })
+    fn raise(level: u32, proven_nodes: &[u64]) -> ControlCommand {
+        let proven_nodes = proven_nodes.iter().copied().map(NodeId).collect();
+        ControlCommand::RaiseLevel(RaiseLevel { level: FormatLevel(level), proven: proven_nodes })
     }
 
     #[test]
@@ -117,17 +117,17 @@ mod tests {
         };
         join(&mut state, newcomer(2, None)).unwrap();
         apply(&mut state, raise(2, &[1, 2])).unwrap();
-        let old = |node| {
+        let old_build_error = |node| {
             Err(ControlRejection::OldBuild {
                 node: NodeId(node),
                 reads: FormatLevel(1),
                 active: FormatLevel(2),
             })
         };
-        assert_eq!(join(&mut state, newcomer(3, None)), old(3));
+        assert_eq!(join(&mut state, newcomer(3, None)), old_build_error(3));
         assert_eq!(
             apply(&mut state, ControlCommand::UpdateMember(UpdateMember { member: newcomer(2, Some(1)) })),
-            old(2)
+            old_build_error(2)
         );
         join(&mut state, newcomer(3, Some(2))).unwrap();
         apply(&mut state, ControlCommand::UpdateMember(UpdateMember { member: newcomer(2, Some(3)) }))
@@ -139,8 +139,9 @@ mod tests {
         let mut state = bootstrapped();
         let founder = NodeId(1);
         let release = ControlCommand::Release(Release { node: founder });
-        let ahead = Err(ControlRejection::LevelAhead { needs: FormatLevel(2), active: FormatLevel(1) });
-        assert_eq!(apply(&mut state, release), ahead);
+        let level_ahead_error =
+            Err(ControlRejection::LevelAhead { needs: FormatLevel(2), active: FormatLevel(1) });
+        assert_eq!(apply(&mut state, release), level_ahead_error);
         let inner = raise(7, &[]);
         assert_eq!(
             (inner.level(), inner.by(Author::Node(founder)).level()),

@@ -29,12 +29,12 @@ impl Operation for RemoveMember {
         context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let RemoveMember { node, force } = *self;
-        let standing = state.member_mut(node)?.standing;
-        let checked = state.level() >= features::MEMBER_CHECKS;
-        if checked && standing != MembershipState::Pending {
+        let membership_state = state.member_mut(node)?.standing;
+        let has_member_checks = state.level() >= features::MEMBER_CHECKS;
+        if has_member_checks && membership_state != MembershipState::Pending {
             state.check_other_active_member(node)?;
         }
-        let shards = if checked {
+        let shards = if has_member_checks {
             state.committed_or_pending_replica_count(node)
         } else {
             state.committed_replica_count(node)
@@ -43,7 +43,7 @@ impl Operation for RemoveMember {
             return Err(ControlRejection::HoldsData { node, shards });
         }
         let shards = state.shards_moving_only_to(node);
-        if shards > 0 && checked {
+        if shards > 0 && has_member_checks {
             return Err(ControlRejection::ShardsComing { node, shards });
         }
         state.members.remove(&node);

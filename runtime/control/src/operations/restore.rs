@@ -32,14 +32,14 @@ use crate::versions::{Canary, VERSIONS_RETAINED_MAX, Workload, WorkloadVersion, 
 
 impl Operation for RestoreChange {
     fn level(&self) -> FormatLevel {
-        let needs = match self {
+        let required_level = match self {
             RestoreChange::Name { kept: saved, .. } => level::required_by_saved(saved),
             RestoreChange::BeginPartial { names, .. } => {
                 names.values().map(level::required_by_saved).fold(FormatLevel(9), FormatLevel::max)
             }
             _ => FormatLevel(4),
         };
-        needs.max(FormatLevel(4))
+        required_level.max(FormatLevel(4))
     }
 
     fn apply(
@@ -105,9 +105,9 @@ impl ControlState {
     pub(super) fn abort_restore(&mut self, index: u64, restore: u64) -> Result<(), ControlRejection> {
         self.restores.running(restore)?;
         let secrets = self.restores.is_partial().then(|| self.secrets.clone());
-        let aborted = Arc::make_mut(&mut self.restores).under_way.take();
+        let aborted_restore = Arc::make_mut(&mut self.restores).under_way.take();
         // There was no state when the restore began, so all existing state came from it.
-        for name in aborted.into_iter().flat_map(|restore| restore.names.into_keys()) {
+        for name in aborted_restore.into_iter().flat_map(|restore| restore.names.into_keys()) {
             self.delete_state(index, &name);
         }
         // The secrets did not come from the backup, and the next attempt needs them.
@@ -122,33 +122,33 @@ impl ControlState {
         &mut self,
         restore: u64,
         name: &str,
-        saved: &SavedWorkloadState,
+        saved_name: &SavedWorkloadState,
     ) -> Result<(), ControlRejection> {
-        self.check_restorable(name, saved, &self.restores.running(restore)?.names)?;
+        self.check_restorable(name, saved_name, &self.restores.running(restore)?.names)?;
         if self.restores.is_partial() {
             return Err(RestoreError::Another.into());
         }
         if let Some(under_way) = &mut Arc::make_mut(&mut self.restores).under_way {
-            under_way.names.insert(name.to_owned(), saved.clone());
+            under_way.names.insert(name.to_owned(), saved_name.clone());
         }
         Ok(())
     }
 
-    /// Checks that a workload can be restored together with `others`.
+    /// Checks that a workload can be restored together with `other_names`.
     pub(super) fn check_restorable(
         &self,
         name: &str,
-        saved: &SavedWorkloadState,
-        others: &BTreeMap<String, SavedWorkloadState>,
+        saved_name: &SavedWorkloadState,
+        other_names: &BTreeMap<String, SavedWorkloadState>,
     ) -> Result<(), ControlRejection> {
-        if let SavedWorkloadState::Deployed(workload) = saved {
+        if let SavedWorkloadState::Deployed(workload) = saved_name {
             if !is_consistent(name, workload, self.founding.shard_count) {
                 return Err(RestoreError::Malformed { name: name.to_owned() }.into());
             }
             if !workload.require_labels.is_empty() {
                 let mut exclusions = self.exclusions.clone();
-                for (other, saved) in others {
-                    if let SavedWorkloadState::Deployed(other_workload) = saved {
+                for (other, saved_name) in other_names {
+                    if let SavedWorkloadState::Deployed(other_workload) = saved_name {
                         exclusions.set_required_labels(other, other_workload.require_labels.clone());
                     }
                 }
@@ -169,18 +169,18 @@ impl ControlState {
             self.paused.extend(names.keys().cloned());
         }
         let mut workloads = Vec::new();
-        for (name, saved) in names {
-            let saved = self.with_deployed_versions(&name, saved);
+        for (name, saved_name) in names {
+            let saved_name = self.with_deployed_versions(&name, saved_name);
             if self.workloads.contains_key(&name) {
                 self.undeploy(index, &name)?;
                 self.clear_undeployed_placement(&name);
             }
             let newest = self.retired.get(&name).copied().unwrap_or(0);
-            let scope = saved.remaining_scope();
-            match saved {
-                SavedWorkloadState::Deployed(saved) => {
-                    let labels = saved.require_labels.clone();
-                    let Some(mut workload) = workload_from_saved(index, saved) else {
+            let scope = saved_name.remaining_scope();
+            match saved_name {
+                SavedWorkloadState::Deployed(saved_name) => {
+                    let labels = saved_name.require_labels.clone();
+                    let Some(mut workload) = workload_from_saved(index, saved_name) else {
                         return Err(RestoreError::Malformed { name }.into());
                     };
                     workload.newest = workload.newest.max(newest);
@@ -230,31 +230,39 @@ pub(super) fn workload_from_saved(index: u64, saved: SavedWorkload) -> Option<Wo
         let SavedVersion { version, before, spec } = saved;
         (version, Arc::new(WorkloadVersion { version, deployed: index, before, spec }))
     };
-    let mut others: BTreeMap<u64, Arc<WorkloadVersion>> = saved.versions.into_iter().map(version).collect();
-    let current = others.remove(&saved.current)?;
+    let mut other_versions: BTreeMap<u64, Arc<WorkloadVersion>> =
+        saved.versions.into_iter().map(version).collect();
+    let current = other_versions.remove(&saved.current)?;
     let canary = match saved.canary {
         None => None,
         Some(SavedCanary { version, share, shards }) => {
-            Some(Canary { tried: others.remove(&version)?, share, shards })
+            Some(Canary { tried: other_versions.remove(&version)?, share, shards })
         }
     };
-    Some(Workload { current, since: index, activation: index, newest: saved.newest, canary, others })
+    Some(Workload {
+        current,
+        since: index,
+        activation: index,
+        newest: saved.newest,
+        canary,
+        others: other_versions,
+    })
 }
 
 /// Returns whether a saved workload could have come from a valid control log with `shard_count` shards.
-fn is_consistent(name: &str, saved: &SavedWorkload, shard_count: u32) -> bool {
-    let ascending = saved.versions.windows(2).all(|pair| pair[0].version < pair[1].version);
-    let none_newer = saved.versions.last().is_some_and(|last| last.version <= saved.newest);
-    let Some(current) = saved.version(saved.current) else { return false };
-    let canary_fits = saved.canary.as_ref().is_none_or(|canary| {
+fn is_consistent(name: &str, saved_workload: &SavedWorkload, shard_count: u32) -> bool {
+    let is_ascending = saved_workload.versions.windows(2).all(|pair| pair[0].version < pair[1].version);
+    let none_newer = saved_workload.versions.last().is_some_and(|last| last.version <= saved_workload.newest);
+    let Some(current) = saved_workload.version(saved_workload.current) else { return false };
+    let canary_fits = saved_workload.canary.as_ref().is_none_or(|canary| {
         let on_shards = canary.shards.windows(2).all(|pair| pair[0] < pair[1])
             && canary.shards.last().is_some_and(|last| *last < ShardId(shard_count));
         let candidate =
-            saved.version(canary.version).filter(|candidate| candidate.version != current.version);
+            saved_workload.version(canary.version).filter(|candidate| candidate.version != current.version);
         on_shards
             && candidate.is_some_and(|candidate| check_canary(name, &current.spec, &candidate.spec).is_ok())
     });
-    saved.versions.len() <= VERSIONS_RETAINED_MAX && ascending && none_newer && canary_fits
+    saved_workload.versions.len() <= VERSIONS_RETAINED_MAX && is_ascending && none_newer && canary_fits
 }
 
 #[cfg(test)]
@@ -310,9 +318,14 @@ mod tests {
             component: u8,
             function: Option<Digest>,
         ) -> Result<ControlOutcome, ControlRejection> {
-            let replaces = self.state().workloads.get(name).map_or(0, |workload| workload.activation);
+            let replaced_activation =
+                self.state().workloads.get(name).map_or(0, |workload| workload.activation);
             let spec = spec(component, function);
-            self.apply(ControlCommand::DeployWorkload(DeployWorkload { name: name.into(), spec, replaces }))
+            self.apply(ControlCommand::DeployWorkload(DeployWorkload {
+                name: name.into(),
+                spec,
+                replaces: replaced_activation,
+            }))
         }
 
         fn state(&self) -> &ControlState {
@@ -368,13 +381,17 @@ mod tests {
         cluster
     }
 
-    fn begin_restore_of_w(saved: SavedWorkloadState, undeployed_after: Option<u64>) -> RestoreChange {
-        RestoreChange::BeginPartial { backup: BACKUP, names: [("w".into(), saved)].into(), undeployed_after }
+    fn begin_restore_of_w(saved_name: SavedWorkloadState, undeployed_after: Option<u64>) -> RestoreChange {
+        RestoreChange::BeginPartial {
+            backup: BACKUP,
+            names: [("w".into(), saved_name)].into(),
+            undeployed_after,
+        }
     }
 
     /// Returns the same cluster after a restore of only `w` has begun.
-    fn partial(saved: SavedWorkloadState) -> (RestoreFixture, u64) {
-        let (mut cluster, begin) = (two_workloads(), begin_restore_of_w(saved, None));
+    fn partial(saved_name: SavedWorkloadState) -> (RestoreFixture, u64) {
+        let (mut cluster, begin) = (two_workloads(), begin_restore_of_w(saved_name, None));
         cluster.restore(begin.clone()).unwrap();
         let restore = cluster.1;
         cluster.restore(begin).unwrap();
@@ -390,15 +407,15 @@ mod tests {
     #[test]
     fn partial_restore_leaves_others_running() {
         let (mut cluster, restore) = partial(original().state().saved_names().remove("w").unwrap());
-        let waits = Err(ControlRejection::Restore(RestoreError::UnderWay));
-        assert_eq!(cluster.deploy("w", 1, None), waits);
+        let in_progress_error = Err(ControlRejection::Restore(RestoreError::UnderWay));
+        assert_eq!(cluster.deploy("w", 1, None), in_progress_error);
         assert_eq!(
             cluster.apply(ControlCommand::SetPaused(SetPaused { name: "w".into(), paused: false })),
-            waits
+            in_progress_error
         );
         cluster.deploy("other", 1, None).unwrap();
-        let whole = cluster.restore(RestoreChange::Begin { backup: BACKUP });
-        assert_eq!(whole, Err(ControlRejection::Restore(RestoreError::Another)));
+        let full_restore = cluster.restore(RestoreChange::Begin { backup: BACKUP });
+        assert_eq!(full_restore, Err(ControlRejection::Restore(RestoreError::Another)));
         for _ in 0..2 {
             cluster.restore(RestoreChange::End { restore }).unwrap();
         }
@@ -411,23 +428,24 @@ mod tests {
 
     #[test]
     fn state_only_restore_requires_same_placement() {
-        let left = |shard_function| {
+        let undeployed_name = |shard_function| {
             SavedWorkloadState::Undeployed(UndeployedWorkload { newest: 1, shard_function, key_from: None })
         };
-        let (mut cluster, restore) = partial(left(None));
+        let (mut cluster, restore) = partial(undeployed_name(None));
         cluster.restore(RestoreChange::End { restore }).unwrap();
         assert_eq!(cluster.state().workloads["w"].current.version, 4);
-        let rejection = two_workloads().restore(begin_restore_of_w(left(Some(Digest([3; 32]))), None));
+        let rejection =
+            two_workloads().restore(begin_restore_of_w(undeployed_name(Some(Digest([3; 32]))), None));
         assert_eq!(rejection, Err(RestoreError::Elsewhere { name: "w".into() }.into()));
     }
 
     #[test]
     fn restore_rejected_after_redeploy() {
         let mut cluster = two_workloads();
-        let since = Err(RestoreError::DeployedSince { name: "w".into() }.into());
-        assert_eq!(cluster.restore(begin_restore_of_w(SavedWorkloadState::Rows, Some(4))), since);
+        let redeployed_error = Err(RestoreError::DeployedSince { name: "w".into() }.into());
+        assert_eq!(cluster.restore(begin_restore_of_w(SavedWorkloadState::Rows, Some(4))), redeployed_error);
         cluster.0.as_mut().unwrap().undeploy(cluster.1, "w").unwrap();
-        assert_eq!(cluster.restore(begin_restore_of_w(SavedWorkloadState::Rows, Some(3))), since);
+        assert_eq!(cluster.restore(begin_restore_of_w(SavedWorkloadState::Rows, Some(3))), redeployed_error);
         cluster.restore(begin_restore_of_w(SavedWorkloadState::Rows, Some(4))).unwrap();
     }
 
@@ -437,8 +455,8 @@ mod tests {
         let restore = cluster.begin_with_names(original().state().saved_names());
         let rejection = cluster.deploy("x", 1, None);
         assert_eq!(rejection, Err(ControlRejection::Restore(RestoreError::UnderWay)));
-        let other = cluster.restore(RestoreChange::Begin { backup: Digest([8; 32]) });
-        assert_eq!(other, Err(ControlRejection::Restore(RestoreError::Another)));
+        let second_restore = cluster.restore(RestoreChange::Begin { backup: Digest([8; 32]) });
+        assert_eq!(second_restore, Err(ControlRejection::Restore(RestoreError::Another)));
         cluster.restore(RestoreChange::Begin { backup: BACKUP }).unwrap();
         assert_eq!(cluster.state().restores.running(restore).unwrap().names.len(), 2, "it goes on");
         let delete = |name: &str| ControlCommand::DeleteState(DeleteState { name: name.into() });
@@ -447,8 +465,8 @@ mod tests {
         cluster.apply(delete("another")).unwrap();
         cluster.restore(RestoreChange::GiveUp { restore }).unwrap();
         assert_eq!(cluster.state().erasures.last("w"), cluster.1, "what has come of it is nobody's");
-        let over = cluster.restore(RestoreChange::End { restore });
-        assert_eq!(over, Err(ControlRejection::Restore(RestoreError::Over)));
+        let end_result = cluster.restore(RestoreChange::End { restore });
+        assert_eq!(end_result, Err(ControlRejection::Restore(RestoreError::Over)));
         cluster.deploy("x", 1, None).unwrap();
         let rejection = cluster.restore(RestoreChange::Begin { backup: BACKUP });
         assert_eq!(rejection, Err(ControlRejection::Restore(RestoreError::Deployed { name: "x".into() })));
@@ -465,12 +483,15 @@ mod tests {
             let (name, saved) = ("w".to_owned(), SavedWorkloadState::Deployed(saved));
             cluster.restore(RestoreChange::Name { restore, name, kept: saved }).unwrap_err()
         };
-        let malformed = ControlRejection::Restore(RestoreError::Malformed { name: "w".into() });
-        assert_eq!(rejection(|saved| saved.current = 9), malformed);
-        assert_eq!(rejection(|saved| saved.newest = 1), malformed);
-        assert_eq!(rejection(|saved| saved.versions.swap(0, 1)), malformed);
-        assert_eq!(rejection(|saved| saved.canary.as_mut().unwrap().shards.push(ShardId(4))), malformed);
-        assert_eq!(rejection(|saved| saved.canary.as_mut().unwrap().version = 2), malformed);
+        let malformed_error = ControlRejection::Restore(RestoreError::Malformed { name: "w".into() });
+        assert_eq!(rejection(|saved| saved.current = 9), malformed_error);
+        assert_eq!(rejection(|saved| saved.newest = 1), malformed_error);
+        assert_eq!(rejection(|saved| saved.versions.swap(0, 1)), malformed_error);
+        assert_eq!(
+            rejection(|saved| saved.canary.as_mut().unwrap().shards.push(ShardId(4))),
+            malformed_error
+        );
+        assert_eq!(rejection(|saved| saved.canary.as_mut().unwrap().version = 2), malformed_error);
         let nobody = rejection(|saved| drop(saved.require_labels.insert("disk".into(), "nvme".into())));
         assert!(matches!(nobody, ControlRejection::Labels(LabelsError::Nobody { .. })), "{nobody}");
     }

@@ -65,20 +65,24 @@ impl ControlState {
 
     /// Returns the workload to restore. If the backup has only state, the deployed versions keep running,
     /// provided that they use the same placement.
-    pub(super) fn with_deployed_versions(&self, name: &str, saved: SavedWorkloadState) -> SavedWorkloadState {
-        let Some(workload) = self.workloads.get(name) else { return saved };
-        let stays_deployed = match &saved {
+    pub(super) fn with_deployed_versions(
+        &self,
+        name: &str,
+        saved_name: SavedWorkloadState,
+    ) -> SavedWorkloadState {
+        let Some(workload) = self.workloads.get(name) else { return saved_name };
+        let stays_deployed = match &saved_name {
             SavedWorkloadState::Deployed(_) => false,
             SavedWorkloadState::Rows => true,
             SavedWorkloadState::Undeployed(left) | SavedWorkloadState::ObjectsLeft(left) => {
                 let UndeployedWorkload { shard_function, key_from, .. } = left;
                 let (shard_function, key_from) = (*shard_function, key_from.as_ref());
                 let placement =
-                    KeyPlacement { shard_function, key_from, state_scope: saved.remaining_scope() };
+                    KeyPlacement { shard_function, key_from, state_scope: saved_name.remaining_scope() };
                 placement.is_compatible_with(workload.current.spec.placement())
             }
         };
         let labels = self.exclusions.required_by(name).cloned().unwrap_or_default();
-        if stays_deployed { SavedWorkloadState::Deployed(workload.to_saved(labels)) } else { saved }
+        if stays_deployed { SavedWorkloadState::Deployed(workload.to_saved(labels)) } else { saved_name }
     }
 }

@@ -56,8 +56,9 @@ impl ControlState {
         retain: &RetainForBackup,
     ) -> Result<(), ControlRejection> {
         let token = retain.backup;
-        let running = self.admin_operations.by_token(token).filter(|operation| operation.kind.is_backup());
-        match (running.map(|operation| operation.id), retain.until) {
+        let running_backup =
+            self.admin_operations.by_token(token).filter(|operation| operation.kind.is_backup());
+        match (running_backup.map(|operation| operation.id), retain.until) {
             (Some(id), Some(renewed)) => {
                 if let Some(OperationKind::Backup { until, .. }) = self.operations_mut().kind_mut(id) {
                     *until = renewed;
@@ -82,20 +83,20 @@ impl ControlState {
 
     /// Ends all backups, because the entry `index` deletes or replaces state.
     pub(crate) fn supersede_backups(&mut self, index: u64) {
-        let running = self.admin_operations.running().filter(|operation| operation.kind.is_backup());
-        for backup in running.cloned().collect::<Vec<_>>() {
+        let running_backups = self.admin_operations.running().filter(|operation| operation.kind.is_backup());
+        for backup in running_backups.cloned().collect::<Vec<_>>() {
             self.release_backup(&backup, index, EndReason::Superseded);
         }
     }
 
     /// Ends a backup at the entry `index`, and releases the messages that it retains.
-    pub(crate) fn release_backup(&mut self, backup: &AdminOperation, index: u64, ending: EndReason) {
+    pub(crate) fn release_backup(&mut self, backup: &AdminOperation, index: u64, end_reason: EndReason) {
         // Older clients send no directory. They do not learn that they were superseded, and keep copying.
-        let is_copying = ending == EndReason::Superseded && backup.invocation.directory.is_none();
+        let is_copying = end_reason == EndReason::Superseded && backup.invocation.directory.is_none();
         if let Some(token) = backup.kind.token().filter(|_| !is_copying) {
             self.backups.remove(&token);
         }
-        self.operations_mut().end(backup.id, index, ending);
+        self.operations_mut().end(backup.id, index, end_reason);
     }
 
     /// Returns the time until which any backup needs acknowledged messages, in milliseconds since 1970.

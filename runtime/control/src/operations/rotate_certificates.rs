@@ -66,8 +66,8 @@ impl ControlState {
                  nodes it is waiting for",
             ));
         }
-        let (phase, confirmed) = (RotationPhase::Introduce, BTreeMap::new());
-        self.certificates.rotation = Some(Rotation { since: index, phase, next, confirmed });
+        let (phase, confirmations) = (RotationPhase::Introduce, BTreeMap::new());
+        self.certificates.rotation = Some(Rotation { since: index, phase, next, confirmed: confirmations });
         let authority = self.certificates.retired + 2;
         self.events.add(index, Event::CertificatesRotating { authority, phase });
         Ok(())
@@ -75,24 +75,24 @@ impl ControlState {
 
     fn rotation_in_phase(
         &mut self,
-        since: u64,
+        since_index: u64,
         phase: RotationPhase,
     ) -> Result<&mut Rotation, ControlRejection> {
         let rotation = self.certificates.rotation.as_mut();
-        let rotation = rotation.filter(|rotation| (rotation.since, rotation.phase) == (since, phase));
+        let rotation = rotation.filter(|rotation| (rotation.since, rotation.phase) == (since_index, phase));
         rotation.ok_or_else(|| rotation_rejection("this phase of the certificate rotation has already ended"))
     }
 
     /// Ends `phase`, and enters the next one.
     fn end_phase(&mut self, index: u64, phase: RotationPhase) {
         let Some(mut rotation) = self.certificates.rotation.take() else { return };
-        let confirmed = std::mem::take(&mut rotation.confirmed);
+        let confirmations = std::mem::take(&mut rotation.confirmed);
         let next = match phase {
             RotationPhase::Introduce => Some(RotationPhase::Switch),
             RotationPhase::Switch => {
                 self.certificates.in_force = Some(rotation.next.clone());
                 self.certificates.retired += 1;
-                self.certificates.shown = confirmed;
+                self.certificates.shown = confirmations;
                 // Certificates from the old CA are no longer valid, and neither are the join tokens that pin
                 // it.
                 self.founding.ca_key.clear();
@@ -141,12 +141,12 @@ mod tests {
         /// Creates a cluster with these members.
         fn new(nodes: &[u64]) -> RotationLog {
             let mut log = RotationLog { state: None, index: 0 };
-            let mut founding = BootstrapConfig::example();
-            founding.ca_certificate = "the first certificate".into();
-            founding.ca_key = "the first key".into();
-            let proven = vec![founding.founder.node];
-            log.write(ControlCommand::Found(Box::new(founding))).unwrap();
-            log.write(ControlCommand::RaiseLevel(RaiseLevel { level: LEVEL, proven })).unwrap();
+            let mut bootstrap_config = BootstrapConfig::example();
+            bootstrap_config.ca_certificate = "the first certificate".into();
+            bootstrap_config.ca_key = "the first key".into();
+            let proven_nodes = vec![bootstrap_config.founder.node];
+            log.write(ControlCommand::Found(Box::new(bootstrap_config))).unwrap();
+            log.write(ControlCommand::RaiseLevel(RaiseLevel { level: LEVEL, proven: proven_nodes })).unwrap();
             for node in &nodes[1..] {
                 log.join(*node).unwrap();
             }
@@ -224,8 +224,8 @@ mod tests {
         assert_eq!(log.phase(), None);
         let events: Vec<&str> =
             log.state().events.after(rotation - 1, 99).events.iter().map(|(_, event)| event.name()).collect();
-        let rotating = "certificates-rotating";
-        assert_eq!(events, [rotating, rotating, rotating, "certificates-rotated"]);
+        let rotating_event = "certificates-rotating";
+        assert_eq!(events, [rotating_event, rotating_event, rotating_event, "certificates-rotated"]);
         assert!(log.confirm(rotation, Retire, 1).is_err());
         let second = log.begin();
         assert!(log.confirm(rotation, Introduce, 1).is_err(), "another rotation is under way");
@@ -262,11 +262,14 @@ mod tests {
         log.end(rotation, Introduce).unwrap();
         let labels = level::with_label(BTreeMap::new(), LEVEL);
         let member = Member { node: NodeId(7), labels, ..BootstrapConfig::example().founder };
-        let late = ControlCommand::AddMember(AddMember { member, token });
-        assert!(matches!(log.write(late.clone()), Err(ControlRejection::Rotation { .. })));
+        let late_join = ControlCommand::AddMember(AddMember { member, token });
+        assert!(matches!(log.write(late_join.clone()), Err(ControlRejection::Rotation { .. })));
         assert!(matches!(log.join(3), Err(ControlRejection::Rotation { .. })), "no token is made either");
         log.complete_phase(rotation, Switch, &[1, 2]);
-        assert!(matches!(log.write(late), Err(ControlRejection::UnknownToken)), "it pins the old authority");
+        assert!(
+            matches!(log.write(late_join), Err(ControlRejection::UnknownToken)),
+            "it pins the old authority"
+        );
         log.join(3).unwrap();
         assert_eq!(log.state().rotation_unconfirmed_members(), [NodeId(1), NodeId(2)]);
         log.complete_phase(rotation, Retire, &[1, 2]);

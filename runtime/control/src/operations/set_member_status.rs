@@ -29,9 +29,9 @@ impl Operation for SetMemberStatus {
         context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let SetMemberStatus { node, standing } = *self;
-        let before = state.member_mut(node)?.standing;
+        let previous_state = state.member_mut(node)?.standing;
         if state.level() >= features::MEMBER_CHECKS && standing == MembershipState::Draining {
-            if before == MembershipState::Pending {
+            if previous_state == MembershipState::Pending {
                 return Err(ControlRejection::NotAdded { node });
             }
             state.check_other_active_member(node)?;

@@ -32,7 +32,7 @@ impl Operation for UpdateMember {
 
     fn audit_summary(&self) -> Option<AuditSummary> {
         let Member { node, disk, addresses, zone, capacity, .. } = &self.member;
-        let (at, zone) = (&addresses.http, zone_suffix(zone));
-        plain_summary(format!("start node {node} with disk {disk} at {at}{zone}, capacity {capacity}"))
+        let (address, zone) = (&addresses.http, zone_suffix(zone));
+        plain_summary(format!("start node {node} with disk {disk} at {address}{zone}, capacity {capacity}"))
     }
 }

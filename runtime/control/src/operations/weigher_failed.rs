@@ -34,7 +34,7 @@ impl Operation for WeigherFailed {
     }
 
     fn audit_summary(&self) -> Option<AuditSummary> {
-        let what = format!("record a weigher failure: {}", self.reason);
-        Some((what, Some(self.component)))
+        let summary = format!("record a weigher failure: {}", self.reason);
+        Some((summary, Some(self.component)))
     }
 }

@@ -78,10 +78,10 @@ async fn stream_p2(
     let request = view.new_incoming_request(scheme, request)?;
     let outparam = view.new_response_outparam(sender)?;
     let idle_max = sink.idle_max;
-    let returned = AtomicBool::new(false);
-    let forwarded = Box::pin(async {
+    let has_returned = AtomicBool::new(false);
+    let forward_task = Box::pin(async {
         let response = tokio::select! {
-            response = await_unless_returned(receiver, &returned) => response,
+            response = await_unless_returned(receiver, &has_returned) => response,
             () = sink.parts.closed() => return Err(ResponseStreamError::CallerDisconnected),
         };
         let body = match response {
@@ -89,11 +89,11 @@ async fn stream_p2(
             Some(Ok(Err(code))) => return Err(no_response_error(error_code_message(&code))),
             Some(Err(_)) | None => return Err(no_response_error(NO_RESPONSE.into())),
         };
-        sink.forward_body(body, &returned).await
+        sink.forward_body(body, &has_returned).await
     });
     let handler = proxy.wasi_http_incoming_handler();
     let invocation = Box::pin(handler.call_handle(&mut *store, request, outparam));
-    let forwarded = match select(forwarded, invocation).await {
+    let forward_task = match select(forward_task, invocation).await {
         // Returning drops the component.
         Either::Left((Err(error), _)) => return Ok(Err(error)),
         Either::Left((Ok(()), invocation)) => {
@@ -102,12 +102,12 @@ async fn stream_p2(
                 Err(_) => Ok(Err(ResponseStreamError::GuestIdle(idle_max))),
             };
         }
-        Either::Right((invocation, forwarded)) => invocation.map(|()| forwarded)?,
+        Either::Right((invocation, forward_task)) => invocation.map(|()| forward_task)?,
     };
     // All of the component's output is now available.
-    returned.store(true, Ordering::Relaxed);
+    has_returned.store(true, Ordering::Relaxed);
     drop_resources(store);
-    Ok(forwarded.await)
+    Ok(forward_task.await)
 }
 
 async fn stream_p3(
@@ -130,16 +130,16 @@ async fn stream_p3(
             Err(code) => return Ok(Err(no_response_error(error_code_message(&code)))),
         };
         let response = accessor.with(|store| response.into_http(store, async { Ok(()) }))?;
-        let forwarded = match sink.send_head(response) {
+        let forward_result = match sink.send_head(response) {
             Ok(body) => sink.forward_body(body, &AtomicBool::new(false)).await,
             Err(error) => Err(error),
         };
-        if forwarded.is_err() {
-            return Ok(forwarded);
+        if forward_result.is_err() {
+            return Ok(forward_result);
         }
         let tasks_done = poll_fn(|context| accessor.poll_no_interesting_tasks(context));
-        let finished = timeout(sink.idle_max, tasks_done).await;
-        Ok(finished.map_err(|_| ResponseStreamError::GuestIdle(sink.idle_max)))
+        let tasks_result = timeout(sink.idle_max, tasks_done).await;
+        Ok(tasks_result.map_err(|_| ResponseStreamError::GuestIdle(sink.idle_max)))
     });
     run.await?
 }
@@ -160,14 +160,15 @@ impl ResponseSink {
 
     /// Forwards a body frame by frame until it ends. Once the component has returned, a frame that is not
     /// ready will never arrive.
-    async fn forward_body<B>(&self, body: B, returned: &AtomicBool) -> Result<(), ResponseStreamError>
+    async fn forward_body<B>(&self, body: B, has_returned: &AtomicBool) -> Result<(), ResponseStreamError>
     where
         B: Body<Data = Bytes>,
         B::Error: std::fmt::Display,
     {
         let mut body = pin!(body);
         loop {
-            let frame = await_unless_returned(poll_fn(|context| body.as_mut().poll_frame(context)), returned);
+            let frame =
+                await_unless_returned(poll_fn(|context| body.as_mut().poll_frame(context)), has_returned);
             let frame = tokio::select! {
                 frame = timeout(self.idle_max, frame) => frame.map_err(|_| ResponseStreamError::GuestIdle(self.idle_max))?,
                 () = self.parts.closed() => return Err(ResponseStreamError::CallerDisconnected),
@@ -201,12 +202,12 @@ impl ResponseSink {
 
 /// Awaits `future`, or returns `None` if it is still pending after the component has returned. The poll
 /// bypasses the task's coop budget, because an exhausted budget would look the same.
-async fn await_unless_returned<F: Future>(future: F, returned: &AtomicBool) -> Option<F::Output> {
+async fn await_unless_returned<F: Future>(future: F, has_returned: &AtomicBool) -> Option<F::Output> {
     use std::task::Poll;
     let mut future = pin!(unconstrained(future));
     poll_fn(|context| match future.as_mut().poll(context) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
-        Poll::Pending if returned.load(Ordering::Relaxed) => Poll::Ready(None),
+        Poll::Pending if has_returned.load(Ordering::Relaxed) => Poll::Ready(None),
         Poll::Pending => Poll::Pending,
     })
     .await

@@ -72,14 +72,14 @@ impl atomics::Host for Guest {
 
     fn swap(&mut self, cas: Resource<Cas>, value: Vec<u8>) -> wasmtime::Result<Result<(), CasError>> {
         let cas = self.buckets.take_cas(cas)?;
-        let failed = |message| CasError::StoreError(Error::Other(message));
+        let store_error = |message| CasError::StoreError(Error::Other(message));
         match self.is_unchanged(&cas)? {
-            Ok(true) => return Ok(self.write_value(&cas.space, &cas.key, Some(value))?.map_err(failed)),
+            Ok(true) => return Ok(self.write_value(&cas.space, &cas.key, Some(value))?.map_err(store_error)),
             Ok(false) => {}
-            Err(message) => return Ok(Err(failed(message))),
+            Err(message) => return Ok(Err(store_error(message))),
         }
         let newest = self.new_cas(cas.space, cas.key)?;
-        Ok(Err(newest.map_or_else(failed, CasError::CasFailed)))
+        Ok(Err(newest.map_or_else(store_error, CasError::CasFailed)))
     }
 }
 

@@ -23,22 +23,22 @@ fn find_file(fixture: &Fixture, extension: &str) -> PathBuf {
 async fn admitted_component_survives_restart() {
     let fixture = Fixture::new();
     let bytes = guest("word-count");
-    let admitted = fixture.host.admit(&bytes).await.unwrap();
-    assert_eq!(admitted.digest, Digest::compute(&bytes));
-    assert_eq!(admitted.world, World::ShardHandler);
-    assert_eq!(admitted.bytes, bytes.len() as u64);
+    let component_info = fixture.host.admit(&bytes).await.unwrap();
+    assert_eq!(component_info.digest, Digest::compute(&bytes));
+    assert_eq!(component_info.world, World::ShardHandler);
+    assert_eq!(component_info.bytes, bytes.len() as u64);
 
     let options = HostOptions::new(fixture.directory.path().join("components"), no_compiler());
-    let restarted = Host::new(options).unwrap();
-    assert_eq!(restarted.digests().await.unwrap(), [admitted.digest]);
-    assert_eq!(restarted.admitted(&admitted.digest).await.unwrap(), Some(admitted.clone()));
-    assert_eq!(restarted.admit(&bytes).await.unwrap(), admitted);
-    assert_eq!(restarted.component(&admitted.digest).await.unwrap(), bytes);
-    restarted.handler(&admitted.digest).await.unwrap();
+    let restarted_host = Host::new(options).unwrap();
+    assert_eq!(restarted_host.digests().await.unwrap(), [component_info.digest]);
+    assert_eq!(restarted_host.admitted(&component_info.digest).await.unwrap(), Some(component_info.clone()));
+    assert_eq!(restarted_host.admit(&bytes).await.unwrap(), component_info);
+    assert_eq!(restarted_host.component(&component_info.digest).await.unwrap(), bytes);
+    restarted_host.handler(&component_info.digest).await.unwrap();
 
-    restarted.remove(&admitted.digest).await.unwrap();
-    assert_eq!(restarted.digests().await.unwrap(), []);
-    assert!(matches!(restarted.handler(&admitted.digest).await, Err(LoadError::Unknown(_))));
+    restarted_host.remove(&component_info.digest).await.unwrap();
+    assert_eq!(restarted_host.digests().await.unwrap(), []);
+    assert!(matches!(restarted_host.handler(&component_info.digest).await, Err(LoadError::Unknown(_))));
 }
 
 #[tokio::test]
@@ -48,11 +48,11 @@ async fn lost_component_reuses_compiled_code() {
     let digest = fixture.host.admit(&bytes).await.unwrap().digest;
     fs::remove_file(find_file(&fixture, "wasm")).unwrap();
     let options = HostOptions::new(fixture.directory.path().join("components"), no_compiler());
-    let restarted = Host::new(options).unwrap();
+    let restarted_host = Host::new(options).unwrap();
     // Otherwise the component would run here, but other nodes could not fetch it.
-    assert!(matches!(restarted.handler(&digest).await, Err(LoadError::Unknown(_))));
-    restarted.admit(&bytes).await.unwrap();
-    restarted.handler(&digest).await.unwrap();
+    assert!(matches!(restarted_host.handler(&digest).await, Err(LoadError::Unknown(_))));
+    restarted_host.admit(&bytes).await.unwrap();
+    restarted_host.handler(&digest).await.unwrap();
 }
 
 #[tokio::test]
@@ -108,17 +108,17 @@ async fn oversized_component_is_rejected() {
 #[tokio::test]
 async fn corrupt_components_are_rejected_or_harmless() {
     let fixture = Fixture::new();
-    let good = guest("echo");
+    let valid_bytes = guest("echo");
     for part in 1..12 {
-        let error = fixture.host.admit(&good[..good.len() * part / 12]).await.unwrap_err();
+        let error = fixture.host.admit(&valid_bytes[..valid_bytes.len() * part / 12]).await.unwrap_err();
         assert!(error.rejection().is_some(), "{error:?}");
     }
     // Flip a fixed sequence of bits spread over the file.
     for step in 0..48_usize {
-        let bit = step.wrapping_mul(0x9e37_79b9) % (good.len() * 8);
-        let mut bad = good.clone();
-        bad[bit / 8] ^= 1 << (bit % 8);
-        match fixture.host.admit(&bad).await {
+        let bit = step.wrapping_mul(0x9e37_79b9) % (valid_bytes.len() * 8);
+        let mut corrupt_bytes = valid_bytes.clone();
+        corrupt_bytes[bit / 8] ^= 1 << (bit % 8);
+        match fixture.host.admit(&corrupt_bytes).await {
             Err(error) => assert!(error.rejection().is_some(), "bit {bit}: {error:?}"),
             Ok(admitted) => {
                 // The result is still valid WebAssembly, so whatever it does is confined by its limits.

@@ -22,8 +22,8 @@ async fn transfers_within_tenant() {
     open(&state, &mut instance, "acme", "bob", 0).await;
     open(&state, &mut instance, "acme", "ann", 100).await;
     open(&state, &mut instance, "acm", "eann", 7).await;
-    let moved = state.call_ok(&mut instance, "acme", "transfer", &transfer("ann", "bob", 30)).await;
-    assert_eq!(moved, r#"{"ann":70,"bob":30}"#);
+    let reply = state.call_ok(&mut instance, "acme", "transfer", &transfer("ann", "bob", 30)).await;
+    assert_eq!(reply, r#"{"ann":70,"bob":30}"#);
     state.call_ok(&mut instance, "acme", "transfer", &transfer("bob", "ann", 30)).await;
     state.call_ok(&mut instance, "acme", "transfer", &transfer("ann", "bob", 100)).await;
     assert_eq!(state.call_ok(&mut instance, "acme", "balances", "").await, r#"{"ann":0,"bob":100}"#);

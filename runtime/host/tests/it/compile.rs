@@ -150,7 +150,7 @@ fn artifact_path(fixture: &Fixture, digest: Digest, kind: &str) -> Option<PathBu
 
 #[tokio::test]
 async fn shared_functions_are_not_recompiled() {
-    let (fixture, other) = (Fixture::new(), Fixture::new());
+    let (fixture, other_fixture) = (Fixture::new(), Fixture::new());
     let functions = |digest| artifact_path(&fixture, digest, ".functions");
     let bytes = |digest| functions(digest).map_or(0, |path| fs::metadata(path).unwrap().len());
     let component = guest("faulty");
@@ -159,11 +159,17 @@ async fn shared_functions_are_not_recompiled() {
     let first = fixture.host.admit(&component).await.unwrap().digest;
     let digest = fixture.host.admit(&second).await.unwrap().digest;
     // Some of Cranelift's cache keys differ between runs, so a tenth to a third of the bytes are recompiled.
-    let (total, recompiled) = (bytes(first), bytes(digest));
-    assert!(total > 10_000 && recompiled < total * 3 / 4, "{recompiled} of {total} bytes are compiled again");
-    other.host.admit(&second).await.unwrap();
+    let (total, recompiled_bytes) = (bytes(first), bytes(digest));
+    assert!(
+        total > 10_000 && recompiled_bytes < total * 3 / 4,
+        "{recompiled_bytes} of {total} bytes are compiled again"
+    );
+    other_fixture.host.admit(&second).await.unwrap();
     let code = |fixture| fs::read(artifact_path(fixture, digest, ".native").unwrap()).unwrap();
-    assert!(code(&fixture) == code(&other), "the code is that of a host that has compiled nothing before");
+    assert!(
+        code(&fixture) == code(&other_fixture),
+        "the code is that of a host that has compiled nothing before"
+    );
 
     for path in [first, digest].into_iter().filter_map(functions) {
         let mut corrupt = fs::read(&path).unwrap();

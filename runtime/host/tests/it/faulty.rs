@@ -120,9 +120,9 @@ async fn huge_reply_hits_memory_limit() {
 
 #[tokio::test]
 async fn enforces_reply_size_limit() {
-    let over = (8 * MIB + 1).to_string();
+    let oversized_length = (8 * MIB + 1).to_string();
     assert_eq!(
-        call_fatal(relaxed_limits(), "big-reply", &over).await,
+        call_fatal(relaxed_limits(), "big-reply", &oversized_length).await,
         CallError::Limit(LimitHit::Reply(8 * MIB))
     );
     let far_over = (40 * MIB).to_string();
@@ -138,8 +138,8 @@ async fn enforces_reply_size_limit() {
 
 #[tokio::test]
 async fn enforces_reply_header_limits() {
-    let many = call_fatal(relaxed_limits(), "many-headers", "").await;
-    assert_eq!(many, CallError::Limit(LimitHit::ReplyHeaders(64)));
+    let header_count_error = call_fatal(relaxed_limits(), "many-headers", "").await;
+    assert_eq!(header_count_error, CallError::Limit(LimitHit::ReplyHeaders(64)));
     let big = call_fatal(relaxed_limits(), "big-headers", "").await;
     assert_eq!(big, CallError::Limit(LimitHit::ReplyHeaderBytes(16 << 10)));
 }
@@ -153,8 +153,8 @@ async fn log_flood_is_rate_limited() {
     let result = call(&mut instance, "log-flood", "").await;
     assert_eq!(result, Err(CallError::Timeout(TimeoutKind::RunTime(100))));
     let bytes: usize = fixture.lines.lock().unwrap().iter().map(|(line, _)| line.len()).sum();
-    let allowed = 20_000.0 * (1.0 + started.elapsed().as_secs_f64());
-    assert!((bytes as f64) <= allowed, "{bytes} bytes, {allowed} allowed");
+    let lines_max = 20_000.0 * (1.0 + started.elapsed().as_secs_f64());
+    assert!((bytes as f64) <= lines_max, "{bytes} bytes, {lines_max} allowed");
 }
 
 #[tokio::test]
@@ -176,13 +176,13 @@ async fn shard_info_config_and_log_imports() {
     call(&mut instance, "log", "hello").await.unwrap();
     assert_eq!(*fixture.lines.lock().unwrap(), [("Info faulty hello".to_owned(), 0)]);
 
-    let other = Fixture::new();
-    let InstanceContext { info: place, log, .. } = other.context(&Limits::default());
+    let other_fixture = Fixture::new();
+    let InstanceContext { info: place, log, .. } = other_fixture.context(&Limits::default());
     instance.reassign(InstanceInfo { shard: ShardId(4), epoch: Epoch(9), ..place }, log);
     let place = text(call(&mut instance, "place", "").await);
     assert_eq!(place, "4 of 16 epoch 9 on 00000000000000ab as tested v2");
     call(&mut instance, "log", "there").await.unwrap();
-    assert_eq!(*other.lines.lock().unwrap(), [("Info faulty there".to_owned(), 0)]);
+    assert_eq!(*other_fixture.lines.lock().unwrap(), [("Info faulty there".to_owned(), 0)]);
     assert_eq!(fixture.lines.lock().unwrap().len(), 1);
 }
 
@@ -204,8 +204,8 @@ async fn cancelled_call_kills_instance() {
     let mut instance = fixture.instance_with_limits("faulty", relaxed_limits()).await;
     let endless: Request = request("k", "loop", "");
     let endless = instance.call(endless, far_deadline(), TestState::default().view());
-    let dropped = tokio::time::timeout(Duration::from_millis(50), endless).await;
-    assert!(dropped.is_err());
+    let timeout_result = tokio::time::timeout(Duration::from_millis(50), endless).await;
+    assert!(timeout_result.is_err());
     assert!(instance.is_dead());
     assert_eq!(call(&mut instance, "ok", "").await, Err(CallError::Dead));
 }

@@ -15,21 +15,21 @@ async fn reserve_and_confirm_are_idempotent() {
     state.call_ok(&mut instance, KEY, "stock", r#"{"item": "tea", "count": 10}"#).await;
     let order = r#"{"order": "o-1", "items": {"tea": 2, "cup": 1}}"#;
     for _ in 0..3 {
-        let reserved = r#"{"state":"reserved","items":{"cup":1,"tea":2}}"#;
-        assert_eq!(state.call_ok(&mut instance, KEY, "reserve", order).await, reserved);
+        let reserved_json = r#"{"state":"reserved","items":{"cup":1,"tea":2}}"#;
+        assert_eq!(state.call_ok(&mut instance, KEY, "reserve", order).await, reserved_json);
         let stock = r#"{"cup":{"free":2,"reserved":1},"tea":{"free":8,"reserved":2}}"#;
         assert_eq!(state.call_ok(&mut instance, KEY, "show", "").await, stock);
     }
     for _ in 0..3 {
-        let confirmed = r#"{"state":"confirmed","items":{"cup":1,"tea":2}}"#;
-        assert_eq!(state.call_ok(&mut instance, KEY, "confirm", r#"{"order": "o-1"}"#).await, confirmed);
-        assert_eq!(state.call_ok(&mut instance, KEY, "reserve", order).await, confirmed);
-        assert_eq!(state.call_ok(&mut instance, KEY, "order", r#"{"order": "o-1"}"#).await, confirmed);
+        let confirmed_json = r#"{"state":"confirmed","items":{"cup":1,"tea":2}}"#;
+        assert_eq!(state.call_ok(&mut instance, KEY, "confirm", r#"{"order": "o-1"}"#).await, confirmed_json);
+        assert_eq!(state.call_ok(&mut instance, KEY, "reserve", order).await, confirmed_json);
+        assert_eq!(state.call_ok(&mut instance, KEY, "order", r#"{"order": "o-1"}"#).await, confirmed_json);
         let stock = r#"{"cup":{"free":2,"reserved":0},"tea":{"free":8,"reserved":0}}"#;
         assert_eq!(state.call_ok(&mut instance, KEY, "show", "").await, stock);
     }
-    let late = state.call_err(&mut instance, KEY, "cancel", r#"{"order": "o-1"}"#).await;
-    assert_eq!(late, Failure::Conflict("order \"o-1\" is already confirmed".to_owned()));
+    let cancel_error = state.call_err(&mut instance, KEY, "cancel", r#"{"order": "o-1"}"#).await;
+    assert_eq!(cancel_error, Failure::Conflict("order \"o-1\" is already confirmed".to_owned()));
 }
 
 #[tokio::test]
@@ -51,9 +51,12 @@ async fn cancel_restores_stock_once() {
     let mut instance = fixture.instance("inventory").await;
     state.call_ok(&mut instance, KEY, "stock", r#"{"item": "cup", "count": 3}"#).await;
     state.call_ok(&mut instance, KEY, "reserve", r#"{"order": "o-1", "items": {"cup": 2}}"#).await;
-    let other =
+    let reserve_error =
         state.call_err(&mut instance, KEY, "reserve", r#"{"order": "o-1", "items": {"cup": 1}}"#).await;
-    assert_eq!(other, Failure::Conflict("order \"o-1\" already exists with different items".to_owned()));
+    assert_eq!(
+        reserve_error,
+        Failure::Conflict("order \"o-1\" already exists with different items".to_owned())
+    );
     for _ in 0..2 {
         state.call_ok(&mut instance, KEY, "cancel", r#"{"order": "o-1"}"#).await;
         assert_eq!(state.call_ok(&mut instance, KEY, "show", "").await, r#"{"cup":{"free":3,"reserved":0}}"#);

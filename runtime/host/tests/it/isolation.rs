@@ -16,7 +16,7 @@ async fn looping_guest_yields_its_thread() {
     let mut calls = 0;
     let state = TestState::default();
     let result = endless.call(request("k", "loop", ""), far_deadline(), TestState::default().view());
-    let others = async {
+    let other_calls = async {
         loop {
             state.call_ok(&mut quick, "k", "", "").await;
             calls += 1;
@@ -25,7 +25,7 @@ async fn looping_guest_yields_its_thread() {
     };
     let result = tokio::select! {
         result = result => result.result,
-        never = others => never,
+        never = other_calls => never,
     };
     assert_eq!(result, Err(CallError::Timeout(TimeoutKind::RunTime(300))));
     // Roughly one call per tick of the looping guest.

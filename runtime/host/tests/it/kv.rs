@@ -9,13 +9,13 @@ use crate::state::TestState;
 async fn put_get_and_delete() {
     let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("kv").await;
-    let none = Failure::NotFound("\"a\" has no value".to_owned());
-    assert_eq!(state.call_err(&mut instance, "a", "get", "").await, none);
+    let not_found = Failure::NotFound("\"a\" has no value".to_owned());
+    assert_eq!(state.call_err(&mut instance, "a", "get", "").await, not_found);
     assert_eq!(state.call_ok(&mut instance, "a", "put", "1").await, "");
     assert_eq!(state.call_ok(&mut instance, "a", "get", "").await, "1");
     assert_eq!(state.call_ok(&mut instance, "a", "delete", "").await, "");
     assert_eq!(state.call_ok(&mut instance, "a", "delete", "").await, "");
-    assert_eq!(state.call_err(&mut instance, "a", "get", "").await, none);
+    assert_eq!(state.call_err(&mut instance, "a", "get", "").await, not_found);
 }
 
 #[tokio::test]
@@ -51,7 +51,7 @@ async fn cas_requires_current_value() {
 async fn bad_requests_are_invalid() {
     let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("kv").await;
-    let long = "v".repeat((8 << 20) + 1);
+    let long_value = "v".repeat((8 << 20) + 1);
     for (key, method, body) in [
         ("a", "swap", ""),
         ("a", "", ""),
@@ -61,7 +61,7 @@ async fn bad_requests_are_invalid() {
         ("a", "cas", r#"{"expect": 1, "value": "1"}"#),
         ("a", "cas", r#"{"expect": null, "value": null}"#),
         ("a", "cas", r#"{"expect": null, "value": "1", "ttl": 5}"#),
-        ("a", "put", &long),
+        ("a", "put", &long_value),
         (&"k".repeat(1_025), "put", "1"),
     ] {
         let failure = state.call_err(&mut instance, key, method, body).await;

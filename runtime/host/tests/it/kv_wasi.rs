@@ -37,18 +37,18 @@ async fn drafts_share_bucket_values() {
 async fn buckets_are_separate_from_plain_store() {
     let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("kv-wasi").await;
-    let mut scripted = fixture.instance("scripted").await;
+    let mut scripted_instance = fixture.instance("scripted").await;
     for (bucket, key) in [("", "bk"), ("b", "k"), ("bk", "")] {
         let body = format!("{key}={bucket}-{key}");
         state.call_ok(&mut instance, bucket, "draft2 set-many", &body).await;
     }
-    state.call_ok(&mut scripted, "k", "", "set bk plain").await;
+    state.call_ok(&mut scripted_instance, "k", "", "set bk plain").await;
     for (bucket, key) in [("", "bk"), ("b", "k"), ("bk", "")] {
         let list = state.call_ok(&mut instance, bucket, "draft2 keys", "").await;
         assert_eq!(list, format!("1 in 1: Some({key:?})..Some({key:?})"));
     }
     assert_eq!(state.call_ok(&mut instance, "b", "draft get", "k").await, "b-k");
-    assert_eq!(state.call_ok(&mut scripted, "k", "", "scan - - 10").await, "bk=plain\n");
+    assert_eq!(state.call_ok(&mut scripted_instance, "k", "", "scan - - 10").await, "bk=plain\n");
 }
 
 #[tokio::test]
@@ -141,8 +141,8 @@ async fn numeric_cursor_expires_with_call() {
     let mut instance = fixture.instance_with_limits("kv-wasi", limits).await;
     state.call_ok(&mut instance, "b", "draft numbers", "1500").await;
     assert_eq!(state.call_ok(&mut instance, "b", "draft keep-cursor", "").await, "true");
-    let late = state.call_err(&mut instance, "b", "draft use-cursor", "").await;
-    assert_eq!(late, failed("unknown cursor: a cursor is valid only in the call that created it"));
+    let expired_error = state.call_err(&mut instance, "b", "draft use-cursor", "").await;
+    assert_eq!(expired_error, failed("unknown cursor: a cursor is valid only in the call that created it"));
 }
 
 #[tokio::test]
@@ -155,8 +155,8 @@ async fn compare_and_swap() {
     // An intervening write fails the swap, even if it writes the same value.
     assert_eq!(state.call_ok(&mut instance, "b", "draft2 cas-lost", "k 3 2").await, "found 2, then 3");
     assert_eq!(state.call_ok(&mut instance, "b", "draft2 keep-cas", "k").await, "ok");
-    let late = state.call_err(&mut instance, "b", "draft2 use-cas", "4").await;
-    assert_eq!(late, Failure::Conflict("another value came first".to_owned()));
+    let expired_error = state.call_err(&mut instance, "b", "draft2 use-cas", "4").await;
+    assert_eq!(expired_error, Failure::Conflict("another value came first".to_owned()));
     assert_eq!(state.call_ok(&mut instance, "b", "draft get", "k").await, "3");
 }
 
@@ -177,6 +177,6 @@ async fn enforces_name_and_handle_limits() {
         assert_eq!(failure, failed("the key has 1025 bytes; key_bytes allows 1024"));
     }
     assert_eq!(state.call_ok(&mut instance, "b", "draft2 open-many", "90").await, "90");
-    let over = state.call(&mut instance, "b", "draft2 open-many", "101").await;
-    assert!(over.is_err(), "{over:?}");
+    let over_limit_result = state.call(&mut instance, "b", "draft2 open-many", "101").await;
+    assert!(over_limit_result.is_err(), "{over_limit_result:?}");
 }

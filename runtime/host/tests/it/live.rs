@@ -37,13 +37,23 @@ impl ObjectGateway for EchoGateway {
     }
 }
 
-async fn call(echo: &Arc<EchoGateway>, purpose: InvocationKind, method: &str, body: &str) -> CallOutput {
+async fn call(
+    echo: &Arc<EchoGateway>,
+    invocation_kind: InvocationKind,
+    method: &str,
+    body: &str,
+) -> CallOutput {
     let (fixture, limits) = (Fixture::new(), relaxed_limits());
     let setting = InstanceContext { gateway: Some(echo.clone()), ..fixture.context(&limits) };
     let mut instance =
         HandlerInstance::instantiate(&fixture.handler("live").await, &limits, setting).await.unwrap();
-    let request =
-        Request { key: "a".into(), method: method.into(), body: body.into(), purpose, ..Request::default() };
+    let request = Request {
+        key: "a".into(),
+        method: method.into(),
+        body: body.into(),
+        purpose: invocation_kind,
+        ..Request::default()
+    };
     instance.call(request, Instant::now() + Duration::from_secs(60), Arc::new(MemoryState::default())).await
 }
 

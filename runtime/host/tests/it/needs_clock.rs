@@ -29,10 +29,10 @@ async fn unavailable_import_is_rejected() {
 #[tokio::test]
 async fn allowed_missing_import_traps_when_called() {
     let fixture = Fixture::new();
-    let admitted = fixture.host.admit_with_missing_imports(&guest("needs-clock")).await.unwrap();
+    let component_info = fixture.host.admit_with_missing_imports(&guest("needs-clock")).await.unwrap();
     // A strict admission still fails, even though the component is already stored.
     assert!(fixture.host.admit(&guest("needs-clock")).await.unwrap_err().rejection().is_some());
-    let handler = fixture.host.handler(&admitted.digest).await.unwrap();
+    let handler = fixture.host.handler(&component_info.digest).await.unwrap();
     let mut instance = fixture.instantiate(&handler, &relaxed_limits()).await.unwrap();
     match TestState::default().call(&mut instance, "k", "", "").await {
         Err(CallError::Trap(trap)) => {

@@ -176,9 +176,9 @@ async fn older_config_and_logging_drafts_link() {
 
 #[tokio::test]
 async fn guest_spans_are_recorded_and_limited() {
-    let (mut fixture, seen) = (Fixture::new(), Arc::new(Mutex::new(Vec::new())));
-    let recorded = Arc::clone(&seen);
-    fixture.spans = SpanSink::new(move |span| recorded.lock().unwrap().push(span));
+    let (mut fixture, spans) = (Fixture::new(), Arc::new(Mutex::new(Vec::new())));
+    let span_sink = Arc::clone(&spans);
+    fixture.spans = SpanSink::new(move |span| span_sink.lock().unwrap().push(span));
     // A span record has too many fields to be flattened into parameters, so it is passed by pointer.
     let imports = r#"(import "wasi:otel/tracing@0.2.0-rc.1" "on-end" (func $end (param i32)))
         (import "wasi:otel/tracing@0.2.0-rc.1" "current-span-context" (func $context (param i32)))"#;
@@ -200,9 +200,9 @@ async fn guest_spans_are_recorded_and_limited() {
     let mut request = request("k", "", "");
     request.headers.push(("traceparent".to_owned(), traceparent.clone()));
     assert_eq!(text(TestState::default().run(&mut instance, request, far_deadline()).await), trace);
-    let seen = seen.lock().unwrap();
-    assert_eq!(seen.len(), 128);
-    let span = &seen[0];
+    let spans = spans.lock().unwrap();
+    assert_eq!(spans.len(), 128);
+    let span = &spans[0];
     assert_eq!(
         (&span.traceparent, span.id.as_str(), span.name.as_str()),
         (&traceparent, "00f067aa0ba902b7", "colour")

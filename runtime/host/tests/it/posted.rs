@@ -12,15 +12,15 @@ async fn messages_are_staged_in_order() {
     let (fixture, state) = (Fixture::new(), TestState::default());
     let mut instance = fixture.instance("posted").await;
     assert_eq!(state.call_ok(&mut instance, "a", "chain", "b 300").await, "300");
-    let sent: Vec<(u32, SentMessage)> = state
+    let messages: Vec<(u32, SentMessage)> = state
         .rows()
         .iter()
         .filter_map(|(row, value)| Some((StagedMessage::from_row(row)?.number, decode(value).unwrap())))
         .collect();
-    assert_eq!(sent.len(), 300);
-    for (index, (number, sent)) in sent.iter().enumerate() {
-        assert_eq!((*number as usize, &*sent.body), (index, (index + 1).to_string().as_bytes()));
-        assert_eq!((&*sent.from, &*sent.to, &*sent.method), ("a", "b", "note"));
+    assert_eq!(messages.len(), 300);
+    for (index, (number, messages)) in messages.iter().enumerate() {
+        assert_eq!((*number as usize, &*messages.body), (index, (index + 1).to_string().as_bytes()));
+        assert_eq!((&*messages.from, &*messages.to, &*messages.method), ("a", "b", "note"));
     }
 }
 
@@ -33,10 +33,12 @@ async fn invalid_messages_are_rejected() {
     let (fixture, state) = (Fixture { recipients, ..Fixture::new() }, TestState::default());
     let limits = Limits { value_bytes: 10, ..relaxed_limits() };
     let mut instance = fixture.instance_with_limits("posted", limits).await;
-    let long = format!("- {} add 1", "k".repeat(513));
-    for (send, message) in
-        [("- b\0 add 1", "zero byte"), (&*long, "at most 512"), ("- b add 12345678901", "value_bytes")]
-    {
+    let long_key_input = format!("- {} add 1", "k".repeat(513));
+    for (send, message) in [
+        ("- b\0 add 1", "zero byte"),
+        (&*long_key_input, "at most 512"),
+        ("- b add 12345678901", "value_bytes"),
+    ] {
         let failure = state.call_err(&mut instance, "a", "send", send).await;
         assert!(
             matches!(&failure, Failure::Invalid(actual) if actual.contains(message)),

@@ -95,8 +95,8 @@ async fn scan_has_row_limit() {
     let mut instance = fixture.instance("scripted").await;
     let rows = 2 * SCAN_ROWS_MAX + 500;
     state.fill((0..rows).map(|key| row(&format!("{key:05}"), "")));
-    let walked = format!("{rows} keys in 3 pages");
-    check(&state, &mut instance, &[("walk 4000000000", &walked)]).await;
+    let expected_summary = format!("{rows} keys in 3 pages");
+    check(&state, &mut instance, &[("walk 4000000000", &expected_summary)]).await;
 }
 
 #[tokio::test]
@@ -107,8 +107,8 @@ async fn scan_has_byte_limit() {
     state.fill((0..60).map(|key| row(&format!("{key:02}"), &value)));
     // The row that reaches the limit ends the page. Each row also has a one-byte layout prefix.
     let rows_per_page = SCAN_BYTES_MAX.div_ceil(40_003);
-    let walked = format!("60 keys in {} pages", 60_usize.div_ceil(rows_per_page));
-    check(&state, &mut instance, &[("walk 4000000000", &walked)]).await;
+    let expected_summary = format!("60 keys in {} pages", 60_usize.div_ceil(rows_per_page));
+    check(&state, &mut instance, &[("walk 4000000000", &expected_summary)]).await;
 }
 
 #[tokio::test]
@@ -139,12 +139,12 @@ async fn overwritten_bytes_count_once() {
     let (fixture, state) = (Fixture::new(), TestState::default());
     let limits = Limits { batch_bytes: 100, ..relaxed_limits() };
     let mut instance = fixture.instance_with_limits("scripted", limits).await;
-    let over = "too-large: this call's changes total 102 bytes; batch_bytes allows 100";
+    let expected_error = "too-large: this call's changes total 102 bytes; batch_bytes allows 100";
     let script = [
         ("set-bytes a 80", "ok"),
         ("set-bytes a 90", "ok"),
         ("set-bytes a 98", "ok"),
-        ("delete b", over),
+        ("delete b", expected_error),
         ("set-bytes a 50", "ok"),
         ("set-bytes b 40", "ok"),
     ];

@@ -44,12 +44,12 @@ async fn invalid_timers_are_rejected() {
     let (fixture, state) = (Fixture::new(), TestState::default());
     let limits = Limits { value_bytes: 10, ..relaxed_limits() };
     let mut instance = fixture.instance_with_limits("timed", limits).await;
-    let long = "k".repeat(513);
+    let long_text = "k".repeat(513);
     for (key, set, message) in [
         ("a", " +5 add 1", "1 to 255 bytes"),
         ("a", "tea *99 add 1", "at least 100 ms"),
         ("a", "tea +5 add 12345678901", "value_bytes"),
-        (&*long, "tea +5 add 1", "at most 512"),
+        (&*long_text, "tea +5 add 1", "at most 512"),
         ("a\0b", "tea +5 add 1", "zero byte"),
     ] {
         let failure = state.call_err(&mut instance, key, "set", set).await;

@@ -46,8 +46,8 @@ async fn head_response_keeps_content_length() {
     let reply = try_send(&state, &mut instance, http_request("HEAD", "/length", "")).await.unwrap();
     assert_eq!((reply.status, reply.body.len()), (200, 0));
     assert_eq!(reply.headers, [("content-length".to_owned(), "5".to_owned())]);
-    let truncated = try_send(&state, &mut instance, http_request("GET", "/length", "")).await;
-    assert!(matches!(truncated, Err(CallError::NoResponse(_))), "{truncated:?}");
+    let truncated_result = try_send(&state, &mut instance, http_request("GET", "/length", "")).await;
+    assert!(matches!(truncated_result, Err(CallError::NoResponse(_))), "{truncated_result:?}");
 }
 
 #[tokio::test]
@@ -88,8 +88,8 @@ async fn traps_and_timeouts_stop_component() {
     assert_eq!(result, Err(CallError::Timeout(TimeoutKind::RunTime(100))));
 
     let mut instance = fixture.instance("web-faulty").await;
-    let soon = Instant::now() + Duration::from_millis(50);
-    let result = state.run(&mut instance, http_request("GET", "/wait", ""), soon).await;
+    let deadline = Instant::now() + Duration::from_millis(50);
+    let result = state.run(&mut instance, http_request("GET", "/wait", ""), deadline).await;
     assert_eq!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
     assert!(instance.is_dead());
 }
@@ -100,16 +100,16 @@ async fn component_is_isolated_from_machine() {
     let mut instance = fixture.instance("web-faulty").await;
     let mut request = http_request("PATCH", "/seen?a=b", "");
     request.headers = vec![("x-a".into(), "1".into()), ("x-a".into(), "grün".into())];
-    let (_, seen) = send(&state, &mut instance, request).await;
+    let (_, seen_body) = send(&state, &mut instance, request).await;
     let head = "Method::Patch Some(Scheme::Http) Some(\"shop.example:7080\") Some(\"/seen?a=b\")\n";
-    assert_eq!(seen, format!("{head}x-a: 1\nx-a: grün\n"));
+    assert_eq!(seen_body, format!("{head}x-a: 1\nx-a: grün\n"));
 
-    let (_, world) = send(&state, &mut instance, http_request("GET", "/world", "")).await;
+    let (_, world_body) = send(&state, &mut instance, http_request("GET", "/world", "")).await;
     assert!(
-        world.starts_with("environment [(\"colour\", \"blue\")] arguments [] directories 0 year 20"),
-        "{world}"
+        world_body.starts_with("environment [(\"colour\", \"blue\")] arguments [] directories 0 year 20"),
+        "{world_body}"
     );
-    assert!(world.ends_with("later true random true\n"), "{world}");
+    assert!(world_body.ends_with("later true random true\n"), "{world_body}");
 
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -133,8 +133,8 @@ async fn only_reused_instance_keeps_memory() {
     for count in ["1", "2"] {
         assert_eq!(send(&state, &mut instance, http_request("GET", "/count", "")).await, (200, count.into()));
     }
-    let mut fresh = fixture.instance("web-faulty").await;
-    assert_eq!(send(&state, &mut fresh, http_request("GET", "/count", "")).await, (200, "1".into()));
+    let mut fresh_instance = fixture.instance("web-faulty").await;
+    assert_eq!(send(&state, &mut fresh_instance, http_request("GET", "/count", "")).await, (200, "1".into()));
 }
 
 /// A fake sender that responds based on the path, and records each request's URI.
@@ -167,31 +167,32 @@ impl OutgoingHttp for MockHttp {
 async fn outgoing_requests_require_sender() {
     let state = TestState::default();
     let mut fixture = Fixture::new();
-    let mut locked = fixture.instance("web-faulty").await;
-    let (_, body) = send(&state, &mut locked, http_request("POST", "/fetch", "http://a.example/there")).await;
+    let mut denied_instance = fixture.instance("web-faulty").await;
+    let (_, body) =
+        send(&state, &mut denied_instance, http_request("POST", "/fetch", "http://a.example/there")).await;
     assert_eq!(body, "error: ErrorCode::HttpRequestDenied");
 
     let mock = Arc::new(MockHttp::default());
     fixture.outgoing = Some(Arc::clone(&mock) as Arc<dyn OutgoingHttp>);
-    let mut granted = fixture.instance("web-faulty").await;
+    let mut granted_instance = fixture.instance("web-faulty").await;
     for (url, expected) in [
         ("http://a.example/there", "200: hello"),
         ("http://a.example:81/moved", "redirected: 200: hello"),
         ("http://a.example/else", "error: ErrorCode::HttpRequestDenied"),
         ("ftp://a.example/", "error: ErrorCode::HttpRequestUriInvalid"),
     ] {
-        let (_, body) = send(&state, &mut granted, http_request("POST", "/fetch", url)).await;
+        let (_, body) = send(&state, &mut granted_instance, http_request("POST", "/fetch", url)).await;
         assert_eq!(body, expected, "{url}");
     }
     // The guest follows redirects itself, so the second request is checked like any other.
-    let sent = mock.0.lock().unwrap().clone();
+    let sent_requests = mock.0.lock().unwrap().clone();
     let expected = [
         "http://a.example/there",
         "http://a.example:81/moved",
         "https://b.example/there",
         "http://a.example/else",
     ];
-    assert_eq!(sent, expected);
+    assert_eq!(sent_requests, expected);
 }
 
 #[tokio::test]
@@ -199,6 +200,6 @@ async fn wasi_wall_clock_matches_timer_clock() {
     let clock = Clock::new(|| Duration::from_secs(200 * 365 * 24 * 3600));
     let (fixture, state) = (Fixture { clock, ..Fixture::new() }, TestState::default());
     let mut instance = fixture.instance("web-faulty").await;
-    let (_, world) = send(&state, &mut instance, http_request("GET", "/world", "")).await;
-    assert!(world.contains("year 2170 "), "{world}");
+    let (_, world_body) = send(&state, &mut instance, http_request("GET", "/world", "")).await;
+    assert!(world_body.contains("year 2170 "), "{world_body}");
 }

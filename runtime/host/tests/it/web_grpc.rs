@@ -36,8 +36,8 @@ async fn grpc_error_status_discards_writes() {
         assert_eq!(reply.body, amounts(&[total]));
     }
     // The guest writes -1 before rejecting it. There is no body, so the status is in the headers.
-    let rejected = try_send(&state, &mut instance, call("Add", vec![0, 0, 0, 0, 2, 8, 1])).await.unwrap();
-    assert_eq!((rejected.status, status(&rejected.headers)), (200, Some("9")), "{rejected:?}");
+    let error_reply = try_send(&state, &mut instance, call("Add", vec![0, 0, 0, 0, 2, 8, 1])).await.unwrap();
+    assert_eq!((error_reply.status, status(&error_reply.headers)), (200, Some("9")), "{error_reply:?}");
     let Reply { body, .. } = try_send(&state, &mut instance, call("AddAll", amounts(&[1, 2]))).await.unwrap();
     assert_eq!(body, amounts(&[13]));
 }

@@ -11,10 +11,10 @@ async fn handles_and_counts_p3_requests() {
     assert_eq!(send(&state, &mut first, http_request("POST", "/a", "body")).await, (200, "1\nbody".into()));
     assert_eq!(send(&state, &mut first, http_request("POST", "/a", "")).await, (200, "2\n".into()));
     let mut second = fixture.instance("web-new").await;
-    let long = "x".repeat(300_000);
+    let long_body = "x".repeat(300_000);
     assert_eq!(
-        send(&state, &mut second, http_request("POST", "/a", &long)).await,
-        (200, format!("3\n{long}"))
+        send(&state, &mut second, http_request("POST", "/a", &long_body)).await,
+        (200, format!("3\n{long_body}"))
     );
 }
 

@@ -30,10 +30,10 @@ fn empty_body() -> IncomingBody {
     Empty::new().map_err(|never| match never {}).boxed_unsync()
 }
 
-/// Returns a large body that adds the bytes read from it to `consumed`.
-fn large_body(consumed: Arc<AtomicU64>) -> IncomingBody {
+/// Returns a large body that adds the bytes read from it to `bytes_consumed`.
+fn large_body(bytes_consumed: Arc<AtomicU64>) -> IncomingBody {
     let frames = (0..LARGE_PARTS).map(move |_| {
-        consumed.fetch_add(PART_BYTES as u64, Ordering::Relaxed);
+        bytes_consumed.fetch_add(PART_BYTES as u64, Ordering::Relaxed);
         Ok::<_, BodyError>(Frame::data(Bytes::from_static(&[b'x'; PART_BYTES])))
     });
     StreamBody::new(stream::iter(frames)).boxed_unsync()
@@ -48,7 +48,7 @@ pub(crate) struct StreamedResponse {
     pub(crate) result: Result<(), ResponseStreamError>,
 }
 
-/// Runs a streamed call and reads its response. `read` receives the byte count so far, and returns whether to
+/// Runs a streamed call and reads its response. `keep_reading` receives the byte count so far, and returns whether to
 /// continue.
 pub(crate) async fn run(
     state: &TestState,
@@ -56,31 +56,31 @@ pub(crate) async fn run(
     path: &str,
     body: IncomingBody,
     deadline: Instant,
-    mut read: impl FnMut(u64) -> bool,
+    mut keep_reading: impl FnMut(u64) -> bool,
 ) -> StreamedResponse {
-    let (parts, mut received) = mpsc::channel(1);
+    let (parts, mut part_receiver) = mpsc::channel(1);
     let (head, head_receiver) = oneshot::channel();
     let streams = BodyStreams { body, parts, idle_max: IDLE_TIMEOUT };
-    let streaming = instance.stream(http_request("POST", path, ""), streams, deadline, state.view(), head);
+    let stream_task = instance.stream(http_request("POST", path, ""), streams, deadline, state.view(), head);
     let mut trailers = Vec::new();
-    let reading = async {
+    let read_task = async {
         let head = head_receiver.await.unwrap();
         state.apply(&head.writes);
         let (mut body, mut complete) = (Vec::new(), false);
-        while let Some(part) = received.recv().await {
+        while let Some(part) = part_receiver.recv().await {
             match part {
                 BodyPart::Data(bytes) => body.extend(bytes),
                 BodyPart::Trailers(fields) => trailers = fields,
                 BodyPart::End => complete = true,
             }
-            if !read(body.len() as u64) {
+            if !keep_reading(body.len() as u64) {
                 break;
             }
         }
-        drop(received);
+        drop(part_receiver);
         (head, body, complete)
     };
-    let (result, (head, body, complete)) = tokio::join!(streaming, reading);
+    let (result, (head, body, complete)) = tokio::join!(stream_task, read_task);
     assert!(instance.is_dead(), "an instance streams once");
     StreamedResponse { head, body, trailers, complete, result }
 }
@@ -94,17 +94,17 @@ async fn fetch(state: &TestState, fixture: &Fixture, guest: &str, path: &str) ->
 async fn large_bodies_are_never_buffered() {
     let (fixture, state) = (Fixture::new(), TestState::default());
     for (guest, path) in [("web-stream", "/echo"), ("web-new", "/up")] {
-        let consumed = Arc::new(AtomicU64::new(0));
+        let bytes_consumed = Arc::new(AtomicU64::new(0));
         let mut instance = fixture.instance(guest).await;
         let mut ahead_max = 0;
         let response = run(
             &state,
             &mut instance,
             path,
-            large_body(Arc::clone(&consumed)),
+            large_body(Arc::clone(&bytes_consumed)),
             far_deadline(),
             |bytes_read| {
-                ahead_max = ahead_max.max(consumed.load(Ordering::Relaxed).saturating_sub(bytes_read));
+                ahead_max = ahead_max.max(bytes_consumed.load(Ordering::Relaxed).saturating_sub(bytes_read));
                 true
             },
         )
@@ -119,21 +119,21 @@ async fn large_bodies_are_never_buffered() {
 #[tokio::test]
 async fn writes_after_head_are_rejected() {
     let (fixture, state) = (Fixture::new(), TestState::default());
-    let late = fetch(&state, &fixture, "web-stream", "/late").await;
-    assert_eq!(late.result, Ok(()));
-    let message = String::from_utf8(late.body).unwrap();
+    let late_response = fetch(&state, &fixture, "web-stream", "/late").await;
+    assert_eq!(late_response.result, Ok(()));
+    let message = String::from_utf8(late_response.body).unwrap();
     assert!(
         message.contains("refused") && message.contains("response headers were sent"),
         "{}",
         message.trim()
     );
-    let stored = fetch(&state, &fixture, "web-stream", "/kept").await;
-    assert_eq!(String::from_utf8(stored.body).unwrap(), "early=kept\n");
+    let stored_response = fetch(&state, &fixture, "web-stream", "/kept").await;
+    assert_eq!(String::from_utf8(stored_response.body).unwrap(), "early=kept\n");
 
     let state = TestState::default();
-    let late = fetch(&state, &fixture, "web-new", "/late").await;
-    assert_eq!(late.result, Ok(()));
-    let message = String::from_utf8(late.body).unwrap();
+    let late_response = fetch(&state, &fixture, "web-new", "/late").await;
+    assert_eq!(late_response.result, Ok(()));
+    let message = String::from_utf8(late_response.body).unwrap();
     assert!(message.starts_with("late\n") && message.contains("response headers were sent"), "{message}");
     assert!(state.is_empty());
 }
@@ -147,8 +147,8 @@ async fn streamed_call_stores_body_length() {
     assert_eq!(response.result, Ok(()));
     let count = (LARGE_PARTS * PART_BYTES as u64).to_string();
     assert_eq!(String::from_utf8(response.body).unwrap(), count);
-    let stored = fetch(&state, &fixture, "web-stream", "/kept").await;
-    assert_eq!(String::from_utf8(stored.body).unwrap(), format!("count={count}\n"));
+    let stored_response = fetch(&state, &fixture, "web-stream", "/kept").await;
+    assert_eq!(String::from_utf8(stored_response.body).unwrap(), format!("count={count}\n"));
 }
 
 #[tokio::test]
@@ -175,13 +175,13 @@ async fn disconnected_or_idle_caller_stops_guest() {
 #[tokio::test]
 async fn faulty_component_ends_stream() {
     let (fixture, state) = (Fixture::new(), TestState::default());
-    let trapped = fetch(&state, &fixture, "web-faulty", "/trap").await;
+    let trap_response = fetch(&state, &fixture, "web-faulty", "/trap").await;
     assert!(
-        matches!(trapped.result, Err(ResponseStreamError::Call(CallError::Trap(_)))),
+        matches!(trap_response.result, Err(ResponseStreamError::Call(CallError::Trap(_)))),
         "{:?}",
-        trapped.result
+        trap_response.result
     );
-    assert!(!trapped.complete);
+    assert!(!trap_response.complete);
     let open = fetch(&state, &fixture, "web-faulty", "/open").await;
     assert_eq!((open.head.result.unwrap().status, open.complete, &open.body[..]), (200, true, &b"begun"[..]));
     for (path, message) in [("/silent", "no response"), ("/error", "on purpose")] {
@@ -194,27 +194,27 @@ async fn faulty_component_ends_stream() {
 #[tokio::test]
 async fn deadline_applies_only_to_head() {
     let (fixture, state) = (Fixture::new(), TestState::default());
-    let soon = Instant::now() + Duration::from_millis(200);
+    let deadline = Instant::now() + Duration::from_millis(200);
     let mut instance = fixture.instance("web-faulty").await;
-    let waits = run(&state, &mut instance, "/wait", empty_body(), soon, |_| true).await;
-    assert_eq!(waits.head.result, Err(CallError::Timeout(TimeoutKind::Deadline)));
+    let wait_response = run(&state, &mut instance, "/wait", empty_body(), deadline, |_| true).await;
+    assert_eq!(wait_response.head.result, Err(CallError::Timeout(TimeoutKind::Deadline)));
 
     let mut instance = fixture.instance("web-stream").await;
-    let soon = Instant::now() + Duration::from_secs(2);
-    let (parts, mut received) = mpsc::channel(1);
+    let deadline = Instant::now() + Duration::from_secs(2);
+    let (parts, mut part_receiver) = mpsc::channel(1);
     let (head, head_receiver) = oneshot::channel();
     let streams = BodyStreams { body: empty_body(), parts, idle_max: IDLE_TIMEOUT };
-    let streaming =
-        instance.stream(http_request("GET", "/bytes?1000000000", ""), streams, soon, state.view(), head);
-    let reading = async {
+    let stream_task =
+        instance.stream(http_request("GET", "/bytes?1000000000", ""), streams, deadline, state.view(), head);
+    let read_task = async {
         assert_eq!(head_receiver.await.unwrap().result.unwrap().status, 200);
         // Let the deadline pass while the guest is blocked by backpressure.
-        tokio::time::sleep_until(soon.into()).await;
+        tokio::time::sleep_until(deadline.into()).await;
         for _ in 0..100 {
-            assert!(matches!(received.recv().await, Some(BodyPart::Data(_))));
+            assert!(matches!(part_receiver.recv().await, Some(BodyPart::Data(_))));
         }
-        drop(received);
+        drop(part_receiver);
     };
-    let (result, ()) = tokio::join!(streaming, reading);
+    let (result, ()) = tokio::join!(stream_task, read_task);
     assert_eq!(result, Err(ResponseStreamError::CallerDisconnected));
 }

@@ -9,7 +9,7 @@ use crate::state::TestState;
 async fn totals_are_per_key() {
     let fixture = Fixture::new();
     let mut instance = fixture.instance("word-count").await;
-    let (state, mut answers) = (TestState::default(), Vec::new());
+    let (state, mut replies) = (TestState::default(), Vec::new());
     for (key, method, body) in [
         ("a", "", ""),
         ("a", "add", "41"),
@@ -18,9 +18,9 @@ async fn totals_are_per_key() {
         ("b", "get", ""),
         ("c", "get", ""),
     ] {
-        answers.push(state.call_ok(&mut instance, key, method, body).await);
+        replies.push(state.call_ok(&mut instance, key, method, body).await);
     }
-    assert_eq!(answers, ["1", "42", "5", "42", "5", "0"]);
+    assert_eq!(replies, ["1", "42", "5", "42", "5", "0"]);
 }
 
 #[tokio::test]

@@ -23,26 +23,26 @@ fn tokens() -> AccessTokens {
     tokens
 }
 
-fn identity(who: &str) -> Identity {
-    let issued = |subject: Option<&str>, scope: &str| {
+fn identity(principal: &str) -> Identity {
+    let issued_identity = |subject: Option<&str>, scope: &str| {
         let (issuer, audience) = scope.split_once(", for ").unwrap();
         let (issuer, audience) = (format!("https://{issuer}"), audience.to_owned());
         Credentials::Issued(VerifiedClaims { issuer, audience, subject: subject.map(str::to_owned) })
     };
-    let credentials = match who {
+    let credentials = match principal {
         "a node" => return Identity::Node(NodeId(7)),
         "a client of an older node" => return Identity::PreAuthorized(Some("token:shop".into())),
         "nobody" => Credentials::Nothing,
         "a revoked token" => Credentials::Token(REVOKED),
         "the token team" => Credentials::Token(TEAM),
-        _ => match (who.strip_prefix("the token "), who.split_once(" of ")) {
+        _ => match (principal.strip_prefix("the token "), principal.split_once(" of ")) {
             (Some(role), _) => {
                 let scope = TokenRole::ALL.iter().position(|known| known.name() == role).unwrap();
                 Credentials::Token(Digest([scope as u8; 32]))
             }
-            (None, Some(("somebody without a name", scope))) => issued(None, scope),
-            (None, Some((name, scope))) => issued(Some(name), scope),
-            (None, None) => panic!("{who}?"),
+            (None, Some(("somebody without a name", scope))) => issued_identity(None, scope),
+            (None, Some((name, scope))) => issued_identity(Some(name), scope),
+            (None, None) => panic!("{principal}?"),
         },
     };
     Identity::Client(credentials)
@@ -89,37 +89,40 @@ fn named(name: &str, spec: WorkloadSpec) -> Arc<Workload> {
 }
 
 /// Checks whether a deploy may use these flags.
-fn check_deploy_flags(by: &AuthorizedAction, flags: &str) -> Result<(), AccessError> {
+fn check_deploy_flags(authorization: &AuthorizedAction, flags: &str) -> Result<(), AccessError> {
     let (flags, has_current) =
         flags.strip_suffix(", which the current version has").map_or((flags, false), |flags| (flags, true));
-    let (mut requested, mut labels) = (spec(), Labels::new());
+    let (mut requested_spec, mut labels) = (spec(), Labels::new());
     match flags.split_once(' ') {
         None => {}
-        Some(("--grant", grant)) => requested.grants.push(grant.parse().unwrap()),
-        Some(("--host", host)) => drop(requested.hosts.insert(host.parse().unwrap())),
+        Some(("--grant", grant)) => requested_spec.grants.push(grant.parse().unwrap()),
+        Some(("--host", host)) => drop(requested_spec.hosts.insert(host.parse().unwrap())),
         Some(("--require-label", label)) => {
             let (key, value) = label.split_once('=').unwrap();
             labels.insert(key.into(), value.into());
         }
         Some(_) => panic!("{flags}?"),
     }
-    let none = (spec(), Labels::new());
-    let before = if has_current { (&requested, &labels) } else { (&none.0, &none.1) };
-    by.check_deploy_options(Some(before), (&requested, &labels))
+    let defaults = (spec(), Labels::new());
+    let before = if has_current { (&requested_spec, &labels) } else { (&defaults.0, &defaults.1) };
+    authorization.check_deploy_options(Some(before), (&requested_spec, &labels))
 }
 
-fn evaluate(who: &str, wants: &str) -> String {
-    let (identity, tokens) = (identity(who), tokens());
+fn evaluate(principal: &str, wants: &str) -> String {
+    let (identity, tokens) = (identity(principal), tokens());
     let run = |callers, trigger| {
         check_access(&identity, RunRequest::new(workload(callers), trigger, "get"), &tokens)
-            .map(|allowed| allowed.caller())
+            .map(|access_result| access_result.caller())
     };
     let part = |trigger, part: &str| {
         let (called, name) = part.split_once(" of ").unwrap();
         check_access(&identity, RunRequest::new(host_only_workload(name), trigger, called), &tokens)
-            .map(|allowed| allowed.caller())
+            .map(|access_result| access_result.caller())
     };
-    let act = |act| check_access(&identity, act, &tokens).map(|allowed| Some(allowed.author().to_string()));
+    let check_action = |check_action| {
+        check_access(&identity, check_action, &tokens)
+            .map(|access_result| Some(access_result.author().to_string()))
+    };
     let decision = match wants {
         "to call a workload for everybody" => run("open", Trigger::Client),
         "to call a workload for tokens" => run("token", Trigger::Client),
@@ -128,34 +131,37 @@ fn evaluate(who: &str, wants: &str) -> String {
         "to carry out what a workload for tokens keeps" => run("token", Trigger::Stored),
         "to deliver messages to a workload for tokens" => run("token", Trigger::Delivered),
         "to change rows of a workload for tokens by hand" => run("token", Trigger::Manual),
-        "to read the cluster" => act(ClusterAction::Operation(TokenRole::Reader, OperationTarget::Cluster)),
+        "to read the cluster" => {
+            check_action(ClusterAction::Operation(TokenRole::Reader, OperationTarget::Cluster))
+        }
         "to deploy" => {
-            act(ClusterAction::Operation(TokenRole::Deployer, OperationTarget::Workload("w".into())))
+            check_action(ClusterAction::Operation(TokenRole::Deployer, OperationTarget::Workload("w".into())))
         }
         "to upload a component" => {
-            act(ClusterAction::Operation(TokenRole::Deployer, OperationTarget::Shared))
+            check_action(ClusterAction::Operation(TokenRole::Deployer, OperationTarget::Shared))
         }
-        "to administer" => act(ClusterAction::Operation(TokenRole::Admin, OperationTarget::Cluster)),
-        "to administer seats" => {
-            act(ClusterAction::Operation(TokenRole::Admin, OperationTarget::Workload("seats".into())))
-        }
-        "to revoke a token whose time is over" => act(ClusterAction::ExpireToken),
-        "to expire a backup" => act(ClusterAction::ExpireBackup),
-        "to note weights" => act(ClusterAction::RecordWeights),
-        "to make a token that was asked for on its disk" => act(ClusterAction::CreateRescueToken),
+        "to administer" => check_action(ClusterAction::Operation(TokenRole::Admin, OperationTarget::Cluster)),
+        "to administer seats" => check_action(ClusterAction::Operation(
+            TokenRole::Admin,
+            OperationTarget::Workload("seats".into()),
+        )),
+        "to revoke a token whose time is over" => check_action(ClusterAction::ExpireToken),
+        "to expire a backup" => check_action(ClusterAction::ExpireBackup),
+        "to note weights" => check_action(ClusterAction::RecordWeights),
+        "to make a token that was asked for on its disk" => check_action(ClusterAction::CreateRescueToken),
         "to hear what has become of its message to seats" => part(Trigger::MessageStatus, "release of seats"),
         _ if wants.starts_with("to deploy ") => {
             let (name, flags) = wants["to deploy ".len()..]
                 .split_once(" with ")
                 .unwrap_or((&wants["to deploy ".len()..], ""));
-            let allowed = check_access(
+            let access_result = check_access(
                 &identity,
                 ClusterAction::Operation(TokenRole::Deployer, OperationTarget::Workload(name.into())),
                 &tokens,
             );
-            allowed.and_then(|allowed| {
-                check_deploy_flags(&allowed, flags)
-                    .map(|()| Some(allowed.author().to_string()).filter(|_| flags.is_empty()))
+            access_result.and_then(|access_result| {
+                check_deploy_flags(&access_result, flags)
+                    .map(|()| Some(access_result.author().to_string()).filter(|_| flags.is_empty()))
             })
         }
         _ => {
@@ -166,9 +172,9 @@ fn evaluate(who: &str, wants: &str) -> String {
                 ("to deliver a message for ", Trigger::Delivered),
                 ("to carry out what a client has left for ", Trigger::ClientMessage),
             ];
-            let found =
+            let trigger_match =
                 triggers.iter().find_map(|(prefix, trigger)| Some((trigger, wants.strip_prefix(prefix)?)));
-            let (trigger, called) = found.unwrap_or_else(|| panic!("{wants}?"));
+            let (trigger, called) = trigger_match.unwrap_or_else(|| panic!("{wants}?"));
             part(*trigger, called.trim_end_matches(" takes"))
         }
     };

@@ -89,11 +89,12 @@ impl Permitted<ClusterAction> {
         if limits.is_cluster_wide() {
             return Ok(());
         }
-        let existing =
+        let existing_flags =
             before.map(|(spec, labels)| out_of_scope_flags(limits, spec, labels)).unwrap_or_default();
         let (spec, labels) = after;
-        let flags =
-            out_of_scope_flags(limits, spec, labels).into_iter().filter(|flag| !existing.contains(flag));
+        let flags = out_of_scope_flags(limits, spec, labels)
+            .into_iter()
+            .filter(|flag| !existing_flags.contains(flag));
         match flags.collect::<Vec<String>>() {
             flags if flags.is_empty() => Ok(()),
             flags => Err(AccessError::OptionsOutOfScope {
@@ -107,11 +108,11 @@ impl Permitted<ClusterAction> {
 
 /// Returns the deploy flags that have an effect outside the token's workloads.
 fn out_of_scope_flags(limits: &TokenLimits, spec: &WorkloadSpec, labels: &Labels) -> BTreeSet<String> {
-    let others = spec.grants.iter().filter(|grant| match grant {
+    let out_of_scope_grants = spec.grants.iter().filter(|grant| match grant {
         Grant::Call { workload } | Grant::Ask { workload } => !limits.covers(workload),
         Grant::Http { .. } => false,
     });
-    let grants = others.map(|grant| format!("--grant {grant}"));
+    let grants = out_of_scope_grants.map(|grant| format!("--grant {grant}"));
     let hosts = spec.hosts.iter().map(|host| format!("--host {host}"));
     let labels = labels.iter().map(|(key, value)| format!("--require-label {key}={value}"));
     grants.chain(hosts).chain(labels).collect()

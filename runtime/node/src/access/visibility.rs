@@ -57,13 +57,13 @@ pub fn path_segments(path: &str) -> Option<Vec<String>> {
 
 fn decode_segment(text: &str) -> Option<String> {
     let mut parts = text.split('%');
-    let plain = parts.next().unwrap_or_default();
+    let literal_prefix = parts.next().unwrap_or_default();
     // Reject unnecessary percent-encoding and encoded path separators.
     let is_needed = |part: &str| {
         let byte = part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
         byte.is_some_and(|byte| !byte.is_ascii_alphanumeric() && !b"-._~/\\".contains(&byte) && byte >= b' ')
     };
-    if plain.contains('\\') || !parts.all(|part| is_needed(part) && !part.contains('\\')) {
+    if literal_prefix.contains('\\') || !parts.all(|part| is_needed(part) && !part.contains('\\')) {
         return None;
     }
     let decoded = percent_decode_str(text).decode_utf8().ok()?;
@@ -77,12 +77,12 @@ mod tests {
 
     #[test]
     fn path_has_one_normal_form() {
-        let read = |path| path_segments(path).map(|segments| segments.join("|"));
+        let normalize = |path| path_segments(path).map(|segments| segments.join("|"));
         for path in ["/rooms/7/release", "rooms/7/release", "/Rooms/7/Release/", "/rooms/7/release;v=1"] {
-            assert_eq!(read(path).as_deref(), Some("rooms|7|release"), "{path:?}");
+            assert_eq!(normalize(path).as_deref(), Some("rooms|7|release"), "{path:?}");
         }
-        assert_eq!(read("/").as_deref(), Some(""));
-        assert_eq!(read("/gr%C3%BC%c3%9fe/a%20b%2Cc").as_deref(), Some("grüße|a b,c"));
+        assert_eq!(normalize("/").as_deref(), Some(""));
+        assert_eq!(normalize("/gr%C3%BC%c3%9fe/a%20b%2Cc").as_deref(), Some("grüße|a b,c"));
         for path in [
             "//release",
             "/a//release",
@@ -101,7 +101,7 @@ mod tests {
             "/%ff",
             "/;x/release",
         ] {
-            assert_eq!(read(path), None, "{path:?}");
+            assert_eq!(normalize(path), None, "{path:?}");
         }
     }
 }

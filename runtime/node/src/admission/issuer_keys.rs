@@ -35,15 +35,17 @@ struct ProviderMetadata {
 /// Fetches an issuer's keys. The error is a human-readable message that includes the URL.
 pub(super) async fn fetch(issuer: &str) -> Result<JwkSet, String> {
     let metadata_url = format!("{}{METADATA_PATH}", issuer.trim_end_matches('/'));
-    let ProviderMetadata { issuer: reported, jwks_uri } = get(&metadata_url, AddressPolicy::Any).await?;
-    if reported.trim_end_matches('/') != issuer.trim_end_matches('/') {
+    let ProviderMetadata { issuer: reported_issuer, jwks_uri } =
+        get(&metadata_url, AddressPolicy::Any).await?;
+    if reported_issuer.trim_end_matches('/') != issuer.trim_end_matches('/') {
         return Err(format!(
-            "{metadata_url} belongs to the issuer {reported:?}: use that issuer in --callers"
+            "{metadata_url} belongs to the issuer {reported_issuer:?}: use that issuer in --callers"
         ));
     }
     // The deploy named only the issuer. A URL outside it must use HTTPS and must not be an internal address.
-    let own = format!("{}/", issuer.trim_end_matches('/'));
-    let policy = if jwks_uri.starts_with(&own) { AddressPolicy::Any } else { AddressPolicy::ExternalOnly };
+    let issuer_prefix = format!("{}/", issuer.trim_end_matches('/'));
+    let policy =
+        if jwks_uri.starts_with(&issuer_prefix) { AddressPolicy::Any } else { AddressPolicy::ExternalOnly };
     if policy == AddressPolicy::ExternalOnly && !jwks_uri.starts_with("https://") {
         return Err(format!("{metadata_url} has the jwks_uri {jwks_uri:?}, which is not an HTTPS URL"));
     }
@@ -60,28 +62,30 @@ enum AddressPolicy {
 }
 
 async fn get<T: DeserializeOwned>(address: &str, policy: AddressPolicy) -> Result<T, String> {
-    let failed = |error: &dyn std::fmt::Display| format!("{address}: {error}");
-    let uri: Uri = address.parse().map_err(|error| failed(&error))?;
+    let describe_error = |error: &dyn std::fmt::Display| format!("{address}: {error}");
+    let uri: Uri = address.parse().map_err(|error| describe_error(&error))?;
     let body = timeout(REQUEST_TIMEOUT, exchange(&uri, policy)).await;
-    let body = body.map_err(|_| failed(&"the request timed out"))?.map_err(|error| failed(&error))?;
-    serde_json::from_slice(&body).map_err(|error| failed(&error))
+    let body = body
+        .map_err(|_| describe_error(&"the request timed out"))?
+        .map_err(|error| describe_error(&error))?;
+    serde_json::from_slice(&body).map_err(|error| describe_error(&error))
 }
 
 async fn exchange(uri: &Uri, policy: AddressPolicy) -> Result<Bytes, String> {
     let host = uri.host().ok_or("the URL has no host")?;
-    let bare = host.trim_start_matches('[').trim_end_matches(']');
+    let bare_host = host.trim_start_matches('[').trim_end_matches(']');
     let tls = uri.scheme_str() == Some("https");
     let port = uri.port_u16().unwrap_or(if tls { 443 } else { 80 });
-    let stream = TcpStream::connect((bare, port)).await.map_err(|error| error.to_string())?;
-    let reached = stream.peer_addr().map_err(|error| error.to_string())?.ip();
-    if policy == AddressPolicy::ExternalOnly && is_never_allowed(reached.to_canonical()) {
-        return Err(format!("the host resolves to the internal address {reached}"));
+    let stream = TcpStream::connect((bare_host, port)).await.map_err(|error| error.to_string())?;
+    let peer_ip = stream.peer_addr().map_err(|error| error.to_string())?.ip();
+    if policy == AddressPolicy::ExternalOnly && is_never_allowed(peer_ip.to_canonical()) {
+        return Err(format!("the host resolves to the internal address {peer_ip}"));
     }
     if !tls {
         return send_get(stream, uri).await;
     }
     let trust = TrustStore::system().map_err(|error| error.to_string())?;
-    send_get(trust.connect(bare, stream).await.map_err(|error| error.to_string())?, uri).await
+    send_get(trust.connect(bare_host, stream).await.map_err(|error| error.to_string())?, uri).await
 }
 
 async fn send_get(
@@ -97,7 +101,7 @@ async fn send_get(
         .header(header::ACCEPT, "application/json")
         .body(Empty::<Bytes>::new())
         .map_err(|error| error.to_string())?;
-    let answer = async move {
+    let response_body = async move {
         let response = sender.send_request(request).await.map_err(text)?;
         if !response.status().is_success() {
             return Err(format!("the server returned {}", response.status()));
@@ -110,5 +114,5 @@ async fn send_get(
         let _ = connection.await;
         std::future::pending().await
     };
-    select(Box::pin(answer), Box::pin(connection)).await.factor_first().0
+    select(Box::pin(response_body), Box::pin(connection)).await.factor_first().0
 }

@@ -61,22 +61,22 @@ struct CachedKeys {
 impl Issuer {
     /// Returns the cached keys if they are younger than `age_max`.
     fn keys(&self, age_max: Duration) -> Option<Arc<JwkSet>> {
-        let cached = self.cached.lock().clone()?;
-        (cached.fetched.elapsed() < age_max).then_some(cached.keys)
+        let cached_keys = self.cached.lock().clone()?;
+        (cached_keys.fetched.elapsed() < age_max).then_some(cached_keys.keys)
     }
 
     /// Fetches the keys, unless a fetch started within [`FETCH_INTERVAL_MIN`] before this call.
     async fn update(&self, address: &str) {
-        let called = Instant::now();
+        let called_at = Instant::now();
         let mut last_fetch = self.last_fetch.lock().await;
-        if last_fetch.is_some_and(|last| called < last + FETCH_INTERVAL_MIN) {
+        if last_fetch.is_some_and(|last| called_at < last + FETCH_INTERVAL_MIN) {
             return;
         }
-        let fetched = *last_fetch.insert(Instant::now());
+        let fetched_at = *last_fetch.insert(Instant::now());
         match fetch(address).await {
             Ok(keys) => {
-                let cached = CachedKeys { keys: Arc::new(keys), fetched };
-                *self.cached.lock() = Some(cached);
+                let cached_keys = CachedKeys { keys: Arc::new(keys), fetched: fetched_at };
+                *self.cached.lock() = Some(cached_keys);
             }
             Err(error) => {
                 tracing::warn!(
@@ -103,26 +103,27 @@ impl IssuerCache {
         issuer: &str,
         audience: &str,
     ) -> Result<Option<String>, Problem> {
-        let denied = |message: &str| {
+        let invalid_token = |message: &str| {
             let problem = Problem::new(Code::Unauthenticated, format!("invalid token: {message}"));
             Problem { challenge: Some(INVALID_TOKEN.to_owned()), ..problem }
         };
-        let head = decode_header(token).map_err(|_| denied("it is not a JSON Web Token"))?;
+        let head = decode_header(token).map_err(|_| invalid_token("it is not a JSON Web Token"))?;
         if !ALGORITHMS.contains(&head.alg) {
-            return Err(denied("it must be signed with RSA, ECDSA or Ed25519"));
+            return Err(invalid_token("it must be signed with RSA, ECDSA or Ed25519"));
         }
         let key = self.key(issuer, head.kid.as_deref()).await?;
-        let key = key.ok_or_else(|| denied(&format!("{issuer} has no key with the token's key ID")))?;
         let key =
-            DecodingKey::from_jwk(&key).map_err(|_| denied("the issuer's key type is not supported"))?;
+            key.ok_or_else(|| invalid_token(&format!("{issuer} has no key with the token's key ID")))?;
+        let key = DecodingKey::from_jwk(&key)
+            .map_err(|_| invalid_token("the issuer's key type is not supported"))?;
         let mut validation = Validation::new(head.alg);
         validation.validate_nbf = true;
         validation.set_audience(&[audience]);
-        let bare = issuer.trim_end_matches('/');
-        validation.set_issuer(&[bare.to_owned(), format!("{bare}/")]);
+        let trimmed_issuer = issuer.trim_end_matches('/');
+        validation.set_issuer(&[trimmed_issuer.to_owned(), format!("{trimmed_issuer}/")]);
         validation.set_required_spec_claims(&["exp", "iss", "aud"]);
         let claims = decode::<Claims>(token, &key, &validation).map_err(|error| {
-            denied(&match error.kind() {
+            invalid_token(&match error.kind() {
                 ErrorKind::ExpiredSignature => "it has expired".to_owned(),
                 ErrorKind::ImmatureSignature => "it is not valid yet".to_owned(),
                 ErrorKind::InvalidAudience => format!(
@@ -171,8 +172,8 @@ fn find_signing_key(keys: &JwkSet, name: Option<&str>) -> Option<Jwk> {
             keys.keys.iter().filter(signs).find(|key| key.common.key_id.as_deref() == Some(name)).cloned()
         }
         None => {
-            let mut signing = keys.keys.iter().filter(signs);
-            signing.next().filter(|_| signing.next().is_none()).cloned()
+            let mut signing_keys = keys.keys.iter().filter(signs);
+            signing_keys.next().filter(|_| signing_keys.next().is_none()).cloned()
         }
     }
 }
@@ -191,9 +192,11 @@ mod tests {
         let address = format!("http://{}", listener.local_addr().unwrap());
         let keys = json!({ "keys": [{ "kty": "RSA", "kid": "known", "n": "AQAB", "e": "AQAB" }] });
         let keys = Arc::new(serde_json::from_value(keys).unwrap());
-        let cached = Mutex::new(Some(CachedKeys { keys, fetched: Instant::now() - age }));
+        let cached_keys = Mutex::new(Some(CachedKeys { keys, fetched: Instant::now() - age }));
         let issuers = IssuerCache::default();
-        issuers.entries().insert(address.clone(), Arc::new(Issuer { cached, ..Issuer::default() }));
+        issuers
+            .entries()
+            .insert(address.clone(), Arc::new(Issuer { cached: cached_keys, ..Issuer::default() }));
         (listener, address, issuers)
     }
 

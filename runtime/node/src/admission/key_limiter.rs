@@ -102,13 +102,13 @@ fn rate(quota: CallLimit) -> (f64, Option<Duration>) {
 
 impl GroupCounter {
     fn new(quota: CallLimit, now: Instant) -> GroupCounter {
-        let (all, _) = rate(quota);
+        let (total_rate, _) = rate(quota);
         GroupCounter {
             in_flight: 0,
-            tokens: all,
+            tokens: total_rate,
             updated_at: now,
             recent: 0.0,
-            share: all,
+            share: total_rate,
             others: BTreeMap::new(),
             is_reported: false,
         }
@@ -158,10 +158,10 @@ impl GroupCounter {
     /// oscillation.
     fn adjust_share(&mut self, quota: CallLimit, nodes: usize, now: Instant) {
         self.others.retain(|_, (_, at)| now.saturating_duration_since(*at) < REPORT_TTL);
-        let all = rate(quota).0;
-        let others = self.used_by_others();
-        let target = (all - others).max(all / nodes.max(1) as f64);
-        self.share = if others == 0.0 { all } else { (self.share + target) / 2.0 };
+        let total_rate = rate(quota).0;
+        let others_usage = self.used_by_others();
+        let target = (total_rate - others_usage).max(total_rate / nodes.max(1) as f64);
+        self.share = if others_usage == 0.0 { total_rate } else { (self.share + target) / 2.0 };
     }
 
     fn is_idle(&self, quota: CallLimit) -> bool {
@@ -211,14 +211,14 @@ impl KeyLimiter {
     }
 
     /// Stores another node's report.
-    pub fn apply_report(&self, from: NodeId, used: Vec<KeyUsage>, now: Instant) {
+    pub fn apply_report(&self, sender: NodeId, used: Vec<KeyUsage>, now: Instant) {
         let mut counts = self.counts();
         for KeyUsage { workload, limit, group, calls } in used {
             let quota = limit.most;
             let group = LimitGroup { workload, limit, prefix: Some(group) };
             if counts.len() < GROUPS_MAX || counts.contains_key(&group) {
                 let count = counts.entry(group).or_insert_with(|| GroupCounter::new(quota, now));
-                count.others.insert(from, (calls, now));
+                count.others.insert(sender, (calls, now));
             }
         }
     }
@@ -230,10 +230,10 @@ impl KeyLimiter {
 
     /// Replaces the reports of other nodes with their current counts, and takes the slots that they leave.
     pub fn refresh(&self, group: KeyGroup, current: impl IntoIterator<Item = (NodeId, u32)>, now: Instant) {
-        let all = rate(group.limit.most).0;
+        let total_rate = rate(group.limit.most).0;
         if let Some(count) = self.counts().get_mut(&group.into()) {
             count.others.extend(current.into_iter().map(|(node, calls)| (node, (calls, now))));
-            count.share = count.share.max(all - count.used_by_others());
+            count.share = count.share.max(total_rate - count.used_by_others());
         }
     }
 
@@ -299,8 +299,8 @@ mod tests {
         assert_eq!(count_admitted(&limiter, &limits, "a/1", 50, now), 10);
         assert_eq!(count_admitted(&limiter, &limits, "b/1", 50, now), 10);
         assert_eq!(count_admitted(&limiter, &limits, "a/2", 50, now + Duration::from_millis(500)), 5);
-        let rejected = limiter.enter("w", "a/3", &limits, now + Duration::from_millis(500)).unwrap_err();
-        assert_eq!(rejected.retry_after_s, 1);
+        let rejection = limiter.enter("w", "a/3", &limits, now + Duration::from_millis(500)).unwrap_err();
+        assert_eq!(rejection.retry_after_s, 1);
         assert_eq!(count_admitted(&limiter, &limits, "a/2", 50, now + Duration::from_secs(60)), 10);
     }
 
@@ -326,9 +326,9 @@ mod tests {
     #[test]
     fn rejected_call_is_not_counted() {
         let (limiter, now) = (Arc::<KeyLimiter>::default(), Instant::now());
-        let both = [limits("=10/s"), limits("a=1/s")].concat();
-        assert_eq!(count_admitted(&limiter, &both, "a", 20, now), 1);
-        assert_eq!(count_admitted(&limiter, &both, "b", 20, now), 9);
+        let both_limits = [limits("=10/s"), limits("a=1/s")].concat();
+        assert_eq!(count_admitted(&limiter, &both_limits, "a", 20, now), 1);
+        assert_eq!(count_admitted(&limiter, &both_limits, "b", 20, now), 9);
     }
 
     /// Offers each node `demand` calls per second for `seconds`, and returns how many each admitted in the
@@ -360,13 +360,13 @@ mod tests {
 
     #[test]
     fn nodes_share_limit_by_demand() {
-        let near = |calls: usize, wanted: usize| calls.abs_diff(wanted) * 8 <= wanted;
-        let all = simulate(&[300, 300, 300], "=300/s", 10);
-        assert!(near(all.iter().sum(), 300), "{all:?}");
-        let one = simulate(&[900, 0, 0], "=300/s", 10);
-        assert!(near(one[0], 300), "{one:?}");
+        let is_near = |calls: usize, expected: usize| calls.abs_diff(expected) * 8 <= expected;
+        let even_demand = simulate(&[300, 300, 300], "=300/s", 10);
+        assert!(is_near(even_demand.iter().sum(), 300), "{even_demand:?}");
+        let single_node_demand = simulate(&[900, 0, 0], "=300/s", 10);
+        assert!(is_near(single_node_demand[0], 300), "{single_node_demand:?}");
         let uneven = simulate(&[900, 30, 0], "=300/s", 20);
-        assert!(near(uneven.iter().sum(), 300) && uneven[1] >= 28, "{uneven:?}");
+        assert!(is_near(uneven.iter().sum(), 300) && uneven[1] >= 28, "{uneven:?}");
     }
 
     #[test]
@@ -386,19 +386,19 @@ mod tests {
     #[test]
     fn stale_report_is_corrected() {
         let (limits, now) = (limits("*=1"), Instant::now());
-        let [busy, other] = [(); 2].map(|()| Arc::<KeyLimiter>::default());
+        let [busy, other_limiter] = [(); 2].map(|()| Arc::<KeyLimiter>::default());
         let group = || KeyGroup { workload: "w".into(), limit: limits[0].clone(), prefix: "k".into() };
         let enter = |node: &Arc<KeyLimiter>| node.enter("w", "k", &limits, now);
         let call = enter(&busy).unwrap();
         assert_eq!(enter(&busy).unwrap_err().reporters, []);
-        other.apply_report(NodeId(1), busy.tick(2, now), now);
-        other.tick(2, now);
-        other.refresh(group(), [(NodeId(1), busy.in_flight(group()))], now);
-        assert_eq!(enter(&other).unwrap_err().reporters, [NodeId(1)]);
+        other_limiter.apply_report(NodeId(1), busy.tick(2, now), now);
+        other_limiter.tick(2, now);
+        other_limiter.refresh(group(), [(NodeId(1), busy.in_flight(group()))], now);
+        assert_eq!(enter(&other_limiter).unwrap_err().reporters, [NodeId(1)]);
 
         drop(call);
-        other.refresh(group(), [(NodeId(1), busy.in_flight(group()))], now);
-        assert!(enter(&other).is_ok());
+        other_limiter.refresh(group(), [(NodeId(1), busy.in_flight(group()))], now);
+        assert!(enter(&other_limiter).is_ok());
         // Nodes that do not ask get one last report.
         assert_eq!(busy.tick(2, now).iter().map(|used| used.calls).collect::<Vec<_>>(), [0]);
         assert_eq!(busy.tick(2, now), []);

@@ -85,24 +85,25 @@ impl Admission {
             |limit: &KeyLimit| is_concurrency_limit(limit) || format_level < features::OWNER_AUTH;
         let mut rechecked = Vec::new();
         loop {
-            let exceeded = match enter(&self.limiter, workload, key, is_counted_here) {
+            let limit_error = match enter(&self.limiter, workload, key, is_counted_here) {
                 Ok(permit) => return Ok(permit),
-                Err(exceeded) => exceeded,
+                Err(limit_error) => limit_error,
             };
             if format_level < features::RECHECK
-                || exceeded.reporters.is_empty()
-                || rechecked.contains(&exceeded.limit)
+                || limit_error.reporters.is_empty()
+                || rechecked.contains(&limit_error.limit)
             {
-                return Err(too_many_calls(workload, &exceeded));
+                return Err(too_many_calls(workload, &limit_error));
             }
-            let (Ok(_permit), Some(prefix)) = (self.rechecks.try_acquire(), exceeded.limit.group(key)) else {
-                return Err(too_many_calls(workload, &exceeded));
+            let (Ok(_permit), Some(prefix)) = (self.rechecks.try_acquire(), limit_error.limit.group(key))
+            else {
+                return Err(too_many_calls(workload, &limit_error));
             };
             let (workload, prefix) = (workload.name.clone(), prefix.to_owned());
-            let group = KeyGroup { workload, limit: exceeded.limit.clone(), prefix };
+            let group = KeyGroup { workload, limit: limit_error.limit.clone(), prefix };
             // Boxed to keep the future of every call small.
-            Box::pin(self.recheck(cluster, group, &exceeded.reporters)).await;
-            rechecked.push(exceeded.limit);
+            Box::pin(self.recheck(cluster, group, &limit_error.reporters)).await;
+            rechecked.push(limit_error.limit);
         }
     }
 
@@ -162,9 +163,9 @@ fn enter(
     limiter.enter(&workload.name, key, limits.iter().filter(|limit| applies(limit)), Instant::now())
 }
 
-fn too_many_calls(workload: &Workload, exceeded: &LimitExceeded) -> Problem {
-    let message = format!("rate limit of {} exceeded for this key: {}", workload.name, exceeded.limit);
-    Problem::new(Code::TooManyCalls, message).retry_after(exceeded.retry_after_s)
+fn too_many_calls(workload: &Workload, limit_error: &LimitExceeded) -> Problem {
+    let message = format!("rate limit of {} exceeded for this key: {}", workload.name, limit_error.limit);
+    Problem::new(Code::TooManyCalls, message).retry_after(limit_error.retry_after_s)
 }
 
 /// Reports this node's call counts to the other nodes once a second.
@@ -179,10 +180,10 @@ pub async fn report_usage(admission: &Admission, cluster: &ClusterClient) {
         if usage.is_empty() || nodes.len() < 2 {
             continue;
         }
-        let others = nodes.into_iter().filter(|node| *node != view.this_node).collect();
+        let other_nodes = nodes.into_iter().filter(|node| *node != view.this_node).collect();
         // A node that misses the report uses its even share.
         cluster
-            .fan_out(others, TrafficClass::Control, rpc::KeyUsage(usage), REPORT_INTERVAL, || async {})
+            .fan_out(other_nodes, TrafficClass::Control, rpc::KeyUsage(usage), REPORT_INTERVAL, || async {})
             .await;
     }
 }

@@ -235,9 +235,9 @@ mod tests {
         drop(first);
         assert!(in_flight.enter(90).is_ok());
         drop(second);
-        let mut growing = in_flight.enter(0).unwrap();
-        assert!(growing.grow(100).is_ok() && growing.grow(1).is_err());
-        drop(growing);
+        let mut growing_permit = in_flight.enter(0).unwrap();
+        assert!(growing_permit.grow(100).is_ok() && growing_permit.grow(1).is_err());
+        drop(growing_permit);
         assert_eq!(in_flight.calls(), 0);
     }
 
@@ -249,24 +249,24 @@ mod tests {
         let (queued, unread) = Arc::clone(&budget)
             .scope(async { (in_flight.enter(0).unwrap(), in_flight.track_reply(reply())) })
             .await;
-        let again = Arc::clone(&budget).scope(async { in_flight.enter(0).map(drop) });
-        assert_eq!(again.await.unwrap_err().code, Code::Overloaded);
+        let second_attempt = Arc::clone(&budget).scope(async { in_flight.enter(0).map(drop) });
+        assert_eq!(second_attempt.await.unwrap_err().code, Code::Overloaded);
         assert_eq!(
             queued.start(0).unwrap_err().code,
             Code::Overloaded,
             "a call queued before the reply is rejected too"
         );
-        let other = in_flight.enter(0).unwrap();
-        assert!(other.start(0).is_ok());
+        let other_permit = in_flight.enter(0).unwrap();
+        assert!(other_permit.start(0).is_ok());
         drop(unread);
         assert!(queued.start(0).is_ok());
         // The total of all unread replies is limited too.
         let replies: Vec<_> = (0..11).map(|_| in_flight.track_reply(reply())).collect();
-        assert!(other.start(0).is_err() && !other.try_reserve_reply(&reply()));
+        assert!(other_permit.start(0).is_err() && !other_permit.try_reserve_reply(&reply()));
         drop(replies);
-        assert!(other.try_reserve_reply(&reply()));
+        assert!(other_permit.try_reserve_reply(&reply()));
         assert_eq!(in_flight.bytes.load(Ordering::Relaxed), 1 << 20);
-        drop((other, queued));
+        drop((other_permit, queued));
         assert_eq!(in_flight.bytes.load(Ordering::Relaxed) + budget.bytes.load(Ordering::Relaxed), 0);
     }
 

@@ -33,8 +33,8 @@ pub struct QueryQueue {
 
 impl Default for QueryQueue {
     fn default() -> QueryQueue {
-        let (sender, waiting) = mpsc::channel(WAITING_MAX);
-        QueryQueue { sender, waiting: waiting.into() }
+        let (sender, receiver) = mpsc::channel(WAITING_MAX);
+        QueryQueue { sender, waiting: receiver.into() }
     }
 }
 
@@ -54,10 +54,12 @@ impl ObjectGateway for GuestEgress {
             let message = format!("{from} is not allowed to query {to:?}: deploy it with --grant ask:{to}");
             return std::future::ready(Err(GuestQueryError::NotAllowed(message))).boxed();
         }
-        let (sender, (reply, answer)) = (self.queries.sender.clone(), oneshot::channel());
+        let (sender, (reply, reply_receiver)) = (self.queries.sender.clone(), oneshot::channel());
         async move {
             let _ = sender.send((query, reply)).await;
-            answer.await.unwrap_or_else(|_| Err(GuestQueryError::Failed("the node is shutting down".into())))
+            reply_receiver
+                .await
+                .unwrap_or_else(|_| Err(GuestQueryError::Failed("the node is shutting down".into())))
         }
         .boxed()
     }
@@ -68,9 +70,13 @@ impl ObjectGateway for GuestEgress {
         }
         let Some(state) = self.cluster.state(shard, epoch) else { return };
         let rows = WorkloadState::new(Arc::clone(&state), object.workload.as_str().into());
-        let Ok(Some(after)) = feed::head(&rows, &object.key) else { return };
-        let upto = feed::ephemeral_event_gate(AllRules, state.last());
-        let commit = CommitBarrier { at: (shard, epoch), upto, committed: state.committed() };
-        self.subscriptions.notify(object, FeedNotification::Hint(EphemeralEvent { after, event }), commit);
+        let Ok(Some(feed_head)) = feed::head(&rows, &object.key) else { return };
+        let gate_position = feed::ephemeral_event_gate(AllRules, state.last());
+        let commit = CommitBarrier { at: (shard, epoch), upto: gate_position, committed: state.committed() };
+        self.subscriptions.notify(
+            object,
+            FeedNotification::Hint(EphemeralEvent { after: feed_head, event }),
+            commit,
+        );
     }
 }

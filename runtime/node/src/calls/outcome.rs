@@ -87,9 +87,9 @@ pub fn to_deadline_exceeded(problem: Problem) -> Problem {
 /// Adds advice to an HTTP component's timeout error. The component may have been waiting for its response
 /// body to be read.
 pub fn explain_http_timeout(
-    answer: Result<Result<GuestReply, GuestFailure>, Problem>,
+    result: Result<Result<GuestReply, GuestFailure>, Problem>,
 ) -> Result<Result<GuestReply, GuestFailure>, Problem> {
-    answer.map_err(|mut problem| {
+    result.map_err(|mut problem| {
         if matches!(problem.code, Code::GuestTimeout | Code::DeadlineExceeded) {
             let mib = BODY_BUFFER_BYTES_MAX >> 20;
             problem.detail.push_str(&format!(
@@ -176,9 +176,9 @@ pub fn replay(status: IdempotencyStatus, epoch: Epoch) -> Option<CallOutcome> {
             Some(CallOutcome::Failed(problem.with_epoch(epoch)))
         }
         IdempotencyStatus::DifferentRequest => {
-            let other =
+            let mismatch_message =
                 "this idempotency key was used for a different request: use a new key for each request";
-            Some(CallOutcome::Failed(Problem::new(Code::KeyReused, other).with_epoch(epoch)))
+            Some(CallOutcome::Failed(Problem::new(Code::KeyReused, mismatch_message).with_epoch(epoch)))
         }
     }
 }

@@ -63,9 +63,9 @@ impl CallRequest {
 
     /// Reserves memory for the guest's reply. Fails if the node has no capacity for it.
     pub fn reserve_reply(&self, reply: &GuestReply) -> Result<(), ShardWriteError> {
-        let full = "this node cannot buffer the reply: too many replies are unread";
+        let message = "this node cannot buffer the reply: too many replies are unread";
         let has_capacity = self.in_flight.as_ref().is_none_or(|permit| permit.try_reserve_reply(&reply.body));
-        if has_capacity { Ok(()) } else { Err(ShardWriteError::Busy(full.into())) }
+        if has_capacity { Ok(()) } else { Err(ShardWriteError::Busy(message.into())) }
     }
 }
 

@@ -43,11 +43,11 @@ impl SharedRows {
     pub fn track_change(
         &mut self,
         view: &dyn StateView,
-        changed: InboxUpdate,
+        update: InboxUpdate,
     ) -> Result<Vec<Write>, StateError> {
-        let waiting = self.waiting(view)?;
-        *waiting = waiting.saturating_add_signed(changed.pending_delta);
-        Ok(changed.writes)
+        let waiting_count = self.waiting(view)?;
+        *waiting_count = waiting_count.saturating_add_signed(update.pending_delta);
+        Ok(update.writes)
     }
 
     /// Like [`SharedRows::waiting`], for messages awaiting delivery.
@@ -66,11 +66,11 @@ fn cached_count<'a>(
     view: &dyn StateView,
     kind: u8,
 ) -> Result<&'a mut usize, StateError> {
-    let known = match *count {
-        Some(known) => known,
+    let row_count = match *count {
+        Some(row_count) => row_count,
         None => count_rows(view, kind)?,
     };
-    Ok(count.insert(known))
+    Ok(count.insert(row_count))
 }
 
 fn count_rows(view: &dyn StateView, kind: u8) -> Result<usize, StateError> {

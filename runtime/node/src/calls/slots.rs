@@ -171,13 +171,13 @@ impl ShardSlots {
         let (sender, queue) = mpsc::channel(self.queue_max);
         // Use a weak reference, because dropping the slot is what stops the task.
         let (weak_slot, name, tasks) = (Arc::downgrade(slot), Arc::clone(name), Arc::clone(&self.tasks));
-        let finished = move |calls: usize| {
+        let on_finished = move |calls: usize| {
             if let Some(slot) = weak_slot.upgrade().filter(|_| calls > 0) {
                 tasks.fetch_sub(slot.tasks().finish(&name, epoch, calls), Ordering::Relaxed);
             }
         };
         let (load, states) = (Arc::clone(&slot.load), Arc::clone(&slot.states));
-        let task = ShardTask::new(Arc::clone(&self.context), shard, load, states, Box::new(finished));
+        let task = ShardTask::new(Arc::clone(&self.context), shard, load, states, Box::new(on_finished));
         self.tracker.spawn(run_on_call_threads(task.run(queue)));
         TaskSender(sender)
     }
@@ -187,12 +187,12 @@ impl ShardSlots {
     pub fn apply_view(&self, view: &View) {
         for shard in view.map.shards() {
             let Some(slot) = self.slot(shard) else { continue };
-            let owned = view.map.owner(shard) == Some(view.this_node);
+            let is_owner = view.map.owner(shard) == Some(view.this_node);
             let epoch = view.map.epoch(shard);
-            let dropped = slot.tasks().retain_needed(|workload, newest| {
-                owned && newest >= epoch && view.workloads.contains_key(workload)
+            let dropped_tasks = slot.tasks().retain_needed(|workload, newest| {
+                is_owner && newest >= epoch && view.workloads.contains_key(workload)
             });
-            self.tasks.fetch_sub(dropped, Ordering::Relaxed);
+            self.tasks.fetch_sub(dropped_tasks, Ordering::Relaxed);
             slot.states.drop_before(epoch);
         }
     }
@@ -204,8 +204,8 @@ impl ShardSlots {
 
     /// Evicts the least recently used idle tasks and pooled instances.
     fn evict(&self) {
-        let pooled = self.context.instances.evict(EVICTION_DIVISOR);
-        self.context.metrics.instances_evicted.inc_by(pooled as u64);
+        let evicted_instances = self.context.instances.evict(EVICTION_DIVISOR);
+        self.context.metrics.instances_evicted.inc_by(evicted_instances as u64);
         let mut idle: Vec<u64> = Vec::new();
         for slot in &self.slots {
             idle.extend(slot.tasks().idle());
@@ -213,13 +213,13 @@ impl ShardSlots {
         if idle.is_empty() {
             return;
         }
-        let evicted = (self.tasks_max / EVICTION_DIVISOR).clamp(1, idle.len());
-        let (_, newest_evicted, _) = idle.select_nth_unstable(evicted - 1);
+        let eviction_count = (self.tasks_max / EVICTION_DIVISOR).clamp(1, idle.len());
+        let (_, newest_evicted, _) = idle.select_nth_unstable(eviction_count - 1);
         let newest_evicted = *newest_evicted;
         for slot in &self.slots {
-            let dropped = slot.tasks().evict(newest_evicted);
-            self.tasks.fetch_sub(dropped, Ordering::Relaxed);
-            self.context.metrics.instances_evicted.inc_by(dropped as u64);
+            let dropped_tasks = slot.tasks().evict(newest_evicted);
+            self.tasks.fetch_sub(dropped_tasks, Ordering::Relaxed);
+            self.context.metrics.instances_evicted.inc_by(dropped_tasks as u64);
         }
     }
 
@@ -230,12 +230,12 @@ impl ShardSlots {
 
     /// Returns the loads of the shards that this node owns.
     pub fn loads(&self, view: &View) -> Vec<ShardLoad> {
-        let owned = view.map.shards().filter(|shard| view.map.owner(*shard) == Some(view.this_node));
+        let owned_shards = view.map.shards().filter(|shard| view.map.owner(*shard) == Some(view.this_node));
         let load = |shard: ShardId| {
             let state = self.context.cluster.state(shard, view.map.epoch(shard));
             let state_bytes = state.map_or(0, |state| state.total_bytes());
             Some(self.rates.load(shard, &self.slot(shard)?.load, state_bytes))
         };
-        owned.filter_map(load).collect()
+        owned_shards.filter_map(load).collect()
     }
 }

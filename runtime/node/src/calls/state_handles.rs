@@ -71,8 +71,8 @@ struct RowMetadata {
 impl RowMetadata {
     /// Reads the summary at the start of an epoch.
     fn load(view: &dyn StateView) -> Result<RowMetadata, StateError> {
-        let any = |start: &[u8], end: &[u8]| Ok(!view.scan(start, Some(end), 1, 0)?.is_empty());
-        if !any(&[EXPIRY], &[EXPIRY + 1])? {
+        let has_rows = |start: &[u8], end: &[u8]| Ok(!view.scan(start, Some(end), 1, 0)?.is_empty());
+        if !has_rows(&[EXPIRY], &[EXPIRY + 1])? {
             return Ok(RowMetadata::default());
         }
         let orphaned_chunks = orphans(view)?;
@@ -80,7 +80,7 @@ impl RowMetadata {
         Ok(RowMetadata {
             has_expiry: expiry::is_used(view)?,
             has_erasures: erasure::is_any_marked(view)?,
-            has_chunks: any(&start, &end)?,
+            has_chunks: has_rows(&start, &end)?,
             orphaned_chunks,
         })
     }
@@ -110,14 +110,14 @@ impl StateHandle {
     /// Returns the state view for one call to `key`. Values that expired up to `gone_until` may still be
     /// stored, and are hidden.
     pub fn view_for_key(&self, scope: StateScope, key: &str, gone_until: Option<u64>) -> Arc<dyn StateView> {
-        let mut all: Arc<dyn StateView> = self.view.clone();
+        let mut full_view: Arc<dyn StateView> = self.view.clone();
         if let Some(until) = gone_until {
-            all = Arc::new(UnexpiredView::new(all, until));
+            full_view = Arc::new(UnexpiredView::new(full_view, until));
         }
         match scope {
-            StateScope::Shard => all,
+            StateScope::Shard => full_view,
             StateScope::Object => {
-                Arc::new(ObjectState::with_reservations(all, key, Arc::clone(&self.reserved)))
+                Arc::new(ObjectState::with_reservations(full_view, key, Arc::clone(&self.reserved)))
             }
         }
     }
@@ -169,11 +169,11 @@ impl StateHandle {
     /// Runs `action` on the row metadata, loading it from the state on first use.
     fn with_metadata<T>(&self, action: impl FnOnce(&mut RowMetadata) -> T) -> Result<T, StateError> {
         let mut metadata = self.metadata.lock();
-        let cached = match metadata.take() {
-            Some(cached) => cached,
+        let row_metadata = match metadata.take() {
+            Some(row_metadata) => row_metadata,
             None => RowMetadata::load(&*self.view)?,
         };
-        Ok(action(metadata.insert(cached)))
+        Ok(action(metadata.insert(row_metadata)))
     }
 
     /// Returns whether any of the workload's values on the shard may expire.
@@ -222,13 +222,15 @@ impl StateHandle {
     pub fn setting(
         &self,
         edition: WorkloadRevision,
-        make: impl FnOnce() -> InstanceContext,
+        create_context: impl FnOnce() -> InstanceContext,
     ) -> InstanceContext {
-        let mut cached = self.setting.lock();
-        if let Some((_, setting)) = cached.as_ref().filter(|(cached_edition, _)| *cached_edition == edition) {
+        let mut cached_context = self.setting.lock();
+        if let Some((_, setting)) =
+            cached_context.as_ref().filter(|(cached_edition, _)| *cached_edition == edition)
+        {
             return setting.clone();
         }
-        cached.insert((edition, make())).1.clone()
+        cached_context.insert((edition, create_context())).1.clone()
     }
 }
 
@@ -248,25 +250,27 @@ impl StateHandles {
         workload: &str,
         view: &View,
     ) -> Option<Arc<StateHandle>> {
-        let erased = view.erasures.last(workload);
+        let last_erasure = view.erasures.last(workload);
         let mut handles = self.0.lock();
-        let cached = handles.get(workload).filter(|cached| !cached.is_stale());
+        let cached_handle = handles.get(workload).filter(|cached_handle| !cached_handle.is_stale());
         // Another task may have seen a newer epoch or deletion, which this task is about to see too.
-        if let Some(newer) = cached.filter(|cached| (cached.epoch, cached.erased) >= (epoch, erased)) {
+        if let Some(newer) = cached_handle
+            .filter(|cached_handle| (cached_handle.epoch, cached_handle.erased) >= (epoch, last_erasure))
+        {
             return Some(Arc::clone(newer));
         }
-        let state = match cached.filter(|cached| cached.epoch == epoch) {
-            Some(cached) => Arc::clone(&cached.state),
+        let state = match cached_handle.filter(|cached_handle| cached_handle.epoch == epoch) {
+            Some(cached_handle) => Arc::clone(&cached_handle.state),
             None => cluster.state_by_namespace(shard, epoch)?,
         };
         let namespace: Arc<str> = Arc::from(&*view.erasures.namespace(workload));
-        let new = Arc::new(StateHandle {
+        let new_handle = Arc::new(StateHandle {
             shard,
             epoch,
             view: Arc::new(WorkloadState::new(Arc::clone(&state), Arc::clone(&namespace))),
             state,
             namespace,
-            erased,
+            erased: last_erasure,
             reserved: Arc::default(),
             stale: AtomicBool::new(false),
             counted: AtomicBool::new(false),
@@ -275,14 +279,14 @@ impl StateHandles {
             setting: Mutex::default(),
             metadata: Mutex::default(),
         });
-        handles.insert(workload.to_owned(), Arc::clone(&new));
-        Some(new)
+        handles.insert(workload.to_owned(), Arc::clone(&new_handle));
+        Some(new_handle)
     }
 
     /// Drops the handles of epochs before `epoch`.
     pub fn drop_before(&self, epoch: Epoch) {
-        let mut cached = self.0.lock();
-        cached.retain(|_, cached| cached.epoch >= epoch);
+        let mut handles = self.0.lock();
+        handles.retain(|_, handles| handles.epoch >= epoch);
     }
 }
 

@@ -35,14 +35,14 @@ pub fn format_status(view: &View, builds: &BTreeMap<NodeId, MemberBuild>) -> For
 /// Waits until the cluster reaches a format level, which happens seconds after its last node can read it.
 /// Fails with a human-readable message if some nodes cannot.
 pub async fn wait_for_level(cluster: &ClusterClient, level: FormatLevel) -> Result<(), String> {
-    let until = Instant::now() + LEVEL_RAISE_TIMEOUT;
+    let deadline = Instant::now() + LEVEL_RAISE_TIMEOUT;
     let view = cluster.view();
     if view.format_level >= level {
         return Ok(());
     }
     let waits_for = describe_blockers(&collect_builds(cluster, &view).await, level);
     if waits_for.is_empty()
-        && cluster.view_when(|view| view.format_level >= level, until).await.format_level >= level
+        && cluster.view_when(|view| view.format_level >= level, deadline).await.format_level >= level
     {
         return Ok(());
     }

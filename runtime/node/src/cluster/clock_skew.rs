@@ -41,8 +41,9 @@ impl ClockSkewMonitor {
 
     /// Describes the nodes whose clocks differ from this node's, or returns `None` if all agree.
     pub async fn skew_warning(&self, cluster: &ClusterClient, view: &View) -> Option<String> {
-        let cached = self.lock_cache().clone().filter(|offsets| offsets.measured_at.elapsed() < CACHE_TTL);
-        if let Some(offsets) = cached {
+        let cached_offsets =
+            self.lock_cache().clone().filter(|offsets| offsets.measured_at.elapsed() < CACHE_TTL);
+        if let Some(offsets) = cached_offsets {
             return format_warning(&offsets.ahead, view);
         }
         format_warning(&self.measure_all(cluster, view).await, view)
@@ -50,13 +51,14 @@ impl ClockSkewMonitor {
 
     /// Returns how many milliseconds each responding node's clock is ahead of this node's.
     pub async fn measure_all(&self, cluster: &ClusterClient, view: &View) -> Vec<(NodeId, i64)> {
-        let others = view.live_nodes().filter(|node| *node != view.this_node);
-        let offsets =
-            join_all(others.map(|node| async move { Some((node, measure_offset(cluster, node).await?)) }))
-                .await;
-        let ahead: Vec<(NodeId, i64)> = offsets.into_iter().flatten().collect();
-        *self.lock_cache() = Some(ClockOffsets { measured_at: Instant::now(), ahead: ahead.clone() });
-        ahead
+        let other_nodes = view.live_nodes().filter(|node| *node != view.this_node);
+        let offsets = join_all(
+            other_nodes.map(|node| async move { Some((node, measure_offset(cluster, node).await?)) }),
+        )
+        .await;
+        let node_offsets: Vec<(NodeId, i64)> = offsets.into_iter().flatten().collect();
+        *self.lock_cache() = Some(ClockOffsets { measured_at: Instant::now(), ahead: node_offsets.clone() });
+        node_offsets
     }
 }
 
@@ -70,13 +72,13 @@ async fn measure_offset(cluster: &ClusterClient, node: NodeId) -> Option<i64> {
     Some(offset_ms(reply.ok()?, before, after))
 }
 
-fn offset_ms(theirs: u64, before: u64, after: u64) -> i64 {
-    theirs as i64 - theirs.clamp(before.min(after), after) as i64
+fn offset_ms(peer_time_ms: u64, before: u64, after: u64) -> i64 {
+    peer_time_ms as i64 - peer_time_ms.clamp(before.min(after), after) as i64
 }
 
 fn format_warning(offsets: &[(NodeId, i64)], view: &View) -> Option<String> {
-    let skewed = offsets.iter().filter(|(_, ahead)| ahead.unsigned_abs() > SKEW_MAX.as_millis() as u64);
-    let descriptions = skewed.map(|(node, ahead)| {
+    let skewed_nodes = offsets.iter().filter(|(_, ahead)| ahead.unsigned_abs() > SKEW_MAX.as_millis() as u64);
+    let descriptions = skewed_nodes.map(|(node, ahead)| {
         let direction = if *ahead > 0 { "ahead of" } else { "behind" };
         let name = view.members.get(node).map_or("", |member| &member.name);
         format!(

@@ -92,21 +92,21 @@ impl ClusterClient {
     /// Writes a command through the leader, and waits until this node has applied it.
     pub async fn write(
         &self,
-        authorized: &AuthorizedAction,
+        authorization: &AuthorizedAction,
         command: ControlCommand,
     ) -> Result<AppliedEntry, ControlError> {
-        to_applied_entry(Box::pin(self.handle.write(command.by(authorized.author()))).await?)
+        to_applied_entry(Box::pin(self.handle.write(command.by(authorization.author()))).await?)
     }
 
     /// Writes a command, and waits until no node acts on the earlier state. A lagging node is not an error.
     pub async fn write_everywhere(
         &self,
-        authorized: &AuthorizedAction,
+        authorization: &AuthorizedAction,
         command: ControlCommand,
     ) -> Result<AppliedEntry, Problem> {
-        let written = self.write(authorized, command).await?;
-        self.await_applied(written.index).await;
-        Ok(written)
+        let receipt = self.write(authorization, command).await?;
+        self.await_applied(receipt.index).await;
+        Ok(receipt)
     }
 
     /// Adds an audit record for an action that has no log entry of its own, with the reason if it was
@@ -141,7 +141,7 @@ impl ClusterClient {
                 .is_some_and(|since| clock::now().since(*since) < view.lease_expiry_wait)
         };
         let members = view.members.iter().filter(|(node, member)| member.live || recently_unreachable(node));
-        let others = members.map(|(node, _)| *node).filter(|node| *node != view.this_node);
+        let other_nodes = members.map(|(node, _)| *node).filter(|node| *node != view.this_node);
         let wait_for_node = |node| async move {
             loop {
                 let request = rpc::AwaitApplied { index, wait_ms };
@@ -151,18 +151,22 @@ impl ClusterClient {
                 }
             }
         };
-        let here = self.view_when(|view| view.applied >= index, deadline);
-        let _ = timeout_at(deadline, futures::future::join(here, join_all(others.map(wait_for_node)))).await;
+        let local_apply = self.view_when(|view| view.applied >= index, deadline);
+        let _ = timeout_at(
+            deadline,
+            futures::future::join(local_apply, join_all(other_nodes.map(wait_for_node))),
+        )
+        .await;
     }
 
     /// Creates a join token that is valid for `ttl`, and returns its text. The control log stores only its
     /// digest.
     pub async fn create_token(
         &self,
-        authorized: &AuthorizedAction,
+        authorization: &AuthorizedAction,
         ttl: Duration,
     ) -> Result<String, ControlError> {
-        match self.handle.create_token(authorized.author(), ttl).await {
+        match self.handle.create_token(authorization.author(), ttl).await {
             Ok(token) => Ok(token.to_string()),
             Err(CreateTokenError::Write(error)) => Err(error.into()),
             Err(error) => Err(ControlError::Rejected(error.to_string())),
@@ -170,8 +174,8 @@ impl ClusterClient {
     }
 
     /// Starts replacing all nodes' certificates under a new authority. Returns the index of the log entry.
-    pub async fn rotate_certificates(&self, authorized: &AuthorizedAction) -> Result<u64, ControlError> {
-        match self.handle.rotate_certificates(authorized.author()).await {
+    pub async fn rotate_certificates(&self, authorization: &AuthorizedAction) -> Result<u64, ControlError> {
+        match self.handle.rotate_certificates(authorization.author()).await {
             Ok(reply) => Ok(to_applied_entry(reply)?.index),
             Err(RotateError::Write(error)) => Err(error.into()),
             Err(RotateError::CreateCa(reason)) => Err(ControlError::Rejected(reason)),

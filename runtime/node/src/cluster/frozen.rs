@@ -35,12 +35,13 @@ impl FrozenShard {
         let Some(erasures) = &self.erasures else { return self.read_by_namespaces(start, bytes).await };
         let mut start = in_namespace(erasures, start);
         loop {
-            let found = self.read_by_namespaces(start, bytes).await?;
-            let Some(last) = found.last() else { return Ok(found) };
+            let namespace_rows = self.read_by_namespaces(start, bytes).await?;
+            let Some(last) = namespace_rows.last() else { return Ok(namespace_rows) };
             start = rows::next_key(&last.key);
-            let named: Vec<StateRow> = found.into_iter().filter_map(|row| by_name(erasures, row)).collect();
-            if !named.is_empty() {
-                return Ok(named);
+            let named_rows: Vec<StateRow> =
+                namespace_rows.into_iter().filter_map(|row| by_name(erasures, row)).collect();
+            if !named_rows.is_empty() {
+                return Ok(named_rows);
             }
         }
     }

@@ -37,8 +37,8 @@ impl ClusterClient {
         let applied = self.handle.applied().read();
         let Some(state) = &applied.control else { return (Vec::new(), 0) };
         let entries = state.audit.after(since);
-        let skipped = entries.len().saturating_sub(tail);
-        (entries.skip(skipped).cloned().collect(), state.audit.dropped())
+        let skip_count = entries.len().saturating_sub(tail);
+        (entries.skip(skip_count).cloned().collect(), state.audit.dropped())
     }
 
     /// Returns up to `limit` events after index `since`, oldest first.

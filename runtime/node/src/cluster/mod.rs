@@ -51,10 +51,10 @@ pub struct ClusterClient {
 impl ClusterClient {
     /// The node must already have applied its cluster's bootstrap entry.
     pub fn new(handle: ClusterHandle) -> ClusterClient {
-        let changed = handle.serving().changed();
-        let at = *changed.borrow();
+        let view_changes = handle.serving().changed();
+        let generation = *view_changes.borrow();
         let view = Arc::new(capture::snapshot(&handle));
-        ClusterClient { handle, changed, view: Mutex::new((at, view)) }
+        ClusterClient { handle, changed: view_changes, view: Mutex::new((generation, view)) }
     }
 
     /// Returns the applied control state and this node's status. Every request calls this.
@@ -73,18 +73,18 @@ impl ClusterClient {
         self.changed.clone()
     }
 
-    /// Returns the first view that satisfies `predicate`, or the latest one at `until`.
-    pub async fn view_when(&self, predicate: impl Fn(&View) -> bool, until: Instant) -> Arc<View> {
+    /// Returns the first view that satisfies `predicate`, or the latest one at `deadline`.
+    pub async fn view_when(&self, predicate: impl Fn(&View) -> bool, deadline: Instant) -> Arc<View> {
         let view = self.view();
         if predicate(&view) {
             return view;
         }
-        let mut changed = self.changed();
+        let mut view_changes = self.changed();
         loop {
-            changed.mark_unchanged();
+            view_changes.mark_unchanged();
             let view = self.view();
             if predicate(&view)
-                || !matches!(tokio::time::timeout_at(until, changed.changed()).await, Ok(Ok(())))
+                || !matches!(tokio::time::timeout_at(deadline, view_changes.changed()).await, Ok(Ok(())))
             {
                 return view;
             }
@@ -105,8 +105,8 @@ impl ClusterClient {
     /// Returns a shard's state, addressed by workload name, or `None` unless this node serves it in exactly
     /// this epoch.
     pub fn state(&self, shard: ShardId, epoch: Epoch) -> Option<Arc<ShardState>> {
-        let served = self.handle.states().open(shard, epoch)?;
-        Some(Arc::new(ShardState::by_names(served, &self.view().erasures)))
+        let served_state = self.handle.states().open(shard, epoch)?;
+        Some(Arc::new(ShardState::by_names(served_state, &self.view().erasures)))
     }
 
     /// Like [`ClusterClient::state`], but addressed by [namespace](shardloom_control::Erasures), and
@@ -118,9 +118,9 @@ impl ClusterClient {
     /// Returns the ends of this node's logs for these shards, whether or not it owns them. The error is a
     /// human-readable message.
     pub async fn log_ends(&self, shards: Vec<ShardId>) -> Result<LogEnds, String> {
-        let ends = self.handle.log_ends();
-        let tails = ends.read(shards).await.map_err(|error| error.to_string())?;
-        Ok(LogEnds { disk: ends.disk(), tails })
+        let log_ends = self.handle.log_ends();
+        let tails = log_ends.read(shards).await.map_err(|error| error.to_string())?;
+        Ok(LogEnds { disk: log_ends.disk(), tails })
     }
 
     /// Previews a plan. Fails if this node is not the leader, or the request's assumptions are impossible.

@@ -42,13 +42,13 @@ pub struct ShardState {
 
 impl ShardState {
     /// Opens the state by workload name, which hides the rows of deleted states.
-    pub(super) fn by_names(served: Arc<ServedState>, erasures: &Arc<Erasures>) -> ShardState {
-        ShardState { served, erasures: (!erasures.is_empty()).then(|| Arc::clone(erasures)) }
+    pub(super) fn by_names(served_state: Arc<ServedState>, erasures: &Arc<Erasures>) -> ShardState {
+        ShardState { served: served_state, erasures: (!erasures.is_empty()).then(|| Arc::clone(erasures)) }
     }
 
     /// Opens the state with all rows. Every `workload` parameter then takes a namespace.
-    pub(super) fn by_namespaces(served: Arc<ServedState>) -> ShardState {
-        ShardState { served, erasures: None }
+    pub(super) fn by_namespaces(served_state: Arc<ServedState>) -> ShardState {
+        ShardState { served: served_state, erasures: None }
     }
 
     /// Returns the value of a workload's key, including uncommitted writes of this epoch. Fails if the state
@@ -84,9 +84,9 @@ impl ShardState {
 
     /// Returns the names that are recorded as having data on the shard.
     pub fn namespaces(&self) -> Vec<String> {
-        let all = self.served.workloads();
-        let Some(erasures) = &self.erasures else { return all };
-        all.iter().filter_map(|namespace| erasures.owner(namespace)).map(str::to_owned).collect()
+        let all_namespaces = self.served.workloads();
+        let Some(erasures) = &self.erasures else { return all_namespaces };
+        all_namespaces.iter().filter_map(|namespace| erasures.owner(namespace)).map(str::to_owned).collect()
     }
 
     /// Appends a batch to the shard's log and returns its position. Later reads see it immediately, and it is
@@ -130,10 +130,10 @@ impl ShardState {
         self.served.committed()
     }
 
-    /// Waits until a write quorum has the log up to `upto`. Fails after `COMMIT_TIMEOUT`, or if the shard is
+    /// Waits until a write quorum has the log up to `position`. Fails after `COMMIT_TIMEOUT`, or if the shard is
     /// no longer served.
-    pub async fn await_commit(&self, upto: Position) -> Result<(), TransferError> {
-        match timeout(COMMIT_TIMEOUT, self.committed().wait_for(|reached| *reached >= upto)).await {
+    pub async fn await_commit(&self, position: Position) -> Result<(), TransferError> {
+        match timeout(COMMIT_TIMEOUT, self.committed().wait_for(|reached| *reached >= position)).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(TransferError::NotServed),
         }

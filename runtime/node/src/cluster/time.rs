@@ -70,10 +70,10 @@ impl ClusterTime {
 
     /// Waits until the time is known.
     pub async fn wait_until_known(&self) {
-        let mut updated = std::pin::pin!(self.updated.notified());
-        updated.as_mut().enable();
+        let mut update_signal = std::pin::pin!(self.updated.notified());
+        update_signal.as_mut().enable();
         if self.now().is_none() {
-            updated.await;
+            update_signal.await;
         }
     }
 

@@ -28,9 +28,9 @@ pub fn assess(cluster: &ClusterClient, view: &View, has_leader: bool) -> Assessm
     let members = || state.members.values().filter(|member| member.standing != MembershipState::Pending);
     // A node whose disk hangs in a write of the control log keeps renewing until a grant or a shard needs it.
     let is_down = |node: &NodeId| !view.is_live(*node) || state.unreachable.contains(node);
-    let down: BTreeSet<NodeId> = members().map(|member| member.node).filter(is_down).collect();
+    let down_nodes: BTreeSet<NodeId> = members().map(|member| member.node).filter(is_down).collect();
     let nodes = members().map(|member| {
-        let availability = if !has_leader || down.contains(&member.node) {
+        let availability = if !has_leader || down_nodes.contains(&member.node) {
             Availability::Down
         } else if view.full.contains(&member.node) {
             Availability::DiskFull
@@ -42,5 +42,5 @@ pub fn assess(cluster: &ClusterClient, view: &View, has_leader: bool) -> Assessm
     let voters = applied.membership.membership().get_joint_config();
     let topology = Topology::new(&nodes.collect(), voters, &state.shards);
     drop(applied);
-    Assessment { tolerance: topology.tolerance(), down }
+    Assessment { tolerance: topology.tolerance(), down: down_nodes }
 }

@@ -102,8 +102,8 @@ impl WorkloadState {
         let (mut bytes, mut start) = (0, Bytes::copy_from_slice(start));
         while let page @ [.., (last, _)] = &self.scan_keys(&start, Some(end), COUNT_PAGE.0, COUNT_PAGE.1)?[..]
         {
-            let counted = page.iter().filter(|(key, _)| include(key));
-            bytes += counted.map(|(key, value)| (key.len() + value.len()) as i64).sum::<i64>();
+            let included_rows = page.iter().filter(|(key, _)| include(key));
+            bytes += included_rows.map(|(key, value)| (key.len() + value.len()) as i64).sum::<i64>();
             start = rows::next_key(last);
             tokio::task::yield_now().await;
         }
@@ -140,10 +140,10 @@ impl WorkloadState {
 
 impl StateView for WorkloadState {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
-        let read = |key: &[u8]| self.rows.get(&self.namespace, key);
-        let value = read(key)?;
+        let read_row = |key: &[u8]| self.rows.get(&self.namespace, key);
+        let value = read_row(key)?;
         let may_be_chunked = value.as_ref().is_some_and(Bytes::is_empty) && is_value(key);
-        if may_be_chunked { read_split_value(&read, key) } else { Ok(value) }
+        if may_be_chunked { read_split_value(&read_row, key) } else { Ok(value) }
     }
 
     fn scan(
@@ -153,16 +153,16 @@ impl StateView for WorkloadState {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let mut found = self.scan_keys(start, end, rows, bytes)?;
+        let mut page = self.scan_keys(start, end, rows, bytes)?;
         let may_be_chunked = |(key, value): &&(Bytes, Bytes)| value.is_empty() && is_value(key);
-        let (first, last) = (found.iter().find(may_be_chunked), found.iter().rfind(may_be_chunked));
-        let Some(((first, _), (last, _))) = first.zip(last) else { return Ok(found) };
+        let (first, last) = (page.iter().find(may_be_chunked), page.iter().rfind(may_be_chunked));
+        let Some(((first, _), (last, _))) = first.zip(last) else { return Ok(page) };
         let (start, end) = manifest_range(first, last);
         if self.rows.scan(&self.namespace, &start, Some(&end), 1, 0)?.is_empty() {
-            return Ok(found);
+            return Ok(page);
         }
-        let (mut sum, mut full) = (0, found.len());
-        for (at, (key, value)) in found.iter_mut().enumerate() {
+        let (mut sum, mut full) = (0, page.len());
+        for (at, (key, value)) in page.iter_mut().enumerate() {
             if value.is_empty() {
                 *value = self.get(key)?.unwrap_or_default();
             }
@@ -172,8 +172,8 @@ impl StateView for WorkloadState {
                 break;
             }
         }
-        found.truncate(full);
-        Ok(found)
+        page.truncate(full);
+        Ok(page)
     }
 
     fn scan_keys(
@@ -188,7 +188,7 @@ impl StateView for WorkloadState {
 
     fn bytes(&self) -> u64 {
         let replies = self.quota_exempt_bytes.get().map_or(0, |bytes| bytes.load(Ordering::Relaxed));
-        let stored = self.rows.bytes(&self.namespace).saturating_add_signed(-replies);
-        stored.saturating_sub(self.staged_bytes.load(Ordering::Relaxed))
+        let stored_bytes = self.rows.bytes(&self.namespace).saturating_add_signed(-replies);
+        stored_bytes.saturating_sub(self.staged_bytes.load(Ordering::Relaxed))
     }
 }

@@ -107,9 +107,9 @@ impl Dev {
     fn start(&self, home: &DevHome<'_>, cluster: &mut DevCluster<'_>) -> anyhow::Result<(Status, Client)> {
         let wait = progress::spinner("starting nodes");
         let token_file = home.token_file();
-        let (removed, remaining): (Vec<u16>, Vec<u16>) =
+        let (removed_nodes, remaining): (Vec<u16>, Vec<u16>) =
             (1..=self.nodes).partition(|index| home.is_removed(*index));
-        for index in removed {
+        for index in removed_nodes {
             let advice = home.removal_advice(index);
             output::print_stderr(format!(
                 "skipping node-{index}, which was removed from the cluster; {advice}"
@@ -120,14 +120,15 @@ impl Dev {
         // node bootstraps it.
         let starts_first =
             |index: u16| index == 1 || (is_existing && home.directory(index).join("gossip.db").exists());
-        let (old, new): (Vec<u16>, Vec<u16>) = remaining.into_iter().partition(|index| starts_first(*index));
-        if old.is_empty() {
+        let (old_nodes, new_nodes): (Vec<u16>, Vec<u16>) =
+            remaining.into_iter().partition(|index| starts_first(*index));
+        if old_nodes.is_empty() {
             bail!(
                 "all of these nodes were removed from the cluster: start a new cluster with another --data \
                  directory"
             );
         }
-        for index in old.iter().copied() {
+        for index in old_nodes.iter().copied() {
             let bootstrap = Bootstrap { shards: self.shards, ..Bootstrap::default() };
             let config = NodeConfig { bootstrap: (index == 1).then_some(bootstrap), ..home.config(index) };
             cluster.start(index, self.with_listen_address(config));
@@ -140,17 +141,17 @@ impl Dev {
         let token = token.as_str();
         let server = |index: &u16| format!("http://{}", home.config(*index).http_address());
         let open = |servers: &[String]| Client::open(servers, Some(token.to_owned()), None);
-        let client = open(&old.iter().map(server).collect::<Vec<_>>())?;
+        let client = open(&old_nodes.iter().map(server).collect::<Vec<_>>())?;
         let is_ready = |client: &Client| client.passes_check(&READYZ);
-        if !new.is_empty() {
+        if !new_nodes.is_empty() {
             cluster.wait("a node to become ready", |_| is_ready(&client).then_some(()))?;
         }
-        let node_clients = old.iter().chain(&new).map(|index| open(&[server(index)]));
+        let node_clients = old_nodes.iter().chain(&new_nodes).map(|index| open(&[server(index)]));
         let node_clients = node_clients.collect::<Result<Vec<_>, _>>()?;
-        for index in new {
+        for index in new_nodes {
             let join_token =
                 client.request(&JOIN_TOKEN, "", &(), &NewJoinToken::default(), SHORT_TIMEOUT)?.value.token;
-            let addresses = old.iter().map(|index| home.config(*index).peer_address()).collect();
+            let addresses = old_nodes.iter().map(|index| home.config(*index).peer_address()).collect();
             let join = Join { addresses, token: join_token };
             cluster.start(
                 index,
@@ -207,10 +208,10 @@ fn parse_wildcard_address(text: &str) -> Result<IpAddr, &'static str> {
 /// Returns whether the process should outlive its terminal, as under `nohup`.
 fn ignores_sighup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
+    let ignored_mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored_mask = ignored_mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
     // The lowest bit stands for signal 1.
-    ignored & 1 << (SignalKind::hangup().as_raw_value() - 1) != 0
+    ignored_mask & 1 << (SignalKind::hangup().as_raw_value() - 1) != 0
 }
 
 /// The nodes that run in this process.
@@ -229,10 +230,10 @@ struct DevCluster<'a> {
 impl<'a> DevCluster<'a> {
     fn new(home: &'a DevHome<'a>) -> anyhow::Result<Self> {
         let runtime = boot::runtime(&home.config(1).limits)?;
-        let interrupted = CancellationToken::new();
-        let aborted = CancellationToken::new();
+        let interrupt_token = CancellationToken::new();
+        let abort_token = CancellationToken::new();
         let mut listener = JoinSet::new();
-        let tokens = [interrupted.clone(), aborted.clone()];
+        let tokens = [interrupt_token.clone(), abort_token.clone()];
         let listen = async move {
             let Ok(mut terminate) = signal(SignalKind::terminate()) else { return };
             let mut hang_up = (!ignores_sighup()).then(|| signal(SignalKind::hangup()).ok()).flatten();
@@ -247,7 +248,15 @@ impl<'a> DevCluster<'a> {
         };
         listener.spawn_on(listen, runtime.handle());
         let (nodes, shutdown) = (JoinSet::new(), CancellationToken::new());
-        Ok(Self { home, runtime, nodes, shutdown, interrupted, aborted, _listener: listener })
+        Ok(Self {
+            home,
+            runtime,
+            nodes,
+            shutdown,
+            interrupted: interrupt_token,
+            aborted: abort_token,
+            _listener: listener,
+        })
     }
 
     fn start(&mut self, index: u16, config: NodeConfig) {
@@ -257,7 +266,7 @@ impl<'a> DevCluster<'a> {
 
     /// Polls until `poll`, which receives the number of running nodes, returns a value. Fails if a node exits
     /// early or on Ctrl-C.
-    fn wait<T>(&mut self, what: &str, mut poll: impl FnMut(usize) -> Option<T>) -> anyhow::Result<T> {
+    fn wait<T>(&mut self, description: &str, mut poll: impl FnMut(usize) -> Option<T>) -> anyhow::Result<T> {
         let deadline = Instant::now() + READY_TIMEOUT;
         loop {
             self.reap_nodes()?;
@@ -269,7 +278,7 @@ impl<'a> DevCluster<'a> {
             }
             if Instant::now() >= deadline {
                 bail!(
-                    "timed out after {READY_TIMEOUT:?} waiting for {what}; set SHARDLOOM_LOG=info to see the \
+                    "timed out after {READY_TIMEOUT:?} waiting for {description}; set SHARDLOOM_LOG=info to see the \
                      node logs"
                 );
             }

@@ -26,26 +26,30 @@ impl<'a> DevHome<'a> {
     /// keep its ports, because its nodes look for each other at their old addresses.
     ///
     /// Fails if other ports are requested for an existing cluster, or a port is unavailable.
-    pub(super) fn open(data: &'a Path, requested: Option<u16>, nodes: u16) -> anyhow::Result<DevHome<'a>> {
+    pub(super) fn open(
+        data: &'a Path,
+        requested_port: Option<u16>,
+        nodes: u16,
+    ) -> anyhow::Result<DevHome<'a>> {
         let file = data.join("http-port");
-        let existing = DevHome { data, http_port: 0 }.token_file().exists();
-        let http_port = match (requested, existing.then(|| read_saved_port(&file)).transpose()?) {
-            (requested, None) => requested.unwrap_or(HTTP_PORT),
-            (requested, Some(existing)) => {
+        let has_cluster = DevHome { data, http_port: 0 }.token_file().exists();
+        let http_port = match (requested_port, has_cluster.then(|| read_saved_port(&file)).transpose()?) {
+            (requested_port, None) => requested_port.unwrap_or(HTTP_PORT),
+            (requested_port, Some(has_cluster)) => {
                 ensure!(
-                    requested.is_none_or(|requested| requested == existing),
-                    "the cluster in {} was created with ports starting at {existing}: omit --http-port, or \
+                    requested_port.is_none_or(|requested_port| requested_port == has_cluster),
+                    "the cluster in {} was created with ports starting at {has_cluster}: omit --http-port, or \
                      start a new cluster in another directory",
                     data.display()
                 );
-                existing
+                has_cluster
             }
         };
         let home = DevHome { data, http_port };
         home.check_ports(nodes)?;
-        if !existing {
-            let saved = fs::create_dir_all(data).and_then(|()| fs::write(&file, http_port.to_string()));
-            saved.with_context(|| file.display().to_string())?;
+        if !has_cluster {
+            let save_result = fs::create_dir_all(data).and_then(|()| fs::write(&file, http_port.to_string()));
+            save_result.with_context(|| file.display().to_string())?;
         }
         Ok(home)
     }
@@ -172,10 +176,10 @@ mod tests {
     #[test]
     fn port_in_use_fails_before_writing() {
         let directory = tempfile::tempdir().unwrap();
-        let held = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let blocking_socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         // This makes the bound port the first node's peer port. If its HTTP port is in use too, that one is
         // reported.
-        let port = held.local_addr().unwrap().port() - 1;
+        let port = blocking_socket.local_addr().unwrap().port() - 1;
         let message = DevHome::open(directory.path(), Some(port), 1).unwrap_err().to_string();
         assert!(message.contains("is in use") && message.contains("--http-port"), "{message}");
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
@@ -207,15 +211,15 @@ mod tests {
         let open = |requested| DevHome::open(directory.path(), requested, 1).map(|home| home.http_port);
         assert_eq!(open(Some(port)).unwrap(), port);
         // No node has started yet, so the ports can still change.
-        let other = free.next().unwrap();
-        assert_eq!(open(Some(other)).unwrap(), other);
+        let other_port = free.next().unwrap();
+        assert_eq!(open(Some(other_port)).unwrap(), other_port);
         fs::create_dir(directory.path().join("node-1")).unwrap();
         fs::write(directory.path().join("node-1/admin.token"), "token").unwrap();
-        assert_eq!(open(None).unwrap(), other);
-        assert_eq!(open(Some(other)).unwrap(), other);
-        let message = open(Some(other - 1)).unwrap_err().to_string();
-        assert!(message.contains(&format!("starting at {other}:")), "{message}");
+        assert_eq!(open(None).unwrap(), other_port);
+        assert_eq!(open(Some(other_port)).unwrap(), other_port);
+        let message = open(Some(other_port - 1)).unwrap_err().to_string();
+        assert!(message.contains(&format!("starting at {other_port}:")), "{message}");
         fs::remove_file(directory.path().join("http-port")).unwrap();
-        assert!(open(Some(other)).unwrap_err().to_string().contains("7080"));
+        assert!(open(Some(other_port)).unwrap_err().to_string().contains("7080"));
     }
 }

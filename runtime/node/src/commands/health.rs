@@ -57,7 +57,7 @@ fn local_address(listen: SocketAddr) -> SocketAddr {
     if !listen.ip().is_unspecified() {
         return listen;
     }
-    let at = |ip: IpAddr| SocketAddr::new(ip, listen.port());
-    let (v4, v6) = (at(Ipv4Addr::LOCALHOST.into()), at(Ipv6Addr::LOCALHOST.into()));
+    let with_port = |ip: IpAddr| SocketAddr::new(ip, listen.port());
+    let (v4, v6) = (with_port(Ipv4Addr::LOCALHOST.into()), with_port(Ipv6Addr::LOCALHOST.into()));
     if listen.is_ipv6() && TcpStream::connect(v6).is_ok() { v6 } else { v4 }
 }

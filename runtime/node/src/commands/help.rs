@@ -64,10 +64,11 @@ mod tests {
     fn each_command_has_one_group() {
         let program = definition();
         let mut commands: Vec<&str> = visible(&program).map(Command::get_name).collect();
-        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        let mut grouped_commands: Vec<&str> =
+            GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
         commands.sort_unstable();
-        grouped.sort_unstable();
-        assert_eq!(grouped, commands);
+        grouped_commands.sort_unstable();
+        assert_eq!(grouped_commands, commands);
     }
 
     #[test]

@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn old_names_are_hidden_aliases() {
         // The parent command, the old name, the new name, and the remaining arguments.
-        let renamed = [
+        let renames = [
             ("", "ask", "query", "w --method m"),
             ("", "world", "test-host", "project"),
             ("messages", "--given-up", "--dead-letters", "w"),
@@ -150,7 +150,7 @@ mod tests {
             ("weigher run", "--dry", "--dry-run", ""),
         ];
         let parse = |line: String| definition().try_get_matches_from(line.split_whitespace());
-        for (parent, old, new, rest) in renamed {
+        for (parent, old, new, rest) in renames {
             let matches = |name| parse(format!("shardloom {parent} {name} {rest}")).unwrap();
             assert_eq!(matches(old), matches(new), "{parent} {old}");
             assert!(Cli::from_arg_matches(&matches(old)).is_ok(), "{parent} {old}");

@@ -229,12 +229,12 @@ impl Flags {
         };
         let uses_discovery = !self.find.find.is_empty() || table.contains_key("find");
         if !self.start.bootstrap && !uses_discovery {
-            let given = [
+            let flag_presence = [
                 ("--shards", self.start.shards.is_some()),
                 ("--replicas", self.start.replicas.is_some()),
                 ("--join-policy", self.start.join_policy.is_some()),
             ];
-            if let Some((flag, _)) = given.iter().find(|(_, given)| *given) {
+            if let Some((flag, _)) = flag_presence.iter().find(|(_, flag_presence)| *flag_presence) {
                 bail!(
                     "{flag} can only be set when the cluster is created: use it with --bootstrap or --find"
                 );
@@ -277,7 +277,9 @@ impl Flags {
 
     fn merge_into(&self, table: &mut Table) -> anyhow::Result<()> {
         let path = |path: &PathBuf| path.display().to_string();
-        let mut put = |at: &str, value: Option<Value>| value.map_or(Ok(()), |value| put(table, at, value));
+        let mut put = |setting_path: &str, value: Option<Value>| {
+            value.map_or(Ok(()), |value| put(table, setting_path, value))
+        };
         put("data", self.data.as_ref().map(path).map(Value::from))?;
         put("name", self.name.clone().map(Value::from))?;
         put("listen.http", self.http.map(|address| address.to_string().into()))?;
@@ -345,28 +347,28 @@ impl Flags {
         });
         put("log_format", format.map(Value::from))?;
         for setting in node_environment::settings().iter().chain(&self.set) {
-            let (at, value) =
+            let (setting_path, value) =
                 setting.split_once('=').context("invalid --set: expected SECTION.NAME=VALUE")?;
             // Anything that is not a TOML value, such as an unquoted word, is treated as a string.
             let value = value.parse::<Value>().unwrap_or_else(|_| Value::from(value));
-            put(at.trim(), Some(value))?;
+            put(setting_path.trim(), Some(value))?;
         }
         Ok(())
     }
 }
 
 /// Sets a value at a dotted path. Tables are merged, and other values are replaced.
-fn put(table: &mut Table, at: &str, value: Value) -> anyhow::Result<()> {
-    match at.split_once('.') {
+fn put(table: &mut Table, setting_path: &str, value: Value) -> anyhow::Result<()> {
+    match setting_path.split_once('.') {
         Some((section, rest)) => {
             let inner = table.entry(section).or_insert_with(|| Table::new().into());
             let inner = inner.as_table_mut().with_context(|| format!("{section} is not a section"))?;
             put(inner, rest, value)
         }
         None => {
-            match (table.get_mut(at), value) {
+            match (table.get_mut(setting_path), value) {
                 (Some(Value::Table(old)), Value::Table(new)) => old.extend(new),
-                (_, value) => drop(table.insert(at.to_owned(), value)),
+                (_, value) => drop(table.insert(setting_path.to_owned(), value)),
             }
             Ok(())
         }

@@ -78,13 +78,14 @@ mod tests {
         let mut section = String::new();
         let mut text = String::new();
         for line in sample().unwrap().lines() {
-            let bare = line.strip_prefix('#').filter(|bare| !bare.starts_with(' ')).unwrap_or(line);
-            if bare.starts_with('[') {
-                section = bare.to_owned();
+            let bare_line =
+                line.strip_prefix('#').filter(|bare_line| !bare_line.starts_with(' ')).unwrap_or(line);
+            if bare_line.starts_with('[') {
+                section = bare_line.to_owned();
             }
             let is_other = ["[find]", "[bootstrap]", "[join]"].contains(&&*section) && section != start;
             if !line.starts_with("# ") && !is_other {
-                text.push_str(&format!("{bare}\n"));
+                text.push_str(&format!("{bare_line}\n"));
             }
         }
         text
@@ -103,19 +104,20 @@ mod tests {
 
     #[test]
     fn sample_lists_every_setting() {
-        let mut whole = NodeConfig::new("d");
-        whole.name = Some("n".into());
+        let mut full_config = NodeConfig::new("d");
+        full_config.name = Some("n".into());
         let text = || Some("a:1".to_owned());
-        (whole.advertise.http, whole.advertise.peer, whole.advertise.gossip) = (text(), text(), text());
-        whole.traces.collector = text();
-        (whole.listen.http_cert, whole.listen.http_key) = (Some("c".into()), Some("k".into()));
-        whole.bootstrap = Some(Bootstrap::default());
-        whole.join = Some(Join { addresses: vec!["a:1".into()], token: "t".into() });
+        (full_config.advertise.http, full_config.advertise.peer, full_config.advertise.gossip) =
+            (text(), text(), text());
+        full_config.traces.collector = text();
+        (full_config.listen.http_cert, full_config.listen.http_key) = (Some("c".into()), Some("k".into()));
+        full_config.bootstrap = Some(Bootstrap::default());
+        full_config.join = Some(Join { addresses: vec!["a:1".into()], token: "t".into() });
         let cluster = Bootstrap::default();
-        whole.find =
+        full_config.find =
             Some(DiscoveryConfig { places: vec!["a".into()], secret_file: "s".into(), expect: 3, cluster });
         let sample = sample().unwrap();
-        for (section, settings) in Table::try_from(&whole).unwrap() {
+        for (section, settings) in Table::try_from(&full_config).unwrap() {
             let names = match settings {
                 Value::Table(settings) => settings.into_iter().map(|(name, _)| name).collect(),
                 _ => vec![section],

@@ -35,8 +35,8 @@ fn check_value(name: &str, value: &str) -> anyhow::Result<()> {
 /// Returns the settings in `SHARDLOOM_SET`. They apply before the flags, so a flag for one setting does not
 /// discard the others.
 pub(super) fn settings() -> Vec<String> {
-    let all = std::env::var(SET).unwrap_or_default();
-    all.split(',').map(str::trim).filter(|setting| !setting.is_empty()).map(str::to_owned).collect()
+    let raw_settings = std::env::var(SET).unwrap_or_default();
+    raw_settings.split(',').map(str::trim).filter(|setting| !setting.is_empty()).map(str::to_owned).collect()
 }
 
 #[cfg(test)]

@@ -64,8 +64,8 @@ fn page() -> String {
 fn section(command: &Command, parent: &str, level: &str, blocks: &mut Vec<String>) {
     let path = format!("{parent} {}", command.get_name());
     blocks.push(format!("{level} {path}"));
-    let about = command.get_long_about().or(command.get_about());
-    blocks.extend(about.map(|about| paragraphs(&sentence(&about.to_string()))));
+    let description = command.get_long_about().or(command.get_about());
+    blocks.extend(description.map(|description| paragraphs(&sentence(&description.to_string()))));
 
     let usage = command.clone().render_usage().to_string();
     let examples = command.get_after_help().map(ToString::to_string).unwrap_or_default();
@@ -109,8 +109,8 @@ fn item(argument: &Arg) -> String {
     let help = argument.get_long_help().or(argument.get_help());
     let help = help.unwrap_or_else(|| panic!("{argument} has no help")).to_string();
     // A default that is applied after parsing is written at the end of the help text.
-    let written = help.strip_suffix(']').and_then(|help| help.rsplit_once(" [default: "));
-    let (help, mut default) = match written {
+    let help_and_default = help.strip_suffix(']').and_then(|help| help.rsplit_once(" [default: "));
+    let (help, mut default) = match help_and_default {
         Some((help, default)) if default.contains(' ') => (help, Some(default.to_owned())),
         Some((help, default)) => (help, Some(format!("`{default}`"))),
         None => (help.as_str(), None),
@@ -121,8 +121,8 @@ fn item(argument: &Arg) -> String {
         default = Some(format!("`{}`", value.to_string_lossy()));
     }
 
-    let short = argument.get_short().map(|short| format!("-{short}, ")).unwrap_or_default();
-    let mut parts = vec![format!("- `{short}{argument}`: {}", sentence(help))];
+    let short_flag = argument.get_short().map(|short_flag| format!("-{short_flag}, ")).unwrap_or_default();
+    let mut parts = vec![format!("- `{short_flag}{argument}`: {}", sentence(help))];
     let values = argument.get_possible_values().into_iter().map(|value| match value.get_help() {
         Some(help) => format!("`{}` ({help})", value.get_name()),
         None => format!("`{}`", value.get_name()),

@@ -68,10 +68,10 @@ impl Control {
     fn run(self, global: &Global) -> anyhow::Result<()> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let (report, resume_index) = runtime.block_on(async {
-            let stopped = StoppedNode::open(&self.data).await?;
-            let report = stopped.summary();
+            let stopped_node = StoppedNode::open(&self.data).await?;
+            let report = stopped_node.summary();
             let resume_index = match self.accept_data_loss {
-                true => Some(stopped.become_sole_voter().await?),
+                true => Some(stopped_node.become_sole_voter().await?),
                 false => None,
             };
             anyhow::Ok((report, resume_index))
@@ -87,7 +87,7 @@ impl Control {
         });
         global.output().print(&reply, || {
             let voters: Vec<String> = report.voters.iter().map(ToString::to_string).collect();
-            let found = format!(
+            let summary = format!(
                 "node {}: Raft log ends at term {}, index {}; {} of {} members are voters: {}\nmay be lost: \
                  {CONTROL_LOSS}",
                 report.node,
@@ -99,14 +99,14 @@ impl Control {
             );
             match resume_index {
                 None => format!(
-                    "{found}\nNothing was changed. First try to start the voters, including this node: {} \
+                    "{summary}\nNothing was changed. First try to start the voters, including this node: {} \
                      of {} are enough to recover without data loss. Add --accept-data-loss only if fewer \
                      voters still have their disks, and none of them has a more recent Raft log.",
                     voters.len() / 2 + 1,
                     voters.len()
                 ),
                 Some(index) => format!(
-                    "{found}\nThis node is now the only voter, and its Raft log continues after index \
+                    "{summary}\nThis node is now the only voter, and its Raft log continues after index \
                      {index}. Start this node first, then the others."
                 ),
             }

@@ -9,12 +9,13 @@ pub fn memory_bytes() -> u64 {
     memory_bytes_from(|path| fs::read_to_string(path).ok())
 }
 
-fn memory_bytes_from(read: impl Fn(&Path) -> Option<String>) -> u64 {
+fn memory_bytes_from(read_file: impl Fn(&Path) -> Option<String>) -> u64 {
     const FALLBACK_BYTES: u64 = 4 << 30;
-    let machine = read(Path::new("/proc/meminfo")).and_then(|text| parse_mem_total(&text));
-    let group = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    let limits =
-        cgroup_limit_files(&group).into_iter().filter_map(|path| read(Path::new(&path))?.trim().parse().ok());
+    let machine = read_file(Path::new("/proc/meminfo")).and_then(|text| parse_mem_total(&text));
+    let group = read_file(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    let limits = cgroup_limit_files(&group)
+        .into_iter()
+        .filter_map(|path| read_file(Path::new(&path))?.trim().parse().ok());
     limits.chain(machine).min().unwrap_or(FALLBACK_BYTES)
 }
 
@@ -57,7 +58,7 @@ mod tests {
         assert_eq!(parse_mem_total("MemFree: 1 kB\nMemTotal:       2048 kB\n"), Some(2 << 20));
         for group in ["/system.slice/shardloom.service", "/system.slice", ""] {
             for limit in ["max", "high"] {
-                let read = |path: &Path| {
+                let read_file = |path: &Path| {
                     Some(String::from(match path.to_str()? {
                         "/proc/meminfo" => "MemTotal: 2048 kB\n",
                         "/proc/self/cgroup" => "1:name=x:/y\n0::/system.slice/shardloom.service\n",
@@ -65,7 +66,7 @@ mod tests {
                         _ => "max\n",
                     }))
                 };
-                assert_eq!(memory_bytes_from(read), 4096, "memory.{limit} of {group:?}");
+                assert_eq!(memory_bytes_from(read_file), 4096, "memory.{limit} of {group:?}");
             }
         }
         assert!(memory_bytes() > 1 << 20);

@@ -320,8 +320,8 @@ impl NodeConfig {
 
     /// Checks everything that can be checked without disk or network access, and returns the first error.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        let starts = [self.bootstrap.is_some(), self.join.is_some(), self.find.is_some()];
-        if starts.into_iter().filter(|given| *given).count() > 1 {
+        let start_modes = [self.bootstrap.is_some(), self.join.is_some(), self.find.is_some()];
+        if start_modes.into_iter().filter(|given| *given).count() > 1 {
             return Err(ConfigError::ConflictingStartModes);
         }
         if let Some(find) = &self.find {
@@ -394,11 +394,15 @@ mod tests {
 
     #[test]
     fn wildcard_falls_back_to_ipv4() {
-        let at = |text: &str| text.parse::<SocketAddr>().unwrap();
-        let (http, admin, peer) = (at("[::]:1"), Some(at("[::]:2")), at("[::1]:3"));
+        let parse_address = |text: &str| text.parse::<SocketAddr>().unwrap();
+        let (http, admin, peer) =
+            (parse_address("[::]:1"), Some(parse_address("[::]:2")), parse_address("[::1]:3"));
         let mut listen = Listen { http, admin, peer, ..Listen::default() };
         listen.fall_back_to_ipv4();
-        assert_eq!([listen.http, listen.admin(), listen.peer], [at("0.0.0.0:1"), at("0.0.0.0:2"), peer]);
+        assert_eq!(
+            [listen.http, listen.admin(), listen.peer],
+            [parse_address("0.0.0.0:1"), parse_address("0.0.0.0:2"), peer]
+        );
     }
 
     #[test]

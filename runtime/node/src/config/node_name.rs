@@ -12,9 +12,9 @@ const CHARACTERS_MAX: usize = 64;
 /// Validates a node name. Rejects names that cannot appear unquoted in a table or on a command line, and
 /// names that look like a node ID.
 pub(crate) fn check(name: &str) -> Result<(), ConfigError> {
-    let plain = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
+    let has_valid_chars = name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
     let is_id = name.len() == 16 && name.chars().all(|c| c.is_ascii_hexdigit());
-    match plain && !is_id && (1..=CHARACTERS_MAX).contains(&name.len()) {
+    match has_valid_chars && !is_id && (1..=CHARACTERS_MAX).contains(&name.len()) {
         true => Ok(()),
         false => Err(ConfigError::Name(name.to_owned())),
     }
@@ -59,9 +59,9 @@ mod tests {
 
     #[test]
     fn name_round_trips_through_labels() {
-        let own = BTreeMap::from([("disk".to_owned(), "nvme".to_owned())]);
-        let mut labels = with_name_label(Some("web-1"), own.clone());
-        assert_eq!((take_from_labels(&mut labels), &labels), ("web-1".to_owned(), &own));
+        let user_labels = BTreeMap::from([("disk".to_owned(), "nvme".to_owned())]);
+        let mut labels = with_name_label(Some("web-1"), user_labels.clone());
+        assert_eq!((take_from_labels(&mut labels), &labels), ("web-1".to_owned(), &user_labels));
         assert_eq!(take_from_labels(&mut labels), "");
     }
 }

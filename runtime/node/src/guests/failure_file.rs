@@ -32,8 +32,9 @@ impl FailureFile {
     /// Loads the file's lines into `lines`, skipping any that cannot be parsed.
     pub(crate) fn open(path: PathBuf, lines: Arc<GuestLog>) -> FailureFile {
         let contents = fs::read(&path).unwrap_or_default();
-        let read = contents.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
-        read.for_each(|line| lines.push(line));
+        let records =
+            contents.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
+        records.for_each(|line| lines.push(line));
         FailureFile { path: Arc::new(Mutex::new(path)), lines }
     }
 

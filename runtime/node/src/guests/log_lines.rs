@@ -240,10 +240,10 @@ mod tests {
         let stack = |frames: &[&str]| {
             format!("error while executing at wasm backtrace:\n{}\n{call}", frames.join("\n"))
         };
-        let (own, unnamed) =
+        let (guest_frame, unnamed_frame) =
             ("    0: 0x1 - shop.wasm!shop::price", "    1: 0x2 - <unknown>!<wasm function 7>");
-        assert_eq!(filter_backtrace(&stack(&[own, unnamed])), stack(&[own]));
-        assert_eq!(filter_backtrace(&stack(&["    0: 0x1 - libc.so!abort", unnamed])), "");
+        assert_eq!(filter_backtrace(&stack(&[guest_frame, unnamed_frame])), stack(&[guest_frame]));
+        assert_eq!(filter_backtrace(&stack(&["    0: 0x1 - libc.so!abort", unnamed_frame])), "");
         assert_eq!(filter_backtrace(""), "");
     }
 
@@ -253,12 +253,12 @@ mod tests {
         lines.push(LogLine { workload: "quiet".into(), ..line("once") });
         lines.push(LogLine { failure: Some(Failure::default()), ..line("trapped") });
         (0..3 * RETAINED_MAX).for_each(|number| lines.push(line(&"x".repeat(number))));
-        let retained = lines.subscribe(usize::MAX, |_| true).0;
+        let retained_lines = lines.subscribe(usize::MAX, |_| true).0;
         assert!(
-            retained.len() <= RETAINED_MAX
-                && retained.iter().map(|line| bytes(line)).sum::<usize>() <= RETAINED_BYTES_MAX
+            retained_lines.len() <= RETAINED_MAX
+                && retained_lines.iter().map(|line| bytes(line)).sum::<usize>() <= RETAINED_BYTES_MAX
         );
-        let first: Vec<_> = retained.iter().take(2).map(|line| &line.message[..]).collect();
+        let first: Vec<_> = retained_lines.iter().take(2).map(|line| &line.message[..]).collect();
         assert_eq!(first, ["once", "trapped"]);
     }
 }

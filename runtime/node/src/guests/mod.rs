@@ -214,8 +214,8 @@ impl GuestRuntime {
                 let handler = self.handler(component).await?;
                 let view = self.cluster.view();
                 let secrets = view.secrets.for_workload(&trial.workload);
-                let fetched = self.secrets.ensure_keys(&trial.workload, &secrets).await;
-                fetched.map_err(|problem| GuestError::Secrets(problem.detail))?;
+                let fetch_result = self.secrets.ensure_keys(&trial.workload, &secrets).await;
+                fetch_result.map_err(|problem| GuestError::Secrets(problem.detail))?;
                 let placement = InstanceInfo {
                     shard: ShardId(0),
                     shard_count: view.shard_count(),
@@ -283,8 +283,9 @@ impl GuestRuntime {
     }
 
     async fn fetch_from(&self, peer: NodeId, component: &Digest, deadline: Instant) -> Option<bytes::Bytes> {
-        let until = deadline.min(Instant::now() + PEER_FETCH_TIMEOUT);
-        let reply = self.cluster.rpc(peer, TrafficClass::Bulk, rpc::Component(*component), until).await;
+        let fetch_deadline = deadline.min(Instant::now() + PEER_FETCH_TIMEOUT);
+        let reply =
+            self.cluster.rpc(peer, TrafficClass::Bulk, rpc::Component(*component), fetch_deadline).await;
         reply.unwrap_or_else(|error| {
             tracing::warn!(%component, %peer, %error, "failed to fetch a component from a peer");
             None

@@ -43,8 +43,8 @@ where
         request: Request,
     ) -> Result<AdminRequest<Q, B>, Problem> {
         let (mut parts, body) = request.into_parts();
-        let Authorized(by) = Authorized::from_request_parts(&mut parts, &()).await?;
-        let role = by.role();
+        let Authorized(authorization) = Authorized::from_request_parts(&mut parts, &()).await?;
+        let role = authorization.role();
         let parameter = match endpoint.path.contains('{') {
             true => PathParam::from_request_parts(&mut parts, &()).await?.0,
             false => String::new(),
@@ -57,25 +57,25 @@ where
             true => parse_json(&read_body(body).await?)?,
             false => unit_value("the body")?,
         };
-        Ok(AdminRequest { by, role, parameter, query, body })
+        Ok(AdminRequest { by: authorization, role, parameter, query, body })
     }
 }
 
 pub(super) fn parse_query<Q: DeserializeOwned>(text: &str) -> Result<Q, Problem> {
-    let bad = |error| Problem::new(Code::BadRequest, format!("invalid query string: {error}"));
-    serde_urlencoded::from_str(text).map_err(bad)
+    let bad_request = |error| Problem::new(Code::BadRequest, format!("invalid query string: {error}"));
+    serde_urlencoded::from_str(text).map_err(bad_request)
 }
 
 /// Produces the unit value for an endpoint that has no query or no body.
-fn unit_value<T: DeserializeOwned>(what: &str) -> Result<T, Problem> {
+fn unit_value<T: DeserializeOwned>(description: &str) -> Result<T, Problem> {
     let unit: UnitDeserializer<ValueError> = UnitDeserializer::new();
-    T::deserialize(unit).map_err(|error| Problem::new(Code::Internal, format!("{what}: {error}")))
+    T::deserialize(unit).map_err(|error| Problem::new(Code::Internal, format!("{description}: {error}")))
 }
 
 /// Buffers a body of up to `BODY_BYTES_MAX` bytes.
 pub(super) async fn read_body(body: Body) -> Result<Bytes, Problem> {
-    let collected = Limited::new(body, BODY_BYTES_MAX).collect().await;
-    collected.map(Collected::to_bytes).map_err(|error| match error.is::<LengthLimitError>() {
+    let body_result = Limited::new(body, BODY_BYTES_MAX).collect().await;
+    body_result.map(Collected::to_bytes).map_err(|error| match error.is::<LengthLimitError>() {
         true => Problem::new(Code::BodyTooLarge, format!("the body exceeds {BODY_BYTES_MAX} bytes")),
         false => Problem::new(Code::BadRequest, format!("cannot read the body: {error}")),
     })
@@ -116,8 +116,8 @@ mod tests {
     #[test]
     fn accepts_bom_and_empty_body() {
         for text in ["\u{feff}{\"a\": 1}", " {\"a\": 1}\r\n"] {
-            let read: serde_json::Value = parse_json(&Bytes::from(text)).unwrap();
-            assert_eq!(read["a"], 1);
+            let value: serde_json::Value = parse_json(&Bytes::from(text)).unwrap();
+            assert_eq!(value["a"], 1);
         }
         assert_eq!(parse_json::<serde_json::Value>(&Bytes::new()).unwrap(), serde_json::json!({}));
         assert!(parse_json::<serde_json::Value>(&Bytes::from_static(b"{")).is_err());

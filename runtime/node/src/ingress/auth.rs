@@ -72,9 +72,9 @@ impl RouteGuard {
 /// use any of them.
 fn workload_from_query(query: &str) -> Option<String> {
     let pairs: Vec<(String, String)> = serde_urlencoded::from_str(query).ok()?;
-    let mut named = pairs.into_iter().filter(|(name, _)| name == "workload");
-    let first = named.next().map(|(_, workload)| workload);
-    first.filter(|_| named.next().is_none())
+    let mut workload_params = pairs.into_iter().filter(|(name, _)| name == "workload");
+    let first = workload_params.next().map(|(_, workload)| workload);
+    first.filter(|_| workload_params.next().is_none())
 }
 
 /// Checks that the request's token has at least `role`, regardless of its workload restrictions. Fails with
@@ -156,13 +156,13 @@ fn abort_on_revocation(
     action: ClusterAction,
 ) -> Body {
     let authorization = (identity, action);
-    let changed = server.cluster.changed();
-    let frames = stream::unfold(Some((body, server, authorization, changed)), move |state| async move {
-        let (mut body, server, authorization, mut changed) = state?;
+    let view_changes = server.cluster.changed();
+    let frames = stream::unfold(Some((body, server, authorization, view_changes)), move |state| async move {
+        let (mut body, server, authorization, mut view_changes) = state?;
         loop {
             tokio::select! {
-                frame = body.frame() => return Some((frame?, Some((body, server, authorization, changed)))),
-                result = changed.changed() => {
+                frame = body.frame() => return Some((frame?, Some((body, server, authorization, view_changes)))),
+                result = view_changes.changed() => {
                     let (identity, action) = &authorization;
                     if result.is_err() || check_access(identity, action.clone(), &server.cluster.view().access).is_err() {
                         let revoked = axum::Error::new(io::Error::other("the token was revoked"));
@@ -183,8 +183,9 @@ impl<S: Send + Sync> FromRequestParts<S> for Authorized {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Authorized, Problem> {
-        let unauthenticated = || Problem::new(Code::Unauthenticated, "the request was not authenticated");
-        parts.extensions.get::<Authorized>().cloned().ok_or_else(unauthenticated)
+        let unauthenticated_error =
+            || Problem::new(Code::Unauthenticated, "the request was not authenticated");
+        parts.extensions.get::<Authorized>().cloned().ok_or_else(unauthenticated_error)
     }
 }
 
@@ -208,10 +209,11 @@ mod tests {
 
     #[test]
     fn bearer_scheme_is_case_insensitive() {
-        let with = |value| HeaderMap::from_iter([(header::AUTHORIZATION, HeaderValue::from_static(value))]);
-        assert_eq!(bearer(&with("bearer abc")), Some(b"abc".as_slice()));
-        assert_eq!(bearer(&with("Basic abc")), None);
-        assert_eq!(bearer(&with("Bear")), None);
+        let headers_with =
+            |value| HeaderMap::from_iter([(header::AUTHORIZATION, HeaderValue::from_static(value))]);
+        assert_eq!(bearer(&headers_with("bearer abc")), Some(b"abc".as_slice()));
+        assert_eq!(bearer(&headers_with("Basic abc")), None);
+        assert_eq!(bearer(&headers_with("Bear")), None);
         assert_eq!(bearer(&HeaderMap::new()), None);
     }
 }

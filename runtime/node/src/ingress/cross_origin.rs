@@ -72,14 +72,14 @@ impl CorsRoutes {
         if origins.is_empty() {
             return None;
         }
-        let allowed = match origins.iter().any(|origin| origin == ANY) {
+        let allow_origin = match origins.iter().any(|origin| origin == ANY) {
             true => AllowOrigin::any(),
             false => {
                 AllowOrigin::list(origins.iter().filter_map(|origin| HeaderValue::from_str(origin).ok()))
             }
         };
         let layer = CorsLayer::new()
-            .allow_origin(allowed)
+            .allow_origin(allow_origin)
             .allow_methods(AllowMethods::mirror_request())
             .allow_headers(AllowHeaders::mirror_request())
             .max_age(PREFLIGHT_MAX_AGE)

@@ -36,11 +36,11 @@ pub(super) struct ForwardingInfo {
 }
 
 impl ForwardingInfo {
-    pub(super) fn from_request(request: &Request, trusted: &[IpNet]) -> ForwardingInfo {
+    pub(super) fn from_request(request: &Request, trusted_proxies: &[IpNet]) -> ForwardingInfo {
         let headers = request.headers();
         let peer =
             request.extensions().get::<RemoteAddr>().map(|RemoteAddr(address)| address.ip().to_canonical());
-        let is_trusted = |ip: &IpAddr| trusted.iter().any(|net| net.contains(ip));
+        let is_trusted = |ip: &IpAddr| trusted_proxies.iter().any(|net| net.contains(ip));
         let by_proxy = peer.as_ref().is_some_and(is_trusted);
         // Each proxy appends to the values that it received, so the last one is the trusted proxy's.
         let last = |name: &HeaderName| values(headers, name).rfind(|_| by_proxy).map(str::to_owned);
@@ -94,8 +94,9 @@ fn values<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl DoubleEndedIter
 
 /// Parses an address as proxies write it, optionally with a port or with brackets around IPv6.
 fn parse_address(text: &str) -> Option<IpAddr> {
-    let bare = text.trim_start_matches('[').split(']').next().unwrap_or_default();
-    let ip = bare.parse().ok().or_else(|| text.parse::<SocketAddr>().ok().map(|address| address.ip()));
+    let bare_address = text.trim_start_matches('[').split(']').next().unwrap_or_default();
+    let ip =
+        bare_address.parse().ok().or_else(|| text.parse::<SocketAddr>().ok().map(|address| address.ip()));
     ip.map(|ip: IpAddr| ip.to_canonical())
 }
 
@@ -105,15 +106,15 @@ mod tests {
 
     use super::*;
 
-    fn forwarded_values(from: &str, headers: &[(&'static str, &str)]) -> Vec<String> {
+    fn forwarded_values(remote_ip: &str, headers: &[(&'static str, &str)]) -> Vec<String> {
         let mut request = Request::new(Body::empty());
         for (name, value) in headers {
             request.headers_mut().append(*name, value.parse().unwrap());
         }
-        request.extensions_mut().insert(RemoteAddr(SocketAddr::new(from.parse().unwrap(), 4000)));
-        let forwarding = ForwardingInfo::from_request(&request, &["10.0.0.0/8".parse().unwrap()]);
-        let host = forwarding.host.clone().unwrap_or("node.example".into());
-        forwarding.into_headers("/w/shop", &host).into_iter().map(|(_, value)| value).collect()
+        request.extensions_mut().insert(RemoteAddr(SocketAddr::new(remote_ip.parse().unwrap(), 4000)));
+        let forwarding_info = ForwardingInfo::from_request(&request, &["10.0.0.0/8".parse().unwrap()]);
+        let host = forwarding_info.host.clone().unwrap_or("node.example".into());
+        forwarding_info.into_headers("/w/shop", &host).into_iter().map(|(_, value)| value).collect()
     }
 
     #[test]
@@ -133,13 +134,15 @@ mod tests {
 
     #[test]
     fn ignores_hops_before_untrusted_address() {
-        let by = |hops: &'static str| forwarded_values("10.1.2.3", &[("x-forwarded-for", hops)])[0].clone();
-        assert_eq!(by("6.6.6.6, 203.0.113.9"), "203.0.113.9, 10.1.2.3");
-        assert_eq!(by("6.6.6.6, 203.0.113.9, 10.0.0.7"), "203.0.113.9, 10.0.0.7, 10.1.2.3");
-        assert_eq!(by("10.0.0.8"), "10.0.0.8, 10.1.2.3");
-        assert_eq!(by("[2001:db8::1]:443, nobody"), "10.1.2.3");
-        assert_eq!(by("[2001:db8::1]:443"), "2001:db8::1, 10.1.2.3");
-        let twice = [("x-forwarded-host", "forged.example"), ("x-forwarded-host", "shop.example")];
-        assert_eq!(forwarded_values("10.1.2.3", &twice)[1], "shop.example");
+        let forwarded_for =
+            |hops: &'static str| forwarded_values("10.1.2.3", &[("x-forwarded-for", hops)])[0].clone();
+        assert_eq!(forwarded_for("6.6.6.6, 203.0.113.9"), "203.0.113.9, 10.1.2.3");
+        assert_eq!(forwarded_for("6.6.6.6, 203.0.113.9, 10.0.0.7"), "203.0.113.9, 10.0.0.7, 10.1.2.3");
+        assert_eq!(forwarded_for("10.0.0.8"), "10.0.0.8, 10.1.2.3");
+        assert_eq!(forwarded_for("[2001:db8::1]:443, nobody"), "10.1.2.3");
+        assert_eq!(forwarded_for("[2001:db8::1]:443"), "2001:db8::1, 10.1.2.3");
+        let duplicate_headers =
+            [("x-forwarded-host", "forged.example"), ("x-forwarded-host", "shop.example")];
+        assert_eq!(forwarded_values("10.1.2.3", &duplicate_headers)[1], "shop.example");
     }
 }

@@ -19,12 +19,12 @@ pub(super) struct RoutedByHost {
 }
 
 /// Rewrites a request for a workload's host to that workload's path.
-pub(super) fn route_by_host(view: &View, mut request: Request, trusted: &[IpNet]) -> Request {
+pub(super) fn route_by_host(view: &View, mut request: Request, trusted_proxies: &[IpNet]) -> Request {
     if view.hosts.is_empty() {
         return request;
     }
     let forwarded_host =
-        ForwardingInfo::from_request(&request, trusted).host.and_then(|host| normalize_host(&host));
+        ForwardingInfo::from_request(&request, trusted_proxies).host.and_then(|host| normalize_host(&host));
     let is_forwarded = forwarded_host.is_some();
     let Some(host) = forwarded_host.or_else(|| host_of(&request)) else { return request };
     let Some(workload) = view.hosts.get(&host).filter(|_| view.member_with_host(&host).is_none()) else {

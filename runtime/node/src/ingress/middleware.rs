@@ -77,11 +77,11 @@ impl IngressRoutes {
         if hosts::authority_of(&request).is_some_and(|host| server.admin.matches_authority(host)) {
             return self.admin_routes.clone().call(request).await;
         }
-        let (trusted, origins) =
+        let (trusted_proxies, origins) =
             server.http.get().map(|http| (&http.trusted_proxies[..], &http.origins[..])).unwrap_or_default();
         let view = server.cluster.view();
         // A workload may have its own host.
-        let request = hosts::route_by_host(&view, request, trusted);
+        let request = hosts::route_by_host(&view, request, trusted_proxies);
         let error_headers = ErrorHeaders::for_request(server, &view, &request);
         drop(view);
         if let Some(response) =
@@ -90,10 +90,10 @@ impl IngressRoutes {
             return Ok(response);
         }
         let grpc_type = grpc::content_type(request.headers());
-        let checked = conformance::check(&request)
+        let validation = conformance::check(&request)
             .and_then(|()| cross_origin::check(&request, &self.public_paths, origins));
         let cors_routes = self.cors_routes.as_ref().filter(|cors| cors.applies_to(request.uri().path()));
-        let response = match (checked, cors_routes) {
+        let response = match (validation, cors_routes) {
             (Err(problem), _) if request.method() == Method::HEAD => {
                 with_length(problem.into_response()).map(|_| Body::empty())
             }

@@ -72,19 +72,19 @@ pub(super) fn connection_limits(
     let head_bytes = limits.header_bytes_max.saturating_add(limits.key_bytes_max.saturating_mul(3));
     let connections = limits.connections_max.min(descriptors_for_clients());
     if connections < limits.connections_max {
-        let configured = limits.connections_max;
+        let configured_max = limits.connections_max;
         tracing::warn!(target: LOG_TARGET,
-            "client connections are limited to {connections}, not {configured}: raise the open file limit \
+            "client connections are limited to {connections}, not {configured_max}: raise the open file limit \
              (ulimit -n, LimitNOFILE)"
         );
     }
-    let spare = descriptors_for_clients() - connections;
+    let spare_descriptors = descriptors_for_clients() - connections;
     let open_max = usize::try_from(connections).unwrap_or(Semaphore::MAX_PERMITS);
     let ms = Duration::from_millis;
     connection::ConnectionLimits {
         connections: open_max,
         subscriber_permits: Arc::new(Semaphore::new(
-            usize::try_from(limits.followers_max.min(spare)).unwrap_or_default(),
+            usize::try_from(limits.followers_max.min(spare_descriptors)).unwrap_or_default(),
         )),
         head_bytes: usize::try_from(head_bytes).unwrap_or(usize::MAX),
         timeouts: ConnectionTimeouts {

@@ -102,8 +102,9 @@ mod tests {
         }
         for path in ["/v1/call/counter/k?method=add", "/w/site/", "/cart"] {
             routes_sender.send_replace(None);
-            let joined = async { routes_sender.send_replace(Some(Router::new().fallback(async || "done"))) };
-            let (reply, _) = tokio::join!(biased; handle(node.clone(), post(path)), joined);
+            let finish_startup =
+                async { routes_sender.send_replace(Some(Router::new().fallback(async || "done"))) };
+            let (reply, _) = tokio::join!(biased; handle(node.clone(), post(path)), finish_startup);
             assert_eq!(reply.status(), 200, "{path}");
         }
     }

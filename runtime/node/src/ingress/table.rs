@@ -46,8 +46,8 @@ impl RouteTable {
                                   request: axum::extract::Request| {
             let handler = handler.clone();
             async move {
-                let parsed = AdminRequest::parse(endpoint, request).await?;
-                Ok::<_, Problem>((status, Json(handler(server.0, parsed).await?)))
+                let admin_request = AdminRequest::parse(endpoint, request).await?;
+                Ok::<_, Problem>((status, Json(handler(server.0, admin_request).await?)))
             }
         };
         self.serve(endpoint, route_handler)
@@ -86,8 +86,8 @@ impl RouteTable {
         let route = match endpoint.role {
             None => route,
             Some(role) => {
-                let (path, about) = (endpoint.path, endpoint.scope);
-                let guard = RouteGuard { server: Arc::clone(&self.server), role, path, about };
+                let (path, scope) = (endpoint.path, endpoint.scope);
+                let guard = RouteGuard { server: Arc::clone(&self.server), role, path, about: scope };
                 route.route_layer(from_fn_with_state(guard, authorize))
             }
         };

@@ -77,7 +77,7 @@ pub async fn run(server: Arc<NodeServer>) {
 /// Drops a shard's tasks as soon as the view shows that this node no longer owns it, and drops the statistics
 /// of undeployed workloads.
 async fn track_view(server: &NodeServer) {
-    let mut changed = server.cluster.changed();
+    let mut view_changes = server.cluster.changed();
     loop {
         let view = server.cluster.view();
         if let Some(slots) = server.router.started_slots() {
@@ -87,7 +87,7 @@ async fn track_view(server: &NodeServer) {
         server.metrics.workloads.sync_workloads(view.workloads.keys());
         server.router.records.failures.retain(|name| view.workloads.contains_key(name));
         drop(view);
-        if changed.changed().await.is_err() {
+        if view_changes.changed().await.is_err() {
             return;
         }
     }
@@ -96,27 +96,27 @@ async fn track_view(server: &NodeServer) {
 /// Fetches and compiles the components of all retained versions, and keeps those of running versions loaded
 /// ahead of their first call. This is how a node that joins later obtains them.
 async fn preload_components(server: &NodeServer) {
-    let mut changed = server.cluster.changed();
+    let mut view_changes = server.cluster.changed();
     let mut ready = BTreeSet::new();
     let mut backoff = COMPONENT_RETRY_MIN;
     loop {
         let view = server.cluster.view();
-        let (wanted, is_current) = (required_components(&view), view.lease_live && view.epoch().0 > 0);
+        let (required, is_current) = (required_components(&view), view.lease_live && view.epoch().0 > 0);
         drop(view);
         let keep_loaded =
-            |component: &Digest| wanted.iter().any(|entry| entry.preload && entry.component == *component);
-        ready.retain(|component| wanted.iter().any(|entry| entry.component == *component));
+            |component: &Digest| required.iter().any(|entry| entry.preload && entry.component == *component);
+        ready.retain(|component| required.iter().any(|entry| entry.component == *component));
         server.guests.retain(keep_loaded);
-        let mut missing = false;
-        for RequiredComponent { component, role, .. } in &wanted {
+        let mut is_any_missing = false;
+        for RequiredComponent { component, role, .. } in &required {
             if ready.contains(component) {
                 continue;
             }
             match server.guests.prepare(component, *role).await {
-                Ok(()) => missing |= !ready.insert(*component),
+                Ok(()) => is_any_missing |= !ready.insert(*component),
                 Err(error) => {
                     tracing::warn!(target: LOG_TARGET, %error, "a deployed component is not ready on this node yet");
-                    missing = true;
+                    is_any_missing = true;
                 }
             }
         }
@@ -124,8 +124,8 @@ async fn preload_components(server: &NodeServer) {
         if is_current {
             server.mark_components_ready();
         }
-        if missing {
-            let _ = timeout(backoff, changed.changed()).await;
+        if is_any_missing {
+            let _ = timeout(backoff, view_changes.changed()).await;
             // Changes may arrive in quick succession, so limit attempts to one per second.
             sleep(COMPONENT_RETRY_MIN).await;
             backoff = (2 * backoff).min(COMPONENT_RETRY_MAX);
@@ -133,8 +133,8 @@ async fn preload_components(server: &NodeServer) {
         }
         backoff = COMPONENT_RETRY_MIN;
         if !server.has_components() {
-            let _ = timeout(STARTUP_POLL_INTERVAL, changed.changed()).await;
-        } else if changed.changed().await.is_err() {
+            let _ = timeout(STARTUP_POLL_INTERVAL, view_changes.changed()).await;
+        } else if view_changes.changed().await.is_err() {
             return;
         }
     }
@@ -150,10 +150,10 @@ async fn report_compiling(server: &NodeServer) {
         match view.leader {
             Some(leader) if leader == view.this_node => server.cluster.report_compiling(leader),
             Some(leader) => {
-                let (request, until) =
+                let (request, deadline) =
                     (rpc::Compiling(view.this_node), Instant::now() + COMPILING_REPORT_INTERVAL);
                 // A leader on an older build rejects this request.
-                let _ = server.cluster.rpc(leader, TrafficClass::Control, request, until).await;
+                let _ = server.cluster.rpc(leader, TrafficClass::Control, request, deadline).await;
             }
             None => {}
         }

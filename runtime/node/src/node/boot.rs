@@ -95,11 +95,11 @@ pub async fn run(mut config: NodeConfig, shutdown: CancellationToken) -> Result<
     let control = ControlThreads::start(config.limits.cluster_threads as usize)
         .context("failed to start cluster threads")?;
     let task_config = config.clone();
-    let starting = control.run(async move { start_cluster(&task_config).await });
-    let Some(Some(starting)) = shutdown.run_until_cancelled(Box::pin(starting)).await else {
+    let startup = control.run(async move { start_cluster(&task_config).await });
+    let Some(Some(startup)) = shutdown.run_until_cancelled(Box::pin(startup)).await else {
         return Ok(());
     };
-    let (mut cluster, discovered) = starting?;
+    let (mut cluster, discovery_result) = startup?;
     startup_server.close.cancel();
     let handle = cluster.handle();
     tracing::info!(
@@ -132,17 +132,17 @@ pub async fn run(mut config: NodeConfig, shutdown: CancellationToken) -> Result<
     cluster.serve(Arc::new(PeerHandler { server: server.clone(), threads: CallThreads::current() }));
     let mut tasks = JoinSet::new();
     tasks.spawn(startup_server.hand_over(routes));
-    if let Some(discovered) = discovered {
-        tasks.spawn(async move { discovered.discovery.seeds.keep_announcing().await });
+    if let Some(discovery_result) = discovery_result {
+        tasks.spawn(async move { discovery_result.discovery.seeds.keep_announcing().await });
     }
-    let serving = server.clone();
+    let task_server = server.clone();
     match config.listen.https() {
         None => {
-            tasks.spawn(async move { serving.serve(PlainListener(listener), TlsMode::Plain).await });
+            tasks.spawn(async move { task_server.serve(PlainListener(listener), TlsMode::Plain).await });
         }
         Some((certificate, key)) => {
             let tls = TlsListener::open(listener, certificate, key, server.certificate.clone())?;
-            tasks.spawn(async move { serving.serve(tls, TlsMode::Tls).await });
+            tasks.spawn(async move { task_server.serve(tls, TlsMode::Tls).await });
         }
     }
     start_admin_server(&config, &server, &mut tasks).await?;
@@ -153,11 +153,11 @@ pub async fn run(mut config: NodeConfig, shutdown: CancellationToken) -> Result<
     tasks.spawn(record_times::run(server.clone()));
     tasks.spawn(cluster_changes::watch_disk(space, metrics.clone()));
     tasks.spawn(cluster_changes::run(client, metrics));
-    let failed = tokio::select! {
+    let failure = tokio::select! {
         () = shutdown.cancelled() => None,
         error = cluster.failed() => Some(error),
     };
-    if let Some(error) = failed {
+    if let Some(error) = failure {
         if matches!(error, ClusterError::Removed { .. }) {
             // The client that removed this node through it is still waiting for the response.
             server.shut_down(Duration::from_millis(config.timings.shutdown_ms) / 2).await;
@@ -191,14 +191,14 @@ async fn start_admin_server(
         }
     };
     let _ = server.admin.port.set(address.port());
-    let serving = Arc::clone(server);
+    let task_server = Arc::clone(server);
     match config.listen.https() {
         None => {
-            tasks.spawn(async move { serving.serve_admin(PlainListener(listener), TlsMode::Plain).await })
+            tasks.spawn(async move { task_server.serve_admin(PlainListener(listener), TlsMode::Plain).await })
         }
         Some((certificate, key)) => {
             let tls = TlsListener::open(listener, certificate, key, server.certificate.clone())?;
-            tasks.spawn(async move { serving.serve_admin(tls, TlsMode::Tls).await })
+            tasks.spawn(async move { task_server.serve_admin(tls, TlsMode::Tls).await })
         }
     };
     Ok(())
@@ -258,9 +258,11 @@ async fn shut_down(config: &NodeConfig, server: &Arc<NodeServer>, cluster: Clust
 }
 
 async fn start_cluster(config: &NodeConfig) -> anyhow::Result<(Cluster, Option<DiscoveryResult>)> {
-    let discovered = DiscoveryResult::from_config(config).await?;
-    if let Some(discovered) = discovered.as_ref().filter(|_| !config.data.join("gossip.db").exists()) {
-        write_admin_token(&config.data, discovered.admin_token.clone())?;
+    let discovery_result = DiscoveryResult::from_config(config).await?;
+    if let Some(discovery_result) =
+        discovery_result.as_ref().filter(|_| !config.data.join("gossip.db").exists())
+    {
+        write_admin_token(&config.data, discovery_result.admin_token.clone())?;
     }
     let start_mode = choose_start_mode(config)?;
     // Any of these may have to wait for other nodes.
@@ -269,32 +271,32 @@ async fn start_cluster(config: &NodeConfig) -> anyhow::Result<(Cluster, Option<D
         StartMode::Join { addresses, .. } => {
             tracing::info!(?addresses, "joining the cluster")
         }
-        StartMode::Restart if discovered.is_some() => {}
+        StartMode::Restart if discovery_result.is_some() => {}
         StartMode::Restart => tracing::info!("rejoining the cluster"),
     }
     let timings = &config.timings;
     let ms = Duration::from_millis;
-    let advertised = |configured: String, listen| match &discovered {
-        Some(discovered) => discovered.advertised_address(configured, listen),
-        None => configured,
+    let advertised_address = |configured_address: String, listen| match &discovery_result {
+        Some(discovery_result) => discovery_result.advertised_address(configured_address, listen),
+        None => configured_address,
     };
     let options = ClusterOptions {
         data: config.data.clone(),
         listen_peer: config.listen.peer,
         listen_gossip: config.listen.gossip,
         addresses: Addresses {
-            http: advertised(config.http_address(), config.listen.http),
-            peer: advertised(config.peer_address(), config.listen.peer),
-            gossip: advertised(config.gossip_address(), config.listen.gossip),
+            http: advertised_address(config.http_address(), config.listen.http),
+            peer: advertised_address(config.peer_address(), config.listen.peer),
+            gossip: advertised_address(config.gossip_address(), config.listen.gossip),
         },
         zone: config.placement.zone.clone(),
         capacity: config.placement.capacity,
         labels: node_name::with_name_label(config.name.as_deref(), config.placement.labels.clone()),
-        seed_peers: match &discovered {
-            Some(discovered) => discovered.addresses.clone(),
+        seed_peers: match &discovery_result {
+            Some(discovery_result) => discovery_result.addresses.clone(),
             None => config.join.iter().flat_map(|join| join.addresses.clone()).collect(),
         },
-        discovery: discovered.as_ref().map(|discovered| discovered.discovery.clone()),
+        discovery: discovery_result.as_ref().map(|discovery_result| discovery_result.discovery.clone()),
         start_mode,
         join_backoff: JoinBackoff {
             first: ms(timings.join_retry_min_ms),
@@ -324,14 +326,14 @@ async fn start_cluster(config: &NodeConfig) -> anyhow::Result<(Cluster, Option<D
         // The token was generated for a cluster that will never exist.
         let _ = std::fs::remove_file(config.data.join(ADMIN_TOKEN_FILE));
     }
-    Ok((started?, discovered))
+    Ok((started?, discovery_result))
 }
 
 fn choose_start_mode(config: &NodeConfig) -> anyhow::Result<StartMode> {
     // An existing member ignores the start mode. If its admin token is gone, generating a new one would only
     // mislead.
-    let lost = config.data.join("gossip.db").exists() && read_admin_token(&config.data).is_none();
-    if let Some(bootstrap) = config.bootstrap.as_ref().filter(|_| !lost) {
+    let is_token_lost = config.data.join("gossip.db").exists() && read_admin_token(&config.data).is_none();
+    if let Some(bootstrap) = config.bootstrap.as_ref().filter(|_| !is_token_lost) {
         return Ok(StartMode::Bootstrap {
             shards: bootstrap.shards,
             replicas: bootstrap.replicas,
@@ -390,12 +392,12 @@ fn save_admin_credentials(config: &NodeConfig, handle: &ClusterHandle) {
     }
     let mut servers = vec![format!("{scheme}://{}", config.http_address()), format!("{scheme}://{listens}")];
     if let Some(control) = &handle.applied().read().control {
-        let others = control.members.values().filter(|member| member.node != handle.me());
-        servers.extend(others.map(|member| format!("{scheme}://{}", member.addresses.http)));
+        let other_members = control.members.values().filter(|member| member.node != handle.me());
+        servers.extend(other_members.map(|member| format!("{scheme}://{}", member.addresses.http)));
     }
-    let stored = Credentials::for_current_user()
+    let save_result = Credentials::for_current_user()
         .and_then(|user| user.save_keeping_token(&handle.cluster().to_string(), &servers, &token));
-    if let Err(error) = stored {
+    if let Err(error) = save_result {
         tracing::warn!(
             %error,
             "failed to save the admin token outside the data directory; set SHARDLOOM_ADMIN_TOKEN \
@@ -425,24 +427,24 @@ struct PeerHandler {
 }
 
 impl PeerServer for PeerHandler {
-    fn handle_request(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, Bytes> {
+    fn handle_request(&self, peer: NodeId, body: Bytes) -> BoxFuture<'static, Bytes> {
         let (server, threads) = (self.server.clone(), self.threads.clone());
         async move {
             if threads.is_current() {
-                return server.handle_peer(from, body).await;
+                return server.handle_peer(peer, body).await;
             }
-            let answer = run_on(threads.active(), async move { server.handle_peer(from, body).await });
+            let reply_future = run_on(threads.active(), async move { server.handle_peer(peer, body).await });
             // There is no answer if the node is shutting down.
-            answer.await.unwrap_or_default()
+            reply_future.await.unwrap_or_default()
         }
         .boxed()
     }
 
-    fn tunnel(&self, from: NodeId, tunnel: Tunnel) -> BoxFuture<'static, ()> {
+    fn tunnel(&self, peer: NodeId, tunnel: Tunnel) -> BoxFuture<'static, ()> {
         let (server, threads) = (self.server.clone(), self.threads.clone());
         async move {
-            let piping = run_on_call_threads(async move { server.handle_tunnel(from, tunnel).await });
-            let _ = run_on(threads.active(), piping).await;
+            let tunnel_task = run_on_call_threads(async move { server.handle_tunnel(peer, tunnel).await });
+            let _ = run_on(threads.active(), tunnel_task).await;
         }
         .boxed()
     }

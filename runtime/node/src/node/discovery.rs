@@ -42,20 +42,20 @@ impl DiscoveryResult {
         };
         let expect = usize::try_from(find.expect).unwrap_or(usize::MAX);
         let discovery = DiscoveryConfig::new(secret, sources, config.listen.peer.port(), expect, plan)?;
-        let found = discovery.seeds.resolve().await.addresses;
-        let own = own_address(found.iter().copied());
-        let addresses = found.iter().map(ToString::to_string).collect();
-        Ok(Some(DiscoveryResult { discovery, addresses, admin_token, own_ip: own }))
+        let seed_addresses = discovery.seeds.resolve().await.addresses;
+        let local_address = own_address(seed_addresses.iter().copied());
+        let addresses = seed_addresses.iter().map(ToString::to_string).collect();
+        Ok(Some(DiscoveryResult { discovery, addresses, admin_token, own_ip: local_address }))
     }
 
     /// Returns the address to advertise. Uses the discovered IP if the node listens on all interfaces and no
     /// address was configured.
-    pub(crate) fn advertised_address(&self, configured: String, listen: SocketAddr) -> String {
+    pub(crate) fn advertised_address(&self, configured_address: String, listen: SocketAddr) -> String {
         match self.own_ip {
-            Some(own) if configured == listen.to_string() && listen.ip().is_unspecified() => {
+            Some(own) if configured_address == listen.to_string() && listen.ip().is_unspecified() => {
                 SocketAddr::new(own, listen.port()).to_string()
             }
-            _ => configured,
+            _ => configured_address,
         }
     }
 }
@@ -110,11 +110,17 @@ mod tests {
 
     #[test]
     fn secret_ignores_encoding_and_quotes() {
-        let marked = format!("\u{feff}{SECRET}\r\n");
-        let utf_16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let quoted = format!("\"{SECRET}\" \r\n");
+        let secret_with_bom = format!("\u{feff}{SECRET}\r\n");
+        let utf_16: Vec<u8> = secret_with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let quoted_secret = format!("\"{SECRET}\" \r\n");
         let line = format!("{SECRET}\n");
-        for saved in [SECRET.as_bytes(), line.as_bytes(), marked.as_bytes(), &utf_16, quoted.as_bytes()] {
+        for saved in [
+            SECRET.as_bytes(),
+            line.as_bytes(),
+            secret_with_bom.as_bytes(),
+            &utf_16,
+            quoted_secret.as_bytes(),
+        ] {
             assert_eq!(read(saved), Ok(SECRET.to_owned()));
         }
     }

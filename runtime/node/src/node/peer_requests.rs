@@ -62,14 +62,14 @@ impl NodeServer {
     }
 
     /// Serves a byte stream that a peer has opened for a call with streamed bodies.
-    pub async fn handle_tunnel(&self, from: NodeId, tunnel: Tunnel) {
+    pub async fn handle_tunnel(&self, peer: NodeId, tunnel: Tunnel) {
         let idle_max = Duration::from_millis(self.timings.body_idle_ms);
-        let client = |request| self.client_call(from, request);
+        let client = |request| self.client_call(peer, request);
         streams::handle_stream(&self.router, client, tunnel, idle_max).await;
     }
 
     /// Extracts a forwarded call and its client's identity. An identity claimed by a removed node is ignored.
-    fn client_call(&self, from: NodeId, request: PeerRequest) -> Option<(Call, Identity)> {
+    fn client_call(&self, peer: NodeId, request: PeerRequest) -> Option<(Call, Identity)> {
         let (call, identity) = match request {
             PeerRequest::Call(call) | PeerRequest::Send(call) => {
                 let name = call.request.headers.iter().find(|(name, _)| name == CALLER);
@@ -83,28 +83,28 @@ impl NodeServer {
             _ => return None,
         };
         let anonymous = Identity::Client(Credentials::Nothing);
-        let is_trusted = identity == anonymous || !self.cluster.is_removed(from);
+        let is_trusted = identity == anonymous || !self.cluster.is_removed(peer);
         Some((call, if is_trusted { identity } else { anonymous }))
     }
 
-    async fn handle_client_call(&self, from: NodeId, kind: CallKind, request: PeerRequest) -> PeerReply {
-        let Some((call, identity)) = self.client_call(from, request) else {
+    async fn handle_client_call(&self, peer: NodeId, kind: CallKind, request: PeerRequest) -> PeerReply {
+        let Some((call, identity)) = self.client_call(peer, request) else {
             return PeerReply::Rejected("request is not a client call".into());
         };
         PeerReply::Call(self.router.handle_forwarded(call, kind, identity, None).await)
     }
 
     /// Runs a call that the peer makes on its own behalf.
-    async fn handle_internal_call(&self, from: NodeId, call: Call, kind: CallKind) -> PeerReply {
-        PeerReply::Call(Box::pin(self.router.handle_forwarded(call, kind, Identity::Node(from), None)).await)
+    async fn handle_internal_call(&self, peer: NodeId, call: Call, kind: CallKind) -> PeerReply {
+        PeerReply::Call(Box::pin(self.router.handle_forwarded(call, kind, Identity::Node(peer), None)).await)
     }
 
     /// Dispatches a request. Rare, large futures are boxed so that they do not enlarge the future of every
     /// call.
-    async fn serve_peer(&self, from: NodeId, request: PeerRequest) -> PeerReply {
+    async fn serve_peer(&self, peer: NodeId, request: PeerRequest) -> PeerReply {
         match request {
             PeerRequest::Call(_) | PeerRequest::ClientCall(_) => {
-                self.handle_client_call(from, CallKind::Call, request).await
+                self.handle_client_call(peer, CallKind::Call, request).await
             }
             PeerRequest::Component(component) => {
                 PeerReply::Component(Box::pin(self.component(component)).await)
@@ -129,12 +129,12 @@ impl NodeServer {
                 PeerReply::ReadShard(Box::pin(backup::read_local(self, params)).await)
             }
             PeerRequest::LogEnds(shards) => {
-                let ends = self.cluster.log_ends(shards).await;
-                PeerReply::LogEnds(ends.map_err(TransferError::Failed))
+                let log_ends = self.cluster.log_ends(shards).await;
+                PeerReply::LogEnds(log_ends.map_err(TransferError::Failed))
             }
             PeerRequest::SampleShards { function, keys, shard_count } => {
-                let answers = sample_keys::sample_local(&self.guests, &function, keys, shard_count);
-                PeerReply::SampledShards(Box::pin(answers).await)
+                let sampled_shards = sample_keys::sample_local(&self.guests, &function, keys, shard_count);
+                PeerReply::SampledShards(Box::pin(sampled_shards).await)
             }
             PeerRequest::VersionCounts(name) => {
                 PeerReply::VersionCounts(self.router.version_counts.read(&name))
@@ -150,34 +150,34 @@ impl NodeServer {
             }
             PeerRequest::EditObject(edit) => {
                 let kind = CallKind::EditRows(Arc::new(edit.changes));
-                self.handle_internal_call(from, edit.call, kind).await
+                self.handle_internal_call(peer, edit.call, kind).await
             }
             PeerRequest::Replace(edit) => {
                 let kind = CallKind::Replace(Arc::new(edit.changes));
-                self.handle_internal_call(from, edit.call, kind).await
+                self.handle_internal_call(peer, edit.call, kind).await
             }
-            PeerRequest::Erase(call) => self.handle_internal_call(from, call, CallKind::Erase).await,
+            PeerRequest::Erase(call) => self.handle_internal_call(peer, call, CallKind::Erase).await,
             PeerRequest::ForgetObjects(objects) => {
                 objects.iter().for_each(|object| self.router.records.forget(&object.workload, &object.key));
                 PeerReply::Ack
             }
-            PeerRequest::Live(request) => Box::pin(live::peers::serve(self, from, *request)).await,
+            PeerRequest::Live(request) => Box::pin(live::peers::serve(self, peer, *request)).await,
             PeerRequest::FullestShards => PeerReply::FullestShards(state_limit::local_fullest(self)),
             PeerRequest::Relay(_) => PeerReply::Rejected("unexpected relay request".into()),
             PeerRequest::Timer(timer) => {
                 let kind = CallKind::Timer(Arc::new(timer.turn));
-                self.handle_internal_call(from, timer.call, kind).await
+                self.handle_internal_call(peer, timer.call, kind).await
             }
             PeerRequest::Message(message) => {
                 let kind = CallKind::Message(Arc::new(message.turn));
-                self.handle_internal_call(from, message.call, kind).await
+                self.handle_internal_call(peer, message.call, kind).await
             }
             PeerRequest::Deliver(delivery) => {
                 let kind = CallKind::Deliver(Arc::new(delivery.delivery));
-                self.handle_internal_call(from, delivery.call, kind).await
+                self.handle_internal_call(peer, delivery.call, kind).await
             }
             PeerRequest::Send(_) | PeerRequest::ClientSend(_) => {
-                Box::pin(self.handle_client_call(from, CallKind::Send, request)).await
+                Box::pin(self.handle_client_call(peer, CallKind::Send, request)).await
             }
             PeerRequest::Messages(params) => {
                 PeerReply::Messages(Box::pin(messages::listing::local_messages(self, &params)).await)
@@ -196,7 +196,7 @@ impl NodeServer {
             }
             PeerRequest::Keys(ids) => PeerReply::Keys(self.guests.secrets().keys().get_many(&ids)),
             PeerRequest::KeyUsage(usage) => {
-                self.admission.limiter.apply_report(from, usage, Instant::now().into_std());
+                self.admission.limiter.apply_report(peer, usage, Instant::now().into_std());
                 PeerReply::Ack
             }
             PeerRequest::CallsInFlight(group) => {

@@ -64,12 +64,12 @@ pub async fn page(server: &NodeServer, params: &ObjectsRequest) -> (Vec<String>,
     let view = server.cluster.view();
     let local = || local_objects(server, params);
     let pages = paging::fetch_pages(server, &view, "objects", rpc::Objects(params.clone()), local).await;
-    let (mut objects, mut covered) = (BTreeSet::new(), BTreeSet::new());
+    let (mut objects, mut covered_shards) = (BTreeSet::new(), BTreeSet::new());
     for (_, page) in pages {
         objects.extend(page.rows);
-        covered.extend(page.shards);
+        covered_shards.extend(page.shards);
     }
-    let unknown = view.map.shards().filter(|shard| !covered.contains(shard)).collect();
+    let unknown = view.map.shards().filter(|shard| !covered_shards.contains(shard)).collect();
     (objects.into_iter().take(params.limit).collect(), unknown)
 }
 
@@ -82,7 +82,7 @@ pub async fn local_objects(server: &NodeServer, params: &ObjectsRequest) -> Resu
         let Ok(permit) = server.cluster.enter(shard) else { continue };
         let Some(state) = server.cluster.state(shard, permit.epoch()) else { continue };
         let start = match &params.after {
-            Some(after) if *after >= params.prefix => object::start_after(after),
+            Some(next_object) if *next_object >= params.prefix => object::start_after(next_object),
             _ => object::start_at(&params.prefix),
         };
         if let Some(object) = first_object(&state, params, &start).map_err(|error| error.to_string())? {
@@ -95,8 +95,8 @@ pub async fn local_objects(server: &NodeServer, params: &ObjectsRequest) -> Resu
     }
     let mut objects = Vec::new();
     while let Some(Reverse((object, state_index))) = next.pop().filter(|_| objects.len() < params.limit) {
-        let after = first_object(&states[state_index], params, &object::start_after(&object));
-        if let Some(object) = after.map_err(|error| error.to_string())? {
+        let next_object = first_object(&states[state_index], params, &object::start_after(&object));
+        if let Some(object) = next_object.map_err(|error| error.to_string())? {
             next.push(Reverse((object, state_index)));
         }
         objects.push(object);
@@ -123,8 +123,8 @@ pub async fn rows(server: &NodeServer, name: &str, query: RowsQuery) -> Result<R
     object_key::check(&query.key)?;
     let view = server.cluster.view();
     let shard = server.router.shard_for_key(&view, &workload, &query.key).await?;
-    let after = query.after.as_deref().map(unescape).transpose()?;
-    let params = ObjectRowsRequest { workload: name.to_owned(), key: query.key, shard, after };
+    let start_after = query.after.as_deref().map(unescape).transpose()?;
+    let params = ObjectRowsRequest { workload: name.to_owned(), key: query.key, shard, after: start_after };
     let rows = match view.map.owner(shard) {
         Some(owner) if owner == view.this_node => local_rows(server, &params).await,
         Some(owner) => {
@@ -172,7 +172,7 @@ pub async fn local_rows(
 /// or exceeds a limit.
 pub async fn edit_rows(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     name: &str,
     edit: RowPatch,
 ) -> Result<RowPatchResult, Problem> {
@@ -181,9 +181,10 @@ pub async fn edit_rows(
     let changes = validate_changes(&version, &edit)?;
     let (count, key) = (changes.len(), &edit.key);
     let action = format!("change {count} row(s) of {key:?} in {name}");
-    let changed = run_audited(server, by, action, name, key, CallKind::EditRows(Arc::new(changes))).await?;
+    let outcome =
+        run_audited(server, authorization, action, name, key, CallKind::EditRows(Arc::new(changes))).await?;
     // An owner on an older build does not report the count.
-    Ok(RowPatchResult { changes: changed.parse().unwrap_or(count) })
+    Ok(RowPatchResult { changes: outcome.parse().unwrap_or(count) })
 }
 
 /// Replaces an object's rows with those from a backup, atomically and through its call queue. Below format
@@ -193,7 +194,7 @@ pub async fn edit_rows(
 /// Fails like [`rows`], and if the rows are too many or do not belong to the object.
 pub async fn replace(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     name: &str,
     key: &str,
     mut rows: Vec<StateRow>,
@@ -218,7 +219,7 @@ pub async fn replace(
     }
     let (changes, action) = (rows.len(), format!("restore {key:?} in {name} from a backup"));
     let rows = rows.into_iter().map(|row| (row.key, Some(row.value))).collect();
-    run_audited(server, by, action, name, key, CallKind::Replace(Arc::new(rows))).await?;
+    run_audited(server, authorization, action, name, key, CallKind::Replace(Arc::new(rows))).await?;
     Ok(RowPatchResult { changes })
 }
 
@@ -226,7 +227,7 @@ pub async fn replace(
 /// not retain the erased data.
 pub async fn erase(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     name: &str,
     key: &str,
 ) -> Result<Erased, Problem> {
@@ -234,7 +235,7 @@ pub async fn erase(
     require_format_level(server).await?;
     let action =
         format!("erase the object of {name} whose key has the sha256 {}", Digest(Sha256::digest(key).into()));
-    let had_state = run_audited(server, by, action, name, key, CallKind::Erase).await?;
+    let had_state = run_audited(server, authorization, action, name, key, CallKind::Erase).await?;
     Ok(Erased { kept_anything: had_state == "true" })
 }
 
@@ -246,9 +247,9 @@ async fn require_format_level(server: &NodeServer) -> Result<(), Problem> {
 /// Validates an edit and returns its changes, keyed relative to the object.
 fn validate_changes(workload: &Workload, edit: &RowPatch) -> Result<RowChanges, Problem> {
     let limits = guests::limits(&workload.spec.limits);
-    let bad = |message: String| Problem::new(Code::BadRequest, message);
+    let bad_request = |message: String| Problem::new(Code::BadRequest, message);
     if edit.changes.is_empty() || edit.changes.len() > CHANGES_MAX {
-        return Err(bad(format!(
+        return Err(bad_request(format!(
             "the request has {} changes; expected 1 to {CHANGES_MAX}",
             edit.changes.len()
         )));
@@ -259,12 +260,12 @@ fn validate_changes(workload: &Workload, edit: &RowPatch) -> Result<RowChanges, 
         let value_bytes = value.as_ref().map_or(0, Vec::len);
         if bytes.len() > limits.key_bytes as usize || value_bytes > limits.value_bytes as usize {
             let name = &workload.name;
-            return Err(bad(format!(
+            return Err(bad_request(format!(
                 "{key:?} or its value exceeds the key_bytes or value_bytes limit of {name}"
             )));
         }
         let key = key_layout::join(bucket.as_deref(), &bytes);
-        let key = key.ok_or_else(|| bad("the bucket's name is too long".into()))?;
+        let key = key.ok_or_else(|| bad_request("the bucket's name is too long".into()))?;
         changes.push((key, value.map(Bytes::from)));
     }
     Ok(changes)

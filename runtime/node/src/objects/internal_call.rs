@@ -33,7 +33,7 @@ pub(super) async fn run(
 /// Like [`run`], on behalf of an operator. The audit log records the operator, the action and any rejection.
 pub(super) async fn run_audited(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     action: String,
     workload: &str,
     key: &str,
@@ -41,7 +41,7 @@ pub(super) async fn run_audited(
 ) -> Result<String, Problem> {
     let result = run(server, workload, key, kind).await;
     let rejection = result.as_ref().err().map(|problem| problem.detail.clone());
-    server.cluster.record_audit(by, action, None, rejection).await;
+    server.cluster.record_audit(authorization, action, None, rejection).await;
     Ok(String::from_utf8_lossy(&result?).into_owned())
 }
 
@@ -67,7 +67,7 @@ pub(super) fn check_change_count(count: usize, noun: &str) -> Result<(), Problem
 /// found. If a change fails, the earlier ones remain in effect.
 pub(super) async fn apply_changes(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     workload: &str,
     noun: &str,
     changes: Vec<QueuedChange<'_>>,
@@ -85,6 +85,6 @@ pub(super) async fn apply_changes(
         }
     }
     let action = format!("run {runs} and drop {drops} {noun}(s) in {workload}");
-    server.cluster.record_audit(by, action, None, None).await;
+    server.cluster.record_audit(authorization, action, None, None).await;
     failure.map_or(Ok(runs + drops), Err)
 }

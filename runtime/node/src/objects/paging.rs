@@ -80,7 +80,7 @@ where
 
 /// Merges the nodes' pages.
 pub fn merge<T: PagedRow>(view: &View, pages: Vec<(NodeId, NodePage<T>)>, limit: usize) -> MergedPage<T> {
-    let (mut rows, mut covered) = (BTreeMap::new(), BTreeSet::new());
+    let (mut rows, mut covered_shards) = (BTreeMap::new(), BTreeSet::new());
     // Beyond the end of any node's full page, rows from that node may be missing.
     let mut complete_until: Option<T::SortKey> = None;
     for (node, NodePage { rows: part, shards }) in pages {
@@ -88,15 +88,15 @@ pub fn merge<T: PagedRow>(view: &View, pages: Vec<(NodeId, NodePage<T>)>, limit:
         if let Some(last) = part.last().filter(|_| is_full).map(PagedRow::sort_key) {
             complete_until = Some(complete_until.map_or(last.clone(), |until| until.min(last)));
         }
-        covered.extend(shards);
+        covered_shards.extend(shards);
         rows.extend(part.into_iter().map(|row| (row.sort_key(), (node, row))));
     }
     if let Some(until) = &complete_until {
         rows.retain(|sort_key, _| sort_key <= until);
     }
-    let more = rows.len() > limit || complete_until.is_some();
-    let unknown_shards = view.map.shards().filter(|shard| !covered.contains(shard)).count();
-    MergedPage { rows: rows.into_values().take(limit).collect(), more, unknown_shards }
+    let has_more = rows.len() > limit || complete_until.is_some();
+    let unknown_shards = view.map.shards().filter(|shard| !covered_shards.contains(shard)).count();
+    MergedPage { rows: rows.into_values().take(limit).collect(), more: has_more, unknown_shards }
 }
 
 /// Returns the conditions that apply to a workload's rows on `node`.
@@ -127,10 +127,10 @@ pub fn shard_page<T: PagedRow>(
 ) -> Result<Vec<T>, StateError> {
     let (mut page, mut bytes, mut start) = (Vec::new(), 0, range.start);
     while page.len() < limit && bytes < PAGE_BYTES {
-        let stored = state.scan(workload, &start, Some(&range.end), limit, PAGE_BYTES)?;
-        let Some((last, _)) = stored.last() else { break };
+        let stored_rows = state.scan(workload, &start, Some(&range.end), limit, PAGE_BYTES)?;
+        let Some((last, _)) = stored_rows.last() else { break };
         start = next_key(last);
-        for (key, value) in stored {
+        for (key, value) in stored_rows {
             if let Some(row) = decode(&key, value)? {
                 bytes += row.bytes();
                 page.push(row);
@@ -147,21 +147,21 @@ pub async fn local_page<T: PagedRow>(
     limit: usize,
     first: impl Fn(&ShardState) -> Result<Vec<T>, StateError>,
 ) -> Result<NodePage<T>, String> {
-    let (mut sorted, mut shards) = (BTreeMap::new(), Vec::new());
+    let (mut sorted_rows, mut shards) = (BTreeMap::new(), Vec::new());
     for shard in server.cluster.view().map.shards() {
         let Ok(permit) = server.cluster.enter(shard) else { continue };
         let Some(state) = server.cluster.state(shard, permit.epoch()) else { continue };
         let rows = first(&state).map_err(|error| error.to_string())?;
-        sorted.extend(rows.into_iter().map(|row| (row.sort_key(), row)));
-        while sorted.len() > limit {
-            sorted.pop_last();
+        sorted_rows.extend(rows.into_iter().map(|row| (row.sort_key(), row)));
+        while sorted_rows.len() > limit {
+            sorted_rows.pop_last();
         }
         shards.push(shard);
         // Each scan may hit the disk.
         tokio::task::yield_now().await;
     }
     let (mut bytes, mut rows) = (0, Vec::new());
-    for row in sorted.into_values() {
+    for row in sorted_rows.into_values() {
         bytes += row.bytes();
         rows.push(row);
         if bytes >= PAGE_BYTES {

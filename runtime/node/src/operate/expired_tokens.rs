@@ -23,13 +23,14 @@ pub(crate) async fn revoke(server: &NodeServer) {
         let Some(now) = server.router.time.now().filter(|_| view.leader == Some(view.this_node)) else {
             continue;
         };
-        let is_expired = |ends: Option<u64>| ends.is_some_and(|ends| ends <= now);
+        let is_expired = |expires_at: Option<u64>| expires_at.is_some_and(|expires_at| expires_at <= now);
         for (name, token) in view.access.iter().filter(|(_, token)| is_expired(token.limits.ends_at_unix_ms))
         {
-            let by = check_access(&Identity::Node(view.this_node), ClusterAction::ExpireToken, &view.access)
-                .expect("nodes may revoke expired tokens");
+            let authorization =
+                check_access(&Identity::Node(view.this_node), ClusterAction::ExpireToken, &view.access)
+                    .expect("nodes may revoke expired tokens");
             let end = EndToken { name: name.to_owned(), since: token.since };
-            match server.cluster.write_everywhere(&by, ControlCommand::EndToken(end)).await {
+            match server.cluster.write_everywhere(&authorization, ControlCommand::EndToken(end)).await {
                 Ok(_) => tracing::info!(name, "revoked an expired token"),
                 // The current leader retries on the next tick.
                 Err(problem) => tracing::warn!(

@@ -24,12 +24,16 @@ pub fn begin(invocation: shardloom_api::operations::Invocation, first: FirstStep
 
 /// Aborts an operation, and returns the number of restored rows that were removed. Fails if the operation is
 /// not running, or if some rows remain. Remaining rows are invisible.
-pub async fn abort(server: &NodeServer, by: &AuthorizedAction, id: u64) -> Result<u64, Problem> {
-    let aborted = server.cluster.write_everywhere(by, AdminStep::Abort { operation: id }.into()).await?.index;
+pub async fn abort(server: &NodeServer, authorization: &AuthorizedAction, id: u64) -> Result<u64, Problem> {
+    let abort_index = server
+        .cluster
+        .write_everywhere(authorization, AdminStep::Abort { operation: id }.into())
+        .await?
+        .index;
     let view = server.cluster.view();
     let mut rows = 0;
-    for (name, _) in view.erasures.all().iter().filter(|(_, deleted)| **deleted == aborted) {
-        rows += deletion::remove(server, name, aborted).await?;
+    for (name, _) in view.erasures.all().iter().filter(|(_, deleted)| **deleted == abort_index) {
+        rows += deletion::remove(server, name, abort_index).await?;
     }
     Ok(rows)
 }
@@ -56,10 +60,11 @@ pub(crate) async fn expire_backups(server: &NodeServer) {
             if !matches!(operation.kind, OperationKind::Backup { until, .. } if until <= now) {
                 continue;
             }
-            let by = check_access(&Identity::Node(view.this_node), ClusterAction::ExpireBackup, &view.access)
-                .expect("nodes may expire backups");
+            let authorization =
+                check_access(&Identity::Node(view.this_node), ClusterAction::ExpireBackup, &view.access)
+                    .expect("nodes may expire backups");
             let step = AdminStep::Expire { operation: operation.id };
-            if let Err(error) = server.cluster.write(&by, step.into()).await {
+            if let Err(error) = server.cluster.write(&authorization, step.into()).await {
                 tracing::warn!(operation = operation.id, %error, "failed to expire an interrupted backup");
             }
         }

@@ -59,36 +59,47 @@ pub struct DamageReport {
     reachable: Vec<Replica>,
 }
 
-/// Finds the shards among `named` that have too few replicas left to recover. Checks all shards if `named` is
+/// Finds the shards among `requested_shards` that have too few replicas left to recover. Checks all shards if `requested_shards` is
 /// empty. Fails if a named shard does not exist or has enough replicas.
-pub async fn find_damaged(server: &NodeServer, named: &[ShardId]) -> Result<DamageReport, Problem> {
+pub async fn find_damaged(
+    server: &NodeServer,
+    requested_shards: &[ShardId],
+) -> Result<DamageReport, Problem> {
     let view = server.cluster.view();
-    if let Some(unknown) = named.iter().find(|shard| shard.0 >= view.shard_count()) {
+    if let Some(unknown) = requested_shards.iter().find(|shard| shard.0 >= view.shard_count()) {
         return Err(Problem::new(Code::BadRequest, format!("shard {unknown} does not exist")));
     }
-    let is_wanted = |shard: &ShardId| named.is_empty() || named.contains(shard);
+    let is_wanted = |shard: &ShardId| requested_shards.is_empty() || requested_shards.contains(shard);
     let shards: Vec<ShardId> = view.map.shards().filter(is_wanted).collect();
-    let ends = fetch_all_log_ends(server, &view, &shards).await;
-    let mut damaged = Vec::new();
+    let log_ends = fetch_all_log_ends(server, &view, &shards).await;
+    let mut damaged_shards = Vec::new();
     for shard in shards {
         let replicas: Vec<Replica> = view.map.replicas(shard).collect();
         let end = |replica: &Replica| {
-            let (disk, tails) = ends.get(&replica.node)?;
+            let (disk, tails) = log_ends.get(&replica.node)?;
             (*disk == replica.disk).then(|| Some((*replica, *tails.get(&shard)?))).flatten()
         };
         let mut survivors: Vec<(Replica, Tail)> = replicas.iter().filter_map(end).collect();
         if survivors.len() < seal_quorum(replicas.len()) {
             survivors.sort_by_key(|(_, tail)| std::cmp::Reverse(*tail));
             let is_partly_readable = |replica: &&Replica| {
-                let has_same_disk = ends.get(&replica.node).is_some_and(|(disk, _)| *disk == replica.disk);
+                let has_same_disk =
+                    log_ends.get(&replica.node).is_some_and(|(disk, _)| *disk == replica.disk);
                 has_same_disk && survivors.iter().all(|(survivor, _)| survivor != *replica)
             };
             let partly_readable = replicas.iter().filter(is_partly_readable).copied().collect();
-            let is_down = |node: &NodeId| !ends.contains_key(node) && view.members.contains_key(node);
-            let down = replicas.iter().map(|replica| replica.node).filter(is_down).collect();
+            let is_down = |node: &NodeId| !log_ends.contains_key(node) && view.members.contains_key(node);
+            let down_nodes = replicas.iter().map(|replica| replica.node).filter(is_down).collect();
             let base = view.map.epoch(shard);
-            damaged.push(DamagedShard { shard, base, replicas, survivors, partly_readable, down });
-        } else if !named.is_empty() {
+            damaged_shards.push(DamagedShard {
+                shard,
+                base,
+                replicas,
+                survivors,
+                partly_readable,
+                down: down_nodes,
+            });
+        } else if !requested_shards.is_empty() {
             let detail = format!(
                 "shard {shard} does not need repair: {} of its {} replicas are reachable, so it will \
                  recover automatically",
@@ -98,26 +109,26 @@ pub async fn find_damaged(server: &NodeServer, named: &[ShardId]) -> Result<Dama
             return Err(Problem::new(Code::Refused, detail));
         }
     }
-    let reachable = ends.iter().map(|(node, (disk, _))| Replica { node: *node, disk: *disk }).collect();
-    Ok(DamageReport { damaged, reachable })
+    let reachable = log_ends.iter().map(|(node, (disk, _))| Replica { node: *node, disk: *disk }).collect();
+    Ok(DamageReport { damaged: damaged_shards, reachable })
 }
 
 /// Repairs damaged shards from their highest remaining log, and returns them. A shard with no remaining
 /// replica is recreated empty if `nothing_left` allows it. Otherwise the whole repair fails.
 pub async fn repair(
     server: &NodeServer,
-    by: &AuthorizedAction,
-    named: &[ShardId],
+    authorization: &AuthorizedAction,
+    requested_shards: &[ShardId],
     nothing_left: EmptyShardPolicy,
 ) -> Result<Vec<DamagedShard>, Problem> {
-    let DamageReport { damaged, reachable } = find_damaged(server, named).await?;
-    let lost: Vec<String> =
+    let DamageReport { damaged, reachable } = find_damaged(server, requested_shards).await?;
+    let lost_shards: Vec<String> =
         damaged.iter().filter(|damage| damage.is_lost()).map(|damage| damage.shard.to_string()).collect();
-    if nothing_left == EmptyShardPolicy::Reject && !lost.is_empty() {
+    if nothing_left == EmptyShardPolicy::Reject && !lost_shards.is_empty() {
         let detail = format!(
             "shard(s) {} have no remaining replica, so nothing was changed. To recreate them as empty \
              shards, add --accept-empty",
-            lost.join(", ")
+            lost_shards.join(", ")
         );
         return Err(Problem::new(Code::Refused, detail));
     }
@@ -138,10 +149,10 @@ pub async fn repair(
         let owner = replicas.first().ok_or_else(no_owner)?.node;
         changes.push(Change { shard: *shard, base: *base, owner, replicas: replicas.into_iter().collect() });
     }
-    let encoded =
+    let encoded_changes =
         encode_changes(&changes).map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
-    let repair = RepairShards { changes: encoded.into(), nothing_left };
-    server.cluster.write_everywhere(by, ControlCommand::RepairShards(repair)).await?;
+    let repair = RepairShards { changes: encoded_changes.into(), nothing_left };
+    server.cluster.write_everywhere(authorization, ControlCommand::RepairShards(repair)).await?;
     Ok(damaged)
 }
 
@@ -154,15 +165,17 @@ async fn fetch_all_log_ends(
 ) -> BTreeMap<NodeId, DiskTails> {
     let local = || async { server.cluster.log_ends(shards.to_vec()).await.map_err(TransferError::Failed) };
     let (nodes, request) = (view.live_nodes().collect(), rpc::LogEnds(shards.to_vec()));
-    let mut ends = BTreeMap::new();
+    let mut log_ends = BTreeMap::new();
     for (node, reply) in
         server.cluster.fan_out(nodes, TrafficClass::Bulk, request, REPLY_TIMEOUT, local).await
     {
         match reply {
-            Ok(Ok(LogEnds { disk, tails })) => drop(ends.insert(node, (disk, tails.into_iter().collect()))),
+            Ok(Ok(LogEnds { disk, tails })) => {
+                drop(log_ends.insert(node, (disk, tails.into_iter().collect())))
+            }
             _ if node == view.this_node => {}
             other => tracing::warn!(%node, ?other, "failed to get log positions from node"),
         }
     }
-    ends
+    log_ends
 }

@@ -72,12 +72,13 @@ pub(crate) async fn create_pending(server: &NodeServer, data: &Path) {
         return tracing::error!(file = %file.display(), role, "cannot create recovery token: unknown role");
     };
     let view = server.cluster.view();
-    let by = check_access(&Identity::Node(view.this_node), ClusterAction::CreateRescueToken, &view.access);
-    let by = by.expect("nodes may create recovery tokens");
+    let authorization =
+        check_access(&Identity::Node(view.this_node), ClusterAction::CreateRescueToken, &view.access);
+    let authorization = authorization.expect("nodes may create recovery tokens");
     loop {
         let command =
             ControlCommand::CreateAccessToken(CreateAccessToken { name: name.clone(), role, digest });
-        match server.cluster.write(&by, command).await {
+        match server.cluster.write(&authorization, command).await {
             Ok(_) => {
                 tracing::info!(name, %role, "created the recovery token requested while the node was stopped")
             }

@@ -31,7 +31,7 @@ const UNUSED_KEY_RETENTION: Duration = Duration::from_secs(3600);
 /// invalid or a majority cannot store the keys.
 pub async fn change(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     workload: &str,
     set: BTreeMap<String, String>,
     remove: BTreeSet<String>,
@@ -46,38 +46,43 @@ pub async fn change(
         );
         return Err(Problem::new(Code::Refused, message));
     }
-    let failed = |message: String| Problem::new(Code::Internal, message);
-    let (mut keys, mut sealed) = (Vec::new(), BTreeMap::new());
+    let internal_error = |message: String| Problem::new(Code::Internal, message);
+    let (mut keys, mut sealed_values) = (Vec::new(), BTreeMap::new());
     for (name, value) in set {
         let key = encryption::generate_key()
-            .map_err(|error| failed(format!("failed to generate an encryption key: {error}")))?;
+            .map_err(|error| internal_error(format!("failed to generate an encryption key: {error}")))?;
         let value = encryption::encrypt(&key, workload, &name, &value);
-        sealed.insert(name, value.ok_or_else(|| failed("failed to encrypt the secret".into()))?);
+        sealed_values
+            .insert(name, value.ok_or_else(|| internal_error("failed to encrypt the secret".into()))?);
         keys.push(key);
     }
     if !keys.is_empty() {
         replicate_keys(server, keys).await?;
     }
-    let change = ChangeSecrets { workload: workload.to_owned(), set: sealed, remove };
-    server.cluster.write_everywhere(by, ControlCommand::ChangeSecrets(Box::new(change))).await.map(drop)
+    let change = ChangeSecrets { workload: workload.to_owned(), set: sealed_values, remove };
+    server
+        .cluster
+        .write_everywhere(authorization, ControlCommand::ChangeSecrets(Box::new(change)))
+        .await
+        .map(drop)
 }
 
 fn check(workload: &str, set: &BTreeMap<String, String>, remove: &BTreeSet<String>) -> Result<(), Problem> {
-    let bad = |message: String| Err(Problem::new(Code::BadRequest, message));
+    let bad_request = |message: String| Err(Problem::new(Code::BadRequest, message));
     if !is_valid_name(workload) {
-        return bad(format!("invalid workload name {workload:?}"));
+        return bad_request(format!("invalid workload name {workload:?}"));
     }
     if set.is_empty() && remove.is_empty() {
-        return bad("specify a secret to set or remove".into());
+        return bad_request("specify a secret to set or remove".into());
     }
     if let Some(name) = set.keys().find(|name| remove.contains(*name)) {
-        return bad(format!("cannot both set and remove secret {name:?}"));
+        return bad_request(format!("cannot both set and remove secret {name:?}"));
     }
     let is_valid = |name: &String| {
         (1..=SECRET_NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(|c| c.is_control() || c == '=')
     };
     match set.keys().find(|name| !is_valid(name)) {
-        Some(name) => bad(format!(
+        Some(name) => bad_request(format!(
             "invalid secret name {name:?}: use 1 to {SECRET_NAME_BYTES_MAX} bytes, with no `=` or control \
              characters"
         )),
@@ -88,21 +93,21 @@ fn check(workload: &str, set: &BTreeMap<String, String>, remove: &BTreeSet<Strin
 /// Stores the keys on a majority of the members.
 async fn replicate_keys(server: &NodeServer, keys: Vec<SecretKey>) -> Result<(), Problem> {
     let (view, secrets) = (server.cluster.view(), server.guests.secrets());
-    let failed = |message: String| Problem::new(Code::Internal, message);
+    let internal_error = |message: String| Problem::new(Code::Internal, message);
     secrets
         .store(keys.clone())
         .await
-        .map_err(|reason| failed(format!("failed to store the encryption key: {reason}")))?;
-    let others = view.live_nodes().filter(|node| *node != view.this_node);
+        .map_err(|reason| internal_error(format!("failed to store the encryption key: {reason}")))?;
+    let other_nodes = view.live_nodes().filter(|node| *node != view.this_node);
     let deadline = Instant::now() + PEER_TIMEOUT;
     let store =
         |node| server.cluster.rpc(node, TrafficClass::Control, rpc::StoreKeys(keys.clone()), deadline);
-    let replies = join_all(others.map(store)).await;
+    let replies = join_all(other_nodes.map(store)).await;
     let copies = 1 + replies.iter().filter(|reply| matches!(reply, Ok(Ok(())))).count();
-    let (members, needed) = (view.members.len(), view.members.len() / 2 + 1);
-    if copies < needed {
+    let (members, quorum) = (view.members.len(), view.members.len() / 2 + 1);
+    if copies < quorum {
         let message = format!(
-            "only {copies} of {members} nodes stored the secret's encryption key, but {needed} are required: \
+            "only {copies} of {members} nodes stored the secret's encryption key, but {quorum} are required: \
              nothing was changed"
         );
         return Err(Problem::new(Code::NotConfirmed, message));
@@ -112,35 +117,39 @@ async fn replicate_keys(server: &NodeServer, keys: Vec<SecretKey>) -> Result<(),
 
 /// Fetches the keys that this node lacks and deletes unused ones, as the view changes.
 pub async fn sync_keys(server: &NodeServer) {
-    let (secrets, mut changed) = (server.guests.secrets(), server.cluster.changed());
-    let mut unneeded: BTreeMap<u64, Instant> = BTreeMap::new();
+    let (secrets, mut view_changes) = (server.guests.secrets(), server.cluster.changed());
+    let mut unused_since: BTreeMap<u64, Instant> = BTreeMap::new();
     loop {
         let view = server.cluster.view();
         // A node that has just started may not know all the secrets yet.
         if view.lease_live {
-            let needed: BTreeSet<u64> = view.secrets.all().map(|secret| secret.sealed.key).collect();
-            let missing = secrets.missing(needed.iter().copied());
-            if !missing.is_empty() {
-                secrets.fetch(missing).await;
+            let needed_ids: BTreeSet<u64> = view.secrets.all().map(|secret| secret.sealed.key).collect();
+            let missing_ids = secrets.missing(needed_ids.iter().copied());
+            if !missing_ids.is_empty() {
+                secrets.fetch(missing_ids).await;
             }
             let now = Instant::now();
-            let surplus: BTreeSet<u64> = secrets.keys().ids().difference(&needed).copied().collect();
-            unneeded.retain(|id, _| surplus.contains(id));
+            let surplus: BTreeSet<u64> = secrets.keys().ids().difference(&needed_ids).copied().collect();
+            unused_since.retain(|id, _| surplus.contains(id));
             for id in &surplus {
-                unneeded.entry(*id).or_insert(now);
+                unused_since.entry(*id).or_insert(now);
             }
-            let is_old = |since: &Instant| now.duration_since(*since) >= UNUSED_KEY_RETENTION;
-            let expired: BTreeSet<u64> =
-                unneeded.iter().filter(|(_, since)| is_old(since)).map(|(id, _)| *id).collect();
+            let is_old =
+                |first_unused_at: &Instant| now.duration_since(*first_unused_at) >= UNUSED_KEY_RETENTION;
+            let expired_ids: BTreeSet<u64> = unused_since
+                .iter()
+                .filter(|(_, first_unused_at)| is_old(first_unused_at))
+                .map(|(id, _)| *id)
+                .collect();
             let keys = Arc::clone(secrets.keys());
-            if !expired.is_empty()
-                && !matches!(tokio::task::spawn_blocking(move || keys.remove(&expired)).await, Ok(Ok(())))
+            if !expired_ids.is_empty()
+                && !matches!(tokio::task::spawn_blocking(move || keys.remove(&expired_ids)).await, Ok(Ok(())))
             {
                 tracing::warn!("failed to remove the encryption keys of deleted secrets from disk");
             }
         }
         drop(view);
-        if let Ok(Err(_)) = timeout(CHECK_INTERVAL, changed.changed()).await {
+        if let Ok(Err(_)) = timeout(CHECK_INTERVAL, view_changes.changed()).await {
             return;
         }
         sleep(CHECK_INTERVAL_MIN).await;

@@ -27,7 +27,7 @@ pub enum UndeployMode {
 /// fail with some rows remaining.
 pub async fn undeploy(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     name: String,
     mode: UndeployMode,
 ) -> Result<u64, Problem> {
@@ -36,59 +36,65 @@ pub async fn undeploy(
         UndeployMode::KeepState => {
             server
                 .cluster
-                .write_everywhere(by, ControlCommand::RemoveWorkload(RemoveWorkload { name }))
+                .write_everywhere(authorization, ControlCommand::RemoveWorkload(RemoveWorkload { name }))
                 .await?;
             Ok(0)
         }
         UndeployMode::DeleteState { since } if server.cluster.view().format_level >= features::DELETION => {
-            delete_state(server, by, &name, since).await
+            delete_state(server, authorization, &name, since).await
         }
-        UndeployMode::DeleteState { .. } => undeploy_and_erase(server, by, name).await,
+        UndeployMode::DeleteState { .. } => undeploy_and_erase(server, authorization, name).await,
     }
 }
 
 /// Makes the state invisible with one control log entry, then removes its rows.
 async fn delete_state(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     name: &str,
-    since: Option<u64>,
+    since_index: Option<u64>,
 ) -> Result<u64, Problem> {
     let view = server.cluster.view();
     // An earlier deletion is no reason to skip the write, because this node may not have applied later
     // entries yet.
-    let known = view.workloads.contains_key(name)
+    let is_known = view.workloads.contains_key(name)
         || view.undeployed_shard_functions.contains_key(name)
         || view.erasures.last(name) > 0;
-    if !known && (!is_valid_name(name) || collect_usage(server, &view, name).await.with_state.is_empty()) {
+    if !is_known && (!is_valid_name(name) || collect_usage(server, &view, name).await.with_state.is_empty()) {
         return Err(Problem::new(Code::UnknownWorkload, format!("workload {name:?} not found")));
     }
     let deletion = DeleteState { name: name.to_owned() };
-    let command = match since {
-        Some(since) => AdminStep::DeleteState { since, deletion }.into(),
+    let command = match since_index {
+        Some(since_index) => AdminStep::DeleteState { since: since_index, deletion }.into(),
         None => ControlCommand::DeleteState(deletion),
     };
-    let deleted = server.cluster.write_everywhere(by, command).await?.index;
-    deletion::remove(server, name, deleted).await
+    let deletion_index = server.cluster.write_everywhere(authorization, command).await?.index;
+    deletion::remove(server, name, deletion_index).await
 }
 
 /// Fallback for clusters whose members may not support state deletion entries. Undeploys the workload and
 /// then removes its rows, which stay visible until they are removed.
 async fn undeploy_and_erase(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     name: String,
 ) -> Result<u64, Problem> {
     let view = server.cluster.view();
-    let deployed = view.workloads.contains_key(&name);
-    if deployed || !view.undeployed_shard_functions.contains_key(&name) {
+    let is_deployed = view.workloads.contains_key(&name);
+    if is_deployed || !view.undeployed_shard_functions.contains_key(&name) {
         server
             .cluster
-            .write_everywhere(by, ControlCommand::RemoveWorkload(RemoveWorkload { name: name.clone() }))
+            .write_everywhere(
+                authorization,
+                ControlCommand::RemoveWorkload(RemoveWorkload { name: name.clone() }),
+            )
             .await?;
     }
-    let erased = row_removal::erase(server, &name).await;
-    let error_detail = erased.as_ref().err().map(|problem| problem.detail.clone());
-    server.cluster.record_audit(by, format!("delete the state of {name}"), None, error_detail).await;
-    erased
+    let erase_result = row_removal::erase(server, &name).await;
+    let error_detail = erase_result.as_ref().err().map(|problem| problem.detail.clone());
+    server
+        .cluster
+        .record_audit(authorization, format!("delete the state of {name}"), None, error_detail)
+        .await;
+    erase_result
 }

@@ -38,44 +38,44 @@ pub struct VersionChangeOutcome {
 /// [`activation::check`] does.
 pub async fn promote(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     name: &str,
 ) -> Result<VersionChangeOutcome, Problem> {
     let _lock = server.workload_locks.acquire(WorkloadChange::Promotion, name).await?;
     let workload = find_workload(server, name)?;
     let target = workload.canary.as_ref().map(|canary| &canary.workload.spec);
-    let changed = commit_change(server, by, &workload, VersionChange::Promote, target).await?;
-    Ok(VersionChangeOutcome { canary: None, ..changed })
+    let outcome = commit_change(server, authorization, &workload, VersionChange::Promote, target).await?;
+    Ok(VersionChangeOutcome { canary: None, ..outcome })
 }
 
-/// Ends the canary. If there is none, rolls back to version `to`, or by default to the previous version.
+/// Ends the canary. If there is none, rolls back to version `target_version`, or by default to the previous version.
 ///
 /// Fails without changing anything: with `refused` if that version is not retained, with `deploy-conflict`,
 /// or as [`activation::check`] does.
 pub async fn roll_back(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     name: &str,
-    to: Option<u64>,
+    target_version: Option<u64>,
 ) -> Result<VersionChangeOutcome, Problem> {
     let _lock = server.workload_locks.acquire(WorkloadChange::Rollback, name).await?;
     let workload = find_workload(server, name)?;
-    let target = rollback_target(&workload, to).filter(|_| workload.canary.is_none());
+    let target = rollback_target(&workload, target_version).filter(|_| workload.canary.is_none());
     commit_change(
         server,
-        by,
+        authorization,
         &workload,
-        VersionChange::RollBack { to },
+        VersionChange::RollBack { to: target_version },
         target.as_ref().map(|target| &target.spec),
     )
     .await
 }
 
 /// Returns the version that a rollback would activate, if it is retained.
-fn rollback_target(workload: &Workload, to: Option<u64>) -> Option<Arc<WorkloadVersion>> {
+fn rollback_target(workload: &Workload, target_version: Option<u64>) -> Option<Arc<WorkloadVersion>> {
     let find = |version: u64| workload.retained.iter().find(|retained| retained.version == version);
-    let to = to.or_else(|| find(workload.version)?.before)?;
-    find(to).cloned()
+    let target_version = target_version.or_else(|| find(workload.version)?.before)?;
+    find(target_version).cloned()
 }
 
 fn find_workload(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
@@ -86,30 +86,30 @@ fn find_workload(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Probl
 /// Commits `change`. `target` is the version that it activates; ending a canary activates none.
 async fn commit_change(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     workload: &Workload,
     change: VersionChange,
     target: Option<&WorkloadSpec>,
 ) -> Result<VersionChangeOutcome, Problem> {
     let name = &workload.name;
     // Labels belong to the workload, so they do not change.
-    let none = Labels::new();
+    let no_labels = Labels::new();
     let differences =
-        target.map_or_else(Vec::new, |target| differences(&workload.spec, &none, target, &none));
+        target.map_or_else(Vec::new, |target| differences(&workload.spec, &no_labels, target, &no_labels));
     let change = ChangeVersion { name: name.clone(), base: workload.activation, change };
     let mut command = ControlCommand::ChangeVersion(change);
     if let Some(target) = target {
-        activation::check(server, by, &server.cluster.view(), name, target, &none).await?;
+        activation::check(server, authorization, &server.cluster.view(), name, target, &no_labels).await?;
         command = usage::guard_placement_change(server, name, target, command).await?;
     }
-    let written = server.cluster.write_everywhere(by, command).await?;
-    match written.outcome {
+    let receipt = server.cluster.write_everywhere(authorization, command).await?;
+    match receipt.outcome {
         ControlOutcome::Deployed { version } => Ok(VersionChangeOutcome {
             version,
             before: workload.version,
             canary: workload.canary.as_ref().map(|canary| canary.workload.version),
             differences,
-            since: written.index,
+            since: receipt.index,
         }),
         other => Err(Problem::new(
             Code::Internal,

@@ -34,8 +34,8 @@ enum ReadAuditKind {
 
 impl AuditedReads {
     /// Counts a read of an object, and returns the audit message to write, if any.
-    pub fn message_for(&self, by: &str, name: &str, key: &str) -> Option<String> {
-        match self.record(by, Instant::now()) {
+    pub fn message_for(&self, author: &str, name: &str, key: &str) -> Option<String> {
+        match self.record(author, Instant::now()) {
             ReadAuditKind::Detailed => Some(format!("read {key:?} in {name}")),
             ReadAuditKind::Summary => {
                 Some(format!("read more than {DETAILED_MAX} objects, including some in {name}"))
@@ -44,10 +44,10 @@ impl AuditedReads {
         }
     }
 
-    fn record(&self, by: &str, now: Instant) -> ReadAuditKind {
+    fn record(&self, author: &str, now: Instant) -> ReadAuditKind {
         let mut windows = self.0.lock();
         windows.retain(|_, window| now.duration_since(window.since) < WINDOW);
-        let window = windows.entry(by.to_owned()).or_insert(ReadWindow {
+        let window = windows.entry(author.to_owned()).or_insert(ReadWindow {
             since: now,
             detailed: 0,
             last_summary: None,

@@ -69,11 +69,11 @@ impl EventTimes {
         loop {
             let last = state.records.back().map_or(0, |last| last.index);
             let events = cluster.events(last, EVENT_BATCH_SIZE).events;
-            let after = state.up_to_date_at;
+            let earliest = state.up_to_date_at;
             state.records.extend(events.iter().map(|(index, _)| EventRecord {
                 index: *index,
                 at: now,
-                after,
+                after: earliest,
             }));
             if events.len() < EVENT_BATCH_SIZE {
                 break;
@@ -98,10 +98,10 @@ impl EventTimes {
             return Ok(());
         };
         let text = |from: usize| state.records.range(from..).map(format_line).collect::<String>();
-        let added = state.records.len() - first;
-        state.saved = if lines.saturating_add(added) <= 2 * RECORDS_MAX {
+        let added_count = state.records.len() - first;
+        state.saved = if lines.saturating_add(added_count) <= 2 * RECORDS_MAX {
             OpenOptions::new().create(true).append(true).open(&file)?.write_all(text(first).as_bytes())?;
-            (last, lines + added)
+            (last, lines + added_count)
         } else {
             replace(&file, &text(0))?;
             (last, state.records.len())
@@ -110,15 +110,15 @@ impl EventTimes {
     }
 
     /// Returns the time of a control log entry in Unix milliseconds, and whether it is only an upper bound.
-    /// `dated` is the log's own information about that time.
-    pub fn time_of(&self, index: u64, dated: EntryTimeRange) -> Option<(u64, bool)> {
-        estimate_time(dated, self.find(index))
+    /// `time_range` is the log's own information about that time.
+    pub fn time_of(&self, index: u64, time_range: EntryTimeRange) -> Option<(u64, bool)> {
+        estimate_time(time_range, self.find(index))
     }
 
     fn find(&self, index: u64) -> Option<EventRecord> {
         let state = self.lock();
-        let at = state.records.binary_search_by_key(&index, |record| record.index).ok()?;
-        state.records.get(at).copied()
+        let position = state.records.binary_search_by_key(&index, |record| record.index).ok()?;
+        state.records.get(position).copied()
     }
 
     fn lock(&self) -> MutexGuard<'_, EventTimesState> {
@@ -127,11 +127,12 @@ impl EventTimes {
 }
 
 /// Returns the best estimate of the time, and whether it is only an upper bound.
-fn estimate_time(dated: EntryTimeRange, record: Option<EventRecord>) -> Option<(u64, bool)> {
-    let at = [dated.latest, record.map(|record| record.at)].into_iter().flatten().min()?;
-    let after = [dated.earliest, record.map(|record| record.after)].into_iter().flatten().max().unwrap_or(0);
+fn estimate_time(time_range: EntryTimeRange, record: Option<EventRecord>) -> Option<(u64, bool)> {
+    let latest = [time_range.latest, record.map(|record| record.at)].into_iter().flatten().min()?;
+    let earliest =
+        [time_range.earliest, record.map(|record| record.after)].into_iter().flatten().max().unwrap_or(0);
     // The clocks of two nodes may differ.
-    Some((at, at.saturating_sub(after) > UNCERTAINTY_MS_MAX))
+    Some((latest, latest.saturating_sub(earliest) > UNCERTAINTY_MS_MAX))
 }
 
 fn parse_line(line: &str) -> Option<EventRecord> {
@@ -145,23 +146,26 @@ fn format_line(EventRecord { index, at, after }: &EventRecord) -> String {
 }
 
 fn replace(file: &Path, text: &str) -> io::Result<()> {
-    let fresh = file.with_extension("new");
-    fs::write(&fresh, text)?;
-    fs::rename(fresh, file)
+    let temporary_path = file.with_extension("new");
+    fs::write(&temporary_path, text)?;
+    fs::rename(temporary_path, file)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn record(index: u64, at: u64, after: u64) -> EventRecord {
-        EventRecord { index, at, after }
+    fn record(index: u64, latest: u64, earliest: u64) -> EventRecord {
+        EventRecord { index, at: latest, after: earliest }
     }
 
     #[test]
     fn prefers_log_time_over_observed_time() {
-        let dated = |after, at| EntryTimeRange { earliest: Some(after), latest: Some(at) };
-        assert_eq!(estimate_time(dated(70_000, 70_000), Some(record(1, 70_050, 0))), Some((70_000, false)));
+        let time_range = |after, at| EntryTimeRange { earliest: Some(after), latest: Some(at) };
+        assert_eq!(
+            estimate_time(time_range(70_000, 70_000), Some(record(1, 70_050, 0))),
+            Some((70_000, false))
+        );
         assert_eq!(
             estimate_time(EntryTimeRange::default(), Some(record(1, 70_050, 69_000))),
             Some((70_050, false))
@@ -172,7 +176,7 @@ mod tests {
             "it was down"
         );
         assert_eq!(
-            estimate_time(dated(60_000, 65_000), Some(record(1, 90_000, 0))),
+            estimate_time(time_range(60_000, 65_000), Some(record(1, 90_000, 0))),
             Some((65_000, false)),
             "between"
         );
@@ -216,8 +220,8 @@ mod tests {
         }
         let lines = fs::read_to_string(&file).unwrap().lines().count();
         assert!(lines <= 2 * RECORDS_MAX, "{lines}");
-        let reopened = EventTimes::default();
-        reopened.open(file);
-        assert!(reopened.find(40_000).is_some() && reopened.find(1).is_none());
+        let reopened_times = EventTimes::default();
+        reopened_times.open(file);
+        assert!(reopened_times.find(40_000).is_some() && reopened_times.find(1).is_none());
     }
 }

@@ -143,8 +143,8 @@ impl NodeServer {
         &self,
         steps: impl Future<Output = Result<T, Problem>> + Send + 'static,
     ) -> Result<T, Problem> {
-        let joined = self.admin_tasks.spawn(steps).await;
-        joined.unwrap_or_else(|error| Err(Problem::new(Code::Internal, error.to_string())))
+        let join_result = self.admin_tasks.spawn(steps).await;
+        join_result.unwrap_or_else(|error| Err(Problem::new(Code::Internal, error.to_string())))
     }
 
     /// Like [`ClusterClient::rpc`], but takes the same path as calls, through a relay if necessary.
@@ -168,8 +168,8 @@ impl NodeServer {
     /// Waits up to `timings.drain_ms` for all probing load balancers to notice the shutdown. Until they do,
     /// they keep sending requests here, including on new connections.
     pub async fn wait_for_load_balancers(&self) {
-        let until = Instant::now() + Duration::from_millis(self.timings.drain_ms);
-        while Instant::now() < until && !self.probes.all_notified(Instant::now()) {
+        let deadline = Instant::now() + Duration::from_millis(self.timings.drain_ms);
+        while Instant::now() < deadline && !self.probes.all_notified(Instant::now()) {
             tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
         }
     }

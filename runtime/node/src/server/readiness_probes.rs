@@ -86,23 +86,23 @@ mod tests {
     fn active_probers_need_three_responses() {
         let (probers, begin) = (ReadinessProbes::default(), Instant::now());
         let name = |name: &str| (None, name.to_owned());
-        let at = |ms| begin + Duration::from_millis(ms);
+        let time_at = |ms| begin + Duration::from_millis(ms);
         assert!(probers.all_notified(begin), "nobody has asked");
         for ms in [0, 2000, 4000] {
-            probers.record(name("haproxy"), false, at(ms));
+            probers.record(name("haproxy"), false, time_at(ms));
         }
         // A script that polls until the node is up, and then stops.
-        probers.record(name("script"), false, at(3000));
-        probers.record(name("script"), false, at(3050));
-        assert!(!probers.all_notified(at(4100)));
+        probers.record(name("script"), false, time_at(3000));
+        probers.record(name("script"), false, time_at(3050));
+        assert!(!probers.all_notified(time_at(4100)));
         for (ms, enough) in [(6000, false), (8000, false), (10_000, true)] {
-            probers.record(name("haproxy"), true, at(ms));
-            assert_eq!(probers.all_notified(at(ms)), enough, "{ms}");
+            probers.record(name("haproxy"), true, time_at(ms));
+            assert_eq!(probers.all_notified(time_at(ms)), enough, "{ms}");
         }
-        probers.record(name("another"), false, at(9000));
-        probers.record(name("another"), false, at(10_000));
+        probers.record(name("another"), false, time_at(9000));
+        probers.record(name("another"), false, time_at(10_000));
         assert!(
-            !probers.all_notified(at(11_000)) && probers.all_notified(at(13_000)),
+            !probers.all_notified(time_at(11_000)) && probers.all_notified(time_at(13_000)),
             "one that stops asking is forgotten"
         );
     }
@@ -110,9 +110,9 @@ mod tests {
     #[test]
     fn waits_for_new_prober() {
         let (probers, begin) = (ReadinessProbes::default(), Instant::now());
-        let at = |ms| begin + Duration::from_millis(ms);
+        let time_at = |ms| begin + Duration::from_millis(ms);
         probers.record((None, "caddy".to_owned()), false, begin);
-        assert!(!probers.all_notified(at(3000)), "it asks every three seconds");
-        assert!(probers.all_notified(at(4000)), "somebody has looked once");
+        assert!(!probers.all_notified(time_at(3000)), "it asks every three seconds");
+        assert!(probers.all_notified(time_at(4000)), "somebody has looked once");
     }
 }

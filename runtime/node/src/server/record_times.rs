@@ -14,24 +14,24 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Records events as they happen, until the server stops.
 pub async fn run(server: Arc<NodeServer>) {
-    let closing = server.close_token().clone();
+    let close_token = server.close_token().clone();
     let record = async {
-        let (mut changed, mut was_failing) = (server.cluster.changed(), false);
+        let (mut view_changes, mut was_failing) = (server.cluster.changed(), false);
         loop {
             server.event_times.poll(&server.cluster);
             let task_server = server.clone();
-            let saved = tokio::task::spawn_blocking(move || task_server.event_times.save()).await;
-            let failed = saved.ok().and_then(Result::err);
-            if let Some(error) = failed.as_ref().filter(|_| !was_failing) {
+            let save_result = tokio::task::spawn_blocking(move || task_server.event_times.save()).await;
+            let save_error = save_result.ok().and_then(Result::err);
+            if let Some(error) = save_error.as_ref().filter(|_| !was_failing) {
                 tracing::info!(%error, "cannot save event timestamps until disk space is available");
             }
-            was_failing = failed.is_some();
-            if let Ok(Err(_)) = timeout(POLL_INTERVAL, changed.changed()).await {
+            was_failing = save_error.is_some();
+            if let Ok(Err(_)) = timeout(POLL_INTERVAL, view_changes.changed()).await {
                 return;
             }
         }
     };
-    let _ = closing.run_until_cancelled(record).await;
+    let _ = close_token.run_until_cancelled(record).await;
 }
 
 impl NodeServer {

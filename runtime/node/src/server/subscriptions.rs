@@ -160,11 +160,11 @@ impl FeedSubscribers {
         if let Some(feed) = feeds.get(&object).and_then(Weak::upgrade) {
             return feed;
         }
-        let (waiting, chain, shard, is_poll_pending, pending_wakes) = Default::default();
+        let (waiters, chain, shard, is_poll_pending, pending_wakes) = Default::default();
         let requery_permits = Semaphore::new(OBJECT_REQUERIES_MAX);
         let feed = Arc::new(Feed {
             object: object.clone(),
-            waiting,
+            waiting: waiters,
             requery_permits,
             chain,
             shard,
@@ -216,18 +216,18 @@ impl FeedSubscribers {
         let (_object_permit, node_permit) =
             (feed.requery_permits.acquire().await, self.requery_permits.acquire().await);
         let mut query = pin!(query);
-        let answer = timeout(PERMIT_HOLD_TIMEOUT, &mut query).await;
+        let query_result = timeout(PERMIT_HOLD_TIMEOUT, &mut query).await;
         drop(node_permit);
-        match answer {
-            Ok(answer) => answer,
+        match query_result {
+            Ok(query_result) => query_result,
             Err(_) => query.await,
         }
     }
 
     /// Schedules all waiting subscribers of a feed to be woken.
     pub fn wake(&self, feed: &Arc<Feed>) {
-        let waiting = locked(&feed.waiting);
-        if !waiting.is_empty() && feed.pending_wakes.swap(waiting.len(), Ordering::SeqCst) == 0 {
+        let waiters = locked(&feed.waiting);
+        if !waiters.is_empty() && feed.pending_wakes.swap(waiters.len(), Ordering::SeqCst) == 0 {
             self.wake_queue.push(feed);
         }
     }
@@ -261,11 +261,11 @@ impl FeedSubscribers {
             && let Some(feed) = self.wake_queue.pop()
         {
             // Lock first, because the count changes together with the queue.
-            let (mut waiting, capacity) = (locked(&feed.waiting), WAKE_GROUP_SIZE - woken);
+            let (mut waiters, capacity) = (locked(&feed.waiting), WAKE_GROUP_SIZE - woken);
             let decrement = |pending_wakes: usize| Some(pending_wakes.saturating_sub(capacity));
             let pending_wakes =
                 feed.pending_wakes.fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement).unwrap_or(0);
-            for waiter in std::iter::from_fn(|| waiting.pop_front()).take(pending_wakes.min(capacity)) {
+            for waiter in std::iter::from_fn(|| waiters.pop_front()).take(pending_wakes.min(capacity)) {
                 drop(waiter.send(group.clone()));
                 woken += 1;
             }

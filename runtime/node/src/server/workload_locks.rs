@@ -55,14 +55,14 @@ impl WorkloadLocks {
         change: WorkloadChange,
         name: &str,
     ) -> Result<WorkloadLockGuard<'_>, Problem> {
-        let until = Instant::now() + LOCK_TIMEOUT;
+        let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
-            let released = self.released.notified();
+            let release_signal = self.released.notified();
             let conflict = match self.try_acquire(change, name) {
                 Err(conflict) => conflict,
                 acquired => return acquired,
             };
-            if timeout_at(until, released).await.is_err() {
+            if timeout_at(deadline, release_signal).await.is_err() {
                 return Err(conflict);
             }
         }

@@ -19,12 +19,12 @@ use crate::view::View;
 /// # Cancel safety
 /// Every change that finished before the cancellation has been recorded.
 pub async fn run(cluster: Arc<ClusterClient>, metrics: Arc<Metrics>) {
-    let mut changed = cluster.changed();
+    let mut view_changes = cluster.changed();
     let mut observer = ClusterChangeObserver::default();
     loop {
-        changed.borrow_and_update();
+        view_changes.borrow_and_update();
         observer.observe(&cluster, &metrics, Instant::now());
-        if changed.changed().await.is_err() {
+        if view_changes.changed().await.is_err() {
             return;
         }
     }
@@ -77,11 +77,11 @@ impl ClusterChangeObserver {
             self.unsettled.entry(*shard).or_insert(now);
         }
         self.unsettled.retain(|shard, since| {
-            let unsettled = view.unsettled.contains_key(shard);
-            if is_leader && !unsettled {
+            let is_unsettled = view.unsettled.contains_key(shard);
+            if is_leader && !is_unsettled {
                 metrics.reshards.observe(now.duration_since(*since).as_secs_f64());
             }
-            unsettled
+            is_unsettled
         });
         self.observe_handovers(cluster, view, metrics, now);
     }
@@ -97,11 +97,11 @@ impl ClusterChangeObserver {
             if view.map.owner(*shard) != Some(view.this_node) {
                 return false;
             }
-            let serves = cluster.serving_epoch(*shard).is_some();
-            if serves {
+            let is_serving = cluster.serving_epoch(*shard).is_some();
+            if is_serving {
                 metrics.handovers.observe(now.duration_since(*since).as_secs_f64());
             }
-            !serves
+            !is_serving
         });
     }
 
@@ -112,8 +112,8 @@ impl ClusterChangeObserver {
         }
         for (end, reason, count) in counters.counts() {
             let labels = MoveLabels { outcome: end.name(), reason };
-            let before = self.last_counts.1.get(end, reason);
-            metrics.moves.finished.get_or_create(&labels).inc_by(count.saturating_sub(before));
+            let previous_count = self.last_counts.1.get(end, reason);
+            metrics.moves.finished.get_or_create(&labels).inc_by(count.saturating_sub(previous_count));
         }
         self.last_counts.1 = Arc::clone(counters);
     }
@@ -130,7 +130,7 @@ fn observe_moves(view: &View, metrics: &Metrics, is_leader: bool) {
 /// Counts the shards that no live node serves, as far as this node knows. These have no owner, have an
 /// unreachable owner, or are being moved.
 fn count_unowned(view: &View) -> i64 {
-    let served = |shard: &ShardId| {
+    let is_served = |shard: &ShardId| {
         let owner = view.map.owner(*shard);
         let is_live = owner.is_some_and(|owner| match owner == view.this_node {
             true => view.lease_live,
@@ -138,5 +138,5 @@ fn count_unowned(view: &View) -> i64 {
         });
         is_live && !view.unsettled.contains_key(shard)
     };
-    view.map.shards().filter(|shard| !served(shard)).count() as i64
+    view.map.shards().filter(|shard| !is_served(shard)).count() as i64
 }

@@ -19,10 +19,10 @@ pub fn bucket_of(micros: u64) -> usize {
 pub fn quantile(counts: &[u64], fraction: f64) -> Option<u64> {
     let total: u64 = counts.iter().sum();
     let rank = ((total as f64 * fraction).ceil() as u64).max(1);
-    let mut seen = 0;
+    let mut cumulative_count = 0;
     let bucket = counts.iter().position(|count| {
-        seen += count;
-        seen >= rank
+        cumulative_count += count;
+        cumulative_count >= rank
     })?;
     Some(upper_bound(bucket))
 }
@@ -44,8 +44,11 @@ mod tests {
             let mut counts = [0; BUCKETS];
             counts[bucket_of(micros)] = 3;
             for fraction in [0.0, 0.5, 0.99, 1.0] {
-                let found = quantile(&counts, fraction).unwrap();
-                assert!(found > micros && found - 1 <= micros + micros / SUB_BUCKETS, "{micros}: {found}");
+                let estimate = quantile(&counts, fraction).unwrap();
+                assert!(
+                    estimate > micros && estimate - 1 <= micros + micros / SUB_BUCKETS,
+                    "{micros}: {estimate}"
+                );
             }
         }
         assert_eq!(bucket_of(u64::MAX), BUCKETS - 1);

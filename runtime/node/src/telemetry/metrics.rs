@@ -202,8 +202,8 @@ impl Metrics {
         registry.register("instances", "Warm instances", metrics.instances.clone());
         registry.register("instances_made", "Instances created", metrics.instances_created.clone());
         registry.register("instances_evicted", "Instances evicted", metrics.instances_evicted.clone());
-        let recycled = "Instances discarded because their memory had grown";
-        registry.register("instances_recycled", recycled, metrics.instances_recycled.clone());
+        let recycled_help = "Instances discarded because their memory had grown";
+        registry.register("instances_recycled", recycled_help, metrics.instances_recycled.clone());
         let help = "Blocked message channels";
         registry.register("message_channels_held", help, metrics.channels_blocked.clone());
         registry.register("connections", "Open HTTP connections", metrics.connections.clone());
@@ -218,8 +218,8 @@ impl Metrics {
             "1 if the disk is considered full, otherwise 0",
             metrics.disk_full.clone(),
         );
-        let unowned = "Shards that no live node is serving, as seen by this node";
-        registry.register("shards_unowned", unowned, metrics.shards_unowned.clone());
+        let unowned_help = "Shards that no live node is serving, as seen by this node";
+        registry.register("shards_unowned", unowned_help, metrics.shards_unowned.clone());
         for (name, help, histogram) in [
             ("timer_lateness", "Time from a timer's due time to the start of its call", &metrics.timers),
             ("election", "Time without a leader", &metrics.elections),
@@ -252,8 +252,8 @@ impl Metrics {
         &mut self.registry
     }
 
-    /// Updates the blocked channel gauges. `waits` has one reason per blocked channel.
-    pub fn observe_blocked_channels(&self, waits: &[WaitReason]) {
+    /// Updates the blocked channel gauges. `wait_reasons` has one reason per blocked channel.
+    pub fn observe_blocked_channels(&self, wait_reasons: &[WaitReason]) {
         for wait in [
             WaitReason::Deploy,
             WaitReason::Capacity,
@@ -261,7 +261,7 @@ impl Metrics {
             WaitReason::Backup,
             WaitReason::Upgrade,
         ] {
-            let count = waits.iter().filter(|reason| **reason == wait).count();
+            let count = wait_reasons.iter().filter(|reason| **reason == wait).count();
             self.channels_blocked.get_or_create(&WaitLabels { waits_for: wait.name() }).set(count as i64);
         }
     }

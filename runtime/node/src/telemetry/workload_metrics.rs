@@ -81,12 +81,12 @@ impl WorkloadMetrics {
 
     /// Creates series for these workloads, and removes those of all others.
     pub fn sync_workloads<'a>(&self, names: impl Iterator<Item = &'a String> + Clone) {
-        let mut deployed = self.deployed.lock();
-        if deployed.iter().eq(names.clone()) {
+        let mut deployed_names = self.deployed.lock();
+        if deployed_names.iter().eq(names.clone()) {
             return;
         }
-        let before = std::mem::replace(&mut *deployed, names.cloned().collect());
-        for removed in before.difference(&deployed) {
+        let previous_names = std::mem::replace(&mut *deployed_names, names.cloned().collect());
+        for removed in previous_names.difference(&deployed_names) {
             for outcome in Code::ALL.iter().map(|code| code.name()).chain(["ok", STATUS_5XX]) {
                 self.calls.remove(&CallLabels { workload: removed.clone(), outcome });
             }
@@ -96,7 +96,7 @@ impl WorkloadMetrics {
             }
             self.state_used.remove(&WorkloadLabels { workload: removed.clone() });
         }
-        for new in deployed.difference(&before) {
+        for new in deployed_names.difference(&previous_names) {
             CAUSES.into_iter().for_each(|cause| drop(self.failures.get_or_create(&cause_labels(new, cause))));
         }
     }

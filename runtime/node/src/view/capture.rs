@@ -28,13 +28,13 @@ pub(crate) fn snapshot(cluster: &ClusterHandle) -> View {
     let voters: BTreeSet<NodeId> = applied.membership.membership().voter_ids().collect();
     let members: BTreeMap<NodeId, Member> =
         state.members.keys().map(|node| (*node, member(state, *node, leader, &voters, &status))).collect();
-    let mut full = status.full.clone();
+    let mut full_nodes = status.full.clone();
     if cluster.space().is_full() {
-        full.insert(cluster.me());
+        full_nodes.insert(cluster.me());
     } else {
-        full.remove(&cluster.me());
+        full_nodes.remove(&cluster.me());
     }
-    let orphaned = orphaned_states::find(cluster, state.shards.committed());
+    let orphaned_shards = orphaned_states::find(cluster, state.shards.committed());
     let mut view = View {
         cluster_id: state.founding.cluster,
         this_node: cluster.me(),
@@ -47,16 +47,16 @@ pub(crate) fn snapshot(cluster: &ClusterHandle) -> View {
         settings: Settings::default(),
         moves: status.moves.clone(),
         map: Arc::new(state.shards.committed().clone()),
-        unsettled: Arc::new(unsettled(state, &status, &orphaned)),
+        unsettled: Arc::new(unsettled(state, &status, &orphaned_shards)),
         incoming_shards: Arc::new(find_incoming_shards(state, cluster.me())),
         warnings: warnings::too_few_nodes(usize::from(state.settings.replicas()), possible_replicas(state))
             .into_iter()
-            .chain(orphaned_states::warning(&orphaned))
-            .chain(warnings::full_disks(cluster, &full))
+            .chain(orphaned_states::warning(&orphaned_shards))
+            .chain(warnings::full_disks(cluster, &full_nodes))
             .chain(warnings::quarantines(&members))
             .chain(warnings::labels_missing(state, &members))
             .collect(),
-        full,
+        full: full_nodes,
         members,
         workloads: BTreeMap::new(),
         required_labels: BTreeMap::new(),
@@ -96,7 +96,7 @@ fn member(
 ) -> Member {
     let member = &control.members[&node];
     let quarantine = control.exclusions.quarantine(node).map(|quarantine| quarantine.reason.clone());
-    let lacking: Vec<RequiredLabel<'_>> = control.exclusions.missing_labels(&member.labels).collect();
+    let missing_labels: Vec<RequiredLabel<'_>> = control.exclusions.missing_labels(&member.labels).collect();
     let is_unreachable = status.unreachable.contains(&node);
     let role = if leader == Some(node) {
         NodeRole::Leader
@@ -127,7 +127,7 @@ fn member(
         capacity: member.capacity,
         labels,
         quarantine,
-        missing_labels: lacking.iter().map(ToString::to_string).collect(),
+        missing_labels: missing_labels.iter().map(ToString::to_string).collect(),
         live: !is_unreachable && member.standing != MembershipState::Pending,
     }
 }
@@ -135,10 +135,10 @@ fn member(
 fn unsettled(
     state: &ControlState,
     status: &ClusterStatus,
-    orphaned: &[ShardId],
+    orphaned_shards: &[ShardId],
 ) -> BTreeMap<ShardId, HandoverStatus> {
     let pending = state.shards.pending_proposals().map(|(shard, _)| (shard, HandoverStatus::Resharding));
-    let unavailable = status.unavailable.iter().chain(orphaned);
+    let unavailable = status.unavailable.iter().chain(orphaned_shards);
     let unavailable = unavailable.map(|shard| (*shard, HandoverStatus::Unavailable));
     pending.chain(unavailable).collect()
 }

@@ -240,11 +240,15 @@ pub struct WeigherView {
 
 impl Workload {
     /// Builds a workload from its entry in the control state.
-    pub fn from_control(name: &str, found: &control::Workload, secrets: Arc<WorkloadSecrets>) -> Workload {
-        let at = |version: &WorkloadVersion, since| Workload {
+    pub fn from_control(
+        name: &str,
+        control_workload: &control::Workload,
+        secrets: Arc<WorkloadSecrets>,
+    ) -> Workload {
+        let workload_at = |version: &WorkloadVersion, since| Workload {
             name: name.to_owned(),
             version: version.version,
-            activation: found.activation,
+            activation: control_workload.activation,
             spec: version.spec.clone(),
             canary: None,
             deployed_index: version.deployed,
@@ -252,12 +256,16 @@ impl Workload {
             retained: Vec::new(),
             secrets: Arc::clone(&secrets),
         };
-        let canary = found.canary.as_ref().map(|canary| Canary {
-            workload: Arc::new(at(&canary.tried, canary.tried.deployed)),
+        let canary = control_workload.canary.as_ref().map(|canary| Canary {
+            workload: Arc::new(workload_at(&canary.tried, canary.tried.deployed)),
             share: canary.share,
             shards: canary.shards.clone(),
         });
-        Workload { canary, retained: found.retained_versions(), ..at(&found.current, found.since) }
+        Workload {
+            canary,
+            retained: control_workload.retained_versions(),
+            ..workload_at(&control_workload.current, control_workload.since)
+        }
     }
 
     /// Returns the revision of this workload's instances.
@@ -321,22 +329,28 @@ impl View {
     /// Returns whether workload `to` had its state deleted after `from` sent it a message, as defined by
     /// [`RestoreHistory::is_deleted_since`]. State that a restore put in its place accepts the message,
     /// because its marks record whether it was already delivered.
-    pub fn is_deleted_since(&self, from: &str, to: &str, origin: u64, known: u64) -> bool {
-        let restored = |workload| self.restores.last_for_workload(workload).map(|(number, _)| number);
-        let history = RestoreHistory { origin: self.origin_of(from), restored: restored(from) };
-        let erased = self.erasures.last(to);
-        restored(to) != Some(erased) && history.is_deleted_since(erased, origin, known)
+    pub fn is_deleted_since(&self, from: &str, to: &str, origin: u64, known_index: u64) -> bool {
+        let last_restore = |workload| self.restores.last_for_workload(workload).map(|(number, _)| number);
+        let history = RestoreHistory { origin: self.origin_of(from), restored: last_restore(from) };
+        let last_erasure = self.erasures.last(to);
+        last_restore(to) != Some(last_erasure) && history.is_deleted_since(last_erasure, origin, known_index)
     }
 
     /// Copies workloads, weights, settings and tokens from the control state.
     pub fn update_from(&mut self, state: &ControlState) {
         let secrets = &state.secrets;
-        let workload = |(name, found): (&String, _)| {
-            (name.clone(), Arc::new(Workload::from_control(name, found, secrets.for_workload(name))))
+        let workload = |(name, control_workload): (&String, _)| {
+            (
+                name.clone(),
+                Arc::new(Workload::from_control(name, control_workload, secrets.for_workload(name))),
+            )
         };
         self.workloads = state.workloads.iter().map(workload).collect();
         // Current versions come last, so they win if an older build gave a host to two workloads.
-        let canaries = self.workloads.values().filter_map(|found| Some(&found.canary.as_ref()?.workload));
+        let canaries = self
+            .workloads
+            .values()
+            .filter_map(|control_workload| Some(&control_workload.canary.as_ref()?.workload));
         let hosts = canaries.chain(self.workloads.values()).flat_map(|version| {
             version.spec.hosts.iter().map(move |host| (host.as_str().to_owned(), version.name.clone()))
         });
@@ -391,16 +405,16 @@ impl View {
         self.map.shards().map(|shard| self.map.epoch(shard)).max().unwrap_or_default()
     }
 
-    /// Returns the routing information for a shard. `serving` is the result of
+    /// Returns the routing information for a shard. `serving_epoch` is the result of
     /// [`ClusterClient::enter`](crate::cluster::ClusterClient::enter).
-    pub fn shard(&self, shard: ShardId, serving: Option<Epoch>) -> ShardView {
+    pub fn shard(&self, shard: ShardId, serving_epoch: Option<Epoch>) -> ShardView {
         ShardView {
             local_node: self.this_node,
             owner: self.map.owner(shard),
             epoch: self.map.epoch(shard),
             handover: self.progress(shard),
-            serving,
-            lease: if self.lease_live || serving.is_some() {
+            serving: serving_epoch,
+            lease: if self.lease_live || serving_epoch.is_some() {
                 LeaseStatus::Valid
             } else {
                 LeaseStatus::Expired

@@ -16,15 +16,15 @@ pub(crate) fn find(cluster: &ClusterHandle, map: &ShardMap) -> Vec<ShardId> {
 
 /// Returns the `status` warning for these shards.
 pub(crate) fn warning(shards: &[ShardId]) -> Option<String> {
-    let named: Vec<String> = shards.iter().take(LISTED_MAX).map(ToString::to_string).collect();
-    let more = if shards.len() > LISTED_MAX { " and others" } else { "" };
+    let shard_names: Vec<String> = shards.iter().take(LISTED_MAX).map(ToString::to_string).collect();
+    let suffix = if shards.len() > LISTED_MAX { " and others" } else { "" };
     (!shards.is_empty()).then(|| {
         format!(
             "the state of {} shard(s) is damaged on this node's disk, and no other node has a replica \
-             ({}{more}). These shards are unavailable, but nothing was deleted. Restore a backup into a new \
+             ({}{suffix}). These shards are unavailable, but nothing was deleted. Restore a backup into a new \
              cluster, or recover the remaining data with `shardloom repair shards`",
             shards.len(),
-            named.join(", ")
+            shard_names.join(", ")
         )
     })
 }

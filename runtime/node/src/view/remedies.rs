@@ -16,8 +16,9 @@ pub fn sanitize(text: &str) -> String {
 /// Returns all commands in these warnings.
 pub fn extract(warnings: &[String]) -> Vec<Remedy> {
     let commands = |(warning, text): (usize, &String)| {
-        let named = text.split('`').skip(1).step_by(2).filter(|part| part.starts_with(COMMAND_PREFIX));
-        named.map(|command| Remedy { warning, command: command.to_owned() }).collect::<Vec<_>>()
+        let quoted_commands =
+            text.split('`').skip(1).step_by(2).filter(|part| part.starts_with(COMMAND_PREFIX));
+        quoted_commands.map(|command| Remedy { warning, command: command.to_owned() }).collect::<Vec<_>>()
     };
     warnings.iter().enumerate().flat_map(commands).collect()
 }

@@ -11,17 +11,17 @@ use super::remedies::sanitize;
 use super::{Member, View};
 
 /// Warns if there are too few nodes for the configured number of replicas.
-pub(crate) fn too_few_nodes(wanted: usize, possible: usize) -> Option<String> {
-    (possible < wanted).then(|| {
+pub(crate) fn too_few_nodes(required_count: usize, possible: usize) -> Option<String> {
+    (possible < required_count).then(|| {
         format!(
-            "{wanted} replicas configured, but only {possible} can be placed: add nodes or lower the \
+            "{required_count} replicas configured, but only {possible} can be placed: add nodes or lower the \
              `replicas` setting"
         )
     })
 }
 
 /// Returns a warning for each node with a full disk. The warning for this node includes sizes.
-pub(crate) fn full_disks(cluster: &ClusterHandle, full: &BTreeSet<NodeId>) -> Vec<String> {
+pub(crate) fn full_disks(cluster: &ClusterHandle, full_nodes: &BTreeSet<NodeId>) -> Vec<String> {
     let warning = |node: &NodeId| {
         let impact = "its shards move to nodes with free space, it accepts no new replicas, and writes to \
              shards that it still owns fail with disk-full";
@@ -42,13 +42,14 @@ pub(crate) fn full_disks(cluster: &ClusterHandle, full: &BTreeSet<NodeId>) -> Ve
              is available"
         )
     };
-    full.iter().map(warning).collect()
+    full_nodes.iter().map(warning).collect()
 }
 
 /// Warns about workloads whose hostname now belongs to a node that joined later.
 pub(crate) fn host_conflicts(view: &View) -> Vec<String> {
-    let taken = view.hosts.iter().filter_map(|(host, name)| Some((host, name, view.member_with_host(host)?)));
-    let warnings = taken.map(|(host, name, node)| {
+    let conflicts =
+        view.hosts.iter().filter_map(|(host, name)| Some((host, name, view.member_with_host(host)?)));
+    let warnings = conflicts.map(|(host, name, node)| {
         format!(
             "{name} was deployed with --host {host}, but that hostname now routes to node {node} instead: \
              redeploy {name} with another --host"
@@ -72,24 +73,24 @@ pub(crate) fn quarantines(members: &BTreeMap<NodeId, Member>) -> impl Iterator<I
 /// Warns about nodes that own no shards because they lack required labels, or that the requirement is ignored
 /// because no node meets it.
 pub(crate) fn labels_missing(state: &ControlState, members: &BTreeMap<NodeId, Member>) -> Option<String> {
-    let required: Vec<String> = state.exclusions.required().map(|label| label.to_string()).collect();
-    let up = || members.iter().filter(|(_, member)| matches!(member.state, NodeState::Live));
-    let excluded: Vec<String> = up()
+    let required_labels: Vec<String> = state.exclusions.required().map(|label| label.to_string()).collect();
+    let live_members = || members.iter().filter(|(_, member)| matches!(member.state, NodeState::Live));
+    let excluded_nodes: Vec<String> = live_members()
         .filter(|(_, member)| !member.missing_labels.is_empty())
         .map(|(node, _)| node.to_string())
         .collect();
-    let required = sanitize(&required.join(", "));
-    match (excluded.len(), up().count()) {
+    let required_labels = sanitize(&required_labels.join(", "));
+    match (excluded_nodes.len(), live_members().count()) {
         (0, _) => None,
-        (excluded, all) if excluded == all => Some(format!(
-            "no live node has all the labels that workloads require ({required}), so nodes without them own \
+        (excluded_nodes, all) if excluded_nodes == all => Some(format!(
+            "no live node has all the labels that workloads require ({required_labels}), so nodes without them own \
              shards. Start a node with these labels (`--label`), or redeploy the workload without \
              `--require-label`"
         )),
         (count, _) => Some(format!(
             "{count} node(s) lack required labels and will not own shards while other nodes can: {}. Owners \
-             need {required}",
-            excluded.join(", ")
+             need {required_labels}",
+            excluded_nodes.join(", ")
         )),
     }
 }

@@ -44,23 +44,23 @@ fn code(reply: &Reply) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_route_enforces_declared_role() {
-    let world = TestCluster::start(3).await;
-    let client = world.client(0);
-    let revoked = create_token(&client, "gone", "admin").await;
+    let cluster = TestCluster::start(3).await;
+    let client = cluster.client(0);
+    let revoked_token = create_token(&client, "gone", "admin").await;
     let reader = create_token(&client, "board", "reader").await;
     let deployer = create_token(&client, "ci", "deployer").await;
     assert_eq!(client.admin("DELETE", "/v1/admin/access/gone", b"").await.status, 200);
 
-    let table = table(world.server(0));
-    let guarded = table.operations().iter().filter(|operation| operation.role.is_some()).count();
-    assert!(guarded > 30, "too few guarded routes: {guarded}");
+    let table = table(cluster.server(0));
+    let guarded_count = table.operations().iter().filter(|operation| operation.role.is_some()).count();
+    assert!(guarded_count > 30, "too few guarded routes: {guarded_count}");
     for operation in table.operations() {
-        let Some(needed) = operation.role else {
+        let Some(required_role) = operation.role else {
             let reply = probe(&client, operation, None).await;
             assert!(reply.status != 401 && reply.status != 403, "{operation:?}: {reply:?}");
             continue;
         };
-        for invalid_token in [None, Some(revoked.as_str()), Some("nobody's")] {
+        for invalid_token in [None, Some(revoked_token.as_str()), Some("nobody's")] {
             probe(&client, operation, invalid_token).await.problem(401, "unauthenticated", "no");
         }
         let holders = [
@@ -70,7 +70,7 @@ async fn every_route_enforces_declared_role() {
         ];
         for (role, token) in holders {
             let reply = probe(&client, operation, Some(token)).await;
-            if role < needed {
+            if role < required_role {
                 reply.problem(403, "forbidden", "no");
             } else {
                 let code = code(&reply);
@@ -82,9 +82,9 @@ async fn every_route_enforces_declared_role() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scoped_token_covers_only_its_workloads() {
-    let world = TestCluster::start(1).await;
-    let client = world.client(0);
-    let make = async |workload: &str| {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
+    let create_scoped_token = async |workload: &str| {
         let request = json!({ "name": workload, "role": "admin", "workloads": [workload] }).to_string();
         let reply = client.admin("POST", "/v1/admin/access", request.as_bytes()).await;
         assert_eq!(reply.status, 201, "{}", reply.text());
@@ -92,11 +92,13 @@ async fn scoped_token_covers_only_its_workloads() {
     };
     // `probe` uses each path parameter's name as its value, so workload operations target the workload
     // `name`.
-    let (own, others) = (make("name").await, make("others").await);
-    let table = table(world.server(0));
+    let (own_token, other_token) = (create_scoped_token("name").await, create_scoped_token("others").await);
+    let table = table(cluster.server(0));
     for operation in table.operations().iter().filter(|operation| operation.role.is_some()) {
-        let (by_own, by_others) =
-            (probe(&client, operation, Some(&own)).await, probe(&client, operation, Some(&others)).await);
+        let (by_own, by_others) = (
+            probe(&client, operation, Some(&own_token)).await,
+            probe(&client, operation, Some(&other_token)).await,
+        );
         let is_allowed = |reply: &Reply| code(reply) != "forbidden";
         let expected = match operation.scope {
             EndpointScope::Workload => (true, false),
@@ -105,21 +107,21 @@ async fn scoped_token_covers_only_its_workloads() {
         };
         assert_eq!((is_allowed(&by_own), is_allowed(&by_others)), expected, "{operation:?}: {by_own:?}");
     }
-    let bearer = format!("Bearer {own}");
+    let bearer = format!("Bearer {own_token}");
     let get = async |path: &str| client.send("GET", path, &[("authorization", &bearer)], b"").await.status;
-    let found =
+    let responses =
         [get("/v1/logs?workload=name").await, get("/v1/logs?workload=others").await, get("/v1/logs").await];
-    assert_eq!(found, [200, 403, 403]);
+    assert_eq!(responses, [200, 403, 403]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scoped_token_cannot_escalate() {
-    let world = TestCluster::start(1).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     let request =
         json!({ "name": "team", "role": "deployer", "workloads": ["shop", "preview-*"] }).to_string();
-    let made = client.admin("POST", "/v1/admin/access", request.as_bytes()).await.json();
-    let bearer = format!("Bearer {}", made["token"].as_str().unwrap());
+    let created_token = client.admin("POST", "/v1/admin/access", request.as_bytes()).await.json();
+    let bearer = format!("Bearer {}", created_token["token"].as_str().unwrap());
     let component = client.upload(&guest("posted")).await;
     let manifest_with = |extra: serde_json::Value| {
         let mut manifest = json!({ "component": component });
@@ -130,53 +132,54 @@ async fn scoped_token_cannot_escalate() {
         let path = format!("/v1/workloads/{name}");
         client.send("PUT", &path, &[("authorization", &bearer)], manifest_with(extra).as_bytes()).await
     };
-    let billing = || json!({ "grants": ["call:billing"] });
+    let billing_grant = || json!({ "grants": ["call:billing"] });
     assert_eq!(deploy("shop", json!({ "grants": ["call:preview-1"] })).await.status, 200);
     deploy("bank", json!({})).await.problem(403, "forbidden", "no");
-    for beyond in [billing(), json!({ "require_labels": { "disk": "nvme" } })] {
-        let rejected = deploy("shop", beyond).await.problem(403, "forbidden", "no");
-        assert!(rejected["detail"].as_str().unwrap().contains("exceeds that scope"), "{rejected}");
+    for beyond in [billing_grant(), json!({ "require_labels": { "disk": "nvme" } })] {
+        let problem = deploy("shop", beyond).await.problem(403, "forbidden", "no");
+        assert!(problem["detail"].as_str().unwrap().contains("exceeds that scope"), "{problem}");
     }
     // A grant that an admin added may be kept. Once removed, it cannot be regained through a rollback.
-    let by_admin = client.admin("PUT", "/v1/workloads/shop", manifest_with(billing()).as_bytes()).await;
+    let by_admin = client.admin("PUT", "/v1/workloads/shop", manifest_with(billing_grant()).as_bytes()).await;
     assert_eq!(by_admin.status, 200, "{}", by_admin.text());
-    assert_eq!(deploy("shop", billing()).await.status, 200);
+    assert_eq!(deploy("shop", billing_grant()).await.status, 200);
     assert_eq!(deploy("shop", json!({})).await.status, 200);
-    let back = client.send("POST", "/v1/workloads/shop/rollback", &[("authorization", &bearer)], b"").await;
-    back.problem(403, "forbidden", "no");
+    let rollback_reply =
+        client.send("POST", "/v1/workloads/shop/rollback", &[("authorization", &bearer)], b"").await;
+    rollback_reply.problem(403, "forbidden", "no");
 
     assert_eq!(
         client.admin("PUT", "/v1/workloads/bank", manifest_with(json!({})).as_bytes()).await.status,
         200
     );
-    let listed = client.send("GET", "/v1/workloads", &[("authorization", &bearer)], b"").await.json();
-    assert_eq!((listed.as_array().unwrap().len(), &listed[0]["name"]), (1, &json!("shop")));
+    let listing = client.send("GET", "/v1/workloads", &[("authorization", &bearer)], b"").await.json();
+    assert_eq!((listing.as_array().unwrap().len(), &listing[0]["name"]), (1, &json!("shop")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expiring_token_cannot_create_longer_lived() {
-    let world = TestCluster::start(1).await;
-    let client = world.client(0);
-    world.server(0).router.time.wait_until_known().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
+    cluster.server(0).router.time.wait_until_known().await;
     let request = json!({ "name": "today", "role": "admin", "expires_in_s": 3600 }).to_string();
-    let made = client.admin("POST", "/v1/admin/access", request.as_bytes()).await;
-    assert_eq!(made.status, 201, "{}", made.text());
-    let bearer = format!("Bearer {}", made.json()["token"].as_str().unwrap());
-    let make = async |name: &str, extra: serde_json::Value| {
+    let create_reply = client.admin("POST", "/v1/admin/access", request.as_bytes()).await;
+    assert_eq!(create_reply.status, 201, "{}", create_reply.text());
+    let bearer = format!("Bearer {}", create_reply.json()["token"].as_str().unwrap());
+    let request_token = async |name: &str, extra: serde_json::Value| {
         let mut request = json!({ "name": name, "role": "reader" });
         request.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
         let headers = [("authorization", bearer.as_str())];
         client.send("POST", "/v1/admin/access", &headers, request.to_string().as_bytes()).await.status
     };
-    let found = [
-        make("for-ever", json!({})).await,
-        make("longer", json!({ "expires_in_s": 7200 })).await,
-        make("shorter", json!({ "expires_in_s": 60 })).await,
+    let responses = [
+        request_token("for-ever", json!({})).await,
+        request_token("longer", json!({ "expires_in_s": 7200 })).await,
+        request_token("shorter", json!({ "expires_in_s": 60 })).await,
     ];
-    assert_eq!(found, [403, 403, 201]);
+    assert_eq!(responses, [403, 403, 201]);
     // The leader revokes tokens as soon as cluster time reaches their expiry.
-    let now = world.server(0).router.time.now().unwrap();
-    world.server(0).router.time.set(now + 3_600_000);
+    let now = cluster.server(0).router.time.now().unwrap();
+    cluster.server(0).router.time.set(now + 3_600_000);
     let is_revoked =
         async || client.send("GET", "/v1/me", &[("authorization", &bearer)], b"").await.status == 401;
     timeout(Duration::from_secs(60), async {
@@ -190,12 +193,12 @@ async fn expiring_token_cannot_create_longer_lived() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn token_create_list_revoke() {
-    let world = TestCluster::start(2).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(2).await;
+    let client = cluster.client(0);
     let secret = create_token(&client, "board", "reader").await;
     let bearer = format!("Bearer {secret}");
     let status = async |node: usize| {
-        world.client(node).send("GET", "/v1/status", &[("authorization", &bearer)], b"").await.status
+        cluster.client(node).send("GET", "/v1/status", &[("authorization", &bearer)], b"").await.status
     };
     assert_eq!((status(0).await, status(1).await), (200, 200), "on every node");
 
@@ -207,8 +210,11 @@ async fn token_create_list_revoke() {
     assert_eq!(fields, ["name", "role", "since", "since_at", "since_at_unix_ms"]);
     assert_eq!((&founder["name"], &founder["role"]), (&json!("founder"), &json!("admin")));
 
-    let again = json!({ "name": "board", "role": "admin" }).to_string();
-    client.admin("POST", "/v1/admin/access", again.as_bytes()).await.problem(409, "refused", "no");
+    let duplicate_request = json!({ "name": "board", "role": "admin" }).to_string();
+    client
+        .admin("POST", "/v1/admin/access", duplicate_request.as_bytes())
+        .await
+        .problem(409, "refused", "no");
     let odd = json!({ "name": "x", "role": "root" }).to_string();
     client.admin("POST", "/v1/admin/access", odd.as_bytes()).await.problem(400, "bad-request", "no");
     client.admin("DELETE", "/v1/admin/access/founder", b"").await.problem(409, "refused", "no");
@@ -218,8 +224,8 @@ async fn token_create_list_revoke() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reader_cannot_run_components_or_read_config() {
-    let world = TestCluster::start(1).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     let counter = client.upload(&guest("counter")).await;
     let manifest = json!({ "component": counter, "config": { "api-key": "hunter2" } }).to_string();
     assert_eq!(client.admin("PUT", "/v1/workloads/counter", manifest.as_bytes()).await.status, 200);
@@ -244,15 +250,15 @@ async fn reader_cannot_run_components_or_read_config() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_node_peer_request_rejected() {
-    let world = TestCluster::start(2).await;
-    let server = world.server(0);
-    let request_from = async |from: NodeId| {
+    let cluster = TestCluster::start(2).await;
+    let server = cluster.server(0);
+    let request_from = async |sender: NodeId| {
         let request = PeerRequest::Serving.encode().unwrap();
-        PeerReply::decode(&server.handle_peer(from, request).await).unwrap()
+        PeerReply::decode(&server.handle_peer(sender, request).await).unwrap()
     };
-    let member = world.view(1).this_node;
+    let member = cluster.view(1).this_node;
     assert!(matches!(request_from(member).await, PeerReply::Serving(_)));
-    match request_from(world.former_member().await).await {
+    match request_from(cluster.former_member().await).await {
         PeerReply::Rejected(why) => assert!(why.contains("removed"), "{why}"),
         other => panic!("unexpected reply: {other:?}"),
     }

@@ -76,10 +76,10 @@ impl Issuer {
         signed(&self.key, &self.claims(claims))
     }
 
-    fn claims(&self, other: Value) -> Value {
+    fn claims(&self, overrides: Value) -> Value {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
         let mut claims = json!({ "iss": self.address, "aud": "w", "sub": "ada", "exp": now + 600 });
-        claims.as_object_mut().unwrap().extend(other.as_object().unwrap().clone());
+        claims.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
         claims
     }
 }
@@ -96,25 +96,25 @@ fn signed(key: &EncodingKey, claims: &Value) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn caller_identity_cannot_be_forged() {
-    let world = TestCluster::start(2).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(2).await;
+    let client = cluster.client(0);
     let token = create_token(&client, "shop", "caller").await;
     assert_eq!(deploy(&client, json!({})).await.status, 200);
     for node in 0..2 {
-        assert_eq!(whoami(&world.client(node), "nobody's").await.text(), "");
-        assert_eq!(whoami(&world.client(node), &token).await.text(), "token:shop");
+        assert_eq!(whoami(&cluster.client(node), "nobody's").await.text(), "");
+        assert_eq!(whoami(&cluster.client(node), &token).await.text(), "token:shop");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn token_callers_require_caller_token() {
-    let world = TestCluster::start(2).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(2).await;
+    let client = cluster.client(0);
     let token = create_token(&client, "shop", "caller").await;
     assert_eq!(deploy(&client, json!({ "callers": "token" })).await.status, 200);
     client.call("w", "k", "caller", b"").await.problem(401, "unauthenticated", "no");
     whoami(&client, "nobody's").await.problem(401, "unauthenticated", "no");
-    assert_eq!(whoami(&world.client(1), &token).await.text(), "token:shop");
+    assert_eq!(whoami(&cluster.client(1), &token).await.text(), "token:shop");
     let bearer = format!("Bearer {token}");
     let status = client.send("GET", "/v1/status", &[("authorization", &bearer)], b"").await;
     status.problem(403, "forbidden", "no");
@@ -124,8 +124,8 @@ async fn token_callers_require_caller_token() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn jwt_claims_are_validated() {
-    let (world, issuer) = (TestCluster::start(1).await, Issuer::start());
-    let client = world.client(0);
+    let (cluster, issuer) = (TestCluster::start(1).await, Issuer::start());
+    let client = cluster.client(0);
     let callers = format!("jwt:{}", issuer.address);
     assert_eq!(deploy(&client, json!({ "callers": callers })).await.status, 200);
     assert_eq!(whoami(&client, &issuer.token(json!({}))).await.text(), "jwt:ada");
@@ -135,7 +135,8 @@ async fn jwt_claims_are_validated() {
     );
 
     let public = json!({ "alg": "none", "kid": "k1" }).to_string();
-    let unsigned = format!("{}.{}.", base64url(&public), base64url(&issuer.claims(json!({})).to_string()));
+    let unsigned_token =
+        format!("{}.{}.", base64url(&public), base64url(&issuer.claims(json!({})).to_string()));
     for (token, why) in [
         (issuer.token(json!({ "exp": 1_000_000 })), "expired"),
         (issuer.token(json!({ "nbf": 4_000_000_000_u64 })), "not valid yet"),
@@ -143,11 +144,11 @@ async fn jwt_claims_are_validated() {
         (issuer.token(json!({ "aud": null })), "aud"),
         (issuer.token(json!({ "iss": "http://localhost:1" })), "not issued by"),
         (signed(&fresh_key(), &issuer.claims(json!({}))), "not signed by its issuer"),
-        (unsigned, "not a JSON Web Token"),
+        (unsigned_token, "not a JSON Web Token"),
         ("nonsense".to_owned(), "not a JSON Web Token"),
     ] {
-        let rejected = whoami(&client, &token).await.problem(401, "unauthenticated", "no");
-        assert!(rejected["detail"].as_str().unwrap().contains(why), "{why}: {rejected}");
+        let problem = whoami(&client, &token).await.problem(401, "unauthenticated", "no");
+        assert!(problem["detail"].as_str().unwrap().contains(why), "{why}: {problem}");
     }
 
     let callers = format!("jwt:{}#shop", issuer.address);
@@ -156,40 +157,40 @@ async fn jwt_claims_are_validated() {
 }
 
 /// Makes a node lag: it accepts calls but receives no updates, like a node that has just started.
-fn make_lagging(world: &TestCluster, node: usize) {
-    world.set_lease_live(node, false);
-    world.set_lagging(&[node]);
+fn make_lagging(cluster: &TestCluster, node: usize) {
+    cluster.set_lease_live(node, false);
+    cluster.set_lagging(&[node]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn owner_authenticates_despite_stale_entry_node() {
-    let world = TestCluster::start_with(2, Default::default(), short_timeouts()).await;
-    let (client, entry, key) = (world.client(1), world.client(0), key_owned_by(&world, 1));
-    let old = create_token(&client, "old", "caller").await;
+    let cluster = TestCluster::start_with(2, Default::default(), short_timeouts()).await;
+    let (client, entry, key) = (cluster.client(1), cluster.client(0), key_owned_by(&cluster, 1));
+    let old_token = create_token(&client, "old", "caller").await;
     assert_eq!(deploy(&client, json!({})).await.status, 200);
     let whoami = async |token: &str| {
         let bearer = format!("Bearer {token}");
         entry.call_with("w", &key, "caller", &[("authorization", bearer.as_str())], b"").await
     };
-    assert_eq!(whoami(&old).await.text(), "token:old");
-    make_lagging(&world, 0);
-    let new = create_token(&client, "new", "caller").await;
+    assert_eq!(whoami(&old_token).await.text(), "token:old");
+    make_lagging(&cluster, 0);
+    let new_token = create_token(&client, "new", "caller").await;
     assert_eq!(client.admin("DELETE", "/v1/admin/access/old", b"").await.status, 200);
-    assert_eq!(whoami(&new).await.text(), "token:new", "the entry node does not know this token");
-    assert_eq!(whoami(&old).await.text(), "", "the entry node still considers this token valid");
+    assert_eq!(whoami(&new_token).await.text(), "token:new", "the entry node does not know this token");
+    assert_eq!(whoami(&old_token).await.text(), "", "the entry node still considers this token valid");
     assert_eq!(deploy(&client, json!({ "callers": "token" })).await.status, 200);
     entry.call("w", &key, "caller", b"").await.problem(401, "unauthenticated", "no");
-    whoami(&old).await.problem(401, "unauthenticated", "no");
-    assert_eq!(whoami(&new).await.text(), "token:new");
+    whoami(&old_token).await.problem(401, "unauthenticated", "no");
+    assert_eq!(whoami(&new_token).await.text(), "token:new");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn jwt_rechecked_after_entry_node_catches_up() {
-    let (world, issuer) =
+    let (cluster, issuer) =
         (TestCluster::start_with(2, Default::default(), short_timeouts()).await, Issuer::start());
-    let (client, entry, key) = (world.client(1), world.client(0), key_owned_by(&world, 1));
+    let (client, entry, key) = (cluster.client(1), cluster.client(0), key_owned_by(&cluster, 1));
     assert_eq!(deploy(&client, json!({})).await.status, 200);
-    make_lagging(&world, 0);
+    make_lagging(&cluster, 0);
     let callers = format!("jwt:{}", issuer.address);
     assert_eq!(deploy(&client, json!({ "callers": callers })).await.status, 200);
     let bearer = format!("Bearer {}", issuer.token(json!({})));
@@ -200,14 +201,14 @@ async fn jwt_rechecked_after_entry_node_catches_up() {
     // The owner rejects the forwarded call, because the entry node did not verify its token against the
     // issuer's keys.
     sleep(Duration::from_millis(200)).await;
-    world.set_lagging(&[]);
+    cluster.set_lagging(&[]);
     assert_eq!(calls.join_next().await.unwrap().unwrap().text(), "jwt:ada");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_node_cannot_vouch_for_callers() {
-    let world = TestCluster::start(1).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     let token = create_token(&client, "shop", "caller").await;
     let manifest = json!({ "component": client.upload(&guest("counter")).await, "callers": "token" });
     assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await.status, 200);
@@ -216,7 +217,7 @@ async fn removed_node_cannot_vouch_for_callers() {
     let headers = [("authorization", bearer.as_str()), ("idempotency-key", once)];
     assert_eq!(client.call_with("w", "k", "add", &headers, b"5").await.text(), "5");
 
-    let removed = world.former_member().await;
+    let removed_node = cluster.former_member().await;
     let headers = [("shardloom-caller", "token:shop"), ("idempotency-key", once)];
     let request = GuestRequest {
         key: "k".into(),
@@ -230,7 +231,7 @@ async fn removed_node_cannot_vouch_for_callers() {
         workload: "w".into(),
         activation: 0,
         shard: shard_of_str("k", SHARDS),
-        epoch: world.view(0).map.epoch(shard_of_str("k", SHARDS)),
+        epoch: cluster.view(0).map.epoch(shard_of_str("k", SHARDS)),
         hops: 1,
         time_left_ms: 10_000,
         request: Arc::new(request.clone()),
@@ -241,7 +242,7 @@ async fn removed_node_cannot_vouch_for_callers() {
     for wrap in [anonymous, PeerRequest::Call] {
         let deadline = Instant::now() + Duration::from_secs(60);
         let code = loop {
-            let reply = world.server(0).handle_peer(removed, wrap(call()).encode().unwrap()).await;
+            let reply = cluster.server(0).handle_peer(removed_node, wrap(call()).encode().unwrap()).await;
             match PeerReply::decode(&reply).unwrap() {
                 PeerReply::Call(CallReply::Failed { code, .. }) => break code,
                 // The join and the removal can still change the shard's epoch.
@@ -257,8 +258,8 @@ async fn removed_node_cannot_vouch_for_callers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn subjectless_callers_do_not_share_replies() {
-    let (world, issuer) = (TestCluster::start(1).await, Issuer::start());
-    let client = world.client(0);
+    let (cluster, issuer) = (TestCluster::start(1).await, Issuer::start());
+    let client = cluster.client(0);
     let component = client.upload(&guest("counter")).await;
     let manifest = json!({ "component": component, "callers": format!("jwt:{}", issuer.address) });
     assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await.status, 200);
@@ -276,30 +277,34 @@ async fn subjectless_callers_do_not_share_replies() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn component_sees_only_verified_token() {
-    let (world, issuer) = (TestCluster::start(1).await, Issuer::start());
-    let client = world.client(0);
+    let (cluster, issuer) = (TestCluster::start(1).await, Issuer::start());
+    let client = cluster.client(0);
     let site = json!({
         "component": client.upload(&guest("web-faulty")).await,
         "http": { "key_from": "path:2" },
         "callers": format!("jwt:{}", issuer.address),
     });
     assert_eq!(client.admin("PUT", "/v1/workloads/w", site.to_string().as_bytes()).await.status, 200);
-    let [good, forged] = [issuer.token(json!({})), signed(&fresh_key(), &issuer.claims(json!({})))]
-        .map(|token| format!("Bearer {token}"));
-    let both = [("authorization", good.as_str()), ("authorization", forged.as_str())];
-    let seen = client.send("GET", "/w/w/seen", &both, b"").await;
-    assert!(seen.text().contains(&good) && !seen.text().contains(&forged), "{seen:?}");
-    let reversed = [both[1], both[0]];
-    client.send("GET", "/w/w/seen", &reversed, b"").await.problem(401, "unauthenticated", "no");
+    let [valid_bearer, forged_bearer] =
+        [issuer.token(json!({})), signed(&fresh_key(), &issuer.claims(json!({})))]
+            .map(|token| format!("Bearer {token}"));
+    let both_headers = [("authorization", valid_bearer.as_str()), ("authorization", forged_bearer.as_str())];
+    let reply = client.send("GET", "/w/w/seen", &both_headers, b"").await;
+    assert!(reply.text().contains(&valid_bearer) && !reply.text().contains(&forged_bearer), "{reply:?}");
+    let reversed_headers = [both_headers[1], both_headers[0]];
+    client.send("GET", "/w/w/seen", &reversed_headers, b"").await.problem(401, "unauthenticated", "no");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unavailable_issuer_rejects_all_callers() {
-    let (world, issuer) = (TestCluster::start(1).await, Issuer::start());
-    let client = world.client(0);
+    let (cluster, issuer) = (TestCluster::start(1).await, Issuer::start());
+    let client = cluster.client(0);
     // Nothing listens on this port.
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    assert_eq!(deploy(&client, json!({ "callers": format!("jwt:http://{closed}") })).await.status, 200);
+    let closed_address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    assert_eq!(
+        deploy(&client, json!({ "callers": format!("jwt:http://{closed_address}") })).await.status,
+        200
+    );
     whoami(&client, &issuer.token(json!({}))).await.problem(503, "issuer-unavailable", "no");
 }
 
@@ -315,16 +320,16 @@ fn base64url(text: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rate_limit_affects_only_matching_keys() {
-    let world = TestCluster::start(1).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     assert_eq!(deploy(&client, json!({ "key_limits": ["*/=3/min"] })).await.status, 200);
     let call = |key: &'static str| client.call("w", key, "caller", b"");
     for _ in 0..3 {
         assert_eq!(call("a%2F1").await.status, 200);
     }
-    let rejected = call("a%2F2").await;
-    rejected.problem(429, "too-many-calls", "no");
-    let wait: u64 = rejected.header("retry-after").parse().unwrap();
+    let rejection = call("a%2F2").await;
+    rejection.problem(429, "too-many-calls", "no");
+    let wait: u64 = rejection.header("retry-after").parse().unwrap();
     assert!((1..=20).contains(&wait), "{wait}");
     assert_eq!(call("b%2F1").await.status, 200);
     assert_eq!(deploy(&client, json!({ "key_limits": ["*/=many"] })).await.status, 400);
@@ -332,12 +337,12 @@ async fn rate_limit_affects_only_matching_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn key_limit_is_exact_across_nodes() {
-    let world = TestCluster::start(3).await;
-    assert_eq!(deploy(&world.client(0), json!({ "key_limits": ["*=2/min"] })).await.status, 200);
-    let key = key_owned_by(&world, 1);
+    let cluster = TestCluster::start(3).await;
+    assert_eq!(deploy(&cluster.client(0), json!({ "key_limits": ["*=2/min"] })).await.status, 200);
+    let key = key_owned_by(&cluster, 1);
     let mut statuses = Vec::new();
     for node in [0, 2, 1, 0] {
-        let reply = world.client(node).call("w", &key, "caller", b"").await;
+        let reply = cluster.client(node).call("w", &key, "caller", b"").await;
         if reply.status == 429 {
             assert!((1..=60).contains(&reply.header("retry-after").parse::<u64>().unwrap()));
         }
@@ -348,23 +353,25 @@ async fn key_limit_is_exact_across_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrency_limit_is_cluster_wide() {
-    let world = TestCluster::start(3).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(3).await;
+    let client = cluster.client(0);
     assert_eq!(deploy(&client, json!({ "key_limits": ["=1"] })).await.status, 200);
     // A call waiting on one node occupies the only slot, once the other nodes learn of it.
-    world.hold(0, (0..SHARDS).map(ShardId));
-    let (busy, slow) = (client.clone(), key_owned_by(&world, 0));
-    let mut held = JoinSet::new();
-    held.spawn(async move { busy.call("w", &slow, "caller", b"").await });
-    let (elsewhere, other) = (world.client(1), key_owned_by(&world, 1));
-    let rejected = async {
-        while elsewhere.call("w", &other, "caller", b"").await.status != 429 {
+    cluster.hold(0, (0..SHARDS).map(ShardId));
+    let (busy, slow) = (client.clone(), key_owned_by(&cluster, 0));
+    let mut held_calls = JoinSet::new();
+    held_calls.spawn(async move { busy.call("w", &slow, "caller", b"").await });
+    let (other_client, other_key) = (cluster.client(1), key_owned_by(&cluster, 1));
+    let await_rejection = async {
+        while other_client.call("w", &other_key, "caller", b"").await.status != 429 {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(Duration::from_secs(30), rejected).await.expect("the other node receives the usage report");
-    world.hold(0, []);
-    assert_eq!(held.join_next().await.unwrap().unwrap().status, 200);
-    let next = elsewhere.call("w", &other, "caller", b"").await;
+    timeout(Duration::from_secs(30), await_rejection)
+        .await
+        .expect("the other node receives the usage report");
+    cluster.hold(0, []);
+    assert_eq!(held_calls.join_next().await.unwrap().unwrap().status, 200);
+    let next = other_client.call("w", &other_key, "caller", b"").await;
     assert_eq!(next.status, 200, "the slot is free on every node as soon as the call has ended");
 }

@@ -10,42 +10,42 @@ use crate::test_cluster::{Link, TestCluster, long_timeouts};
 use crate::wait::until;
 
 /// Returns the epoch of a key's shard.
-fn epoch(world: &TestCluster, key: &str) -> u64 {
-    world.view(0).map.epoch(shardloom_sharding::key::shard_of_str(key, crate::test_cluster::SHARDS)).0
+fn epoch(cluster: &TestCluster, key: &str) -> u64 {
+    cluster.view(0).map.epoch(shardloom_sharding::key::shard_of_str(key, crate::test_cluster::SHARDS)).0
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn call_runs_on_owner() {
-    let world = TestCluster::start(3).await;
-    world.client(0).deploy("word-count").await;
+    let cluster = TestCluster::start(3).await;
+    cluster.client(0).deploy("word-count").await;
     for owner in 0..3 {
-        let key = key_owned_by(&world, owner);
+        let key = key_owned_by(&cluster, owner);
         for (entry_node, total) in [(0, "1"), (1, "2"), (2, "3")] {
-            let reply = world.client(entry_node).call("word-count", &key, "add", b"").await;
+            let reply = cluster.client(entry_node).call("word-count", &key, "add", b"").await;
             assert_eq!((reply.status, reply.text()), (200, total));
-            assert_eq!(reply.header("shardloom-node"), world.id(owner));
+            assert_eq!(reply.header("shardloom-node"), cluster.id(owner));
             assert_eq!(
                 reply.header("shardloom-node-http"),
-                world.view(0).members[&world.view(owner).this_node].http
+                cluster.view(0).members[&cluster.view(owner).this_node].http
             );
-            assert_eq!(reply.header("shardloom-epoch"), epoch(&world, &key).to_string());
+            assert_eq!(reply.header("shardloom-epoch"), epoch(&cluster, &key).to_string());
             assert_eq!(reply.header("shardloom-workload-version"), "1");
             let shard: u32 = reply.header("shardloom-shard").parse().unwrap();
             assert_eq!(shard as usize % 3, owner);
         }
     }
-    assert_eq!(world.server(0).metrics.calls_forwarded.get(), 2);
+    assert_eq!(cluster.server(0).metrics.calls_forwarded.get(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn key_body_and_headers_round_trip() {
-    let world = TestCluster::start(2).await;
-    world.client(0).deploy("faulty").await;
+    let cluster = TestCluster::start(2).await;
+    cluster.client(0).deploy("faulty").await;
     let headers = [("x-mine", "grün"), ("shardloom-secret", "1"), ("te", "trailers")];
     for entry_node in 0..2 {
         let body = vec![0xa5; 200_000];
         let reply =
-            world.client(entry_node).call_with("faulty", "a%2Fb%20%C3%BC", "ok", &headers, &body).await;
+            cluster.client(entry_node).call_with("faulty", "a%2Fb%20%C3%BC", "ok", &headers, &body).await;
         assert_eq!(reply.status, 200);
         assert_eq!(reply.body, body);
         assert_eq!(reply.headers.get("x-mine").unwrap().as_bytes(), "grün".as_bytes());
@@ -56,25 +56,25 @@ async fn key_body_and_headers_round_trip() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn guest_rejection_has_status_and_placement() {
-    let world = TestCluster::start(2).await;
-    world.client(0).deploy("faulty").await;
-    let key = key_owned_by(&world, 1);
+    let cluster = TestCluster::start(2).await;
+    cluster.client(0).deploy("faulty").await;
+    let key = key_owned_by(&cluster, 1);
     for (method, status) in [("invalid", 400), ("not-found", 404), ("conflict", 409), ("failed", 422)] {
-        let reply = world.client(0).call("faulty", &key, method, b"so it is").await;
+        let reply = cluster.client(0).call("faulty", &key, method, b"so it is").await;
         let problem = reply.problem(status, method, "rolled-back");
         assert_eq!(problem["detail"], "so it is");
-        assert_eq!(problem["epoch"], epoch(&world, &key));
+        assert_eq!(problem["epoch"], epoch(&cluster, &key));
         assert_eq!(problem["retryable"], false);
-        assert_eq!(reply.header("shardloom-node"), world.id(1).as_str());
+        assert_eq!(reply.header("shardloom-node"), cluster.id(1).as_str());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn guest_fault_spares_next_call() {
-    let world = TestCluster::start(2).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(2).await;
+    let client = cluster.client(0);
     client.deploy("faulty").await;
-    for key in [key_owned_by(&world, 0), key_owned_by(&world, 1)] {
+    for key in [key_owned_by(&cluster, 0), key_owned_by(&cluster, 1)] {
         for (method, status, code) in [
             ("trap", 500, "guest-trap"),
             ("panic", 500, "guest-trap"),
@@ -83,7 +83,7 @@ async fn guest_fault_spares_next_call() {
         ] {
             let reply = client.call("faulty", &key, method, b"").await;
             reply.problem(status, code, "rolled-back");
-            assert_eq!(reply.header("shardloom-epoch"), epoch(&world, &key).to_string());
+            assert_eq!(reply.header("shardloom-epoch"), epoch(&cluster, &key).to_string());
             let next = client.call("faulty", &key, "ok", b"alive").await;
             assert_eq!((next.status, next.text()), (200, "alive"), "after {method}");
         }
@@ -96,75 +96,76 @@ async fn guest_fault_spares_next_call() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejection_keeps_instance() {
-    let world = TestCluster::start(1).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     client.deploy("word-count").await;
     assert_eq!(client.call("word-count", "k", "add", b"5").await.text(), "5");
     client.call("word-count", "k", "add", b"no number").await.problem(400, "invalid", "rolled-back");
     assert_eq!(client.call("word-count", "k", "get", b"").await.text(), "5");
-    assert_eq!(world.server(0).metrics.instances_created.get(), 1);
+    assert_eq!(cluster.server(0).metrics.instances_created.get(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shard_calls_run_serially() {
-    let world = TestCluster::start(2).await;
-    world.client(0).deploy("word-count").await;
-    let key = key_owned_by(&world, 1);
+    let cluster = TestCluster::start(2).await;
+    cluster.client(0).deploy("word-count").await;
+    let key = key_owned_by(&cluster, 1);
     let calls = (0..64).map(|number| {
-        let (client, key) = (world.client(number % 2), key.clone());
+        let (client, key) = (cluster.client(number % 2), key.clone());
         async move { client.call("word-count", &key, "add", b"").await.text().parse::<u32>().unwrap() }
     });
     let mut totals = futures::future::join_all(calls).await;
     totals.sort_unstable();
     assert_eq!(totals, (1..=64).collect::<Vec<_>>());
-    assert_eq!(world.in_flight(1), 0);
+    assert_eq!(cluster.in_flight(1), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn call_expired_in_queue_never_runs() {
-    let world = TestCluster::start(1).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     client.deploy("faulty").await;
     let slow = client.call("faulty", "k", "slow", b"1500");
-    let hurried = async {
-        until("the first call runs", || world.in_flight(0) == 1).await;
+    let short_timeout_call = async {
+        until("the first call runs", || cluster.in_flight(0) == 1).await;
         client.call_with("faulty", "k", "ok", &[("shardloom-timeout-ms", "50")], b"").await
     };
-    let (slow, hurried) = tokio::join!(slow, hurried);
-    assert_eq!(hurried.problem(504, "deadline-exceeded", "no")["retryable"], true);
+    let (slow, short_timeout_call) = tokio::join!(slow, short_timeout_call);
+    assert_eq!(short_timeout_call.problem(504, "deadline-exceeded", "no")["retryable"], true);
     assert!(slow.status == 200 || slow.status == 504, "{slow:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn timeout_while_running_is_unknown() {
-    let world = TestCluster::start(2).await;
-    world.client(0).deploy("faulty").await;
+    let cluster = TestCluster::start(2).await;
+    cluster.client(0).deploy("faulty").await;
     for owner in 0..2 {
-        let key = key_owned_by(&world, owner);
-        let hurried = [("shardloom-timeout-ms", "40")];
-        let reply = world.client(0).call_with("faulty", &key, "slow", &hurried, b"").await;
+        let key = key_owned_by(&cluster, owner);
+        let timeout_header = [("shardloom-timeout-ms", "40")];
+        let reply = cluster.client(0).call_with("faulty", &key, "slow", &timeout_header, b"").await;
         assert_eq!(reply.problem(504, "deadline-exceeded", "unknown")["retryable"], false);
-        assert_eq!(world.client(0).call("faulty", &key, "ok", b"").await.status, 200);
+        assert_eq!(cluster.client(0).call("faulty", &key, "ok", b"").await.status, 200);
     }
-    let made: u64 = (0..2).map(|node| world.server(node).metrics.instances_created.get()).sum();
-    assert_eq!(made, 2, "a short caller deadline does not discard the instance");
-    let workload = world.client(0).admin("GET", "/v1/workloads/faulty", b"").await.json();
-    let counted = (&workload["versions"][0]["calls"], &workload["versions"][0]["errors"]);
-    assert_eq!(counted, (&4.into(), &2.into()), "missed deadlines count as the version's errors");
+    let instances_created: u64 =
+        (0..2).map(|node| cluster.server(node).metrics.instances_created.get()).sum();
+    assert_eq!(instances_created, 2, "a short caller deadline does not discard the instance");
+    let workload = cluster.client(0).admin("GET", "/v1/workloads/faulty", b"").await.json();
+    let counts = (&workload["versions"][0]["calls"], &workload["versions"][0]["errors"]);
+    assert_eq!(counts, (&4.into(), &2.into()), "missed deadlines count as the version's errors");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_queue_rejects_immediately() {
     let limits = Limits { shard_queue_calls_max: 2, ..Limits::default() };
-    let world = TestCluster::start_with(1, limits, long_timeouts()).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start_with(1, limits, long_timeouts()).await;
+    let client = cluster.client(0);
     client.deploy_with_limits("faulty", &serde_json::json!({ "deadline_ms": 60_000 })).await;
-    let metrics = &world.server(0).metrics;
+    let metrics = &cluster.server(0).metrics;
     let no_body = || b"content-length: 0\r\n\r\n".to_vec();
-    let _running = start_raw_call(&world, "loop", no_body()).await;
+    let _running = start_raw_call(&cluster, "loop", no_body()).await;
     until("the guest runs", || metrics.instances_created.get() == 1).await;
     let _queued =
-        [start_raw_call(&world, "ok", no_body()).await, start_raw_call(&world, "ok", no_body()).await];
+        [start_raw_call(&cluster, "ok", no_body()).await, start_raw_call(&cluster, "ok", no_body()).await];
     until("the queue is full", || metrics.queue_depth.get() == 2).await;
     let reply = client.call("faulty", "k", "ok", b"").await;
     assert_eq!(reply.problem(503, "overloaded", "no")["retryable"], true);
@@ -174,17 +175,17 @@ async fn full_queue_rejects_immediately() {
 #[tokio::test(flavor = "multi_thread")]
 async fn in_flight_bytes_are_limited() {
     let limits = Limits { calls_in_flight_bytes_max: 1 << 20, ..Limits::default() };
-    let world = TestCluster::start_with(1, limits, long_timeouts()).await;
-    world.client(0).deploy("faulty").await;
-    let reply = world.client(0).call("faulty", "k", "ok", &vec![0; (1 << 20) + 1]).await;
+    let cluster = TestCluster::start_with(1, limits, long_timeouts()).await;
+    cluster.client(0).deploy("faulty").await;
+    let reply = cluster.client(0).call("faulty", "k", "ok", &vec![0; (1 << 20) + 1]).await;
     reply.problem(503, "overloaded", "no");
-    assert_eq!(world.client(0).call("faulty", "k", "ok", &vec![0; 1 << 20]).await.status, 200);
-    assert_eq!(world.server(0).router.in_flight.calls(), 0);
+    assert_eq!(cluster.client(0).call("faulty", "k", "ok", &vec![0; 1 << 20]).await.status, 200);
+    assert_eq!(cluster.server(0).router.in_flight.calls(), 0);
 }
 
 /// Starts a call on a new connection. `rest` is sent after the initial headers.
-async fn start_raw_call(world: &TestCluster, method: &str, rest: Vec<u8>) -> TcpStream {
-    let (address, method) = (world.address(0), method.to_owned());
+async fn start_raw_call(cluster: &TestCluster, method: &str, rest: Vec<u8>) -> TcpStream {
+    let (address, method) = (cluster.address(0), method.to_owned());
     let started = tokio::task::spawn_blocking(move || {
         let mut stream = TcpStream::connect(address)?;
         write!(stream, "POST /v1/call/faulty/k?method={method} HTTP/1.1\r\nhost: x\r\n")?;
@@ -196,51 +197,51 @@ async fn start_raw_call(world: &TestCluster, method: &str, rest: Vec<u8>) -> Tcp
 #[tokio::test(flavor = "multi_thread")]
 async fn chunked_body_counts_received_bytes() {
     let limits = Limits { calls_in_flight_bytes_max: 1 << 20, ..Limits::default() };
-    let world = TestCluster::start_with(1, limits, long_timeouts()).await;
-    world.client(0).deploy("faulty").await;
+    let cluster = TestCluster::start_with(1, limits, long_timeouts()).await;
+    cluster.client(0).deploy("faulty").await;
     let part = b"transfer-encoding: chunked\r\n\r\n4\r\npart\r\n".to_vec();
     let mut streams = Vec::new();
     for _ in 0..64 {
-        streams.push(start_raw_call(&world, "ok", part.clone()).await);
+        streams.push(start_raw_call(&cluster, "ok", part.clone()).await);
     }
-    until("all have begun", || world.server(0).router.in_flight.calls() == 64).await;
-    assert_eq!(world.client(0).call("faulty", "k", "ok", &vec![0; 1 << 19]).await.status, 200);
+    until("all have begun", || cluster.server(0).router.in_flight.calls() == 64).await;
+    assert_eq!(cluster.client(0).call("faulty", "k", "ok", &vec![0; 1 << 19]).await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disconnect_frees_queued_body() {
     let limits = Limits { calls_in_flight_bytes_max: 5000, ..Limits::default() };
-    let world = TestCluster::start_with(1, limits, long_timeouts()).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start_with(1, limits, long_timeouts()).await;
+    let client = cluster.client(0);
     client.deploy_with_limits("faulty", &serde_json::json!({ "deadline_ms": 60_000 })).await;
-    let busy = start_raw_call(&world, "loop", b"content-length: 0\r\n\r\n".to_vec()).await;
-    until("the guest has begun", || world.server(0).metrics.instances_created.get() == 1).await;
+    let busy = start_raw_call(&cluster, "loop", b"content-length: 0\r\n\r\n".to_vec()).await;
+    until("the guest has begun", || cluster.server(0).metrics.instances_created.get() == 1).await;
     let mut body = b"content-length: 3000\r\n\r\n".to_vec();
     body.resize(body.len() + 3000, b'x');
-    let left = start_raw_call(&world, "ok", body).await;
-    until("the call waits", || world.in_flight(0) == 2).await;
+    let abandoned_call = start_raw_call(&cluster, "ok", body).await;
+    until("the call waits", || cluster.in_flight(0) == 2).await;
     client.call("faulty", "other", "ok", &vec![0; 3000]).await.problem(503, "overloaded", "no");
-    drop(left);
-    until("its caller is gone", || world.server(0).router.in_flight.calls() == 1).await;
+    drop(abandoned_call);
+    until("its caller is gone", || cluster.server(0).router.in_flight.calls() == 1).await;
     assert_eq!(client.call("faulty", "other", "ok", &vec![0; 3000]).await.status, 200);
-    assert_eq!(world.in_flight(0), 2, "the guest is still running, with the call queued behind it");
+    assert_eq!(cluster.in_flight(0), 2, "the guest is still running, with the call queued behind it");
     drop(busy);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_reply_counts_toward_limit() {
     let limits = Limits { calls_in_flight_bytes_max: 1 << 20, ..Limits::default() };
-    let world = TestCluster::start_with(1, limits, long_timeouts()).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start_with(1, limits, long_timeouts()).await;
+    let client = cluster.client(0);
     client.deploy_with_limits("faulty", &serde_json::json!({ "reply_bytes": 32 << 20 })).await;
-    let slow = start_raw_call(&world, "big-reply", b"content-length: 8\r\n\r\n30000000".to_vec()).await;
+    let slow = start_raw_call(&cluster, "big-reply", b"content-length: 8\r\n\r\n30000000".to_vec()).await;
     let body = vec![0; 1000];
-    until("the reply is there", || world.server(0).metrics.instances_created.get() == 1).await;
-    let mut rejected = client.call("faulty", "other", "ok", &body).await;
-    while rejected.status == 200 {
-        rejected = client.call("faulty", "other", "ok", &body).await;
+    until("the reply is there", || cluster.server(0).metrics.instances_created.get() == 1).await;
+    let mut rejection = client.call("faulty", "other", "ok", &body).await;
+    while rejection.status == 200 {
+        rejection = client.call("faulty", "other", "ok", &body).await;
     }
-    rejected.problem(503, "overloaded", "no");
+    rejection.problem(503, "overloaded", "no");
     drop(slow);
     let mut reply = client.call("faulty", "other", "ok", &body).await;
     while reply.status != 200 {
@@ -251,47 +252,47 @@ async fn unread_reply_counts_toward_limit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn excess_instances_are_evicted() {
     let limits = Limits { instances_max: 4, ..Limits::default() };
-    let world = TestCluster::start_with(1, limits, long_timeouts()).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start_with(1, limits, long_timeouts()).await;
+    let client = cluster.client(0);
     client.deploy("word-count").await;
     for number in 0..40 {
         let reply = client.call("word-count", &format!("key-{number}"), "add", b"").await;
         assert_eq!(reply.status, 200);
     }
-    let metrics = &world.server(0).metrics;
+    let metrics = &cluster.server(0).metrics;
     assert!(metrics.instances_evicted.get() > 0);
     until("evicted instances are gone", || metrics.instances.get() <= 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unsent_call_waits_sent_is_unknown() {
-    let world = TestCluster::start(2).await;
-    world.client(0).deploy("word-count").await;
-    let key = key_owned_by(&world, 1);
-    world.set_link(1, Link::Cut);
-    let client = world.client(0);
-    let waiting = client.call("word-count", &key, "add", b"");
-    let (reply, ()) = tokio::join!(waiting, async {
-        until("the call waits", || world.server(0).metrics.calls_waiting.get() == 1).await;
-        world.set_link(1, Link::Up);
+    let cluster = TestCluster::start(2).await;
+    cluster.client(0).deploy("word-count").await;
+    let key = key_owned_by(&cluster, 1);
+    cluster.set_link(1, Link::Cut);
+    let client = cluster.client(0);
+    let pending_call = client.call("word-count", &key, "add", b"");
+    let (reply, ()) = tokio::join!(pending_call, async {
+        until("the call waits", || cluster.server(0).metrics.calls_waiting.get() == 1).await;
+        cluster.set_link(1, Link::Up);
     });
     assert_eq!(reply.text(), "1");
 
-    world.set_link(1, Link::RepliesLost);
+    cluster.set_link(1, Link::RepliesLost);
     let reply = client.call_with("word-count", &key, "add", &[("shardloom-timeout-ms", "3000")], b"").await;
     // The last attempt races with the deadline.
     let (status, code) = if reply.status == 504 { (504, "deadline-exceeded") } else { (502, "owner-lost") };
     assert_eq!(reply.problem(status, code, "unknown")["retryable"], false);
-    world.set_link(1, Link::Up);
+    cluster.set_link(1, Link::Up);
     assert_eq!(client.call("word-count", &key, "get", b"").await.text(), "2", "the call ran exactly once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_disconnect_keeps_instance() {
-    let world = TestCluster::start(1).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     client.deploy("faulty").await;
-    let address = world.address(0);
+    let address = cluster.address(0);
     let stream = tokio::task::spawn_blocking(move || {
         use std::io::Write;
         let mut stream = std::net::TcpStream::connect(address).unwrap();
@@ -301,45 +302,46 @@ async fn client_disconnect_keeps_instance() {
     })
     .await
     .unwrap();
-    until("the guest has begun", || world.server(0).metrics.instances_created.get() == 1).await;
+    until("the guest has begun", || cluster.server(0).metrics.instances_created.get() == 1).await;
     drop(stream);
     assert_eq!(client.call("faulty", "k", "ok", b"").await.status, 200);
-    assert_eq!(world.server(0).metrics.instances_created.get(), 1);
+    assert_eq!(cluster.server(0).metrics.instances_created.get(), 1);
     until("nothing is under way", || {
-        world.in_flight(0) == 0 && world.server(0).router.in_flight.calls() == 0
+        cluster.in_flight(0) == 0 && cluster.server(0).router.in_flight.calls() == 0
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn key_can_be_passed_in_query() {
-    let world = TestCluster::start(1).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
     client.deploy("counter").await;
     for (key, encoded) in [(".", "%2E"), ("..", "%2E%2E"), ("a+b%2F", "a%20b%2F")] {
-        let added = client.send("POST", &format!("/v1/call/counter/?key={key}&method=add"), &[], b"5").await;
-        assert_eq!(added.text(), "5");
+        let add_reply =
+            client.send("POST", &format!("/v1/call/counter/?key={key}&method=add"), &[], b"5").await;
+        assert_eq!(add_reply.text(), "5");
         assert_eq!(client.call("counter", encoded, "get", b"").await.text(), "5");
     }
     assert_eq!(client.call("counter", "", "get", b"").await.text(), "0");
-    let both = client.send("POST", "/v1/call/counter/a?key=b&method=get", &[], b"").await;
-    both.problem(400, "bad-request", "no");
+    let ambiguous_reply = client.send("POST", "/v1/call/counter/a?key=b&method=get", &[], b"").await;
+    ambiguous_reply.problem(400, "bad-request", "no");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn latin1_headers_are_accepted() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-    let world = TestCluster::start(2).await;
-    world.client(0).deploy("counter").await;
-    let key = key_owned_by(&world, 1);
+    let cluster = TestCluster::start(2).await;
+    cluster.client(0).deploy("counter").await;
+    let key = key_owned_by(&cluster, 1);
     // The longest idempotency key, sent twice: the second call is a replay.
     for (name, total) in
         [("x-name", "1"), ("cookie", "2"), ("idempotency-key", "3"), ("idempotency-key", "3")]
     {
         let head = format!("POST /v1/call/counter/{key}?method=add HTTP/1.1\r\nhost: x\r\n{name}: ");
         let tail = b"\r\nconnection: close\r\ncontent-length: 1\r\n\r\n1";
-        let mut stream = tokio::net::TcpStream::connect(world.address(0)).await.unwrap();
+        let mut stream = tokio::net::TcpStream::connect(cluster.address(0)).await.unwrap();
         stream.write_all(&[head.as_bytes(), &[0xfc; 255], tail].concat()).await.unwrap();
         let mut reply = String::new();
         stream.read_to_string(&mut reply).await.unwrap();

@@ -55,7 +55,7 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
     use SettingEffect::{Rejected, Visible};
     let upload = async |name| client.upload(&guest(name)).await;
     let faulty = json!({ "component": upload("faulty").await });
-    let posted = json!({ "component": upload("posted").await, "state_scope": "object" });
+    let posted_manifest = json!({ "component": upload("posted").await, "state_scope": "object" });
     let web = json!({ "component": upload("web-faulty").await, "http": { "key_from": "query:key" } });
     let http = |field: &str, value: &str| {
         let mut setting = json!({ "http": web["http"] });
@@ -72,7 +72,7 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
     ];
     let mut cases = cases!(WorkloadSpec {
         component:
-            case(&faulty, &json!({ "component": posted["component"] }), Visible(call("ok", ""), "no method")),
+            case(&faulty, &json!({ "component": posted_manifest["component"] }), Visible(call("ok", ""), "no method")),
         shard_function: case(&faulty, &json!({ "shard_function": function }), Rejected),
         config: case(&faulty, &json!({ "config": { "word": "loud" } }), Visible(call("config", ""), "loud")),
         limits: case(
@@ -81,12 +81,12 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
             Visible(call("ok", "a long reply"), "guest-limit"),
         ),
         grants: case(
-            &posted,
+            &posted_manifest,
             &json!({ "grants": ["call:other"] }),
             Visible(call("send", "other k note 1"), r#"workload \"other\" not found"#),
         ),
         state_scope: case(&faulty, &json!({ "state_scope": "object" }), Rejected),
-        read_only: case(&posted, &json!({ "read_only": ["add"] }), Visible(call("add", "1"), "\"executed\"")),
+        read_only: case(&posted_manifest, &json!({ "read_only": ["add"] }), Visible(call("add", "1"), "\"executed\"")),
         callers: case(&faulty, &json!({ "callers": "token" }), Visible(call("ok", ""), "unauthenticated")),
         key_limits:
             case(&faulty, &json!({ "key_limits": ["*=1/min"] }), Visible(call("ok", ""), "too-many-calls")),
@@ -137,8 +137,8 @@ async fn observe(client: &Client, name: &str, key: &str, probe: &Probe) -> Strin
 
 #[tokio::test(flavor = "multi_thread")]
 async fn canary_uses_its_own_settings() {
-    let world = TestCluster::start(2).await;
-    let client = world.client(0);
+    let cluster = TestCluster::start(2).await;
+    let client = cluster.client(0);
     let mut failures = Vec::new();
     for (field, SettingCase { without, with, effect }) in all_cases(&client).await {
         for canary_has_it in [true, false] {
@@ -155,16 +155,16 @@ async fn canary_uses_its_own_settings() {
             };
             assert_eq!(reply.status, 200, "{name}: {}", reply.text());
 
-            let shards = world.view(0).workloads[&name].canary.clone().unwrap().shards;
+            let shards = cluster.view(0).workloads[&name].canary.clone().unwrap().shards;
             for (on_canary, owner) in [(true, 0), (true, 1), (false, 0), (false, 1)] {
                 let is_match = |key: &String| {
                     let shard = shard_of_str(key, SHARDS);
                     shards.contains(&shard) == on_canary && shard.index() % 2 == owner
                 };
                 let key = (0..1_000).map(|number| format!("k{number}")).find(is_match).unwrap();
-                let seen = observe(&client, &name, &key, probe).await;
-                if seen.contains(marker) != (on_canary == canary_has_it) {
-                    failures.push(format!("{name}, on canary: {on_canary}, node {owner}: {seen}"));
+                let observation = observe(&client, &name, &key, probe).await;
+                if observation.contains(marker) != (on_canary == canary_has_it) {
+                    failures.push(format!("{name}, on canary: {on_canary}, node {owner}: {observation}"));
                 }
             }
         }

@@ -130,8 +130,8 @@ pub(crate) fn sha256(bytes: &[u8]) -> String {
 }
 
 /// Returns a key whose shard is owned by the node with this index.
-pub(crate) fn key_owned_by(world: &TestCluster, node: usize) -> String {
-    let view: std::sync::Arc<View> = world.view(node);
+pub(crate) fn key_owned_by(cluster: &TestCluster, node: usize) -> String {
+    let view: std::sync::Arc<View> = cluster.view(node);
     (0..)
         .map(|number| format!("key-{number}"))
         .find(|key| {

@@ -73,9 +73,9 @@ async fn routes_match_openapi_document() {
             );
         }
     }
-    let described: usize = paths.values().map(|path| path.as_object().unwrap().len()).sum();
-    let routed: usize = table.operations().iter().map(|operation| operation.verb.methods().len()).sum();
-    assert_eq!(described, routed);
+    let documented_count: usize = paths.values().map(|path| path.as_object().unwrap().len()).sum();
+    let route_count: usize = table.operations().iter().map(|operation| operation.verb.methods().len()).sum();
+    assert_eq!(documented_count, route_count);
     assert!(
         paths["/w/{workload}/{path}"]["put"]["responses"]["307"].is_object(),
         "a streaming component may redirect its callers"
@@ -173,12 +173,13 @@ async fn invalid_requests_return_problems() {
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_or_malformed_heads_are_rejected() {
     let cluster = TestCluster::start(1).await;
-    let long = format!("POST /v1/call/w/{} HTTP/1.1\r\nhost: x\r\n\r\n", "k".repeat(100_000));
-    let reply = send_raw(&cluster, long.into_bytes()).await;
+    let long_path_request = format!("POST /v1/call/w/{} HTTP/1.1\r\nhost: x\r\n\r\n", "k".repeat(100_000));
+    let reply = send_raw(&cluster, long_path_request.into_bytes()).await;
     assert!(reply.starts_with("HTTP/1.1 4") && reply.contains("\"code\":\"too-large\""), "{reply}");
 
-    let many = format!("GET /healthz HTTP/1.1\r\nhost: x\r\nx: {}\r\n\r\n", "y".repeat(200_000));
-    let reply = send_raw(&cluster, many.into_bytes()).await;
+    let long_header_request =
+        format!("GET /healthz HTTP/1.1\r\nhost: x\r\nx: {}\r\n\r\n", "y".repeat(200_000));
+    let reply = send_raw(&cluster, long_header_request.into_bytes()).await;
     assert!(reply.starts_with("HTTP/1.1 431") && reply.contains("\"code\":\"too-large\""), "{reply}");
 
     let reply =
@@ -211,10 +212,10 @@ async fn huge_body_is_rejected_before_reading() {
     assert!(reply.starts_with("HTTP/1.1 413") && reply.contains("\"code\":\"too-large\""), "{reply}");
 
     let chunk = "100000\r\n".to_owned() + &"x".repeat(1 << 20) + "\r\n";
-    let chunked = "POST /v1/call/faulty/k HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n"
+    let chunked_request = "POST /v1/call/faulty/k HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n"
         .to_owned()
         + &chunk.repeat(9);
-    let reply = send_raw(&cluster, chunked.into_bytes()).await;
+    let reply = send_raw(&cluster, chunked_request.into_bytes()).await;
     assert!(reply.starts_with("HTTP/1.1 413"), "{}", &reply[..200]);
 }
 
@@ -268,16 +269,17 @@ async fn admin_endpoints_match_contract() {
     let token = client.admin("POST", "/v1/admin/tokens", b"").await.json();
     assert_eq!(token["expires_in_s"], 900);
     assert!(token["token"].is_string());
-    let stepped = client.admin("POST", "/v1/admin/step-down", b"").await.json();
+    let step_down_reply = client.admin("POST", "/v1/admin/step-down", b"").await.json();
     assert!(
-        [1, 2].map(|node| serde_json::json!({ "leader": cluster.id(node) })).contains(&stepped),
-        "{stepped}"
+        [1, 2].map(|node| serde_json::json!({ "leader": cluster.id(node) })).contains(&step_down_reply),
+        "{step_down_reply}"
     );
     let remove = format!("/v1/admin/nodes/{}/remove?force=false", cluster.id(0));
     let detail = client.admin("POST", &remove, b"").await.problem(409, "refused", "no")["detail"].to_string();
     assert!(detail.contains("still holds"), "{detail}");
-    let drained = client.admin("POST", &format!("/v1/admin/nodes/{}/drain", cluster.id(0)), b"").await.json();
-    assert_eq!(drained, serde_json::json!({ "id": cluster.id(0), "state": "draining" }));
+    let drain_reply =
+        client.admin("POST", &format!("/v1/admin/nodes/{}/drain", cluster.id(0)), b"").await.json();
+    assert_eq!(drain_reply, serde_json::json!({ "id": cluster.id(0), "state": "draining" }));
     client.admin("DELETE", "/v1/workloads/none", b"").await.problem(404, "unknown-workload", "no");
 }
 

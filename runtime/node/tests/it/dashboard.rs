@@ -29,11 +29,15 @@ async fn only_browsers_are_redirected() {
         );
         assert_eq!(redirect.header("cache-control"), "no-store");
     }
-    let plain = client.send("GET", "/", &[], b"").await;
-    assert!(plain.status == 200 && plain.text().contains("shardloom.localhost"), "{plain:?}");
-    assert!(plain.header("content-security-policy").contains("sandbox"));
-    let proxied = client.send("GET", "/", &[("accept", "text/html"), ("x-forwarded-for", "::1")], b"").await;
-    assert!(proxied.status == 200 && proxied.text().contains("--admin-url"), "{proxied:?}");
+    let plain_reply = client.send("GET", "/", &[], b"").await;
+    assert!(
+        plain_reply.status == 200 && plain_reply.text().contains("shardloom.localhost"),
+        "{plain_reply:?}"
+    );
+    assert!(plain_reply.header("content-security-policy").contains("sandbox"));
+    let proxied_reply =
+        client.send("GET", "/", &[("accept", "text/html"), ("x-forwarded-for", "::1")], b"").await;
+    assert!(proxied_reply.status == 200 && proxied_reply.text().contains("--admin-url"), "{proxied_reply:?}");
     // An old dashboard in a browser's cache cannot load its scripts here.
     client.send("GET", "/page/main.js", &[("accept", "*/*")], b"").await.problem(404, "unknown-route", "no");
     let page = client.send("GET", "/", &[DASHBOARD_HOST], b"").await;
@@ -53,11 +57,11 @@ async fn dashboard_host_sandboxes_workload_replies() {
     }
     let token = format!("Bearer {}", create_token(&client, "ada", "caller").await);
     let headers = [DASHBOARD_HOST, ("authorization", token.as_str())];
-    let called = client.send("POST", "/v1/call/f/k?method=caller", &headers, b"").await;
-    assert_eq!((called.status, called.text()), (200, "token:ada"));
-    assert_eq!(called.header("content-type"), "application/octet-stream");
-    assert_eq!(called.header("content-security-policy"), "default-src 'none'; sandbox");
-    assert!(!called.header("shardloom-node").is_empty());
+    let call_reply = client.send("POST", "/v1/call/f/k?method=caller", &headers, b"").await;
+    assert_eq!((call_reply.status, call_reply.text()), (200, "token:ada"));
+    assert_eq!(call_reply.header("content-type"), "application/octet-stream");
+    assert_eq!(call_reply.header("content-security-policy"), "default-src 'none'; sandbox");
+    assert!(!call_reply.header("shardloom-node").is_empty());
     let claims_dashboard = json!({ "http": { "key_from": "path:1" }, "hosts": ["shardloom.localhost"] });
     assert_eq!(deploy(&client, "mine", "web-faulty", claims_dashboard).await, 409);
 }

@@ -81,7 +81,7 @@ async fn queued_call_survives_forgotten_ids() {
     let (cluster, key) = start().await;
     let (client, state) = (cluster.client(0), cluster.state(shard(&key)));
     let (owner, resume) = (cluster.client(1), state.delay_next_write());
-    let (slow, queued, ()) = tokio::join!(
+    let (slow, queued_reply, ()) = tokio::join!(
         owner.call("kv", &key, "put", b"free"),
         async {
             until("the first call is about to write", || state.is_delaying()).await;
@@ -93,7 +93,7 @@ async fn queued_call_survives_forgotten_ids() {
             drop(resume);
         }
     );
-    assert_eq!((slow.status, queued.status), (200, 200), "{queued:?}");
+    assert_eq!((slow.status, queued_reply.status), (200, 200), "{queued_reply:?}");
     assert_eq!(client.call("kv", &key, "get", b"").await.text(), "bob");
 }
 
@@ -108,8 +108,8 @@ async fn http_request_waits_for_commit() {
     for http in [json!({ "key_from": "path:1" }), json!({ "key_from": "path:1", "bodies": "streamed" })] {
         let grants = [format!("http:{address}")];
         let manifest = json!({ "component": component, "http": http, "grants": grants }).to_string();
-        let deployed = client.admin("PUT", "/v1/workloads/w", manifest.as_bytes()).await;
-        assert_eq!(deployed.status, 200, "{}", deployed.text());
+        let deploy_reply = client.admin("PUT", "/v1/workloads/w", manifest.as_bytes()).await;
+        assert_eq!(deploy_reply.status, 200, "{}", deploy_reply.text());
         state.hold();
         state.write("w", Vec::new()).await;
         let (url, instances) =

@@ -19,13 +19,15 @@ async fn deploy(client: &Client, name: &str, grants: &[&str]) {
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
-async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
+async fn eventually(description: &str, condition: impl AsyncFn() -> bool) {
     let poll = async {
         while !condition().await {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(Duration::from_secs(60), poll).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
+    timeout(Duration::from_secs(60), poll)
+        .await
+        .unwrap_or_else(|_| panic!("timed out waiting until {description}"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,14 +65,14 @@ async fn delivery_to_down_shard_releases_its_slot() {
     let client = cluster.client(0);
     deploy(&client, "w", &[]).await;
     let (sender, receiver) = (key_owned_by(&cluster, 0), key_owned_by(&cluster, 1));
-    let (up, down) = (shard_of_str(&sender, SHARDS), shard_of_str(&receiver, SHARDS));
-    cluster.make_sole_replica(up, 0).await;
-    cluster.make_sole_replica(down, 1).await;
+    let (up_shard, down_shard) = (shard_of_str(&sender, SHARDS), shard_of_str(&receiver, SHARDS));
+    cluster.make_sole_replica(up_shard, 0).await;
+    cluster.make_sole_replica(down_shard, 1).await;
     cluster.cut_off(1);
-    until("the receiver's shard is down", || cluster.view(0).is_down(down)).await;
+    until("the receiver's shard is down", || cluster.view(0).is_down(down_shard)).await;
 
-    let sent = client.call("w", &sender, "send", format!("- {receiver} note 1").as_bytes()).await;
-    assert_eq!(sent.status, 200, "{}", sent.text());
+    let send_reply = client.call("w", &sender, "send", format!("- {receiver} note 1").as_bytes()).await;
+    assert_eq!(send_reply.status, 200, "{}", send_reply.text());
     let server = cluster.server(0);
     let reason = || {
         server
@@ -85,7 +87,7 @@ async fn delivery_to_down_shard_releases_its_slot() {
     };
     until("the delivery has ended", || reason().is_some()).await;
     // If the delivery had run into its deadline, this would be the router's error.
-    assert_eq!(reason().unwrap(), format!("shard {down} is unavailable"));
+    assert_eq!(reason().unwrap(), format!("shard {down_shard} is unavailable"));
 
     cluster.reconnect(1);
     eventually("it arrives", async || client.call("w", &receiver, "notes", b"").await.text() == "1\n").await;

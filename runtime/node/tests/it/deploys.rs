@@ -22,16 +22,16 @@ async fn all_live_nodes_confirm_deploy() {
     // Upload to one node and deploy through another.
     let reply =
         try_deploy(&cluster.client(1), "w", json!({ "component": digest, "config": { "a": "b" } })).await;
-    let deployed = reply.json();
-    assert_eq!(deployed["component"], digest.as_str());
-    let all = BTreeSet::from([0, 1, 2].map(|node| cluster.id(node)));
-    assert_eq!(deployed["confirmed_by"], json!(all));
+    let deployment = reply.json();
+    assert_eq!(deployment["component"], digest.as_str());
+    let all_nodes = BTreeSet::from([0, 1, 2].map(|node| cluster.id(node)));
+    assert_eq!(deployment["confirmed_by"], json!(all_nodes));
     for node in 0..3 {
         assert_eq!(cluster.client(node).call("w", "k", "ok", b"x").await.text(), "x");
-        let listed = cluster.client(node).admin("GET", "/v1/workloads", b"").await.json();
-        assert_eq!(listed[0]["name"], "w");
-        assert_eq!(listed[0]["version"], deployed["version"]);
-        assert_eq!(listed[0]["config"], json!({ "a": "b" }));
+        let listing = cluster.client(node).admin("GET", "/v1/workloads", b"").await.json();
+        assert_eq!(listing[0]["name"], "w");
+        assert_eq!(listing[0]["version"], deployment["version"]);
+        assert_eq!(listing[0]["config"], json!({ "a": "b" }));
     }
     assert_eq!(cluster.client(2).admin("DELETE", "/v1/workloads/w", b"").await.json(), json!({}));
     cluster.client(0).call("w", "k", "ok", b"").await.problem(404, "unknown-workload", "no");
@@ -44,8 +44,9 @@ async fn new_version_replaces_warm_instances() {
     client.deploy("word-count").await;
     let key = key_owned_by(&cluster, 1);
     let first = client.call("word-count", &key, "add", b"").await;
-    let another = json!({ "component": client.upload(&guest("word-count")).await, "config": { "a": "b" } });
-    client.admin("PUT", "/v1/workloads/word-count", another.to_string().as_bytes()).await;
+    let new_manifest =
+        json!({ "component": client.upload(&guest("word-count")).await, "config": { "a": "b" } });
+    client.admin("PUT", "/v1/workloads/word-count", new_manifest.to_string().as_bytes()).await;
     let second = client.call("word-count", &key, "add", b"").await;
     assert_eq!((first.text(), second.text()), ("1", "2"), "the state is the workload's, not the version's");
     let version =
@@ -65,15 +66,19 @@ async fn invalid_components_are_rejected() {
     let reply = upload(core.clone(), sha256(&core)).await.problem(400, "bad-request", "no");
     assert!(reply["detail"].to_string().contains("core WebAssembly module"), "{reply}");
 
-    let ungranted = guest("needs-clock");
-    let reply = upload(ungranted.clone(), sha256(&ungranted)).await.problem(400, "bad-request", "no");
+    let ungranted_component = guest("needs-clock");
+    let reply = upload(ungranted_component.clone(), sha256(&ungranted_component)).await.problem(
+        400,
+        "bad-request",
+        "no",
+    );
     assert!(reply["detail"].to_string().contains("needs-clock/clock"), "{reply}");
 
-    let whole = guest("faulty");
-    let truncated = whole[..whole.len() / 2].to_vec();
-    upload(truncated.clone(), sha256(&whole)).await.problem(400, "bad-request", "no");
-    upload(truncated.clone(), sha256(&truncated)).await.problem(400, "bad-request", "no");
-    upload(whole, "0".repeat(64)).await.problem(400, "bad-request", "no");
+    let valid_component = guest("faulty");
+    let truncated_component = valid_component[..valid_component.len() / 2].to_vec();
+    upload(truncated_component.clone(), sha256(&valid_component)).await.problem(400, "bad-request", "no");
+    upload(truncated_component.clone(), sha256(&truncated_component)).await.problem(400, "bad-request", "no");
+    upload(valid_component, "0".repeat(64)).await.problem(400, "bad-request", "no");
     upload(Vec::new(), sha256(b"")).await.problem(400, "bad-request", "no");
     upload(Vec::new(), "xyz".into()).await.problem(400, "bad-request", "no");
 
@@ -122,11 +127,11 @@ async fn concurrent_deploys_of_same_name_conflict() {
     try_deploy(&clients[1], "other", json!({ "component": digest })).await;
     let deploys = (0..6).map(|number| try_deploy(&clients[number % 2], "w", json!({ "component": digest })));
     let replies = futures::future::join_all(deploys).await;
-    let succeeded = replies.iter().filter(|reply| reply.status == 200).count();
+    let success_count = replies.iter().filter(|reply| reply.status == 200).count();
     for reply in replies.iter().filter(|reply| reply.status != 200) {
         assert_eq!(reply.problem(409, "deploy-conflict", "no")["retryable"], true);
     }
-    assert!(succeeded >= 1, "{replies:?}");
+    assert!(success_count >= 1, "{replies:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -191,11 +196,11 @@ async fn workload_can_set_state_limits() {
     let client = cluster.client(0);
     let digest = client.upload(&guest("kv")).await;
     let manifest = json!({ "component": digest, "limits": { "value_bytes": 4 } });
-    let deployed = client.admin("PUT", "/v1/workloads/kv", manifest.to_string().as_bytes()).await;
-    assert_eq!(deployed.status, 200, "{}", deployed.text());
+    let deploy_reply = client.admin("PUT", "/v1/workloads/kv", manifest.to_string().as_bytes()).await;
+    assert_eq!(deploy_reply.status, 200, "{}", deploy_reply.text());
     assert_eq!(client.call("kv", "a", "put", b"1234").await.status, 200);
-    let rejected = client.call("kv", "a", "put", b"12345").await.problem(400, "invalid", "rolled-back");
-    assert!(rejected["detail"].as_str().is_some_and(|message| message.contains('4')), "{rejected}");
+    let rejection = client.call("kv", "a", "put", b"12345").await.problem(400, "invalid", "rolled-back");
+    assert!(rejection["detail"].as_str().is_some_and(|message| message.contains('4')), "{rejection}");
     assert_eq!(client.call("kv", "a", "get", b"").await.text(), "1234");
 }
 
@@ -204,17 +209,17 @@ async fn only_unreferenced_components_are_removed() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
     client.deploy("counter").await;
-    let [referenced, unreferenced] =
+    let [referenced_digest, unreferenced_digest] =
         [client.upload(&guest("counter")).await, client.upload(&guest("echo")).await];
     let status_of =
         async |digest: &str| client.admin("GET", &format!("/v1/components/{digest}"), b"").await.status;
     unused::remove(&cluster.server(0), unused::RETENTION_MIN).await;
     assert_eq!(
-        (status_of(&referenced).await, status_of(&unreferenced).await),
+        (status_of(&referenced_digest).await, status_of(&unreferenced_digest).await),
         (200, 200),
         "it was uploaded just now"
     );
     unused::remove(&cluster.server(0), Duration::ZERO).await;
-    assert_eq!((status_of(&referenced).await, status_of(&unreferenced).await), (200, 404));
+    assert_eq!((status_of(&referenced_digest).await, status_of(&unreferenced_digest).await), (200, 404));
     assert_eq!(client.call("counter", "k", "add", b"1").await.text(), "1");
 }

@@ -83,18 +83,21 @@ async fn resume_delivers_each_event_once() {
     let cluster = TestCluster::start(2).await;
     let indexes = [cause_event(&cluster).await, cause_event(&cluster).await, cause_event(&cluster).await];
     let client = cluster.client(0);
-    let all = stored_events(&client, &format!("&since={}", indexes[0] - 1)).await;
-    assert_eq!(all.iter().map(|(index, ..)| *index).collect::<Vec<_>>(), indexes);
-    assert_eq!(all[1].2, json!({ "index": indexes[1], "type": "member-changed", "node": cluster.id(0) }));
+    let all_events = stored_events(&client, &format!("&since={}", indexes[0] - 1)).await;
+    assert_eq!(all_events.iter().map(|(index, ..)| *index).collect::<Vec<_>>(), indexes);
+    assert_eq!(
+        all_events[1].2,
+        json!({ "index": indexes[1], "type": "member-changed", "node": cluster.id(0) })
+    );
 
     let other_client = cluster.client(1);
-    assert_eq!(stored_events(&other_client, &format!("&since={}", indexes[0])).await, all[1..]);
+    assert_eq!(stored_events(&other_client, &format!("&since={}", indexes[0])).await, all_events[1..]);
     let token = format!("Bearer {ADMIN_TOKEN}");
     let last = indexes[1].to_string();
     // The header takes precedence, because a reconnecting client repeats its original query string.
     let headers = [("authorization", token.as_str()), ("last-event-id", last.as_str())];
     let reply = other_client.send("GET", "/v1/events?follow=false&since=0", &headers, b"").await;
-    assert_eq!(parse_events(reply.text()), all[2..]);
+    assert_eq!(parse_events(reply.text()), all_events[2..]);
 
     let invalid = [("authorization", token.as_str()), ("last-event-id", "x")];
     other_client.send("GET", "/v1/events", &invalid, b"").await.problem(400, "bad-request", "no");
@@ -109,22 +112,23 @@ async fn stale_cursor_gets_gap_event() {
         futures::future::join_all((0..64).map(|_| cause_event(&cluster))).await;
     }
     let client = cluster.client(0);
-    let resumed = stored_events(&client, &format!("&since={first}")).await;
-    let (index, kind, data) = &resumed[0];
+    let resumed_events = stored_events(&client, &format!("&since={first}")).await;
+    let (index, kind, data) = &resumed_events[0];
     assert_eq!((kind.as_str(), data["since"].as_u64()), ("gap", Some(first)));
-    assert_eq!(resumed[1].0, index + 1, "every event after the gap is delivered");
-    assert_eq!(resumed.len(), EVENTS_MAX + 1);
-    let fresh = stored_events(&client, "").await;
-    assert_eq!(fresh, resumed[1..], "a client without a cursor gets no gap event");
+    assert_eq!(resumed_events[1].0, index + 1, "every event after the gap is delivered");
+    assert_eq!(resumed_events.len(), EVENTS_MAX + 1);
+    let fresh_events = stored_events(&client, "").await;
+    assert_eq!(fresh_events, resumed_events[1..], "a client without a cursor gets no gap event");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_stream_until_shutdown() {
     let cluster = TestCluster::start(1).await;
     let index = cause_event(&cluster).await;
-    let since = format!("since={}", index - 1);
+    let since_query = format!("since={}", index - 1);
     let address = cluster.address(0);
-    let (head, mut reader) = tokio::task::spawn_blocking(move || subscribe(address, &since)).await.unwrap();
+    let (head, mut reader) =
+        tokio::task::spawn_blocking(move || subscribe(address, &since_query)).await.unwrap();
     assert!(head.contains("200"), "{head}");
     let (first, mut reader) =
         tokio::task::spawn_blocking(move || (next_data(&mut reader), reader)).await.unwrap();
@@ -146,8 +150,8 @@ async fn revoking_token_ends_stream() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
     let request = json!({ "name": "board", "role": "reader" }).to_string();
-    let created = client.admin("POST", "/v1/admin/access", request.as_bytes()).await.json();
-    let (token, address) = (created["token"].as_str().unwrap().to_owned(), cluster.address(0));
+    let new_token = client.admin("POST", "/v1/admin/access", request.as_bytes()).await.json();
+    let (token, address) = (new_token["token"].as_str().unwrap().to_owned(), cluster.address(0));
     let subscription = tokio::task::spawn_blocking(move || subscribe_with(&token, address, "since=0"));
     let (head, mut reader) = subscription.await.unwrap();
     assert!(head.contains("200"), "{head}");
@@ -189,11 +193,11 @@ async fn enforces_event_stream_limit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_records_actor_and_outcome() {
     let cluster = TestCluster::start_with(3, Default::default(), short_timeouts()).await;
-    let (before, entries) = (cluster.view(0).applied, cluster.audit().len());
+    let (start_index, entries) = (cluster.view(0).applied, cluster.audit().len());
     let client = cluster.client(0);
     let request = json!({ "name": "ci", "role": "deployer" }).to_string();
-    let created = client.admin("POST", "/v1/admin/access", request.as_bytes()).await.json();
-    let secret = created["token"].as_str().unwrap();
+    let new_token = client.admin("POST", "/v1/admin/access", request.as_bytes()).await.json();
+    let secret = new_token["token"].as_str().unwrap();
     let bearer = format!("Bearer {secret}");
     let as_ci = [("authorization", bearer.as_str())];
     let undeploy = client.send("DELETE", "/v1/workloads/none", &as_ci, b"").await;
@@ -203,7 +207,7 @@ async fn audit_records_actor_and_outcome() {
 
     let last = cluster.handle(0).applied().read().last.unwrap().index;
     until("the second node has it all", || cluster.view(1).applied >= last).await;
-    let reply = cluster.client(1).admin("GET", &format!("/v1/audit?since={before}"), b"").await;
+    let reply = cluster.client(1).admin("GET", &format!("/v1/audit?since={start_index}"), b"").await;
     assert!(!reply.text().contains(secret), "the secret is nowhere: {}", reply.text());
     let audit = reply.json();
     let outcomes: Vec<(&str, &str)> = audit["entries"]
@@ -213,11 +217,11 @@ async fn audit_records_actor_and_outcome() {
         .map(|entry| (entry["by"].as_str().unwrap(), entry["outcome"].as_str().unwrap()))
         .collect();
     assert_eq!(outcomes, [("founder", "done"), ("ci", "refused"), ("founder", "done")], "{audit}");
-    let rejected = &audit["entries"][1];
-    assert!(rejected["reason"].as_str().unwrap().contains("none"), "{rejected}");
-    assert!(rejected["at"].as_str().unwrap() > "2025-01-01T", "{rejected}");
-    let since = format!("/v1/audit?since={}&tail=1", rejected["index"].as_u64().unwrap() - 1);
-    let newest = client.admin("GET", &since, b"").await.json();
+    let rejected_entry = &audit["entries"][1];
+    assert!(rejected_entry["reason"].as_str().unwrap().contains("none"), "{rejected_entry}");
+    assert!(rejected_entry["at"].as_str().unwrap() > "2025-01-01T", "{rejected_entry}");
+    let audit_path = format!("/v1/audit?since={}&tail=1", rejected_entry["index"].as_u64().unwrap() - 1);
+    let newest = client.admin("GET", &audit_path, b"").await.json();
     assert_eq!(newest["entries"].as_array().unwrap().len(), 1);
     assert_eq!(newest["entries"][0], audit["entries"][2]);
     assert_eq!(cluster.audit().len(), entries + 3);

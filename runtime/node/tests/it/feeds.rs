@@ -18,14 +18,19 @@ async fn subscriber_gets_state_then_topic_events() {
     call(&client, &key, "publish", "said to nobody").await;
     assert_eq!(cluster.state(shard).writes(), 0, "no events are retained without a subscriber");
     call(&client, &key, "add", "").await;
-    let mut all = Subscriber::connect(&cluster, 0, &key, "").await;
+    let mut all_topics_subscriber = Subscriber::connect(&cluster, 0, &key, "").await;
     let mut some = Subscriber::connect(&cluster, 1, &key, "x-topics: said, soon\r\n").await;
-    assert!(all.head.contains("content-type: text/event-stream") && !all.head.contains("shardloom-feed"));
+    assert!(
+        all_topics_subscriber.head.contains("content-type: text/event-stream")
+            && !all_topics_subscriber.head.contains("shardloom-feed")
+    );
     assert_eq!(client.call("w", &key, "fail", b"").await.status, 409);
     call(&client, &key, "add", "").await;
     call(&client, &key, "hint", "soon a\nother b").await;
     call(&client, &key, "publish", "said c\rid: 1\nsaid d").await;
-    all.expect(&["state 1", "added 2", "soon a", "other b", "said c id: 1", "said d"]).await;
+    all_topics_subscriber
+        .expect(&["state 1", "added 2", "soon a", "other b", "said c id: 1", "said d"])
+        .await;
     some.expect(&["state 1", "soon a", "said c id: 1", "said d"]).await;
 }
 
@@ -33,9 +38,9 @@ async fn subscriber_gets_state_then_topic_events() {
 async fn subscribing_requires_feed_header() {
     let (cluster, key, _) = start_live_cluster().await;
     let path = format!("/v1/call/w/{key}?method=get");
-    let rejected = cluster.client(1).send("GET", &path, &[("accept", "text/event-stream")], b"").await;
+    let rejection = cluster.client(1).send("GET", &path, &[("accept", "text/event-stream")], b"").await;
     assert!(
-        rejected.problem(400, "bad-request", "no")["detail"].as_str().unwrap().contains("shardloom-feed")
+        rejection.problem(400, "bad-request", "no")["detail"].as_str().unwrap().contains("shardloom-feed")
     );
 }
 
@@ -81,17 +86,17 @@ async fn events_wait_for_commit() {
     let (client, state) = (cluster.client(0), cluster.state(shard));
     let mut subscriber = Subscriber::connect(&cluster, 0, &key, "").await;
     subscriber.expect(&["state 0"]).await;
-    let (writes, other) = (state.writes(), key_owned_by(&cluster, 1));
+    let (writes, other_key) = (state.writes(), key_owned_by(&cluster, 1));
     let send_ephemeral = async {
         until("the call has written", || state.writes() > writes).await;
         call(&client, &key, "hint", "soon 1").await
     };
-    let mut other_subscriber = Subscriber::connect(&cluster, 0, &other, "").await;
+    let mut other_subscriber = Subscriber::connect(&cluster, 0, &other_key, "").await;
     state.hold();
     tokio::join!(call(&client, &key, "add", ""), send_ephemeral, async {
         until("both calls wait", || cluster.in_flight(0) == 2).await;
         // A later notification from another shard arrives, so the first one would have arrived by now.
-        call(&client, &other, "add", "").await;
+        call(&client, &other_key, "add", "").await;
         other_subscriber.expect(&["state 0", "added 1"]).await;
         assert!(subscriber.line().now_or_never().is_none());
         state.commit();
@@ -146,9 +151,15 @@ async fn subscribers_have_their_own_limit() {
     for _ in 0..40 {
         subscribers.push(Subscriber::connect(&cluster, 0, "a", "").await);
     }
-    let mut rejected = Subscriber::connect(&cluster, 0, "a", "").await;
-    assert!(rejected.head.contains(" 200 ") && rejected.line().await.unwrap().contains("followers_max"));
-    assert!(rejected.line().await.unwrap().starts_with("retry: ") && rejected.next().await == "end");
+    let mut rejected_subscriber = Subscriber::connect(&cluster, 0, "a", "").await;
+    assert!(
+        rejected_subscriber.head.contains(" 200 ")
+            && rejected_subscriber.line().await.unwrap().contains("followers_max")
+    );
+    assert!(
+        rejected_subscriber.line().await.unwrap().starts_with("retry: ")
+            && rejected_subscriber.next().await == "end"
+    );
     call(&client, "a", "add", "").await;
     for subscriber in &mut subscribers {
         subscriber.expect(&["state 0", "added 1"]).await;
@@ -192,15 +203,15 @@ async fn backup_excludes_events() {
 #[tokio::test(flavor = "multi_thread")]
 async fn resubscription_is_not_limited_or_blocked() {
     let (cluster, key, shard) = start_live_cluster().await;
-    let (client, other) = (cluster.client(0), key_owned_by(&cluster, 1));
+    let (client, other_key) = (cluster.client(0), key_owned_by(&cluster, 1));
     let mut stuck = Vec::new();
     for _ in 0..70 {
         stuck.push(Subscriber::connect(&cluster, 2, &key, "").await);
     }
-    let mut subscriber = Subscriber::connect(&cluster, 2, &other, "").await;
+    let mut subscriber = Subscriber::connect(&cluster, 2, &other_key, "").await;
     cluster.hold(0, [shard]);
     deploy(&client, "w", json!({ "key_limits": ["=2/min"] })).await;
-    call(&client, &other, "ban", "eve").await;
-    call(&client, &other, "add", "").await;
+    call(&client, &other_key, "ban", "eve").await;
+    call(&client, &other_key, "add", "").await;
     subscriber.expect(&["state 0", "banned eve", "added 1"]).await;
 }

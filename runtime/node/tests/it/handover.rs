@@ -21,16 +21,16 @@ async fn new_owner_serves_queued_call() {
     let cluster = TestCluster::start(3).await;
     cluster.client(0).deploy("word-count").await;
     let key = key_owned_by(&cluster, 1);
-    let moving = shard(&key);
+    let moving_shard = shard(&key);
     assert_eq!(cluster.client(0).call("word-count", &key, "add", b"7").await.text(), "7");
-    cluster.hold(1, [moving]);
+    cluster.hold(1, [moving_shard]);
     for entry_node in 0..3 {
         let client = cluster.client(entry_node);
-        let waiting = client.call("word-count", &key, "add", b"");
-        let (reply, ()) = tokio::join!(waiting, async {
+        let pending_call = client.call("word-count", &key, "add", b"");
+        let (reply, ()) = tokio::join!(pending_call, async {
             if entry_node == 0 {
                 until("the call waits", || cluster.server(0).metrics.calls_waiting.get() == 1).await;
-                cluster.hand_over(moving, 2).await;
+                cluster.hand_over(moving_shard, 2).await;
             }
         });
         assert_eq!(reply.status, 200);
@@ -44,12 +44,12 @@ async fn new_owner_serves_queued_call() {
 async fn handover_does_not_block_other_shards() {
     let cluster = TestCluster::start(2).await;
     cluster.client(0).deploy("word-count").await;
-    let (moving, other) = (key_owned_by(&cluster, 0), "key-that-stays-7");
-    assert_ne!(shard(&moving), shard(other));
-    cluster.hold(0, [shard(&moving)]);
-    assert_eq!(cluster.client(1).call("word-count", other, "add", b"").await.status, 200);
+    let (moving_key, other_key) = (key_owned_by(&cluster, 0), "key-that-stays-7");
+    assert_ne!(shard(&moving_key), shard(other_key));
+    cluster.hold(0, [shard(&moving_key)]);
+    assert_eq!(cluster.client(1).call("word-count", other_key, "add", b"").await.status, 200);
     let short_timeout = [("shardloom-timeout-ms", "60")];
-    let reply = cluster.client(0).call_with("word-count", &moving, "", &short_timeout, b"").await;
+    let reply = cluster.client(0).call_with("word-count", &moving_key, "", &short_timeout, b"").await;
     assert_eq!(reply.problem(503, "resharding", "no")["retryable"], true);
     assert_eq!(reply.header("retry-after"), "1");
 }
@@ -86,8 +86,8 @@ async fn calls_wait_for_lease() {
     cluster.set_lease_live(1, false);
     for entry_node in 0..2 {
         let client = cluster.client(entry_node);
-        let waiting = client.call("word-count", &key, "add", b"");
-        let (reply, ()) = tokio::join!(waiting, async {
+        let pending_call = client.call("word-count", &key, "add", b"");
+        let (reply, ()) = tokio::join!(pending_call, async {
             until("the call waits", || cluster.server(entry_node).metrics.calls_waiting.get() == 1).await;
             assert_eq!(cluster.state(shard(&key)).writes(), entry_node);
             cluster.set_lease_live(1, true);
@@ -124,12 +124,12 @@ async fn replies_wait_for_commit() {
     for entry_node in 0..2 {
         let client = cluster.client(entry_node);
         let short_timeout = [("shardloom-timeout-ms", "300")];
-        let written = client.call_with("counter", &key, "add", &short_timeout, b"1").await;
-        written.problem(504, "deadline-exceeded", "unknown");
-        let read = client.call_with("counter", &key, "get", &short_timeout, b"").await;
-        read.problem(504, "deadline-exceeded", "unknown");
-        let rejected = client.call_with("counter", &key, "add", &short_timeout, b"x").await;
-        rejected.problem(504, "deadline-exceeded", "unknown");
+        let write_reply = client.call_with("counter", &key, "add", &short_timeout, b"1").await;
+        write_reply.problem(504, "deadline-exceeded", "unknown");
+        let read_reply = client.call_with("counter", &key, "get", &short_timeout, b"").await;
+        read_reply.problem(504, "deadline-exceeded", "unknown");
+        let rejection = client.call_with("counter", &key, "add", &short_timeout, b"x").await;
+        rejection.problem(504, "deadline-exceeded", "unknown");
     }
     let client = cluster.client(1);
     let (reply, ()) = tokio::join!(client.call("counter", &key, "get", b""), async {
@@ -151,16 +151,16 @@ async fn slow_commits_reject_short_deadlines() {
     // The commit latency estimate decays quickly, so a slower machine needs more rounds.
     for _ in 0..30 {
         state.hold();
-        let (written, ()) = tokio::join!(client.call("counter", &key, "add", b"1"), async {
+        let (write_reply, ()) = tokio::join!(client.call("counter", &key, "add", b"1"), async {
             tokio::time::sleep(COMMIT_DELAY).await;
             state.commit();
         });
         total += 1;
-        assert_eq!(written.text(), total.to_string());
+        assert_eq!(write_reply.text(), total.to_string());
         let short_timeout = [("shardloom-timeout-ms", "100")];
-        let rejected = client.call_with("counter", &key, "add", &short_timeout, b"1").await;
-        if rejected.status == 503 {
-            rejected.problem(503, "overloaded", "no");
+        let rejection = client.call_with("counter", &key, "add", &short_timeout, b"1").await;
+        if rejection.status == 503 {
+            rejection.problem(503, "overloaded", "no");
             assert_eq!(client.call("counter", &key, "get", b"").await.text(), total.to_string());
             return;
         }
@@ -240,17 +240,17 @@ fn large_reply_script() -> Vec<u8> {
     format!("add sum 5{}", "\nget nothing".repeat(1_000)).into_bytes()
 }
 
-/// Makes a call whose first reply from node 1 is lost. `retained` determines what the shard still knows about
+/// Makes a call whose first reply from node 1 is lost. `retention` determines what the shard still knows about
 /// the call when it is retried.
 async fn call_with_lost_reply(
     cluster: &TestCluster,
     key: &str,
     headers: &[(&str, &str)],
-    retained: CallRetention,
+    retention: CallRetention,
 ) -> Reply {
     let (state, client) = (cluster.state(shard(key)), cluster.client(0));
     let script =
-        if retained == CallRetention::WithoutReply { large_reply_script() } else { b"add sum 5".to_vec() };
+        if retention == CallRetention::WithoutReply { large_reply_script() } else { b"add sum 5".to_vec() };
     let (writes, resume) = (state.writes(), state.delay_next_write());
     cluster.set_link(1, Link::RepliesLost);
     let (reply, ()) = tokio::join!(client.call_with("scripted", key, "", headers, &script), async {
@@ -258,7 +258,7 @@ async fn call_with_lost_reply(
         cluster.set_link(1, Link::Cut);
         drop(resume);
         until("it has written", || state.writes() > writes).await;
-        if retained == CallRetention::Nothing {
+        if retention == CallRetention::Nothing {
             state.forget_calls().await;
         }
         cluster.set_link(1, Link::Up);
@@ -416,7 +416,7 @@ async fn epoch_change_stops_running_guest() {
     let (client, key) = (cluster.client(0), key_owned_by(&cluster, 1));
     client.deploy_with_limits("scripted", &serde_json::json!({ "deadline_ms": 600_000 })).await;
     let owner = &cluster.server(1).metrics;
-    let moved = async {
+    let handover = async {
         until("the guest runs", || owner.instances.get() == 1).await;
         cluster.hold(0, [shard(&key)]);
         cluster.hand_over(shard(&key), 0).await;
@@ -427,6 +427,6 @@ async fn epoch_change_stops_running_guest() {
         reply = client.call_with("scripted", &key, "", &[("shardloom-timeout-ms", "60000")], b"loop") => {
             panic!("{}", reply.text())
         }
-        () = moved => {}
+        () = handover => {}
     }
 }

@@ -47,8 +47,8 @@ async fn dedicated_host_serves_all_paths() {
     let site = json!({ "http": { "key_from": "path:1" }, "hosts": ["Shop.example"] });
     deploy(&client, "site", "web-faulty", site.clone()).await;
     for host in ["shop.example", "SHOP.example:8080", "shop.example."] {
-        let echoed = echo_request(&cluster.client(1), "/seen?x=1", &[("host", host)]).await;
-        assert!(echoed.contains("/seen?x=1") && !echoed.contains("x-forwarded-prefix"), "{echoed}");
+        let echo = echo_request(&cluster.client(1), "/seen?x=1", &[("host", host)]).await;
+        assert!(echo.contains("/seen?x=1") && !echo.contains("x-forwarded-prefix"), "{echo}");
     }
     // The API remains available under the node's other hostnames.
     assert_ne!(client.send("GET", "/healthz", &[("host", "shop.example")], b"").await.text(), "ok\n");
@@ -63,19 +63,19 @@ async fn forwarding_headers_cannot_be_forged() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(0);
     deploy(&client, "site", "web-faulty", json!({ "http": { "key_from": "path:1" } })).await;
-    let forged = [("x-forwarded-for", "203.0.113.9"), ("forwarded", "for=203.0.113.9")];
-    let echoed = echo_request(&client, "/w/site/seen", &forged).await;
+    let forged_headers = [("x-forwarded-for", "203.0.113.9"), ("forwarded", "for=203.0.113.9")];
+    let echo = echo_request(&client, "/w/site/seen", &forged_headers).await;
     for part in ["x-forwarded-for: 127.0.0.1\n", "x-forwarded-proto: http\n", "x-forwarded-prefix: /w/site\n"]
     {
-        assert!(echoed.contains(part), "{part}: {echoed}");
+        assert!(echo.contains(part), "{part}: {echo}");
     }
-    assert!(!echoed.contains("203.0.113.9"), "{echoed}");
+    assert!(!echo.contains("203.0.113.9"), "{echo}");
 
     let trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()];
-    let trusting = HttpConfig { trusted_proxies, ..HttpConfig::default() };
-    cluster.server(1).http.set(trusting).unwrap();
-    let echoed = echo_request(&cluster.client(1), "/w/site/seen", &forged).await;
-    assert!(echoed.contains("x-forwarded-for: 203.0.113.9, 127.0.0.1\n"), "{echoed}");
+    let proxy_config = HttpConfig { trusted_proxies, ..HttpConfig::default() };
+    cluster.server(1).http.set(proxy_config).unwrap();
+    let echo = echo_request(&cluster.client(1), "/w/site/seen", &forged_headers).await;
+    assert!(echo.contains("x-forwarded-for: 203.0.113.9, 127.0.0.1\n"), "{echo}");
     deploy(
         &client,
         "pages",
@@ -84,8 +84,8 @@ async fn forwarding_headers_cannot_be_forged() {
     )
     .await;
     let proxy_headers = [("x-forwarded-host", "pages.example"), ("x-forwarded-proto", "https")];
-    let echoed = echo_request(&cluster.client(1), "/seen", &proxy_headers).await;
-    assert!(echoed.contains("Scheme::Https") && echoed.contains("pages.example"), "{echoed}");
+    let echo = echo_request(&cluster.client(1), "/seen", &proxy_headers).await;
+    assert!(echo.contains("Scheme::Https") && echo.contains("pages.example"), "{echo}");
     assert!(
         echo_request(&cluster.client(1), "/w/pages/seen", &proxy_headers).await.contains("Some(\"/seen\")")
     );
@@ -114,11 +114,11 @@ async fn preflight_discards_writes() {
     let token = format!("Bearer {}", create_token(&client, "shop", "caller").await);
     for key in [key_owned_by(&cluster, 0), key_owned_by(&cluster, 1)] {
         let path = format!("/w/site/{key}");
-        let created = client.send("OPTIONS", &path, &preflight, b"").await;
+        let preflight_reply = client.send("OPTIONS", &path, &preflight, b"").await;
         let session_headers =
-            [("mcp-session-id", created.header("mcp-session-id")), ("authorization", &token)];
+            [("mcp-session-id", preflight_reply.header("mcp-session-id")), ("authorization", &token)];
         assert_eq!(
-            (created.status, client.send("GET", &path, &session_headers, b"").await.status),
+            (preflight_reply.status, client.send("GET", &path, &session_headers, b"").await.status),
             (201, 404)
         );
         // Browsers never send preflights like these, so they need a token.
@@ -143,17 +143,17 @@ async fn node_address_overrides_workload_host() {
     member.addresses.http = "Shop.example:7080".into();
     // Node 1 periodically resets its record to its configuration. Repeat if it does so during the requests.
     let deadline = Instant::now() + Duration::from_secs(60);
-    let (healthy, rejected) = loop {
+    let (healthy, rejection) = loop {
         cluster.write(ControlCommand::UpdateMember(UpdateMember { member: member.clone() })).await;
         let healthy = health().await;
-        let rejected = try_deploy(&client, "site", "web-faulty", with_host("shop.example")).await;
+        let rejection = try_deploy(&client, "site", "web-faulty", with_host("shop.example")).await;
         if cluster.view(0).member_with_host("shop.example").is_some() {
-            break (healthy, rejected);
+            break (healthy, rejection);
         }
         assert!(Instant::now() < deadline, "node 1 resets its address too quickly");
     };
     assert_eq!(healthy.text(), "ok\n");
-    assert!(rejected.problem(409, "refused", "no")["detail"].to_string().contains("is the address of node"));
+    assert!(rejection.problem(409, "refused", "no")["detail"].to_string().contains("is the address of node"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -169,13 +169,19 @@ async fn configured_origins_can_call_api() {
     .await;
     let client = cluster.client(0);
     client.deploy("counter").await;
-    let from = |origin| [("origin", origin), ("access-control-request-method", "POST")];
+    let preflight_headers = |origin| [("origin", origin), ("access-control-request-method", "POST")];
     let path = "/v1/call/counter/k?method=add";
-    let allowed = client.send("OPTIONS", path, &from("https://a.example"), b"").await;
-    assert_eq!((allowed.status, allowed.header("access-control-allow-origin")), (200, "https://a.example"));
-    assert_eq!(allowed.header("access-control-max-age"), "600");
-    let called = client.send("POST", path, &[("origin", "https://a.example")], b"1").await;
-    assert_eq!((called.text(), called.header("access-control-allow-origin")), ("1", "https://a.example"));
+    let allowed_reply = client.send("OPTIONS", path, &preflight_headers("https://a.example"), b"").await;
+    assert_eq!(
+        (allowed_reply.status, allowed_reply.header("access-control-allow-origin")),
+        (200, "https://a.example")
+    );
+    assert_eq!(allowed_reply.header("access-control-max-age"), "600");
+    let call_reply = client.send("POST", path, &[("origin", "https://a.example")], b"1").await;
+    assert_eq!(
+        (call_reply.text(), call_reply.header("access-control-allow-origin")),
+        ("1", "https://a.example")
+    );
     let openapi = client.send("GET", "/v1/openapi.json", &[("origin", "https://a.example")], b"").await;
     assert_eq!(openapi.header("access-control-allow-origin"), "https://a.example");
 
@@ -187,8 +193,11 @@ async fn configured_origins_can_call_api() {
     let same_origin = format!("http://{}", cluster.address(0));
     assert_eq!(client.send("POST", path, &[("origin", same_origin.as_str())], b"1").await.text(), "2");
 
-    let other = client.send("OPTIONS", path, &from("https://b.example"), b"").await;
-    assert!(!other.headers.contains_key("access-control-allow-origin"), "{other:?}");
+    let other_origin_reply = client.send("OPTIONS", path, &preflight_headers("https://b.example"), b"").await;
+    assert!(
+        !other_origin_reply.headers.contains_key("access-control-allow-origin"),
+        "{other_origin_reply:?}"
+    );
     let status = client.admin("GET", "/v1/status", b"").await;
     assert!(!status.headers.contains_key("access-control-allow-origin"), "an API token is required");
 }
@@ -199,8 +208,8 @@ async fn workload_sets_default_timeout() {
     let client = cluster.client(0);
     let site = json!({ "http": { "key_from": "path:1" }, "timeout_ms": 300 });
     deploy(&client, "site", "web-faulty", site).await;
-    let late = client.send("GET", "/w/site/wait", &[], b"").await;
-    assert_eq!((late.status, &late.json()["code"]), (504, &json!("deadline-exceeded")));
+    let late_reply = client.send("GET", "/w/site/wait", &[], b"").await;
+    assert_eq!((late_reply.status, &late_reply.json()["code"]), (504, &json!("deadline-exceeded")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -234,24 +243,26 @@ async fn rollback_and_promotion_check_hosts() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
     let site = |hosts: &[&str]| json!({ "http": { "key_from": "path:1" }, "hosts": hosts });
-    let act = async |path: &str| client.admin("POST", &format!("/v1/workloads/{path}"), b"").await;
+    let post_action = async |path: &str| client.admin("POST", &format!("/v1/workloads/{path}"), b"").await;
     deploy(&client, "old", "web-faulty", site(&["shop.example"])).await;
     deploy(&client, "old", "web-faulty", site(&[])).await;
     deploy(&client, "new", "web-faulty", site(&["shop.example"])).await;
-    let rejected = act("old/rollback").await.problem(409, "refused", "no");
-    assert!(rejected["detail"].as_str().unwrap().contains("is in use by new"), "{rejected}");
+    let rejection = post_action("old/rollback").await.problem(409, "refused", "no");
+    assert!(rejection["detail"].as_str().unwrap().contains("is in use by new"), "{rejection}");
     assert_eq!(cluster.view(0).hosts["shop.example"], "new");
 
     // A token that is not allowed to deploy a hostname cannot promote one either.
     let mut canary = site(&["next.example"]);
     canary["canary"] = "50%".into();
     deploy(&client, "new", "web-faulty", canary).await;
-    let limited = json!({ "name": "team", "role": "deployer", "workloads": ["new"] }).to_string();
-    let token = client.admin("POST", "/v1/admin/access", limited.as_bytes()).await.json()["token"].clone();
+    let token_request = json!({ "name": "team", "role": "deployer", "workloads": ["new"] }).to_string();
+    let token =
+        client.admin("POST", "/v1/admin/access", token_request.as_bytes()).await.json()["token"].clone();
     let bearer = format!("Bearer {}", token.as_str().unwrap());
-    let promoted = client.send("POST", "/v1/workloads/new/promote", &[("authorization", &bearer)], b"").await;
-    promoted.problem(403, "forbidden", "no");
+    let promote_reply =
+        client.send("POST", "/v1/workloads/new/promote", &[("authorization", &bearer)], b"").await;
+    promote_reply.problem(403, "forbidden", "no");
 
-    assert_eq!(act("new/promote").await.status, 200);
-    assert_eq!(act("old/rollback").await.status, 200, "the host is free again");
+    assert_eq!(post_action("new/promote").await.status, 200);
+    assert_eq!(post_action("old/rollback").await.status, 200, "the host is free again");
 }

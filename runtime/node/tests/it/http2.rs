@@ -74,8 +74,11 @@ async fn many_requests_share_one_connection() {
             let response = sender.send_request(request).await.unwrap();
             assert_eq!((response.status().as_u16(), response.version()), (200, Version::HTTP_2));
             let body = response.into_body().collect().await.unwrap().to_bytes();
-            let seen = String::from_utf8_lossy(&body).into_owned();
-            assert!(seen.contains("shop.example") && seen.contains(&format!("/seen?{number}\"")), "{seen}");
+            let body_text = String::from_utf8_lossy(&body).into_owned();
+            assert!(
+                body_text.contains("shop.example") && body_text.contains(&format!("/seen?{number}\"")),
+                "{body_text}"
+            );
         }
     });
     join_all(requests).await;
@@ -101,7 +104,7 @@ async fn blocked_uploads_do_not_stall_connection() {
     let free = (0..).map(|number| format!("free-{number}")).find(|key| shard(key) != shard("busy")).unwrap();
     // The guest waits for the rest of the first upload, and the other uploads wait for the guest.
     let sent_parts: Vec<_> = (0..4).map(|_| Arc::new(AtomicUsize::new(0))).collect();
-    let waiting: Vec<_> = sent_parts
+    let blocked_uploads: Vec<_> = sent_parts
         .iter()
         .map(|sent_parts| {
             let sent_parts = Arc::clone(sent_parts);
@@ -118,10 +121,10 @@ async fn blocked_uploads_do_not_stall_connection() {
     })
     .await;
     let large = Full::from(vec![b'x'; 4 << 20]).boxed_unsync();
-    let counted = sender.send_request(upload(&free, large)).await.unwrap();
-    assert_eq!(counted.status(), 200);
-    assert_eq!(counted.into_body().collect().await.unwrap().to_bytes(), (4 << 20).to_string());
-    drop(waiting);
+    let count_reply = sender.send_request(upload(&free, large)).await.unwrap();
+    assert_eq!(count_reply.status(), 200);
+    assert_eq!(count_reply.into_body().collect().await.unwrap().to_bytes(), (4 << 20).to_string());
+    drop(blocked_uploads);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,10 +140,10 @@ async fn unread_replies_throttle_only_their_connection() {
     };
     // All calls arrive before the first is answered. One connection may use an eighth of the byte limit.
     let replies = join_all((0..40).map(|_| call("big-reply", "2000000"))).await;
-    let (unread, rejected): (Vec<_>, Vec<_>) =
+    let (unread, rejections): (Vec<_>, Vec<_>) =
         replies.into_iter().map(Result::unwrap).partition(|reply| reply.status() == 200);
     assert!((2..8).contains(&unread.len()), "{} of 40 are answered", unread.len());
-    let problem = rejected.into_iter().next().unwrap().into_body().collect().await.unwrap().to_bytes();
+    let problem = rejections.into_iter().next().unwrap().into_body().collect().await.unwrap().to_bytes();
     let problem: Value = serde_json::from_slice(&problem).unwrap();
     assert_eq!((&problem["code"], &problem["executed"]), (&json!("overloaded"), &json!("no")));
     assert_eq!(call("ok", "").await.unwrap().status(), 503);

@@ -52,8 +52,8 @@ async fn reply_is_bound_to_caller() {
     client.deploy("counter").await;
     let headers_for = |token| [("idempotency-key", "order-17"), ("authorization", token)];
     assert_eq!(client.call_with("counter", "a", "add", &headers_for("Bearer ann"), b"5").await.text(), "5");
-    let other = client.call_with("counter", "a", "add", &headers_for("Bearer ben"), b"5").await;
-    let problem = other.problem(422, "key-reused", "unknown");
+    let other_caller_reply = client.call_with("counter", "a", "add", &headers_for("Bearer ben"), b"5").await;
+    let problem = other_caller_reply.problem(422, "key-reused", "unknown");
     assert!(problem["detail"].as_str().unwrap().contains("belongs to that caller"), "{problem}");
     assert!(is_replayed(&client.call_with("counter", "a", "add", &headers_for("Bearer ann"), b"5").await));
     assert_eq!(client.call("counter", "a", "get", b"").await.text(), "5");
@@ -91,8 +91,8 @@ async fn invalid_keys_are_rejected() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
     client.deploy("counter").await;
-    let long = "k".repeat(256);
-    for bad in [&[("idempotency-key", "")][..], &[("idempotency-key", long.as_str())]] {
+    let long_key = "k".repeat(256);
+    for bad in [&[("idempotency-key", "")][..], &[("idempotency-key", long_key.as_str())]] {
         client.call_with("counter", "a", "add", bad, b"1").await.problem(400, "bad-request", "no");
     }
     let longest = "k".repeat(255);

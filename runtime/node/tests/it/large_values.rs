@@ -68,12 +68,12 @@ async fn largest_batch_is_readable_in_order() {
     deploy(&client, "scripted", "object").await;
     let script: String = (0..390).map(|row| format!("set-bytes row-{row:03} 42000\n")).collect();
     call(&client, "a", "", script.as_bytes()).await;
-    let scanned = String::from_utf8(call(&client, "a", "", b"scan row-100 row-103 10").await).unwrap();
-    assert_eq!(scanned.trim(), "row-100=42000 bytes row-101=42000 bytes row-102=42000 bytes");
+    let scan_output = String::from_utf8(call(&client, "a", "", b"scan row-100 row-103 10").await).unwrap();
+    assert_eq!(scan_output.trim(), "row-100=42000 bytes row-101=42000 bytes row-102=42000 bytes");
     let reply = client.call("w", "a", "", format!("{script}set-bytes more 500000").as_bytes()).await;
     assert!(reply.text().contains("batch_bytes allows 16777216"), "{}", reply.text());
-    let all: String = (0..390).map(|row| format!("delete row-{row:03}\n")).collect();
-    call(&client, "a", "", all.as_bytes()).await;
+    let delete_script: String = (0..390).map(|row| format!("delete row-{row:03}\n")).collect();
+    call(&client, "a", "", delete_script.as_bytes()).await;
     assert_eq!(internal_rows(&cluster, "a"), 0);
 }
 
@@ -124,13 +124,13 @@ async fn overwrite_takes_no_quota_from_others() {
             }
             is_done.store(true, Ordering::Relaxed);
         };
-        let other = async {
+        let other_writer = async {
             while !is_done.load(Ordering::Relaxed) {
                 assert_eq!(run("note", &format!("set-bytes v {other_bytes}")).await, "ok", "quota {quota}");
                 assert_eq!(run("note", "delete v").await, "ok");
             }
         };
-        tokio::join!(overwrite, other);
+        tokio::join!(overwrite, other_writer);
         let too_large = format!("set-bytes v {}", quota - 4_000_000);
         assert!(run("note", &too_large).await.contains("quota"), "the quota still applies");
     }

@@ -72,8 +72,8 @@ async fn list_messages(client: &Client, query: &str) -> Vec<Value> {
     reply.json()["messages"].as_array().unwrap().clone()
 }
 
-async fn change_message(client: &Client, key: &str, number: &Value, act: &str) -> u16 {
-    let change = json!({ "key": key, "number": number, "act": act }).to_string();
+async fn change_message(client: &Client, key: &str, number: &Value, action: &str) -> u16 {
+    let change = json!({ "key": key, "number": number, "act": action }).to_string();
     client.admin("POST", "/v1/workloads/w/messages", change.as_bytes()).await.status
 }
 
@@ -137,12 +137,16 @@ async fn cross_workload_send_needs_grant() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(0);
     assert_eq!(deploy(&client, "w", "object", &[]).await, 200);
-    let rejected = client.call("w", "a%20b", "send", b"other x who ").await;
-    assert!(rejected.status == 404 && rejected.text().contains("--grant call:other"), "{}", rejected.text());
+    let rejection = client.call("w", "a%20b", "send", b"other x who ").await;
+    assert!(
+        rejection.status == 404 && rejection.text().contains("--grant call:other"),
+        "{}",
+        rejection.text()
+    );
     assert_eq!(deploy(&client, "w", "object", &["call:other"]).await, 200);
-    let rejected = client.call("w", "a%20b", "send", b"other x who ").await;
-    let missing = r#"workload \"other\" not found"#;
-    assert!(rejected.status == 404 && rejected.text().contains(missing), "{}", rejected.text());
+    let rejection = client.call("w", "a%20b", "send", b"other x who ").await;
+    let not_found_text = r#"workload \"other\" not found"#;
+    assert!(rejection.status == 404 && rejection.text().contains(not_found_text), "{}", rejection.text());
     assert_eq!(deploy(&client, "other", "shard", &[]).await, 200);
     assert_eq!(call(&client, "a%20b", "send", "other x who ").await, "sent");
     wait_for_reply(&client, "other", "x", "notes", "message w a%20b\n").await;
@@ -186,8 +190,12 @@ async fn restored_messages_are_delivered_after_deploy() {
     let row = |number: u32, kind: u8| {
         let row = channel.row(MessageName::new(AllRules, Epoch(1), Position(1), number));
         let body = Bytes::from(number.to_string());
-        let sent = SentMessage { from: "a".into(), to: "x".into(), method: "note".into(), body, known: 0 };
-        Change { key: [&[kind], &row[1..]].concat().into(), value: Some(encode(&sent).unwrap().into()) }
+        let sent_message =
+            SentMessage { from: "a".into(), to: "x".into(), method: "note".into(), body, known: 0 };
+        Change {
+            key: [&[kind], &row[1..]].concat().into(),
+            value: Some(encode(&sent_message).unwrap().into()),
+        }
     };
     let changes = vec![row(1, RETAINED), row(2, OUTBOX), row(3, OUTBOX)];
     let workload = cluster.view(0).erasures.namespace("w").into_owned();
@@ -274,18 +282,18 @@ async fn client_sends_once_and_polls_reply() {
     let mut locations = Vec::new();
     for _ in 0..2 {
         let headers = [("idempotency-key", "k1")];
-        let sent = client.send("POST", &format!("/v1/send/w/{key}?method=add"), &headers, b"5").await;
-        assert_eq!(sent.status, 202, "{}", sent.text());
-        locations.push(sent.header("location").to_owned());
+        let send_reply = client.send("POST", &format!("/v1/send/w/{key}?method=add"), &headers, b"5").await;
+        assert_eq!(send_reply.status, 202, "{}", send_reply.text());
+        locations.push(send_reply.header("location").to_owned());
     }
     assert_eq!(locations[0], locations[1], "the retry is deduplicated");
-    let done = client.send("GET", &format!("{}?wait_ms=20000", locations[0]), &[], b"").await;
-    assert_eq!((done.status, done.text()), (200, "5"));
+    let poll_reply = client.send("GET", &format!("{}?wait_ms=20000", locations[0]), &[], b"").await;
+    assert_eq!((poll_reply.status, poll_reply.text()), (200, "5"));
     assert_eq!(call(&client, &key, "get", "").await, "5");
-    let rejected = client.send("POST", &format!("/v1/send/w/{key}?method=refuse"), &[], b"").await;
-    let result_path = format!("{}?wait_ms=20000", rejected.header("location"));
-    let rejected = client.send("GET", &result_path, &[], b"").await;
-    assert!(rejected.status == 422 && rejected.text().contains("as asked"), "{}", rejected.text());
+    let rejection = client.send("POST", &format!("/v1/send/w/{key}?method=refuse"), &[], b"").await;
+    let result_path = format!("{}?wait_ms=20000", rejection.header("location"));
+    let rejection = client.send("GET", &result_path, &[], b"").await;
+    assert!(rejection.status == 422 && rejection.text().contains("as asked"), "{}", rejection.text());
     let unknown = format!("/v1/sent/w/{key}/00000000000000aa");
     assert_eq!(client.send("GET", &unknown, &[], b"").await.status, 404);
     assert_eq!(client.send("POST", "/v1/send/nothing/x", &[], b"").await.status, 404);
@@ -298,18 +306,18 @@ async fn http_message_cannot_forge_routing() {
     let component = client.upload(&guest("web-faulty")).await;
     let site = json!({ "component": component, "http": { "key_from": "query:user" } }).to_string();
     assert_eq!(client.admin("PUT", "/v1/workloads/site", site.as_bytes()).await.status, 200);
-    let forged = [("x-forwarded-for", "192.0.2.7"), ("x-mine", "kept")];
+    let forged_headers = [("x-forwarded-for", "192.0.2.7"), ("x-mine", "kept")];
     let send = async |path: &str| {
-        client.send("POST", &format!("/v1/send/site/bob?method={path}"), &forged, b"").await
+        client.send("POST", &format!("/v1/send/site/bob?method={path}"), &forged_headers, b"").await
     };
     send("%2Fseen%3Fuser%3Dalice").await.problem(400, "bad-request", "no");
     for path in ["%2Fseen%3Fuser%3Dbob", "%2Fseen"] {
-        let sent = send(path).await;
-        assert_eq!(sent.status, 202, "{}", sent.text());
-        let result_path = format!("{}?wait_ms=20000", sent.header("location"));
+        let send_reply = send(path).await;
+        assert_eq!(send_reply.status, 202, "{}", send_reply.text());
+        let result_path = format!("{}?wait_ms=20000", send_reply.header("location"));
         let reply = client.send("GET", &result_path, &[], b"").await;
-        let seen = reply.text();
-        assert!(seen.contains("x-mine: kept") && !seen.contains("192.0.2.7"), "{seen}");
+        let echo = reply.text();
+        assert!(echo.contains("x-mine: kept") && !echo.contains("192.0.2.7"), "{echo}");
     }
 }
 
@@ -322,8 +330,8 @@ async fn paused_messages_survive_handover() {
     assert_eq!(client.admin("POST", "/v1/workloads/w/pause", b"").await.status, 200);
     call(&client, &keys[1], "chain", &format!("{} 30", keys[0])).await;
     until("they have arrived", || count_rows(&cluster, "w", PENDING) == 30).await;
-    let moving = shard_of_str(&keys[0], SHARDS);
-    cluster.hand_over(moving, 1).await;
+    let moving_shard = shard_of_str(&keys[0], SHARDS);
+    cluster.hand_over(moving_shard, 1).await;
     assert_eq!(client.admin("POST", "/v1/workloads/w/resume", b"").await.status, 200);
     let lines: String = (1..=30).map(|line| format!("{line}\n")).collect();
     wait_for_reply(&client, "w", &keys[0], "notes", &lines).await;
@@ -412,9 +420,9 @@ async fn bulk_retry_runs_dead_letters_once() {
     until("all are given up", || count_rows(&cluster, "w", DEAD_LETTER) == 3).await;
     assert_eq!(deploy(&client, "w", "shard", &[]).await, 200);
     let changes = [0, 1, 2].map(|number| json!({ "key": "x", "number": number, "act": "run" }));
-    let many = json!({ "changes": changes }).to_string();
+    let bulk_request = json!({ "changes": changes }).to_string();
     for changed in [3, 0] {
-        let reply = client.admin("POST", "/v1/workloads/w/messages/many", many.as_bytes()).await;
+        let reply = client.admin("POST", "/v1/workloads/w/messages/many", bulk_request.as_bytes()).await;
         assert_eq!(reply.json()["changed"], changed, "{}", reply.text());
     }
     wait_for_reply(&client, "w", "x", "notes", "1\n2\n3\n").await;
@@ -451,11 +459,11 @@ async fn unreadable_message_blocks_no_others() {
     let client = cluster.client(0);
     assert_eq!(deploy(&client, "w", "object", &[]).await, 200);
     let channel = Channel { workload: "w", shard: shard_of_str("x", SHARDS), origin: 0 };
-    let sent = channel.row(MessageName::new(AllRules, Epoch(0), Position(0), 0));
+    let message_row = channel.row(MessageName::new(AllRules, Epoch(0), Position(0), 0));
     call(&client, "x", "send", "- x note first").await;
     wait_for_reply(&client, "w", "x", "notes", "first\n").await;
-    let changes =
-        [sent, row(PENDING, "x", 0)].map(|key| Change { key, value: Some(Bytes::from_static(b"\x09")) });
+    let changes = [message_row, row(PENDING, "x", 0)]
+        .map(|key| Change { key, value: Some(Bytes::from_static(b"\x09")) });
     cluster.state(channel.shard).write("w", changes.into()).await;
     call(&client, "x", "send", "- x note second").await;
     wait_for_reply(&client, "w", "x", "notes", "first\nsecond\n").await;
@@ -479,8 +487,8 @@ async fn pending_messages_report_wait_reason() {
         list_messages(&client, query).await.iter().map(|found| found["waits_for"].clone()).collect::<Value>()
     };
     let has_failed = |(_, row): &(Bytes, Bytes)| decode::<InboxMessage>(row).unwrap().trouble.is_some();
-    let waiting = || cluster.state(shard_of_str("x", SHARDS)).rows("w", &[PENDING], &[DEAD_LETTER]);
-    until("the second has failed", || waiting().iter().any(has_failed)).await;
+    let pending_rows = || cluster.state(shard_of_str("x", SHARDS)).rows("w", &[PENDING], &[DEAD_LETTER]);
+    until("the second has failed", || pending_rows().iter().any(has_failed)).await;
     assert_eq!(
         (wait_reasons("").await, wait_reasons("given_up=true").await),
         (json!(["date", "older"]), json!(["person"]))

@@ -28,8 +28,8 @@ async fn deploy(client: &Client, name: &str, handler: &str, scope: &str) {
 }
 
 fn tenants() -> Vec<String> {
-    let all = (0..).map(|number| format!("tenant-{number}"));
-    all.filter(|key| shard_of_str(key, SHARDS) == ShardId(0)).take(TENANTS).collect()
+    let candidates = (0..).map(|number| format!("tenant-{number}"));
+    candidates.filter(|key| shard_of_str(key, SHARDS) == ShardId(0)).take(TENANTS).collect()
 }
 
 async fn run_script(client: &Client, key: &str, script: &str) -> String {
@@ -55,23 +55,24 @@ async fn objects_on_one_shard_are_isolated() {
         run_script(&client, tenant, "delete passing\nadd visits 1").await;
     }
     for tenant in &tenants {
-        let seen = run_script(&client, tenant, "scan - - 100\nget name\nwalk 10").await;
-        assert_eq!(seen, format!("name={tenant} visits=2\n{tenant}\n2 keys in 1 pages"));
+        let script_output = run_script(&client, tenant, "scan - - 100\nget name\nwalk 10").await;
+        assert_eq!(script_output, format!("name={tenant} visits=2\n{tenant}\n2 keys in 1 pages"));
     }
 
-    let mut found: Vec<String> = Vec::new();
+    let mut listed_keys: Vec<String> = Vec::new();
     loop {
-        let after = found.last().map(|last| format!("&after={last}")).unwrap_or_default();
-        let page = get_listing(&client, &format!("objects?limit=10{after}")).await;
+        let after_param = listed_keys.last().map(|last| format!("&after={last}")).unwrap_or_default();
+        let page = get_listing(&client, &format!("objects?limit=10{after_param}")).await;
         assert_eq!(page["unknown_shards"], 0);
-        found.extend(page["objects"].as_array().unwrap().iter().map(|key| key.as_str().unwrap().to_owned()));
+        listed_keys
+            .extend(page["objects"].as_array().unwrap().iter().map(|key| key.as_str().unwrap().to_owned()));
         if page["next"].is_null() {
             break;
         }
     }
     let mut expected = tenants.clone();
     expected.sort();
-    assert_eq!(found, expected);
+    assert_eq!(listed_keys, expected);
     let last = tenants.last().unwrap();
     let rows = get_listing(&cluster.client(0), &format!("rows?key={last}")).await;
     assert_eq!(
@@ -90,26 +91,26 @@ async fn scope_is_fixed_while_state_exists() {
     let client = cluster.client(0);
     deploy(&client, "w", "scripted", "object").await;
     assert_eq!(run_script(&client, "a", "add sum 5").await, "5");
-    let detail = |rejected: Value| rejected["detail"].as_str().unwrap().to_owned();
+    let detail = |rejection: Value| rejection["detail"].as_str().unwrap().to_owned();
     for overrides in [json!({}), json!({ "canary": "50%" })] {
-        let rejected =
+        let rejection =
             detail(try_deploy(&client, "w", "scripted", overrides).await.problem(409, "refused", "no"));
-        assert!(rejected.contains("scope"), "{rejected}");
+        assert!(rejection.contains("scope"), "{rejection}");
     }
     client.admin("DELETE", "/v1/workloads/w", b"").await;
-    let rejected =
+    let rejection =
         detail(try_deploy(&client, "w", "scripted", json!({})).await.problem(409, "refused", "no"));
     assert!(
-        rejected.contains("`--state-scope object`") && rejected.contains("Keep the previous setting"),
-        "{rejected}"
+        rejection.contains("`--state-scope object`") && rejection.contains("Keep the previous setting"),
+        "{rejection}"
     );
     deploy(&client, "w", "scripted", "object").await;
     assert_eq!(run_script(&client, "a", "get sum").await, "5");
 
     client.admin("DELETE", "/v1/workloads/w?delete_state=true", b"").await;
     deploy(&client, "w", "scripted", "shard").await;
-    let rejected = client.admin("GET", "/v1/workloads/w/objects", b"").await.problem(409, "refused", "no");
-    assert!(detail(rejected).contains("to-objects"));
+    let rejection = client.admin("GET", "/v1/workloads/w/objects", b"").await.problem(409, "refused", "no");
+    assert!(detail(rejection).contains("to-objects"));
     // In shard scope, the keys of a shard share their state.
     let tenants = tenants();
     run_script(&client, &tenants[0], "set name x").await;
@@ -159,7 +160,7 @@ async fn row_edits_are_serialized_with_calls() {
         let state = cluster.state(shard_of_str(&key, SHARDS));
         let resume = state.delay_next_write();
         let is_queued = || cluster.server(owner).metrics.queue_depth.get() == 1;
-        let (sum, done, ()) = tokio::join!(
+        let (sum, edit_reply, ()) = tokio::join!(
             run_script(&client, &key, "add sum 1"),
             async {
                 until("the call is about to write", || state.is_delaying()).await;
@@ -170,7 +171,7 @@ async fn row_edits_are_serialized_with_calls() {
                 let _ = resume.send(());
             }
         );
-        assert_eq!((sum.as_str(), done.status), ("43", 200));
+        assert_eq!((sum.as_str(), edit_reply.status), ("43", 200));
         assert_eq!(run_script(&client, &key, "get sum").await, "0");
     }
     let actions: Vec<String> = cluster.audit().into_iter().map(|entry| entry.what).collect();
@@ -194,7 +195,7 @@ async fn slow_object_blocks_only_itself() {
     let client = cluster.client(0);
     deploy(&client, "w", "scripted", "object").await;
     let (tenants, state) = (tenants(), cluster.state(ShardId(0)));
-    let (slow, others) = tenants.split_first().unwrap();
+    let (slow, other_tenants) = tenants.split_first().unwrap();
     let resume = state.delay_next_write();
     let (first, second, ()) = tokio::join!(
         run_script(&client, slow, "add sum 1"),
@@ -207,7 +208,7 @@ async fn slow_object_blocks_only_itself() {
                 state.is_delaying() && cluster.server(0).metrics.queue_depth.get() == 1
             })
             .await;
-            for other in others {
+            for other in other_tenants {
                 assert_eq!(run_script(&client, other, "add sum 1").await, "1");
             }
             let _ = resume.send(());
@@ -262,9 +263,9 @@ async fn concurrent_stored_replies_do_not_collide() {
             assert_eq!(reply.unwrap().text().trim(), "1");
         }
     }
-    let stored = tenants.len() / 2 * 2;
+    let stored_count = tenants.len() / 2 * 2;
     // Each reply has a unique number, which is later used to evict it.
-    assert_eq!((internal_rows(&state, 2), internal_rows(&state, 3)), (stored, stored));
+    assert_eq!((internal_rows(&state, 2), internal_rows(&state, 3)), (stored_count, stored_count));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -278,15 +279,15 @@ async fn read_only_methods_run_concurrently() {
         async move { client.admin("PUT", "/v1/workloads/w", &body).await.status }
     };
     assert_eq!((deploy("shard").await, deploy("object").await), (400, 200));
-    let rejected = client.call("w", "a", "note", b"1").await;
-    assert!(rejected.status == 500 && rejected.text().contains("--read-only note"), "{}", rejected.text());
+    let rejection = client.call("w", "a", "note", b"1").await;
+    assert!(rejection.status == 500 && rejection.text().contains("--read-only note"), "{}", rejection.text());
     // Reads are monotonic.
     let add = async {
         for total in 1..=100 {
             assert_eq!(client.call("w", "a", "add", b"1").await.text(), total.to_string());
         }
     };
-    let read = |_| async {
+    let run_reader = |_| async {
         let mut last = 0;
         while last < 100 {
             let total: u64 = client.call("w", "a", "get", b"").await.text().parse().unwrap();
@@ -294,7 +295,7 @@ async fn read_only_methods_run_concurrently() {
             last = total;
         }
     };
-    tokio::join!(add, futures::future::join_all((0..6).map(read)));
+    tokio::join!(add, futures::future::join_all((0..6).map(run_reader)));
     assert_eq!(client.call("w", "a", "notes", b"").await.text(), "");
 }
 

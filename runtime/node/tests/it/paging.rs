@@ -16,14 +16,14 @@ async fn fetch_all_pages(
     query: &str,
     cursor: impl Fn(&Value) -> Option<String>,
 ) -> Vec<Value> {
-    let (mut entries, mut after) = (Vec::new(), Some(String::new()));
-    while let Some(position) = after {
+    let (mut entries, mut page_cursor) = (Vec::new(), Some(String::new()));
+    while let Some(position) = page_cursor {
         let reply = client.admin("GET", &format!("/v1/workloads/w/{listing}?{query}{position}"), b"").await;
         assert_eq!(reply.status, 200, "{}", reply.text());
         let page = reply.json();
         entries.extend(page[listing].as_array().unwrap().iter().cloned());
         assert!(entries.len() < 1_000, "the listing of {listing} does not end");
-        after = cursor(&page);
+        page_cursor = cursor(&page);
     }
     entries
 }
@@ -47,8 +47,8 @@ async fn listings_are_complete() {
         for entry in 0..ENTRIES {
             let body = "x".repeat(24_000 + entry * 7_919 % 16_000);
             let path = format!("/v1/send/w/{key}?method=add");
-            let sent = client.send("POST", &path, &[("x-padding", &padding)], body.as_bytes()).await;
-            assert_eq!(sent.status, 202, "{}", sent.text());
+            let send_reply = client.send("POST", &path, &[("x-padding", &padding)], body.as_bytes()).await;
+            assert_eq!(send_reply.status, 202, "{}", send_reply.text());
             for (method, head) in
                 [("set", format!("t{entry:02} +3600000 add")), ("keep", format!("r{entry:02} 0"))]
             {
@@ -69,8 +69,12 @@ async fn listings_are_complete() {
                 entries.iter().map(|entry| (text(&entry["key"]), text(&entry[field]))).collect();
             names.sort();
             names.dedup();
-            let all = keys.len() * ENTRIES;
-            assert_eq!((entries.len(), names.len()), (all, all), "{listing}, {limit} per page");
+            let total_entries = keys.len() * ENTRIES;
+            assert_eq!(
+                (entries.len(), names.len()),
+                (total_entries, total_entries),
+                "{listing}, {limit} per page"
+            );
         }
     }
 

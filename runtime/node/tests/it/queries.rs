@@ -17,8 +17,8 @@ async fn get_is_read_only_query() {
         let reply = query(&client, &key, "get").await;
         assert_eq!((reply.text(), reply.header("cache-control")), ("1", "no-store"));
         assert_eq!(query(&client, &key, "who").await.text(), "nobody");
-        let rejected = query(&client, &key, "move").await.problem(500, "guest-limit", "rolled-back");
-        assert!(rejected["detail"].as_str().unwrap().contains("with POST"), "{rejected}");
+        let rejection = query(&client, &key, "move").await.problem(500, "guest-limit", "rolled-back");
+        assert!(rejection["detail"].as_str().unwrap().contains("with POST"), "{rejection}");
     }
     assert_eq!(call(&cluster.client(0), &key, "move", "").await, "1");
 }
@@ -76,15 +76,15 @@ async fn queries_work_when_calls_saturate_limits() {
     deploy(&cluster.client(0), "w", json!({})).await;
     let keys = [key_owned_by(&cluster, 0), key_owned_by(&cluster, 1)];
     join_all((0..2).map(async |node| {
-        let (client, own, other) = (cluster.client(node), &keys[node], &keys[1 - node]);
+        let (client, local_key, remote_key) = (cluster.client(node), &keys[node], &keys[1 - node]);
         assert_eq!(
-            call(&client, own, "ask", &format!("- {own} get")).await,
+            call(&client, local_key, "ask", &format!("- {local_key} get")).await,
             "0",
             "as it was before the call"
         );
         for _ in 0..30 {
-            let who = call(&client, own, "ask", &format!("- {other} who")).await;
-            assert_eq!(who, format!("question w {}", own.replace('-', "%2D")));
+            let who_reply = call(&client, local_key, "ask", &format!("- {remote_key} who")).await;
+            assert_eq!(who_reply, format!("question w {}", local_key.replace('-', "%2D")));
         }
     }))
     .await;
@@ -97,12 +97,12 @@ async fn handler_receives_query_errors() {
     deploy(&client, "w", json!({ "grants": ["ask:stock", "ask:gone"] })).await;
     deploy(&client, "stock", json!({ "host_only": ["get"] })).await;
     deploy(&client, "bank", json!({})).await;
-    let long = format!("- {} get", "k".repeat(513));
+    let long_key_query = format!("- {} get", "k".repeat(513));
     for (request, expected) in [
         ("stock b get", "0"),
         ("bank b get", "Refused(\"w is not allowed to query \\\"bank\\\": deploy it with --grant ask:bank"),
         ("gone b get", "Refused(\"workload \\\"gone\\\" not found"),
-        (&long, "Invalid("),
+        (&long_key_query, "Invalid("),
         ("- b nothing", "Declined(\"there is no method"),
         ("- b move", "Failed(\"\\\"move\\\" tried to write"),
     ] {
@@ -125,8 +125,8 @@ async fn query_all_reports_unanswered_shards() {
     };
     let summary = |count| json!({ "asked": count, "unanswered_shards": [] });
     assert_eq!(lines("method=notes").await, [json!({ "key": "a2", "answer": "banned eve\n" }), summary(3)]);
-    let declined = json!({ "key": "b1", "error": "there is no method \"x\"" });
-    assert_eq!(lines("method=x&prefix=b").await, [declined, summary(1)]);
+    let declined_entry = json!({ "key": "b1", "error": "there is no method \"x\"" });
+    assert_eq!(lines("method=x&prefix=b").await, [declined_entry, summary(1)]);
     assert_eq!(client.send("POST", "/v1/workloads/w/ask", &[], b"").await.status, 401);
     assert!(format!("{:?}", cluster.audit()).contains("query the objects of w"));
     cluster.hold(0, [shard]);

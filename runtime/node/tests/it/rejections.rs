@@ -36,28 +36,29 @@ async fn challenge_describes_token_error() {
         let reply = client.send(method, path, &headers, b"").await;
         (reply.status, reply.header("www-authenticate").to_owned())
     };
-    let plain = "Bearer realm=\"shardloom\"";
-    assert_eq!(challenge("GET", "/w/site/seen", None).await, (401, plain.into()));
-    let invalid = format!("{plain}, error=\"invalid_token\"");
+    let base_challenge = "Bearer realm=\"shardloom\"";
+    assert_eq!(challenge("GET", "/w/site/seen", None).await, (401, base_challenge.into()));
+    let invalid = format!("{base_challenge}, error=\"invalid_token\"");
     assert_eq!(challenge("GET", "/w/site/seen", Some("nobody's")).await, (401, invalid.clone()));
     assert_eq!(challenge("GET", "/v1/status", Some("nobody's")).await, (401, invalid));
 
     let reader = create_token(&client, "board", "reader").await;
-    let needs = |scope: &str| (403, format!("{plain}, error=\"insufficient_scope\", scope=\"{scope}\""));
-    assert_eq!(challenge("DELETE", "/v1/workloads/site", Some(&reader)).await, needs("deployer"));
+    let scope_challenge =
+        |scope: &str| (403, format!("{base_challenge}, error=\"insufficient_scope\", scope=\"{scope}\""));
+    assert_eq!(challenge("DELETE", "/v1/workloads/site", Some(&reader)).await, scope_challenge("deployer"));
     let request = json!({ "name": "team", "role": "deployer", "workloads": ["shop"] }).to_string();
     let team = client.admin("POST", "/v1/admin/access", request.as_bytes()).await.json();
     let team = team["token"].as_str();
-    assert_eq!(challenge("DELETE", "/v1/workloads/site", team).await, needs("workload:site"));
-    assert_eq!(challenge("GET", "/w/site/seen", team).await, needs("workload:site"));
-    assert_eq!(challenge("GET", "/v1/status", team).await, needs("cluster"));
+    assert_eq!(challenge("DELETE", "/v1/workloads/site", team).await, scope_challenge("workload:site"));
+    assert_eq!(challenge("GET", "/w/site/seen", team).await, scope_challenge("workload:site"));
+    assert_eq!(challenge("GET", "/v1/status", team).await, scope_challenge("cluster"));
 }
 
 /// Follows the challenge in a rejection of `path`. Returns the resource metadata URL and its contents.
 async fn discover_login(client: &Client, path: &str, headers: &[(&str, &str)]) -> (String, Value) {
-    let rejected = client.send("GET", path, headers, b"").await;
-    rejected.problem(401, "unauthenticated", "no");
-    let challenge = rejected.header("www-authenticate");
+    let rejection = client.send("GET", path, headers, b"").await;
+    rejection.problem(401, "unauthenticated", "no");
+    let challenge = rejection.header("www-authenticate");
     let metadata_url =
         challenge.split_once("resource_metadata=\"").expect(challenge).1.trim_end_matches('"').to_owned();
     let path_start = metadata_url.find("/.well-known").unwrap();
@@ -70,8 +71,8 @@ async fn discover_login(client: &Client, path: &str, headers: &[(&str, &str)]) -
 async fn challenge_links_to_resource_metadata() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
-    let guarded = json!({ "callers": format!("jwt:{ISSUER}#shop"), "hosts": ["mcp.example"] });
-    deploy(&client, "site", guarded).await;
+    let auth_settings = json!({ "callers": format!("jwt:{ISSUER}#shop"), "hosts": ["mcp.example"] });
+    deploy(&client, "site", auth_settings).await;
     deploy(&client, "open", json!({ "hosts": ["open.example"] })).await;
     let well_known = "/.well-known/oauth-protected-resource";
 
@@ -114,8 +115,12 @@ async fn challenge_links_to_resource_metadata() {
         "unknown-workload",
         "no",
     );
-    let own = client.send("GET", &format!("{well_known}/seen"), &[("host", "open.example")], b"").await;
-    assert!(has_header(&own, "shardloom-workload-version"), "the component responds: {own:?}");
+    let workload_reply =
+        client.send("GET", &format!("{well_known}/seen"), &[("host", "open.example")], b"").await;
+    assert!(
+        has_header(&workload_reply, "shardloom-workload-version"),
+        "the component responds: {workload_reply:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,11 +129,11 @@ async fn only_allowed_origins_read_rejections() {
     let client = cluster.client(0);
     deploy(&client, "site", json!({ "callers": "token", "origins": [APP_ORIGIN] })).await;
     deploy(&client, "any", json!({ "callers": "token", "origins": ["*"] })).await;
-    let rejected = client.send("GET", "/w/site/seen", &[("origin", APP_ORIGIN)], b"").await;
-    rejected.problem(401, "unauthenticated", "no");
-    assert_eq!(rejected.header("access-control-allow-origin"), APP_ORIGIN);
-    assert!(rejected.header("access-control-expose-headers").contains("www-authenticate"), "{rejected:?}");
-    assert_eq!(rejected.header("vary"), "origin");
+    let rejection = client.send("GET", "/w/site/seen", &[("origin", APP_ORIGIN)], b"").await;
+    rejection.problem(401, "unauthenticated", "no");
+    assert_eq!(rejection.header("access-control-allow-origin"), APP_ORIGIN);
+    assert!(rejection.header("access-control-expose-headers").contains("www-authenticate"), "{rejection:?}");
+    assert_eq!(rejection.header("vary"), "origin");
     let other_origin = client.send("GET", "/w/site/seen", &[("origin", "https://other.example")], b"").await;
     assert!(
         other_origin.status == 401 && !has_header(&other_origin, "access-control-allow-origin"),
@@ -146,14 +151,14 @@ async fn only_allowed_origins_read_rejections() {
         ];
         client.send("OPTIONS", "/w/site/seen", &request_headers, b"").await
     };
-    let allowed = preflight(APP_ORIGIN).await;
+    let preflight_reply = preflight(APP_ORIGIN).await;
     let cors_headers =
         ["access-control-allow-origin", "access-control-allow-methods", "access-control-allow-headers"];
     assert_eq!(
-        (allowed.status, cors_headers.map(|name| allowed.header(name))),
+        (preflight_reply.status, cors_headers.map(|name| preflight_reply.header(name))),
         (204, [APP_ORIGIN, "PUT", "authorization,x-key"])
     );
-    assert_eq!(allowed.header("access-control-max-age"), "600");
+    assert_eq!(preflight_reply.header("access-control-max-age"), "600");
     assert!(
         has_header(&preflight("https://other.example").await, "shardloom-workload-version"),
         "the component responds"
@@ -162,8 +167,11 @@ async fn only_allowed_origins_read_rejections() {
     // The component sets its own CORS headers on its responses.
     let bearer = format!("Bearer {}", create_token(&client, "shop", "caller").await);
     let headers = [("origin", APP_ORIGIN), ("authorization", bearer.as_str())];
-    let answered = client.send("GET", "/w/site/seen", &headers, b"").await;
-    assert!(answered.status == 200 && !has_header(&answered, "access-control-allow-origin"), "{answered:?}");
+    let accepted_reply = client.send("GET", "/w/site/seen", &headers, b"").await;
+    assert!(
+        accepted_reply.status == 200 && !has_header(&accepted_reply, "access-control-allow-origin"),
+        "{accepted_reply:?}"
+    );
     let invalid =
         json!({ "component": client.upload(&guest("counter")).await, "origins": [APP_ORIGIN] }).to_string();
     client.admin("PUT", "/v1/workloads/calls", invalid.as_bytes()).await.problem(400, "bad-request", "no");

@@ -43,9 +43,9 @@ async fn never_deployed_state_can_be_deleted() {
     restore(&cluster).await;
     let delete =
         || async { cluster.client(0).admin("DELETE", "/v1/workloads/gone?delete_state=true", b"").await };
-    let deleted = delete().await;
-    assert_eq!(deleted.status, 200, "{}", deleted.text());
-    assert_eq!(deleted.json()["rows_deleted"], 1);
+    let delete_reply = delete().await;
+    assert_eq!(delete_reply.status, 200, "{}", delete_reply.text());
+    assert_eq!(delete_reply.json()["rows_deleted"], 1);
     assert!(!has_row(&cluster));
     assert_eq!(
         delete().await.json()["rows_deleted"],
@@ -88,10 +88,10 @@ async fn admin_ok(client: &Client, method: &str, path: &str, body: &Value) -> Va
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_replaces_earlier_instances() {
-    let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
-    deploy_and_call(&old.client(0), "backed-up").await;
-    let spec = old.view(0).workloads["w"].spec.clone();
-    let saved = SavedWorkloadState::Deployed(SavedWorkload {
+    let (old_cluster, new_cluster) = (TestCluster::start(1).await, TestCluster::start(1).await);
+    deploy_and_call(&old_cluster.client(0), "backed-up").await;
+    let spec = old_cluster.view(0).workloads["w"].spec.clone();
+    let saved_name = SavedWorkloadState::Deployed(SavedWorkload {
         current: 1,
         newest: 1,
         versions: vec![SavedVersion { version: 1, before: None, spec }],
@@ -99,12 +99,13 @@ async fn restore_replaces_earlier_instances() {
         require_labels: BTreeMap::new(),
     });
 
-    let client = new.client(0);
+    let client = new_cluster.client(0);
     deploy_and_call(&client, "tried").await;
     assert_eq!(client.admin("DELETE", "/v1/workloads/w", b"").await.status, 200);
     let started = admin_ok(&client, "POST", "/v1/admin/restore", &json!({ "backup": "11".repeat(32) })).await;
     let restore = &started["restore"];
-    admin_ok(&client, "PUT", &format!("/v1/admin/restore/names/w?restore={restore}"), &json!(saved)).await;
+    admin_ok(&client, "PUT", &format!("/v1/admin/restore/names/w?restore={restore}"), &json!(saved_name))
+        .await;
     admin_ok(&client, "POST", &format!("/v1/admin/restore/end?restore={restore}"), &json!({})).await;
     assert_config(&client, "backed-up").await;
 }

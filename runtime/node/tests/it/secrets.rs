@@ -32,8 +32,8 @@ async fn secret_changes_apply_to_next_call() {
     for node in 0..3 {
         assert_eq!(read_config(&cluster.client(node)).await, "colour=red true\npassword=hunter2 true\n");
     }
-    let both = json!({ "set": { "password": "swordfish", "key": "a=b\nc" }, "remove": [] });
-    assert_eq!(change_secrets(&cluster.client(1), both).await.status, 200);
+    let secret_changes = json!({ "set": { "password": "swordfish", "key": "a=b\nc" }, "remove": [] });
+    assert_eq!(change_secrets(&cluster.client(1), secret_changes).await.status, 200);
     assert_eq!(read_config(&client).await, "colour=red true\nkey=a=b\nc true\npassword=swordfish true\n");
     assert_eq!(change_secrets(&client, json!({ "remove": ["password", "key"] })).await.status, 200);
     assert_eq!(read_config(&client).await, "colour=red true\npassword=none true\n");

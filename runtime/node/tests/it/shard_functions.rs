@@ -38,8 +38,8 @@ async fn shard_function_with_imports_is_rejected() {
     let cluster = TestCluster::start(1).await;
     let bytes = guest("impure-shard-function");
     let path = format!("/v1/components/{}", crate::client::sha256(&bytes));
-    let rejected = cluster.client(0).admin("PUT", &path, &bytes).await.problem(400, "bad-request", "no");
-    let detail = rejected["detail"].as_str().unwrap();
+    let rejection = cluster.client(0).admin("PUT", &path, &bytes).await.problem(400, "bad-request", "no");
+    let detail = rejection["detail"].as_str().unwrap();
     assert!(detail.contains("shardloom:impure/clock@0.1.0") && detail.contains("shard-function"), "{detail}");
 }
 
@@ -53,8 +53,8 @@ async fn function_is_fixed_while_state_exists() {
     let version = cluster.view(0).workloads["w"].version;
 
     // The change is rejected through any node, whatever the new function is.
-    let rejected = deploy(&cluster.client(2), "w", "word-count", Some("by-tenant")).await;
-    let detail = rejected.problem(409, "refused", "no")["detail"].as_str().unwrap().to_owned();
+    let rejection = deploy(&cluster.client(2), "w", "word-count", Some("by-tenant")).await;
+    let detail = rejection.problem(409, "refused", "no")["detail"].as_str().unwrap().to_owned();
     for part in ["w has state on 1 shard(s)", "under another name", "Nothing was changed"] {
         assert!(detail.contains(part), "{detail}");
     }
@@ -69,8 +69,9 @@ async fn function_is_fixed_while_state_exists() {
     assert_eq!(deploy(&client, "w", "word-count", None).await.status, 200);
     assert_eq!(client.call("w", "acme:1", "get", b"").await.text(), "5");
 
-    let deleted = cluster.client(1).admin("DELETE", "/v1/workloads/w?delete_state=true", b"").await.json();
-    assert_eq!(deleted, json!({ "rows_deleted": 1 }));
+    let delete_reply =
+        cluster.client(1).admin("DELETE", "/v1/workloads/w?delete_state=true", b"").await.json();
+    assert_eq!(delete_reply, json!({ "rows_deleted": 1 }));
     for function in [Some("by-tenant"), Some("by-range"), None] {
         // With no state left, any function is allowed.
         let reply = deploy(&client, "w", "word-count", function).await;
@@ -92,8 +93,8 @@ async fn function_change_needs_all_shards_checked() {
     let client = cluster.client(0);
     assert_eq!(deploy(&client, "w", "word-count", None).await.status, 200);
     cluster.hold(1, [ShardId(1)]);
-    let rejected = deploy(&client, "w", "word-count", Some("by-tenant")).await;
-    let detail = rejected.problem(503, "not-confirmed", "no")["detail"].as_str().unwrap().to_owned();
+    let rejection = deploy(&client, "w", "word-count", Some("by-tenant")).await;
+    let detail = rejection.problem(503, "not-confirmed", "no")["detail"].as_str().unwrap().to_owned();
     assert!(detail.contains("1 shard(s) (1)"), "{detail}");
     cluster.hold(1, []);
     assert_eq!(deploy(&client, "w", "word-count", Some("by-tenant")).await.status, 200);
@@ -106,13 +107,13 @@ async fn pending_write_follows_function_change() {
     assert_eq!(deploy(&client, "w", "word-count", None).await.status, 200);
     let states: Vec<_> = (0..SHARDS).map(|shard| cluster.state(ShardId(shard))).collect();
     let resume: Vec<_> = states.iter().map(|state| state.delay_next_write()).collect();
-    let (written, ()) = tokio::join!(client.call("w", "acme:1", "add", b"5"), async {
+    let (write_reply, ()) = tokio::join!(client.call("w", "acme:1", "add", b"5"), async {
         until("the call is about to write", || states.iter().any(|state| state.is_delaying())).await;
         let deployed = deploy(&client, "w", "word-count", Some("by-tenant")).await;
         assert_eq!(deployed.status, 200, "{}", deployed.text());
         drop(resume);
     });
-    assert_eq!(written.text(), "5");
+    assert_eq!(write_reply.text(), "5");
     assert_eq!(client.call("w", "acme:1", "get", b"").await.text(), "5");
 }
 
@@ -143,14 +144,14 @@ async fn state_deletion_spares_other_workloads() {
         client.call("word-count", &format!("k{key}"), "add", b"1").await;
         client.call("kv", &format!("k{key}"), "put", b"kept").await;
     }
-    let deleted = client.admin("DELETE", "/v1/workloads/word-count?delete_state=true", b"").await.json();
-    assert_eq!(deleted, json!({ "rows_deleted": 40 }));
+    let delete_reply = client.admin("DELETE", "/v1/workloads/word-count?delete_state=true", b"").await.json();
+    assert_eq!(delete_reply, json!({ "rows_deleted": 40 }));
     for key in 0..40 {
         assert_eq!(client.call("kv", &format!("k{key}"), "get", b"").await.text(), "kept");
     }
     // Repeating the deletion succeeds, but deleting a name that never existed fails.
-    let again = client.admin("DELETE", "/v1/workloads/word-count?delete_state=true", b"").await.json();
-    assert_eq!(again, json!({ "rows_deleted": 0 }));
+    let second_reply = client.admin("DELETE", "/v1/workloads/word-count?delete_state=true", b"").await.json();
+    assert_eq!(second_reply, json!({ "rows_deleted": 0 }));
     let never = client.admin("DELETE", "/v1/workloads/never?delete_state=true", b"").await;
     never.problem(404, "unknown-workload", "no");
 }
@@ -167,13 +168,13 @@ async fn function_failures_are_isolated_and_reported() {
     }
     // Node 0 saw the failures, and node 2 reports them.
     let warnings = warnings(&cluster.client(2)).await;
-    let matching: Vec<&String> =
+    let function_warnings: Vec<&String> =
         warnings.iter().filter(|warning| warning.contains("shard function of f")).collect();
-    assert_eq!(matching.len(), 1, "{warnings:?}");
+    assert_eq!(function_warnings.len(), 1, "{warnings:?}");
     for part in
         ["3 recent call(s)", "\"loop\"", "ran out of fuel", "shard-function-failed", "Fix the function"]
     {
-        assert!(matching[0].contains(part), "{matching:?}");
+        assert!(function_warnings[0].contains(part), "{function_warnings:?}");
     }
     // The warning does not carry over to a different function.
     assert_eq!(deploy(&client, "f", "faulty", Some("by-tenant")).await.status, 200);
@@ -205,11 +206,11 @@ fn swap_code(cluster: &TestCluster, node: usize, digest: &str, replacement: &str
         (bytes[PAYLOAD_OFFSET..code_offset].to_vec(), bytes[code_offset..].to_vec())
     };
     let path = code_path(cluster, node, digest);
-    let own = fs::read(&path).unwrap();
-    let other = fs::read(code_path(cluster, node, replacement)).unwrap();
-    let rest = [parts(&own).0, parts(&other).1].concat();
+    let original_code = fs::read(&path).unwrap();
+    let replacement_code = fs::read(code_path(cluster, node, replacement)).unwrap();
+    let rest = [parts(&original_code).0, parts(&replacement_code).1].concat();
     let sum = Sha256::digest(&rest);
-    fs::write(path, [&own[..CHECKSUM_OFFSET], &sum, &rest].concat()).unwrap();
+    fs::write(path, [&original_code[..CHECKSUM_OFFSET], &sum, &rest].concat()).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -219,13 +220,13 @@ async fn disagreeing_node_fails_deploy() {
     let component = client.upload(&guest("word-count")).await;
     let function = client.upload(&guest("by-tenant")).await;
     // Node 1 has both components before the deploy, and runs the wrong one's code.
-    let other = cluster.client(1).upload(&guest("by-range")).await;
+    let other_function = cluster.client(1).upload(&guest("by-range")).await;
     cluster.client(1).upload(&guest("by-tenant")).await;
-    swap_code(&cluster, 1, &function, &other);
+    swap_code(&cluster, 1, &function, &other_function);
 
     let manifest = json!({ "component": component, "shard_function": function });
-    let rejected = put_manifest(&client, "w", &manifest).await.problem(409, "refused", "no");
-    let detail = rejected["detail"].as_str().unwrap();
+    let rejection = put_manifest(&client, "w", &manifest).await.problem(409, "refused", "no");
+    let detail = rejection["detail"].as_str().unwrap();
     let node_result = |node| format!("node {} returned shard", cluster.id(node));
     for part in ["for key", &node_result(0), &node_result(1)] {
         assert!(detail.contains(part), "{detail}");
@@ -245,12 +246,12 @@ async fn owner_detects_misrouted_calls() {
     let client = cluster.client(0);
     assert_eq!(deploy(&client, "w", "word-count", Some("by-tenant")).await.status, 200);
     let function = crate::client::sha256(&guest("by-tenant"));
-    let other = cluster.client(1).upload(&guest("by-range")).await;
-    swap_code(&cluster, 1, &function, &other);
+    let other_function = cluster.client(1).upload(&guest("by-range")).await;
+    swap_code(&cluster, 1, &function, &other_function);
     cluster.server(1).guests.retain(|_| false);
 
     // The corrupt node routes some keys to the other node's shards, and that node detects the mismatch.
-    let mut disagreed = 0;
+    let mut disagreements = 0;
     for letter in 'a'..='z' {
         // `by-range` maps each letter to a different shard, so some land on the other node.
         let key = format!("{letter}:x");
@@ -261,16 +262,16 @@ async fn owner_detects_misrouted_calls() {
                 problem["detail"].as_str().unwrap().contains(&format!("on node {}", cluster.id(0))),
                 "{problem}"
             );
-            disagreed += 1;
+            disagreements += 1;
         }
     }
-    assert!(disagreed > 0, "every call reached the right shard by chance");
+    assert!(disagreements > 0, "every call reached the right shard by chance");
     let warnings = warnings(&client).await;
     assert!(warnings.iter().any(|warning| warning.contains("shard function of w")), "{warnings:?}");
     // The healthy node keeps serving its own shards.
-    let served =
+    let served_reply =
         cluster.client(0).call("w", &key_owned_by(&cluster, "by-tenant", 0).await, "add", b"1").await;
-    assert_eq!(served.status, 200, "{}", served.text());
+    assert_eq!(served_reply.status, 200, "{}", served_reply.text());
 }
 
 /// Returns a key that `function` maps to a shard owned by `node`.
@@ -278,11 +279,11 @@ async fn key_owned_by(cluster: &TestCluster, function: &str, node: usize) -> Str
     let digest = shardloom_protocol::digest::Digest(Sha256::digest(guest(function)).into());
     let function = cluster.server(node).guests.shard_function(&digest).await.unwrap();
     let view = cluster.view(node);
-    let owned = |key: &String| {
+    let is_owned = |key: &String| {
         let shard = shardloom_sharding::ids::ShardId(function.shard_of(key, view.shard_count()).unwrap());
         view.map.owner(shard) == Some(view.this_node)
     };
-    (0..).map(|number| format!("key-{number}:x")).find(owned).unwrap()
+    (0..).map(|number| format!("key-{number}:x")).find(is_owned).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -31,11 +31,11 @@ async fn bodies_stream_through_any_node() {
         let headers = [("x-key", key.as_str())];
         for entry_node in 0..3 {
             let client = cluster.client(entry_node);
-            let counted = client.send("POST", "/w/web-stream/count", &headers, &large).await;
-            assert_eq!((counted.status, counted.text()), (200, large.len().to_string().as_str()));
-            assert_eq!(counted.header("shardloom-node"), cluster.id(owner));
-            let generated = client.send("GET", "/w/web-stream/bytes?20000000", &headers, b"").await;
-            assert_eq!((generated.status, generated.body.len()), (200, 20_000_000));
+            let count_reply = client.send("POST", "/w/web-stream/count", &headers, &large).await;
+            assert_eq!((count_reply.status, count_reply.text()), (200, large.len().to_string().as_str()));
+            assert_eq!(count_reply.header("shardloom-node"), cluster.id(owner));
+            let download_reply = client.send("GET", "/w/web-stream/bytes?20000000", &headers, b"").await;
+            assert_eq!((download_reply.status, download_reply.body.len()), (200, 20_000_000));
             let empty = client.send("GET", "/w/web-stream/bytes?0", &headers, b"").await;
             assert_eq!((empty.status, empty.text()), (200, ""));
         }
@@ -66,8 +66,8 @@ async fn disconnect_stops_guest_on_remote_owner() {
 async fn streaming_rejects_reuse_and_idempotency() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
-    let both = json!({ "key_from": "header:x-key", "bodies": "streamed", "reuse": "always" });
-    let problem = deploy(&client, both).await.problem(400, "bad-request", "no");
+    let conflicting_options = json!({ "key_from": "header:x-key", "bodies": "streamed", "reuse": "always" });
+    let problem = deploy(&client, conflicting_options).await.problem(400, "bad-request", "no");
     assert!(problem["detail"].as_str().unwrap().contains("--stream or --reuse"), "{problem}");
 
     assert_eq!(deploy(&client, streamed()).await.status, 200);
@@ -75,8 +75,8 @@ async fn streaming_rejects_reuse_and_idempotency() {
     let reply = client.send("POST", "/w/web-stream/count", &headers, b"1").await;
     let problem = reply.problem(400, "bad-request", "no");
     assert!(problem["detail"].as_str().unwrap().contains("omit idempotency-key"), "{problem}");
-    let stored = client.send("GET", "/w/web-stream/kept", &[("x-key", "a")], b"").await;
-    assert_eq!((stored.status, stored.text()), (200, ""));
+    let stored_reply = client.send("GET", "/w/web-stream/kept", &[("x-key", "a")], b"").await;
+    assert_eq!((stored_reply.status, stored_reply.text()), (200, ""));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -98,7 +98,7 @@ async fn handover_before_head_fails_without_retry() {
     let cluster = TestCluster::start(2).await;
     assert_eq!(deploy(&cluster.client(0), streamed()).await.status, 200);
     let key = key_owned_by(&cluster, 0);
-    let moving = shard_of_str(&key, SHARDS);
+    let moving_shard = shard_of_str(&key, SHARDS);
     for (has_written, status, executed, stored) in
         [(false, 503, "rolled-back", ""), (true, 502, "unknown", "count=10\n")]
     {
@@ -108,19 +108,19 @@ async fn handover_before_head_fails_without_retry() {
         caller.write_all(format!("{head}\r\ncontent-length: 10\r\n\r\n12345").as_bytes()).await.unwrap();
         until("the guest reads", || cluster.server(0).metrics.instances.get() == 1).await;
         if has_written {
-            cluster.state(moving).hold();
+            cluster.state(moving_shard).hold();
             caller.write_all(b"67890").await.unwrap();
-            until("the guest has written", || cluster.state(moving).writes() == 1).await;
+            until("the guest has written", || cluster.state(moving_shard).writes() == 1).await;
         }
-        cluster.hand_over(moving, 1).await;
+        cluster.hand_over(moving_shard, 1).await;
         let mut response = String::new();
         caller.read_to_string(&mut response).await.unwrap();
         assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{response}");
         assert!(response.contains(&format!("\"executed\":\"{executed}\"")), "{response}");
         until("the guest has ended", || cluster.server(0).metrics.instances.get() == 0).await;
-        let found = cluster.client(1).send("GET", "/w/web-stream/kept", &[("x-key", &key)], b"").await;
-        assert!(["", stored].contains(&found.text()), "the write must be atomic: {found:?}");
-        cluster.hand_over(moving, 0).await;
+        let stored_reply = cluster.client(1).send("GET", "/w/web-stream/kept", &[("x-key", &key)], b"").await;
+        assert!(["", stored].contains(&stored_reply.text()), "the write must be atomic: {stored_reply:?}");
+        cluster.hand_over(moving_shard, 0).await;
     }
 }
 
@@ -166,9 +166,11 @@ async fn request_faulty(cluster: &TestCluster, path: &str) -> TcpStream {
 async fn incomplete_response_counts_as_error() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
-    let buffered = json!({ "key_from": "header:x-key" });
+    let buffered_options = json!({ "key_from": "header:x-key" });
     // The last deploy is identical to the previous one, so the version's counters carry on.
-    for (http, path, calls) in [(buffered, "silent", 1), (streamed(), "silent", 1), (streamed(), "trap", 2)] {
+    for (http, path, calls) in
+        [(buffered_options, "silent", 1), (streamed(), "silent", 1), (streamed(), "trap", 2)]
+    {
         deploy_faulty(&client, &http).await;
         // A truncated response does not close the connection cleanly.
         let _ = request_faulty(&cluster, path).await.read_to_end(&mut Vec::new()).await;

@@ -46,8 +46,8 @@ async fn wait_for_total(client: &Client, key: &str, expected: &str) {
 }
 
 /// Pauses or resumes the workload's timers.
-async fn set_paused(cluster: &TestCluster, paused: bool) {
-    cluster.write(ControlCommand::SetPaused(SetPaused { name: "w".into(), paused })).await;
+async fn set_paused(cluster: &TestCluster, is_paused: bool) {
+    cluster.write(ControlCommand::SetPaused(SetPaused { name: "w".into(), paused: is_paused })).await;
 }
 
 /// Redeploys the current version with a change, bypassing the nodes' deploy checks.
@@ -71,8 +71,8 @@ async fn list_timers(client: &Client, query: &str) -> Vec<Value> {
     reply.json()["timers"].as_array().unwrap().clone()
 }
 
-async fn change_timer(client: &Client, key: &str, name: &str, act: &str) -> u16 {
-    let change = json!({ "key": key, "name": name, "act": act }).to_string();
+async fn change_timer(client: &Client, key: &str, name: &str, action: &str) -> u16 {
+    let change = json!({ "key": key, "name": name, "act": action }).to_string();
     client.admin("POST", "/v1/workloads/w/timers", change.as_bytes()).await.status
 }
 
@@ -206,9 +206,9 @@ async fn timers_fire_after_handover() {
     deploy(&client, "object").await;
     let key = key_owned_by(&cluster, 0);
     call(&client, &key, "set", "later +2000 add 1").await;
-    let moving: ShardId = shard_of_str(&key, SHARDS);
-    cluster.hold(0, [moving]);
-    cluster.hand_over(moving, 1).await;
+    let moving_shard: ShardId = shard_of_str(&key, SHARDS);
+    cluster.hold(0, [moving_shard]);
+    cluster.hand_over(moving_shard, 1).await;
     wait_for_total(&client, &key, "1").await;
     assert!(cluster.server(1).metrics.to_text().contains("timer_lateness_seconds_count 1"));
 }
@@ -271,8 +271,9 @@ async fn concurrently_rescheduled_timers_all_fire() {
     for key in 0..KEYS {
         wait_for_total(&client, &format!("chain{key}"), "20").await;
     }
-    let left = || (0..KEYS).map(|key| count_rows(&cluster, &format!("often{key}"), DUE)).sum::<usize>();
-    until("none is due any longer", || left() == 0).await;
+    let count_due_rows =
+        || (0..KEYS).map(|key| count_rows(&cluster, &format!("often{key}"), DUE)).sum::<usize>();
+    until("none is due any longer", || count_due_rows() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -289,17 +290,17 @@ async fn timers_recover_from_clock_correction() {
     call(&client, "failing", "set", "trap +0 trap").await;
     until("both have run", || server.metrics.to_text().contains(&format!("{lateness} 3"))).await;
     server.router.time.set(now);
-    let before: u64 = call(&client, "often", "get", "").await.parse().unwrap();
-    let (mut runs, mut tries) = (before, 0);
+    let initial_runs: u64 = call(&client, "often", "get", "").await.parse().unwrap();
+    let (mut runs, mut tries) = (initial_runs, 0);
     for _ in 0..400 {
         runs = call(&client, "often", "get", "").await.parse().unwrap();
         tries = list_timers(&client, "key=failing").await[0]["tries"].as_u64().unwrap();
-        if runs >= before + 5 && tries >= 2 {
+        if runs >= initial_runs + 5 && tries >= 2 {
             return;
         }
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
-    panic!("{} runs of one since, and {tries} tries of the other", runs - before);
+    panic!("{} runs of one since, and {tries} tries of the other", runs - initial_runs);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -22,7 +22,7 @@ const CALLER_SPAN_ID: &str = "00f067aa0ba902b7";
 fn start_collector() -> (SocketAddr, Arc<Mutex<BTreeMap<String, Span>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, spans) = (listener.local_addr().unwrap(), Arc::default());
-    let received: Arc<Mutex<BTreeMap<String, Span>>> = Arc::clone(&spans);
+    let received_spans: Arc<Mutex<BTreeMap<String, Span>>> = Arc::clone(&spans);
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = BufReader::new(stream.unwrap());
@@ -35,7 +35,7 @@ fn start_collector() -> (SocketAddr, Arc<Mutex<BTreeMap<String, Span>>>) {
             let request = ExportTraceServiceRequest::decode(&*body).unwrap();
             let scopes = request.resource_spans.into_iter().flat_map(|resource| resource.scope_spans);
             for span in scopes.flat_map(|scope| scope.spans) {
-                received.lock().unwrap().insert(span.name.clone(), span);
+                received_spans.lock().unwrap().insert(span.name.clone(), span);
             }
             stream
                 .get_mut()
@@ -65,8 +65,8 @@ async fn forwarded_write_produces_one_trace() {
     let parent = format!("00-{TRACE_ID}-{CALLER_SPAN_ID}-01");
     let client = cluster.client(0);
     assert_eq!(client.call("counter", &key, "add", b"1").await.text(), "1");
-    let traced = client.call_with("counter", &key, "add", &[("traceparent", &parent)], b"1").await;
-    assert_eq!(traced.text(), "2");
+    let traced_reply = client.call_with("counter", &key, "add", &[("traceparent", &parent)], b"1").await;
+    assert_eq!(traced_reply.text(), "2");
     for node in 0..2 {
         let server = cluster.server(node);
         tokio::task::spawn_blocking(move || server.router.records.traces.shutdown()).await.unwrap();

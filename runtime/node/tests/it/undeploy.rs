@@ -28,7 +28,7 @@ async fn redeploy_during_call_loses_no_writes() {
     let key = key_owned_by(&cluster, 0);
     let state = cluster.state(shard(&key));
     let resume = state.delay_next_write();
-    let queued = || cluster.server(0).metrics.queue_depth.get() == 1;
+    let is_queued = || cluster.server(0).metrics.queue_depth.get() == 1;
     let (slow, next, ()) = tokio::join!(
         client.call("counter", &key, "add", b"1"),
         async {
@@ -39,7 +39,7 @@ async fn redeploy_during_call_loses_no_writes() {
         },
         async {
             // If the next call does not wait for the slow one, it has already written by this point.
-            until("the next call has come", || state.is_delaying() && (queued() || state.writes() == 1))
+            until("the next call has come", || state.is_delaying() && (is_queued() || state.writes() == 1))
                 .await;
             let _ = resume.send(());
         }
@@ -86,19 +86,19 @@ async fn redeploy_during_deletion_sees_empty_state() {
         cluster.client(0).call("counter", key, "add", b"7").await;
     }
     // Block the deletion on one shard for now.
-    let held = shard(&keys[0]);
-    cluster.hold((held.0 % 2) as usize, [held]);
+    let held_shard = shard(&keys[0]);
+    cluster.hold((held_shard.0 % 2) as usize, [held_shard]);
     let client = cluster.client(0);
-    let (deleted, ()) =
+    let (delete_reply, ()) =
         tokio::join!(client.admin("DELETE", "/v1/workloads/counter?delete_state=true", b""), async {
             until("the workload is gone", || cluster.view(1).workloads.is_empty()).await;
             cluster.client(1).deploy("counter").await;
-            cluster.hold((held.0 % 2) as usize, []);
+            cluster.hold((held_shard.0 % 2) as usize, []);
             for key in &keys {
                 assert_eq!(cluster.client(1).call("counter", key, "get", b"").await.text(), "0", "{key}");
             }
         });
-    assert_eq!(deleted.json(), json!({ "rows_deleted": 40 }));
+    assert_eq!(delete_reply.json(), json!({ "rows_deleted": 40 }));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,12 +115,12 @@ async fn lagging_node_can_delete_state() {
     client.call("counter", &key, "add", b"7").await;
     // The lagging node also cannot ask the other node what is deployed.
     cluster.set_link(1, Link::Cut);
-    let (deleted, ()) = tokio::join!(delete(), async {
+    let (delete_reply, ()) = tokio::join!(delete(), async {
         until("the log to say that it is gone", || cluster.view(1).workloads.is_empty()).await;
         cluster.set_link(1, Link::Up);
         cluster.set_lagging(&[]);
     });
-    assert_eq!(deleted.status, 200);
+    assert_eq!(delete_reply.status, 200);
     client.deploy("counter").await;
     assert_eq!(client.call("counter", &key, "get", b"").await.text(), "0");
 }
@@ -163,7 +163,7 @@ async fn wrong_recorded_size_is_harmless() {
     // There are no rows to delete, whatever size is recorded.
     client.call("kv", "k", "delete", b"").await;
     state.served().corrupt_recorded_size("kv", 1_000).await.unwrap();
-    let deleted = client.admin("DELETE", "/v1/workloads/kv?delete_state=true", b"").await;
-    assert_eq!(deleted.json(), json!({ "rows_deleted": 0 }));
+    let delete_reply = client.admin("DELETE", "/v1/workloads/kv?delete_state=true", b"").await;
+    assert_eq!(delete_reply.json(), json!({ "rows_deleted": 0 }));
     assert_eq!(state.served().total_bytes(), 0);
 }

@@ -52,33 +52,37 @@ fn rejection_detail(reply: &Reply) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn rollback_applies_on_all_nodes() {
     let cluster = TestCluster::start(3).await;
-    let one = deploy_version(&cluster, "one", None).await;
+    let version_one = deploy_version(&cluster, "one", None).await;
     assert!(rejection_detail(&post_action(&cluster, "w/rollback").await).contains("no other version"));
-    let two = deploy_version(&cluster, "two", None).await;
+    let version_two = deploy_version(&cluster, "two", None).await;
     for key in 0..6 {
-        assert_eq!(served_by(&cluster, key).await, ("two".into(), two));
+        assert_eq!(served_by(&cluster, key).await, ("two".into(), version_two));
     }
-    let back = post_action(&cluster, "w/rollback").await.json();
+    let rollback_reply = post_action(&cluster, "w/rollback").await.json();
     assert_eq!(
-        (&back["version"], &back["before"], &back["canary"]),
-        (&json!(one), &json!(two), &Value::Null)
+        (&rollback_reply["version"], &rollback_reply["before"], &rollback_reply["canary"]),
+        (&json!(version_one), &json!(version_two), &Value::Null)
     );
     for key in 0..6 {
-        assert_eq!(served_by(&cluster, key).await, ("one".into(), one));
+        assert_eq!(served_by(&cluster, key).await, ("one".into(), version_one));
     }
-    let three = deploy_version(&cluster, "three", None).await;
-    assert!(three > two);
+    let version_three = deploy_version(&cluster, "three", None).await;
+    assert!(version_three > version_two);
     assert_eq!(
         post_action(&cluster, "w/rollback").await.json()["version"],
-        one,
+        version_one,
         "rollback skips the abandoned version"
     );
-    assert_eq!(post_action(&cluster, &format!("w/rollback?to={two}")).await.json()["version"], two);
-    assert_eq!(served_by(&cluster, 0).await, ("two".into(), two));
-    let rejected = rejection_detail(&post_action(&cluster, "w/rollback?to=999").await);
+    assert_eq!(
+        post_action(&cluster, &format!("w/rollback?to={version_two}")).await.json()["version"],
+        version_two
+    );
+    assert_eq!(served_by(&cluster, 0).await, ("two".into(), version_two));
+    let rejection = rejection_detail(&post_action(&cluster, "w/rollback?to=999").await);
     assert!(
-        rejected.contains("no version 999") && rejected.contains(&format!("{one}, {three}")),
-        "{rejected}"
+        rejection.contains("no version 999")
+            && rejection.contains(&format!("{version_one}, {version_three}")),
+        "{rejection}"
     );
     post_action(&cluster, "w/rollback?to=x").await.problem(400, "bad-request", "no");
     post_action(&cluster, "nothing/rollback").await.problem(404, "unknown-workload", "no");
@@ -93,8 +97,11 @@ async fn rollback_applies_on_all_nodes() {
             (row["version"].as_u64().unwrap(), row["state"].as_str().unwrap(), word)
         })
         .collect();
-    assert_eq!(rows, [(one, "kept", "one"), (two, "current", "two"), (three, "kept", "three")]);
-    assert_eq!(details["version"], two);
+    assert_eq!(
+        rows,
+        [(version_one, "kept", "one"), (version_two, "current", "two"), (version_three, "kept", "three")]
+    );
+    assert_eq!(details["version"], version_two);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,42 +117,42 @@ async fn rollback_that_loses_keys_is_rejected() {
         assert_eq!(reply.status, 200, "{}", reply.text());
     }
     assert_eq!(client.call("kv", "acme:1", "put", b"1").await.status, 200);
-    let rejected = rejection_detail(&post_action(&cluster, "kv/rollback").await);
-    assert!(rejected.contains("has state on") && rejected.contains("shard function"), "{rejected}");
+    let rejection = rejection_detail(&post_action(&cluster, "kv/rollback").await);
+    assert!(rejection.contains("has state on") && rejection.contains("shard function"), "{rejection}");
     assert_eq!(client.call("kv", "acme:1", "get", b"").await.text(), "1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn canary_lifecycle() {
     let cluster = TestCluster::start(3).await;
-    let rejected = rejection_detail(&deploy(&cluster, "one", Some("25%")).await);
-    assert!(rejected.contains("not deployed"), "{rejected}");
-    let one = deploy_version(&cluster, "one", None).await;
+    let rejection = rejection_detail(&deploy(&cluster, "one", Some("25%")).await);
+    assert!(rejection.contains("not deployed"), "{rejection}");
+    let version_one = deploy_version(&cluster, "one", None).await;
     assert!(rejection_detail(&post_action(&cluster, "w/promote").await).contains("no canary"));
     for bad in ["0%", "100%", "some"] {
         deploy(&cluster, "two", Some(bad)).await.problem(400, "bad-request", "no");
     }
-    let two = deploy_version(&cluster, "two", Some("25%")).await;
+    let version_two = deploy_version(&cluster, "two", Some("25%")).await;
     let canary = get_workload(&cluster).await["canary"].clone();
     let status = cluster.client(0).admin("GET", "/v1/status", b"").await.json();
-    let reported = &status["canaries"][0];
+    let canary_status = &status["canaries"][0];
     assert_eq!(
-        (&reported["workload"], &reported["version"], &reported["share"]),
-        (&json!("w"), &json!(two), &json!("25%"))
+        (&canary_status["workload"], &canary_status["version"], &canary_status["share"]),
+        (&json!("w"), &json!(version_two), &json!("25%"))
     );
-    assert_eq!((&canary["version"], &canary["share"]), (&json!(two), &json!("25%")));
+    assert_eq!((&canary["version"], &canary["share"]), (&json!(version_two), &json!("25%")));
     let shards: Vec<u32> = serde_json::from_value(canary["shards"].clone()).unwrap();
     assert_eq!(shards.len(), SHARDS as usize / 4);
     let on_canary = |key: usize| shards.contains(&shard_of_str(&format!("key-{key}"), SHARDS).0);
     assert!((0..60).any(on_canary) && !(0..60).all(on_canary));
     for key in 0..60 {
-        let expected = if on_canary(key) { ("two", two) } else { ("one", one) };
+        let expected = if on_canary(key) { ("two", version_two) } else { ("one", version_one) };
         assert_eq!(served_by(&cluster, key).await, (expected.0.into(), expected.1), "{key}");
     }
     let canary_calls = (0..60).filter(|key| on_canary(*key)).count();
-    let failing = (0..60).find(|key| on_canary(*key)).unwrap();
+    let failing_key = (0..60).find(|key| on_canary(*key)).unwrap();
     for method in ["trap", "failed", "not-found"] {
-        cluster.client(0).call("w", &format!("key-{failing}"), method, b"").await;
+        cluster.client(0).call("w", &format!("key-{failing_key}"), method, b"").await;
     }
     let rows = get_workload(&cluster).await["versions"].clone();
     let stat = |row: usize, field: &str| rows[row][field].clone();
@@ -158,27 +165,30 @@ async fn canary_lifecycle() {
     );
 
     for canary in [None, Some("25%")] {
-        let rejected = rejection_detail(&deploy(&cluster, "three", canary).await);
+        let rejection = rejection_detail(&deploy(&cluster, "three", canary).await);
         assert!(
-            rejected.contains("shardloom promote w") && rejected.contains("shardloom rollback w"),
-            "{rejected}"
+            rejection.contains("shardloom promote w") && rejection.contains("shardloom rollback w"),
+            "{rejection}"
         );
     }
-    let promoted = post_action(&cluster, "w/promote").await.json();
+    let promote_reply = post_action(&cluster, "w/promote").await.json();
     assert_eq!(
-        (&promoted["version"], &promoted["before"], &promoted["canary"]),
-        (&json!(two), &json!(one), &json!(null))
+        (&promote_reply["version"], &promote_reply["before"], &promote_reply["canary"]),
+        (&json!(version_two), &json!(version_one), &json!(null))
     );
     for key in 0..60 {
-        assert_eq!(served_by(&cluster, key).await, ("two".into(), two));
+        assert_eq!(served_by(&cluster, key).await, ("two".into(), version_two));
     }
-    assert_eq!(post_action(&cluster, "w/rollback").await.json()["version"], one);
-    let three = deploy_version(&cluster, "three", Some("50%")).await;
+    assert_eq!(post_action(&cluster, "w/rollback").await.json()["version"], version_one);
+    let version_three = deploy_version(&cluster, "three", Some("50%")).await;
     let rolled_back = post_action(&cluster, "w/rollback").await.json();
-    assert_eq!((&rolled_back["version"], &rolled_back["canary"]), (&json!(one), &json!(three)));
+    assert_eq!(
+        (&rolled_back["version"], &rolled_back["canary"]),
+        (&json!(version_one), &json!(version_three))
+    );
     assert!(get_workload(&cluster).await["canary"].is_null());
     for key in 0..60 {
-        assert_eq!(served_by(&cluster, key).await, ("one".into(), one));
+        assert_eq!(served_by(&cluster, key).await, ("one".into(), version_one));
     }
 }
 
@@ -196,8 +206,8 @@ async fn canary_has_own_caller_policy() {
     for key in 0..30 {
         let (client, key) = (cluster.client(key % 3), format!("key-{key}"));
         let on_canary = shards.contains(&shard_of_str(&key, SHARDS).0);
-        let called = client.call("w", &key, "config", b"").await.status;
-        assert_eq!(called, if on_canary { 401 } else { 200 }, "{key}");
+        let call_status = client.call("w", &key, "config", b"").await.status;
+        assert_eq!(call_status, if on_canary { 401 } else { 200 }, "{key}");
         if on_canary {
             let headers = [("authorization", token.as_str())];
             assert_eq!(client.call_with("w", &key, "config", &headers, b"").await.status, 200);
@@ -214,14 +224,14 @@ async fn canary_cannot_change_shard_function() {
     let function = client.upload(&guest("by-tenant")).await;
     let manifest = json!({ "component": component, "shard_function": function, "canary": "10%" });
     let reply = client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await;
-    let rejected = rejection_detail(&reply);
-    assert!(rejected.contains("shard function"), "{rejected}");
+    let rejection = rejection_detail(&reply);
+    assert!(rejection.contains("shard function"), "{rejection}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn owner_picks_version_after_catching_up() {
     let cluster = TestCluster::start(2).await;
-    let one = deploy_version(&cluster, "one", None).await;
+    let version_one = deploy_version(&cluster, "one", None).await;
     let [local_key, remote_key] = [0, 1].map(|node| key_owned_by(&cluster, node));
     // The first node does not apply the entry that makes the new version current.
     cluster.set_lagging(&[0]);
@@ -235,14 +245,14 @@ async fn owner_picks_version_after_catching_up() {
     };
     assert_eq!(
         version_via(0, &remote_key).await,
-        one + 1,
+        version_one + 1,
         "the owner's view selects the version, not the router's"
     );
-    assert_eq!(version_via(0, &local_key).await, one);
+    assert_eq!(version_via(0, &local_key).await, version_one);
     let (version, ()) = tokio::join!(version_via(1, &local_key), async {
         until("the call is with the owner", || cluster.server(1).metrics.calls_forwarded.get() == 1).await;
         cluster.set_lagging(&[]);
     });
-    assert_eq!(version, one + 1);
-    assert_eq!(version_via(0, &local_key).await, one + 1);
+    assert_eq!(version, version_one + 1);
+    assert_eq!(version_via(0, &local_key).await, version_one + 1);
 }

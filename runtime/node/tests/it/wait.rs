@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Waits until `condition` holds. On timeout, panics with a message that includes `what`.
-pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
+/// Waits until `condition` holds. On timeout, panics with a message that includes `description`.
+pub(crate) async fn until(description: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(20);
     while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {description}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }

@@ -30,8 +30,8 @@ async fn request_runs_on_key_owner() {
     deploy(&cluster.client(0), "web-kv", json!({ "http": { "key_from": "path:1" } })).await;
     for owner in 0..3 {
         let path = format!("/w/web-kv/{}", key_owned_by(&cluster, owner));
-        let stored = cluster.client(0).send("PUT", &format!("{path}?x=1"), &[], b"tea").await;
-        assert_eq!((stored.status, stored.body.len()), (204, 0));
+        let put_reply = cluster.client(0).send("PUT", &format!("{path}?x=1"), &[], b"tea").await;
+        assert_eq!((put_reply.status, put_reply.body.len()), (204, 0));
         for entry_node in 0..3 {
             let reply = cluster.client(entry_node).send("GET", &path, &[], b"").await;
             assert_eq!((reply.status, reply.text()), (200, "tea"));
@@ -55,8 +55,8 @@ async fn key_comes_from_configured_source() {
     let problem = client.send("GET", "/w/web-kv/a", &[], b"").await.problem(400, "bad-request", "no");
     assert!(problem["detail"].as_str().unwrap().contains("no header:x-tenant"), "{problem}");
 
-    let deleted = client.admin("DELETE", "/v1/workloads/web-kv?delete_state=true", b"").await;
-    assert_eq!(deleted.status, 200, "{}", deleted.text());
+    let delete_reply = client.admin("DELETE", "/v1/workloads/web-kv?delete_state=true", b"").await;
+    assert_eq!(delete_reply.status, 200, "{}", delete_reply.text());
     deploy(&client, "web-kv", json!({ "http": { "key_from": "cookie:session" } })).await;
     let reply = client.send("PUT", "/w/web-kv/a", &[("cookie", "a=b; session=s1")], b"1").await;
     assert_eq!(reply.header("shardloom-shard"), shard("s1").0.to_string());
@@ -90,10 +90,10 @@ async fn sessions_resolve_through_any_node() {
     deploy(&cluster.client(0), "web-session", by_header.clone()).await;
     let mut shards = std::collections::BTreeSet::new();
     for index in 0..SESSIONS {
-        let created = cluster.client(index % 3).send("POST", "/w/web-session/", &[], b"").await;
-        assert_eq!((created.status, created.text()), (201, "1"));
-        shards.insert(created.header("shardloom-shard").to_owned());
-        let name = session_id(&created);
+        let create_reply = cluster.client(index % 3).send("POST", "/w/web-session/", &[], b"").await;
+        assert_eq!((create_reply.status, create_reply.text()), (201, "1"));
+        shards.insert(create_reply.header("shardloom-shard").to_owned());
+        let name = session_id(&create_reply);
         for (entry_node, visits) in ["2", "3", "4"].into_iter().enumerate() {
             let key_header = [("mcp-session-id", name.as_str())];
             let next = cluster.client(entry_node).send("POST", "/w/web-session/", &key_header, b"").await;
@@ -113,10 +113,11 @@ async fn sessions_resolve_through_any_node() {
     }
     assert!(shards.len() > 1, "{shards:?}");
     // The existing state is stored under keys that cannot be derived from the header alone.
-    let created = cluster.client(0).send("POST", "/w/web-session/", &[], b"").await;
-    assert_eq!(created.status, 201);
-    let plain = json!({ "http": { "key_from": "header:mcp-session-id" }, "state_scope": "object" });
-    try_deploy(&cluster.client(0), "web-session", plain).await.problem(409, "refused", "no");
+    let create_reply = cluster.client(0).send("POST", "/w/web-session/", &[], b"").await;
+    assert_eq!(create_reply.status, 201);
+    let header_key_settings =
+        json!({ "http": { "key_from": "header:mcp-session-id" }, "state_scope": "object" });
+    try_deploy(&cluster.client(0), "web-session", header_key_settings).await.problem(409, "refused", "no");
     deploy(&cluster.client(0), "web-session", by_header).await;
 }
 
@@ -124,14 +125,15 @@ async fn sessions_resolve_through_any_node() {
 async fn key_source_is_fixed_by_state() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(0);
-    let from = |part: &str| json!({ "http": { "key_from": part } });
-    deploy(&client, "web-kv", from("header:x-tenant")).await;
+    let with_key_from = |part: &str| json!({ "http": { "key_from": part } });
+    deploy(&client, "web-kv", with_key_from("header:x-tenant")).await;
     let key_header = [("x-tenant", "t1")];
     assert_eq!(client.send("PUT", "/w/web-kv/a", &key_header, b"tea").await.status, 204);
     let assert_change_rejected = || async {
-        let rejected =
-            try_deploy(&cluster.client(1), "web-kv", from("path:1")).await.problem(409, "refused", "no");
-        let detail = rejected["detail"].as_str().unwrap().to_owned();
+        let rejection = try_deploy(&cluster.client(1), "web-kv", with_key_from("path:1"))
+            .await
+            .problem(409, "refused", "no");
+        let detail = rejection["detail"].as_str().unwrap().to_owned();
         for part in
             ["1 shard(s)", "--key-from header:x-tenant", "--key-from path:1", "Keep the previous setting"]
         {
@@ -140,24 +142,24 @@ async fn key_source_is_fixed_by_state() {
     };
     assert_change_rejected().await;
     // Adding a fallback is allowed, because requests with the header keep their keys.
-    deploy(&client, "web-kv", from("header:x-tenant,random")).await;
-    deploy(&client, "web-kv", from("header:x-tenant")).await;
+    deploy(&client, "web-kv", with_key_from("header:x-tenant,random")).await;
+    deploy(&client, "web-kv", with_key_from("header:x-tenant")).await;
     // The check cannot be bypassed through a shard handler, whose callers supply the keys.
     let handler = json!({ "component": client.upload(&guest("scripted")).await }).to_string();
     assert_eq!(client.admin("PUT", "/v1/workloads/web-kv", handler.as_bytes()).await.status, 200);
     assert_change_rejected().await;
-    deploy(&client, "web-kv", from("header:x-tenant")).await;
+    deploy(&client, "web-kv", with_key_from("header:x-tenant")).await;
     client.admin("DELETE", "/v1/workloads/web-kv", b"").await;
     assert_change_rejected().await;
-    deploy(&client, "web-kv", from("header:x-tenant")).await;
+    deploy(&client, "web-kv", with_key_from("header:x-tenant")).await;
     assert_eq!(client.send("GET", "/w/web-kv/a", &key_header, b"").await.text(), "tea");
     client.admin("DELETE", "/v1/workloads/web-kv?delete_state=true", b"").await;
-    deploy(&client, "web-kv", from("path:1")).await;
+    deploy(&client, "web-kv", with_key_from("path:1")).await;
     // The same applies to a rollback. This deploy is allowed because no state exists yet.
-    deploy(&client, "web-kv", from("query:id")).await;
+    deploy(&client, "web-kv", with_key_from("query:id")).await;
     assert_eq!(client.send("PUT", "/w/web-kv/a?id=7", &[], b"milk").await.status, 204);
-    let back = client.admin("POST", "/v1/workloads/web-kv/rollback", b"").await;
-    back.problem(409, "refused", "no");
+    let rollback_reply = client.admin("POST", "/v1/workloads/web-kv/rollback", b"").await;
+    rollback_reply.problem(409, "refused", "no");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -170,12 +172,12 @@ async fn key_source_change_requires_retry() {
         let state = cluster.state(shard_of_str(&key, SHARDS));
         let resume = state.delay_next_write();
         let (path, key_header) = (format!("/w/web-kv/{key}"), [("x-tenant", "t1")]);
-        let (late, ()) = tokio::join!(client.send("PUT", &path, &key_header, b"tea"), async {
+        let (late_reply, ()) = tokio::join!(client.send("PUT", &path, &key_header, b"tea"), async {
             until("the request is about to write", || state.is_delaying()).await;
             deploy(&client, "web-kv", json!({ "http": { "key_from": "header:x-tenant" } })).await;
             let _ = resume.send(());
         });
-        late.problem(503, "resharding", "no");
+        late_reply.problem(503, "resharding", "no");
         assert_eq!(client.send("GET", &path, &key_header, b"").await.status, 404);
         deploy(&client, "web-kv", json!({ "http": { "key_from": "path:1" } })).await;
         assert_eq!(
@@ -193,9 +195,9 @@ async fn component_sees_path_and_host() {
     deploy(&cluster.client(0), "web-faulty", http).await;
     for entry_node in 0..2 {
         let headers = [("host", "shop.example:7080"), ("te", "trailers"), ("x-mine", "1")];
-        let seen =
+        let echo =
             cluster.client(entry_node).send("POST", "/w/web-faulty/seen?a=b%20c", &headers, b"tea").await;
-        let text = seen.text();
+        let text = echo.text();
         let head = "Method::Post Some(Scheme::Http) Some(\"shop.example:7080\") Some(\"/seen?a=b%20c\")\n";
         assert!(text.starts_with(head), "{text}");
         assert!(text.contains("x-mine: 1\n") && text.contains("content-length: 3\n"), "{text}");
@@ -203,14 +205,14 @@ async fn component_sees_path_and_host() {
     }
     // Use a raw connection, because the test client always sends `content-length`.
     let address = cluster.address(0);
-    let plain = tokio::task::spawn_blocking(move || {
+    let raw_response = tokio::task::spawn_blocking(move || {
         let mut stream = TcpStream::connect(address)?;
         stream.write_all(b"GET /w/web-faulty/seen HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")?;
         io::read_to_string(stream)
     });
-    let plain = plain.await.unwrap().unwrap();
-    let (_, seen) = plain.split_once("\r\n\r\n").unwrap();
-    assert!(seen.starts_with("Method::Get") && !seen.contains("content-length"), "{plain}");
+    let raw_response = raw_response.await.unwrap().unwrap();
+    let (_, echo) = raw_response.split_once("\r\n\r\n").unwrap();
+    assert!(echo.starts_with("Method::Get") && !echo.contains("content-length"), "{raw_response}");
     let root = cluster.client(0).send("GET", "/w/web-faulty/", &[], b"").await;
     assert_eq!(root.text(), "there is nothing at /");
 }
@@ -237,11 +239,11 @@ async fn deploy_validates_http_options() {
     assert_eq!(client.admin("GET", "/v1/workloads", b"").await.json(), json!([]));
 
     // Toolchains import outgoing HTTP even if the program never uses it.
-    let deployed = try_deploy(&client, "web-faulty", json!({ "http": http })).await;
-    let notes = deployed.json()["notes"].to_string();
-    assert!(deployed.status == 200 && notes.contains("wasi:http/outgoing-handler@0.2"), "{notes}");
-    let sent = client.send("POST", "/w/web-faulty/fetch", &[], b"http://a.example/").await;
-    assert!(sent.text().contains("HttpRequestDenied"), "{}", sent.text());
+    let deploy_reply = try_deploy(&client, "web-faulty", json!({ "http": http })).await;
+    let notes = deploy_reply.json()["notes"].to_string();
+    assert!(deploy_reply.status == 200 && notes.contains("wasi:http/outgoing-handler@0.2"), "{notes}");
+    let fetch_reply = client.send("POST", "/w/web-faulty/fetch", &[], b"http://a.example/").await;
+    assert!(fetch_reply.text().contains("HttpRequestDenied"), "{}", fetch_reply.text());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -270,9 +272,9 @@ async fn instance_reuse_is_opt_in() {
             assert_eq!((reply.status, reply.text()), (200, count), "{reuse}");
         }
     }
-    let listed = client.admin("GET", "/v1/workloads", b"").await.json();
-    assert_eq!(listed[0]["http"], json!({ "key_from": "path:1", "reuse": "always", "bodies": "whole" }));
-    assert_eq!(listed[0]["grants"], json!(["http:a.example"]));
+    let listing = client.admin("GET", "/v1/workloads", b"").await.json();
+    assert_eq!(listing[0]["http"], json!({ "key_from": "path:1", "reuse": "always", "bodies": "whole" }));
+    assert_eq!(listing[0]["grants"], json!(["http:a.example"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -281,16 +283,16 @@ async fn failed_requests_discard_and_retries_replay() {
     let client = cluster.client(0);
     deploy(&client, "web-kv", json!({ "http": { "key_from": "path:1" } })).await;
     let path = format!("/w/web-kv/{}", key_owned_by(&cluster, 1));
-    let failed = client.send("PUT", &path, &[("x-fail", "503")], b"never").await;
-    assert_eq!(failed.status, 503);
+    let failed_reply = client.send("PUT", &path, &[("x-fail", "503")], b"never").await;
+    assert_eq!(failed_reply.status, 503);
     assert_eq!(client.send("GET", &path, &[], b"").await.status, 404);
 
     let key = [("idempotency-key", "once")];
     let first = client.send("PUT", &path, &key, b"1").await;
     assert_eq!((first.status, first.headers.get("idempotent-replayed")), (204, None));
     client.send("PUT", &path, &[], b"2").await;
-    let again = client.send("PUT", &path, &key, b"1").await;
-    assert_eq!((again.status, again.header("idempotent-replayed")), (204, "true"));
+    let retry_reply = client.send("PUT", &path, &key, b"1").await;
+    assert_eq!((retry_reply.status, retry_reply.header("idempotent-replayed")), (204, "true"));
     assert_eq!(client.send("GET", &path, &[], b"").await.text(), "2");
     client.send("PUT", &format!("{path}?other"), &key, b"1").await.problem(422, "key-reused", "no");
 }
@@ -379,12 +381,12 @@ async fn body_buffer_limit_is_reported() {
     // The node stops the guest 100 ms before the deadline. If the node is not scheduled within that time, it
     // reports `unknown` without the cause.
     let deadline = Instant::now() + Duration::from_secs(20);
-    let stalled = loop {
+    let stalled_reply = loop {
         let reply = client.send("GET", "/w/web-faulty/early?3000000", &[], b"").await;
         if reply.json()["executed"] != "unknown" || Instant::now() >= deadline {
             break reply;
         }
     };
-    let detail = stalled.problem(504, "deadline-exceeded", "rolled-back")["detail"].to_string();
+    let detail = stalled_reply.problem(504, "deadline-exceeded", "rolled-back")["detail"].to_string();
     assert!(detail.contains("2 MiB"), "{detail}");
 }

@@ -37,8 +37,8 @@ async fn busy_shard_gains_weight() {
     let mut busy = Value::Null;
     for _ in 0..40 {
         cluster.client(0).call("faulty", &key, "slow", b"").await;
-        let ran = cluster.client(1).admin("POST", "/v1/admin/weigher/run", b"").await;
-        busy = ran.json()["weights"].clone();
+        let run_reply = cluster.client(1).admin("POST", "/v1/admin/weigher/run", b"").await;
+        busy = run_reply.json()["weights"].clone();
         if busy["max"].as_u64() > Some(5) {
             break;
         }
@@ -68,7 +68,7 @@ async fn failing_weigher_raises_alarm() {
     let cluster =
         TestCluster::start_with_setup(2, ClusterSetup { shards: 4, ..ClusterSetup::default() }).await;
     assert_eq!(set_weigher(&cluster, 0, "by-busy-time").await.status, 200);
-    let before = weights(&cluster, 0);
+    let initial_weights = weights(&cluster, 0);
     let reply = set_weigher(&cluster, 1, "faulty-weigher").await;
     let detail = reply.problem(409, "refused", "no")["detail"].as_str().unwrap().to_owned();
     assert!(detail.contains("four is too many"), "{detail}");
@@ -77,7 +77,7 @@ async fn failing_weigher_raises_alarm() {
     })
     .await;
     assert_eq!(get_weigher(&cluster).await["alarm"], detail.as_str());
-    assert_eq!(weights(&cluster, 1), before);
+    assert_eq!(weights(&cluster, 1), initial_weights);
     assert_eq!(cluster.client(0).admin("DELETE", "/v1/admin/weigher", b"").await.json(), json!({}));
     assert_eq!(get_weigher(&cluster).await["component"], Value::Null);
     cluster.client(0).admin("POST", "/v1/admin/weigher/run", b"").await.problem(409, "refused", "no");
@@ -89,7 +89,7 @@ async fn out_of_range_weights_are_rejected() {
     let cluster =
         TestCluster::start_with_setup(2, ClusterSetup { shards: 5, ..ClusterSetup::default() }).await;
     assert_eq!(set_weigher(&cluster, 0, "by-busy-time").await.status, 200);
-    let before = weights(&cluster, 0);
+    let initial_weights = weights(&cluster, 0);
     let reply = set_weigher(&cluster, 1, "faulty-weigher").await;
     let detail = reply.problem(409, "refused", "no")["detail"].as_str().unwrap().to_owned();
     assert!(detail.contains("weight 4294967295 for shard 0"), "{detail}");
@@ -97,7 +97,7 @@ async fn out_of_range_weights_are_rejected() {
         cluster.view(1).weigher.as_ref().is_some_and(|weigher| weigher.alarm.is_some())
     })
     .await;
-    assert_eq!(weights(&cluster, 1), before);
+    assert_eq!(weights(&cluster, 1), initial_weights);
     let status = cluster.client(1).admin("GET", "/v1/status", b"").await.json();
     let warnings = status["warnings"].to_string();
     assert!(warnings.contains(&detail) && warnings.contains("shardloom weigher run --dry-run"), "{warnings}");
@@ -112,10 +112,10 @@ async fn dry_run_reports_without_writing() {
     client.call("kv", &key, "put", &[b'x'; 40_000]).await;
     client.admin("POST", "/v1/admin/weigher/run?dry=true", b"").await.problem(400, "bad-request", "no");
 
-    let before = cluster.view(0).applied;
+    let start_index = cluster.view(0).applied;
     let digest = client.upload(&guest("by-state-size")).await;
     let choice = json!({ "component": digest }).to_string();
-    until("the upload is in the audit", || cluster.view(2).applied > before).await;
+    until("the upload is in the audit", || cluster.view(2).applied > start_index).await;
     let applied = cluster.view(2).applied;
     // Any node can serve a dry run, not only the leader.
     let dry =

@@ -24,9 +24,9 @@ fn extract(backup: &MemoryState, key: &str) -> Vec<(Bytes, Bytes)> {
 /// Applies the shared rows of an extract, and returns the change in the number of pending messages.
 fn restore(rows: &mut MemoryState, key: &str, extract: Vec<(Bytes, Bytes)>) -> isize {
     assert!(extract.iter().all(|(row, value)| is_valid_row(key, row, value)));
-    let changed = replace_shared(rows, key, &extract.into_iter().collect(), 9).unwrap().unwrap();
-    rows.apply(changed.writes);
-    changed.pending_delta
+    let changes = replace_shared(rows, key, &extract.into_iter().collect(), 9).unwrap().unwrap();
+    rows.apply(changes.writes);
+    changes.pending_delta
 }
 
 fn name(number: u64) -> MessageName {
@@ -42,8 +42,8 @@ fn sent(key: &str, number: u64) -> Bytes {
 fn deliver(rows: &mut MemoryState, key: &str, number: u64) {
     let messages = vec![(name(number), sent(key, number))];
     let delivery = Delivery { from: "w".into(), from_shard: SENDER, origin: 0, to_shard: RECEIVER, messages };
-    let (arriving, mark) = inbox::accept_delivery(AllRules, rows, &delivery, |_| true).unwrap();
-    rows.apply(inbox::enqueue(rows, arriving, 0).unwrap().writes);
+    let (new_messages, mark) = inbox::accept_delivery(AllRules, rows, &delivery, |_| true).unwrap();
+    rows.apply(inbox::enqueue(rows, new_messages, 0).unwrap().writes);
     rows.apply(mark);
 }
 
@@ -85,7 +85,7 @@ fn restore_replaces_inbox_and_dead_letters() {
 #[test]
 fn messages_run_exactly_once_across_restore() {
     const SENT: u64 = 4;
-    let timings = (0..=SENT).flat_map(|saved| (saved..=SENT).map(move |live| (saved, live)));
+    let timings = (0..=SENT).flat_map(|saved_rows| (saved_rows..=SENT).map(move |live| (saved_rows, live)));
     for (delivered_at_backup, delivered_at_restore) in timings {
         for run_at_backup in 0..=delivered_at_backup {
             let mut rows = MemoryState::default();
@@ -97,17 +97,17 @@ fn messages_run_exactly_once_across_restore() {
             run_next(&mut rows, "ada", RunOutcome::Done);
 
             // The sender's copy contains every message.
-            let mut saved = extract(&backup, "ada");
+            let mut saved_rows = extract(&backup, "ada");
             for number in 1..=SENT {
                 let row = Channel { workload: "w", shard: RECEIVER, origin: 0 }.row(name(number));
                 let message = OutgoingMessage::parse(SENDER, "w", &row).unwrap();
                 let mut marks = DeliveryMarks::for_messages([&message]);
                 backup.0.iter().for_each(|(row, value)| marks.add_row(RECEIVER, "w", row.clone(), value));
                 if !marks.is_delivered(&message) {
-                    saved.extend(message.extract_row("w", "ada", &sent("ada", number)).unwrap());
+                    saved_rows.extend(message.extract_row("w", "ada", &sent("ada", number)).unwrap());
                 }
             }
-            restore(&mut rows, "ada", saved);
+            restore(&mut rows, "ada", saved_rows);
             (1..=SENT).for_each(|number| deliver(&mut rows, "ada", number));
             effects.extend(drain(&mut rows, "ada"));
             assert_eq!(effects, [1, 2, 3, 4], "{run_at_backup} {delivered_at_backup} {delivered_at_restore}");

@@ -55,26 +55,26 @@ impl RecordOwner {
 
     /// Selects the key's records from `rows`, and strips the replies that exceed the budget.
     pub(crate) fn extract(&self, rows: &BTreeMap<Bytes, Bytes>) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let (mut extracted, mut budget) = (Vec::new(), REPLIES_BYTES_MAX);
+        let (mut extracted_rows, mut budget) = (Vec::new(), REPLIES_BYTES_MAX);
         for (row, mut record) in self.newest_first(rows.iter()) {
             match budget.checked_sub(rows[&row].len()) {
                 Some(left) => budget = left,
                 None => record.reply = None,
             }
-            extracted.push((row, write(&(record, self.0))?));
+            extracted_rows.push((row, write(&(record, self.0))?));
         }
-        Ok(extracted)
+        Ok(extracted_rows)
     }
 
-    /// Returns the writes that replace the key's records with those in `saved`. Only differences are written.
+    /// Returns the writes that replace the key's records with those in `saved_rows`. Only differences are written.
     pub(crate) fn restore(
         &self,
         state: &dyn StateView,
-        saved: &BTreeMap<Bytes, Bytes>,
+        saved_rows: &BTreeMap<Bytes, Bytes>,
     ) -> Result<Vec<Write>, StateError> {
-        let mut writes = self.remove_undone(state, saved)?;
+        let mut writes = self.remove_undone(state, saved_rows)?;
         let mut missing = Vec::new();
-        for (row, record) in self.newest_first(saved.iter()) {
+        for (row, record) in self.newest_first(saved_rows.iter()) {
             if missing.len() == ADDED_MAX {
                 break;
             }
@@ -112,7 +112,7 @@ impl RecordOwner {
     fn remove_undone(
         &self,
         state: &dyn StateView,
-        saved: &BTreeMap<Bytes, Bytes>,
+        saved_rows: &BTreeMap<Bytes, Bytes>,
     ) -> Result<BTreeMap<Bytes, Option<Bytes>>, StateError> {
         let (mut removals, mut start) = (BTreeMap::new(), Bytes::from_static(&[RECORD]));
         loop {
@@ -121,7 +121,7 @@ impl RecordOwner {
             start = next_key(last);
             for (row, value) in page {
                 let Some(current) = self.parse(&row, &value) else { continue };
-                let record = saved.get(&row).and_then(|value| self.parse(&row, value));
+                let record = saved_rows.get(&row).and_then(|value| self.parse(&row, value));
                 if record.is_none_or(|record| record.fingerprint != current.fingerprint) {
                     removals.extend([(row, None), (order_key(current.number), None)]);
                 }

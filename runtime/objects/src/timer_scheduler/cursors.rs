@@ -32,11 +32,11 @@ impl ScanCursors {
         }
     }
 
-    /// Schedules a rewind to `row` no later than `at`.
-    pub(super) fn retry(&mut self, at: u64, row: Bytes) {
+    /// Schedules a rewind to `row` no later than `retry_time`.
+    pub(super) fn retry(&mut self, retry_time: u64, row: Bytes) {
         self.retry = Some(match self.retry.take() {
-            Some((known, from)) => (known.min(at), from.min(row)),
-            None => (at, row),
+            Some((known, from)) => (known.min(retry_time), from.min(row)),
+            None => (retry_time, row),
         });
     }
 

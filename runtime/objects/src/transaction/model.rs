@@ -76,24 +76,28 @@ fn operation() -> impl Strategy<Value = Operation> {
 }
 
 /// Returns the map with the changes applied.
-fn merged(before: &Map, changes: &BTreeMap<Bytes, Option<Bytes>>) -> Map {
-    let mut all = before.clone();
+fn merged(initial_rows: &Map, changes: &BTreeMap<Bytes, Option<Bytes>>) -> Map {
+    let mut merged_rows = initial_rows.clone();
     for (key, value) in changes {
         match value {
-            Some(value) => all.insert(key.clone(), value.clone()),
-            None => all.remove(key),
+            Some(value) => merged_rows.insert(key.clone(), value.clone()),
+            None => merged_rows.remove(key),
         };
     }
-    all
+    merged_rows
 }
 
 /// Returns the outcome that the limits prescribe for the changes as a whole.
-fn expected_outcome(before: &Map, changes: &BTreeMap<Bytes, Option<Bytes>>, is_set: bool) -> &'static str {
+fn expected_outcome(
+    initial_rows: &Map,
+    changes: &BTreeMap<Bytes, Option<Bytes>>,
+    is_set: bool,
+) -> &'static str {
     let batch: usize =
         changes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len)).sum();
     if changes.len() > LIMITS.changes as usize || batch as u64 > LIMITS.batch_bytes {
         "too large"
-    } else if is_set && bytes(&merged(before, changes)) > LIMITS.state_bytes.max(bytes(before)) {
+    } else if is_set && bytes(&merged(initial_rows, changes)) > LIMITS.state_bytes.max(bytes(initial_rows)) {
         "quota"
     } else {
         "taken"
@@ -111,19 +115,19 @@ fn outcome_name(result: &Result<(), Rejection>) -> &'static str {
 
 /// Reads a range page by page, as a guest would.
 fn walk(transaction: &Transaction, space: &KeySpace, start: &[u8], end: Option<&[u8]>, rows: usize) -> Map {
-    let (mut all, mut next) = (Map::new(), start.to_vec());
+    let (mut all_rows, mut next) = (Map::new(), start.to_vec());
     loop {
         let page = transaction.scan(space, &next, end, rows).unwrap();
         assert!(page.rows.len() <= rows && page.rows.is_sorted_by(|one, other| one.0 < other.0));
-        let Some((last, _)) = page.rows.last() else { return all };
+        let Some((last, _)) = page.rows.last() else { return all_rows };
         next = next_key(last).to_vec();
-        let (complete, before) = (page.complete, all.len());
-        let read = page.rows.len();
-        all.extend(page.rows);
-        assert_eq!(all.len(), before + read, "no row twice");
+        let (complete, previous_count) = (page.complete, all_rows.len());
+        let page_len = page.rows.len();
+        all_rows.extend(page.rows);
+        assert_eq!(all_rows.len(), previous_count + page_len, "no row twice");
         if complete {
             assert_eq!(transaction.scan(space, &next, end, rows).unwrap().rows, []);
-            return all;
+            return all_rows;
         }
     }
 }

@@ -45,9 +45,9 @@ pub(crate) struct ReplicaTable {
 
 impl ReplicaTable {
     /// Builds a table without free slots from replicas in ascending order.
-    pub(crate) fn from_sorted(replicas: &[Replica], uses: &[ShardCounts]) -> ReplicaTable {
-        let rows = replicas.iter().zip(uses);
-        let rows = rows.map(|(replica, uses)| TableRow { replica: *replica, uses: *uses });
+    pub(crate) fn from_sorted(replicas: &[Replica], shard_counts: &[ShardCounts]) -> ReplicaTable {
+        let rows = replicas.iter().zip(shard_counts);
+        let rows = rows.map(|(replica, shard_counts)| TableRow { replica: *replica, uses: *shard_counts });
         let slots = replicas.iter().enumerate().map(|(at, replica)| (*replica, Slot(at as u16)));
         ReplicaTable { rows: rows.collect(), slots: slots.collect(), free: Vec::new() }
     }

@@ -72,8 +72,8 @@ impl<'a> BitReader<'a> {
         if self.bits == 0 {
             return 0;
         }
-        let at = index * self.bits as usize;
-        let (byte, shift) = (at / 8, at % 8);
+        let bit_offset = index * self.bits as usize;
+        let (byte, shift) = (bit_offset / 8, bit_offset % 8);
         let mut field = self.word(byte) >> shift;
         if self.bits as usize + shift > u64::BITS as usize {
             field |= self.word(byte + WORD_BYTES) << (u64::BITS as usize - shift);
@@ -81,10 +81,10 @@ impl<'a> BitReader<'a> {
         field & self.mask
     }
 
-    /// Reads eight bytes at `at`, padding with zeroes past the end.
+    /// Reads eight bytes at `offset`, padding with zeroes past the end.
     #[inline]
-    fn word(&self, at: usize) -> u64 {
-        let rest = self.bytes.get(at..).unwrap_or(&[]);
+    fn word(&self, offset: usize) -> u64 {
+        let rest = self.bytes.get(offset..).unwrap_or(&[]);
         match rest.first_chunk::<WORD_BYTES>() {
             Some(word) => u64::from_le_bytes(*word),
             None => rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),

@@ -70,8 +70,9 @@ pub(super) struct RowWriter<'a, const C: usize> {
 impl<'a, const C: usize> RowWriter<'a, C> {
     pub(super) fn new(out: &'a mut Vec<u8>, rows: usize, table_len: usize) -> RowWriter<'a, C> {
         let bits = bits_of(table_len as u64);
-        let whole = C as u32 * bits <= u64::BITS;
-        let (fields, width, shift) = if whole { (rows, C as u32 * bits, bits) } else { (rows * C, bits, 0) };
+        let fits_in_word = C as u32 * bits <= u64::BITS;
+        let (fields, width, shift) =
+            if fits_in_word { (rows, C as u32 * bits, bits) } else { (rows * C, bits, 0) };
         RowWriter { fields: BitWriter::new(out, fields, width), shift }
     }
 
@@ -109,8 +110,8 @@ pub(super) struct RowReader<const C: usize> {
 }
 
 impl<const C: usize> RowReader<C> {
-    pub(super) fn new(table: &[Replica], rows: usize, packed: &[u8]) -> RowReader<C> {
-        let indices = unpack::<C>(rows, bits_of(table.len() as u64), packed);
+    pub(super) fn new(table: &[Replica], rows: usize, packed_rows: &[u8]) -> RowReader<C> {
+        let indices = unpack::<C>(rows, bits_of(table.len() as u64), packed_rows);
         let several = table.windows(2).any(|pair| pair[0].node == pair[1].node);
         let first_of = |replica: &Replica| table.partition_point(|entry| entry.node < replica.node) as u16;
         let nodes = several.then(|| table.iter().map(first_of).collect());
@@ -147,26 +148,29 @@ impl<const C: usize> RowReader<C> {
     /// Whether this is the common case: a valid row with an owner, and a replica in every column.
     #[inline]
     fn is_full(&self, indices: &[u16; C]) -> bool {
-        let inside = indices.iter().fold(true, |valid, table_index| valid & (*table_index < self.none));
-        let others =
+        let is_in_range = indices.iter().fold(true, |valid, table_index| valid & (*table_index < self.none));
+        let is_owner_unique =
             indices.iter().skip(1).fold(true, |valid, table_index| valid & (*table_index != indices[0]));
         let ascend = (2..C).fold(true, |valid, at| valid & (indices[at - 1] < indices[at]));
-        inside & others & ascend && C > 0 && C <= REPLICAS_MAX && self.nodes.is_none()
+        is_in_range & is_owner_unique & ascend && C > 0 && C <= REPLICAS_MAX && self.nodes.is_none()
     }
 
     #[cold]
     fn decode_checked(&self, indices: &[u16; C], slots: &mut [Slot; REPLICAS_MAX]) -> Option<RowShape> {
-        let Some((owner, others)) = indices.split_first() else {
+        let Some((owner, other_indices)) = indices.split_first() else {
             return Some(RowShape { count: 0, owned: false });
         };
-        let end = others.iter().position(|table_index| *table_index == self.none).unwrap_or(others.len());
-        let (others, padding) = others.split_at(end);
-        let own = Some(owner).filter(|owner| **owner != self.none);
-        let set = own.into_iter().chain(others);
+        let end = other_indices
+            .iter()
+            .position(|table_index| *table_index == self.none)
+            .unwrap_or(other_indices.len());
+        let (other_indices, padding) = other_indices.split_at(end);
+        let owner_index = Some(owner).filter(|owner| **owner != self.none);
+        let set = owner_index.into_iter().chain(other_indices);
         let count = set.clone().count();
         let valid = padding.iter().all(|table_index| *table_index == self.none)
-            && others.is_sorted_by(|a, b| a < b)
-            && !own.is_some_and(|own| others.contains(own))
+            && other_indices.is_sorted_by(|a, b| a < b)
+            && !owner_index.is_some_and(|owner_index| other_indices.contains(owner_index))
             && set.clone().all(|table_index| *table_index < self.none)
             && count <= REPLICAS_MAX;
         if !valid {
@@ -175,20 +179,20 @@ impl<const C: usize> RowReader<C> {
         for (slot, table_index) in slots.iter_mut().zip(set) {
             *slot = Slot(*table_index);
         }
-        let shared = self.nodes.as_ref().is_some_and(|nodes| shares_node(&slots[..count], nodes));
-        (!shared).then_some(RowShape { count: count as u8, owned: own.is_some() })
+        let has_shared_node = self.nodes.as_ref().is_some_and(|nodes| shares_node(&slots[..count], nodes));
+        (!has_shared_node).then_some(RowShape { count: count as u8, owned: owner_index.is_some() })
     }
 }
 
 /// Unpacks the indices of all rows into one list. A row that fits in a word is read as one field, as it was
 /// written.
-fn unpack<const C: usize>(rows: usize, bits: u32, packed: &[u8]) -> Vec<u16> {
+fn unpack<const C: usize>(rows: usize, bits: u32, packed_rows: &[u8]) -> Vec<u16> {
     let width = C as u32 * bits;
     if C == 1 || width > u64::BITS {
-        let reader = BitReader::new(packed, bits);
+        let reader = BitReader::new(packed_rows, bits);
         return (0..rows * C).map(|at| reader.field(at) as u16).collect();
     }
-    let reader = BitReader::new(packed, width);
+    let reader = BitReader::new(packed_rows, width);
     let mask = ((1u32 << bits) - 1) as u16;
     let mut indices = vec![0; rows * C];
     for (at, row) in indices.chunks_exact_mut(C.max(1)).enumerate() {

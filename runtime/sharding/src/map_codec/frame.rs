@@ -106,8 +106,8 @@ pub(super) struct FrameReader<'a> {
 
 impl<'a> FrameReader<'a> {
     pub(super) fn open(kind: FrameKind, bytes: &'a [u8]) -> Result<FrameReader<'a>, CodecError> {
-        let short = CodecError::Length { bytes: bytes.len() };
-        let (head, _) = bytes.split_at_checked(HEAD_BYTES).ok_or(short)?;
+        let length_error = CodecError::Length { bytes: bytes.len() };
+        let (head, _) = bytes.split_at_checked(HEAD_BYTES).ok_or(length_error)?;
         if !head.starts_with(kind.magic()) {
             return Err(CodecError::Magic);
         }
@@ -115,9 +115,9 @@ impl<'a> FrameReader<'a> {
         if version != FORMAT_VERSION {
             return Err(CodecError::Version { version });
         }
-        let (covered, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>().ok_or(short)?;
-        let remaining = covered.get(HEAD_BYTES..).ok_or(short)?;
-        if crc32fast::hash(covered) != u32::from_le_bytes(*checksum) {
+        let (checksummed_bytes, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>().ok_or(length_error)?;
+        let remaining = checksummed_bytes.get(HEAD_BYTES..).ok_or(length_error)?;
+        if crc32fast::hash(checksummed_bytes) != u32::from_le_bytes(*checksum) {
             return Err(CodecError::Checksum);
         }
         Ok(FrameReader { remaining, bytes: bytes.len() })
@@ -139,11 +139,11 @@ impl<'a> FrameReader<'a> {
         for index in 0..VARINT_BYTES_MAX {
             let byte = self.byte()?;
             let part = u64::from(byte & 0x7f);
-            let shifted = part << (7 * index);
-            if shifted >> (7 * index) != part {
+            let shifted_part = part << (7 * index);
+            if shifted_part >> (7 * index) != part {
                 break;
             }
-            number |= shifted;
+            number |= shifted_part;
             if byte & 0x80 == 0 {
                 return Ok(number);
             }
@@ -151,10 +151,10 @@ impl<'a> FrameReader<'a> {
         Err(CodecError::Invalid { what: "a number exceeds 64 bits" })
     }
 
-    /// Reads a count. Fails with the message `what` if it exceeds `max`.
-    pub(super) fn count(&mut self, max: usize, what: &'static str) -> Result<usize, CodecError> {
+    /// Reads a count. Fails with the message `field` if it exceeds `max`.
+    pub(super) fn count(&mut self, max: usize, field: &'static str) -> Result<usize, CodecError> {
         let count = self.varint()?;
-        usize::try_from(count).ok().filter(|count| *count <= max).ok_or(CodecError::Invalid { what })
+        usize::try_from(count).ok().filter(|count| *count <= max).ok_or(CodecError::Invalid { what: field })
     }
 
     pub(super) fn table(&mut self) -> Result<Vec<Replica>, CodecError> {
@@ -182,8 +182,8 @@ impl<'a> FrameReader<'a> {
         if bits > u64::BITS {
             return Err(CodecError::Invalid { what: "a number exceeds 64 bits" });
         }
-        let packed = self.take(packed_bytes(count, bits))?;
-        Ok(NumberReader::new(min, BitReader::new(packed, bits)))
+        let packed_numbers = self.take(packed_bytes(count, bits))?;
+        Ok(NumberReader::new(min, BitReader::new(packed_numbers, bits)))
     }
 
     /// Reads the column count and the packed bytes of a `rows` section.

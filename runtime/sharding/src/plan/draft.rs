@@ -96,7 +96,7 @@ pub(super) struct Draft<'a> {
 
 impl<'a> Draft<'a> {
     pub(super) fn new(map: &'a ShardMap, peers: &'a Peers, weights: &'a Weights<'a>) -> Draft<'a> {
-        let mut held = vec![0; peers.len()];
+        let mut replica_loads = vec![0; peers.len()];
         let mut owner_loads = vec![0; peers.len()];
         if weights.is_uniform() {
             let weight = weights.get(0);
@@ -104,7 +104,7 @@ impl<'a> Draft<'a> {
                 let (slot, row) = holder;
                 let peer = usize::from(peers.slot_peer(crate::map::Slot(slot as u16)));
                 if row.uses.held > 0 && peer < peers.len() {
-                    held[peer] = u64::from(row.uses.held) * weight;
+                    replica_loads[peer] = u64::from(row.uses.held) * weight;
                     owner_loads[peer] = u64::from(row.uses.owned) * weight;
                 }
             }
@@ -112,17 +112,17 @@ impl<'a> Draft<'a> {
             for (shard, row) in map.rows().iter().enumerate() {
                 let weight = weights.get(shard as u32);
                 for slot in row.slots() {
-                    held[usize::from(peers.slot_peer(*slot))] += weight;
+                    replica_loads[usize::from(peers.slot_peer(*slot))] += weight;
                 }
                 if let Some(owner) = owner_loads.get_mut(usize::from(peers.slot_peer(row.owner))) {
                     *owner += weight;
                 }
             }
         }
-        let (mut held, mut owner_loads) =
-            (LoadTable::new(held.into_iter()), LoadTable::new(owner_loads.into_iter()));
+        let (mut replica_loads, mut owner_loads) =
+            (LoadTable::new(replica_loads.into_iter()), LoadTable::new(owner_loads.into_iter()));
         for peer in peers.live() {
-            held.set_capacity(*peer, peers.capacity(*peer));
+            replica_loads.set_capacity(*peer, peers.capacity(*peer));
             owner_loads.set_capacity(*peer, peers.capacity(*peer));
         }
         let edit_of = vec![0; map.shard_count() as usize];
@@ -130,7 +130,7 @@ impl<'a> Draft<'a> {
             map,
             peers,
             weights,
-            held,
+            held: replica_loads,
             owner_loads,
             edit_of,
             edits: Vec::new(),
@@ -202,11 +202,11 @@ impl<'a> Draft<'a> {
 
     /// Whether all of these shards may be rebalanced.
     pub(super) fn may_move(&self, shards: &[u32]) -> bool {
-        let new = || shards.iter().filter(|shard| self.edit_of[**shard as usize] == 0);
+        let unedited_shards = || shards.iter().filter(|shard| self.edit_of[**shard as usize] == 0);
         let is_cooling_down = |shard: &u32| {
             self.cooling_down.is_some_and(|cooling_down| cooling_down.contains(&ShardId(*shard)))
         };
-        new().count() <= self.moves_left as usize && !new().any(is_cooling_down)
+        unedited_shards().count() <= self.moves_left as usize && !unedited_shards().any(is_cooling_down)
     }
 
     /// Whether enough committed replicas are reachable to recover every acknowledged write, since any
@@ -265,8 +265,8 @@ impl<'a> Draft<'a> {
         let mut after = before;
         after.replace(from, to);
         if before.owner == from {
-            let others = before.replicas().iter().copied().filter(|peer| *peer != from);
-            after.owner = self.least_loaded_owner(others).unwrap_or(to);
+            let other_peers = before.replicas().iter().copied().filter(|peer| *peer != from);
+            after.owner = self.least_loaded_owner(other_peers).unwrap_or(to);
         }
         self.write(shard, before, after);
     }
@@ -274,14 +274,14 @@ impl<'a> Draft<'a> {
     /// Returns the eligible owner among `peers` that owns the least relative to its capacity.
     pub(super) fn least_loaded_owner(&self, peers: impl Iterator<Item = Peer>) -> Option<Peer> {
         let eligible = peers.filter(|peer| self.peers.may_own(*peer));
-        let mut least: Option<(f64, Peer)> = None;
+        let mut least_loaded_peer: Option<(f64, Peer)> = None;
         for peer in eligible {
             let entry = (self.owner_loads.ratio_with(peer, 1), peer);
-            if least.is_none_or(|least| entry < least) {
-                least = Some(entry);
+            if least_loaded_peer.is_none_or(|least_loaded_peer| entry < least_loaded_peer) {
+                least_loaded_peer = Some(entry);
             }
         }
-        least.map(|(_, peer)| peer)
+        least_loaded_peer.map(|(_, peer)| peer)
     }
 
     /// Counts the shard's replicas that are not in the committed map.

@@ -28,7 +28,8 @@ impl EligibleNodes {
     /// Whether every node may accept the ownership or replica that `change` adds to `map`.
     pub(crate) fn accepts(&self, map: &ShardMap, change: &Change) -> bool {
         let is_new = |replica: &&Replica| map.replicas(change.shard).all(|old| old != **replica);
-        let owns = map.owner(change.shard) == Some(change.owner) || self.owners.contains(&change.owner);
-        owns && change.replicas.iter().filter(is_new).all(|new| self.holders.contains(new))
+        let is_owner_eligible =
+            map.owner(change.shard) == Some(change.owner) || self.owners.contains(&change.owner);
+        is_owner_eligible && change.replicas.iter().filter(is_new).all(|new| self.holders.contains(new))
     }
 }

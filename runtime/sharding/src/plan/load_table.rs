@@ -91,13 +91,14 @@ impl LoadTable {
         self.update(peer, |load| load.saturating_sub(weight));
     }
 
-    fn update(&mut self, peer: Peer, to: impl FnOnce(u64) -> u64) {
+    fn update(&mut self, peer: Peer, compute_load: impl FnOnce(u64) -> u64) {
         let load = &mut self.loads[usize::from(peer)];
-        let after = to(load.load);
-        self.overloaded = self.overloaded + usize::from(after > load.max) - usize::from(load.load > load.max);
+        let new_load = compute_load(load.load);
+        self.overloaded =
+            self.overloaded + usize::from(new_load > load.max) - usize::from(load.load > load.max);
         self.underloaded =
-            self.underloaded + usize::from(after < load.min) - usize::from(load.load < load.min);
-        load.load = after;
+            self.underloaded + usize::from(new_load < load.min) - usize::from(load.load < load.min);
+        load.load = new_load;
     }
 
     pub(super) fn is_overloaded(&self, peer: Peer) -> bool {
@@ -175,10 +176,10 @@ impl LoadTable {
         after < before || (after == before && is_more_even())
     }
 
-    /// Returns how far the peer would be outside its limits after gaining `added` and losing `removed`.
-    pub(super) fn deviation_after(&self, peer: Peer, added: u64, removed: u64) -> u64 {
+    /// Returns how far the peer would be outside its limits after gaining `added_weight` and losing `removed_weight`.
+    pub(super) fn deviation_after(&self, peer: Peer, added_weight: u64, removed_weight: u64) -> u64 {
         let load = &self.loads[usize::from(peer)];
-        load.deviation((load.load + added).saturating_sub(removed))
+        load.deviation((load.load + added_weight).saturating_sub(removed_weight))
     }
 }
 

@@ -42,23 +42,23 @@ pub(super) fn balance_owners(draft: &mut Draft<'_>, threshold_percent: u32) {
 /// Repeats all passes over `shards` until no pass finds a move.
 fn run_rounds(draft: &mut Draft<'_>, shards: &[u32]) {
     for _ in 0..ROUNDS_MAX {
-        let mut moved = false;
+        let mut has_moved = false;
         for scope in [OwnerCandidates::Committed, OwnerCandidates::Any] {
             for pass in BalancePass::ALL {
-                moved |= run_pass(draft, shards, scope, pass);
+                has_moved |= run_pass(draft, shards, scope, pass);
             }
         }
-        if !moved {
+        if !has_moved {
             return;
         }
     }
 }
 
 fn run_pass(draft: &mut Draft<'_>, shards: &[u32], scope: OwnerCandidates, pass: BalancePass) -> bool {
-    let mut moved = false;
+    let mut has_moved = false;
     for shard in shards.iter().copied() {
         if !draft.owner_loads.needs(pass) {
-            return moved;
+            return has_moved;
         }
         let placement = draft.read(shard);
         let (from, weight) = (placement.owner, draft.weights.get(shard));
@@ -77,10 +77,10 @@ fn run_pass(draft: &mut Draft<'_>, shards: &[u32], scope: OwnerCandidates, pass:
             .filter(|to| may_own(draft, shard, *to, scope));
         if let Some(to) = draft.least_loaded_owner(candidates).filter(|_| may_hand_over(draft, shard)) {
             hand_over(draft, shard, to);
-            moved = true;
+            has_moved = true;
         }
     }
-    moved
+    has_moved
 }
 
 /// Whether `peer`, a replica of `shard`, could own it.
@@ -109,15 +109,15 @@ fn hand_over(draft: &mut Draft<'_>, shard: u32, to: Peer) {
 /// If no replica of an overloaded node's shards has spare capacity, one of them can first hand a shard to a
 /// third node that does.
 fn apply_chains(draft: &mut Draft<'_>, shards: &[u32]) -> bool {
-    let mut moved = false;
+    let mut has_moved = false;
     while !draft.owner_loads.is_balanced() {
         match find_chain(draft, shards) {
             Some(chain) => chain.into_iter().for_each(|(shard, to)| hand_over(draft, shard, to)),
             None => break,
         }
-        moved = true;
+        has_moved = true;
     }
-    moved
+    has_moved
 }
 
 /// The edge by which the search reached a peer: a handover of `shard` from the peer `from`.
@@ -132,13 +132,13 @@ struct ChainLink {
 fn find_chain(draft: &Draft<'_>, shards: &[u32]) -> Option<Vec<(u32, Peer)>> {
     let owned_by = owned_by(draft, shards);
     let owners = draft.peers.owners();
-    let overloaded: Vec<Peer> =
+    let overloaded_peers: Vec<Peer> =
         owners.iter().copied().filter(|peer| draft.owner_loads.is_overloaded(*peer)).collect();
-    let chain = search(draft, &owned_by, &overloaded, |_| true);
+    let chain = search(draft, &owned_by, &overloaded_peers, |_| true);
     chain.or_else(|| {
-        let spare =
+        let donor_peers =
             owners.iter().copied().filter(|peer| draft.owner_loads.can_spare(*peer, 1)).collect::<Vec<_>>();
-        search(draft, &owned_by, &spare, |to| draft.owner_loads.is_underloaded(to))
+        search(draft, &owned_by, &donor_peers, |to| draft.owner_loads.is_underloaded(to))
     })
 }
 
@@ -155,13 +155,13 @@ fn owned_by(draft: &Draft<'_>, shards: &[u32]) -> Vec<Vec<u32>> {
 fn search(
     draft: &Draft<'_>,
     owned_by: &[Vec<u32>],
-    starts: &[Peer],
+    start_peers: &[Peer],
     is_target: impl Fn(Peer) -> bool,
 ) -> Option<Vec<(u32, Peer)>> {
     let mut links: Vec<Option<ChainLink>> = vec![None; draft.peers.len()];
-    let mut seen = vec![false; draft.peers.len()];
-    starts.iter().for_each(|peer| seen[usize::from(*peer)] = true);
-    let mut queue = starts.to_vec();
+    let mut is_visited = vec![false; draft.peers.len()];
+    start_peers.iter().for_each(|peer| is_visited[usize::from(*peer)] = true);
+    let mut queue = start_peers.to_vec();
     let mut next = 0;
     while let Some(from) = queue.get(next).copied() {
         next += 1;
@@ -171,10 +171,10 @@ fn search(
                 continue;
             }
             for to in placement.replicas().iter().copied() {
-                if seen[usize::from(to)] || !may_own(draft, shard, to, OwnerCandidates::Any) {
+                if is_visited[usize::from(to)] || !may_own(draft, shard, to, OwnerCandidates::Any) {
                     continue;
                 }
-                seen[usize::from(to)] = true;
+                is_visited[usize::from(to)] = true;
                 links[usize::from(to)] = Some(ChainLink { shard, from });
                 if is_target(to) && draft.owner_loads.can_accept(to, draft.weights.get(shard)) {
                     let chain = trace_chain(&links, to);
@@ -191,10 +191,10 @@ fn search(
 
 fn trace_chain(links: &[Option<ChainLink>], end: Peer) -> Vec<(u32, Peer)> {
     let mut chain = Vec::new();
-    let mut at = end;
-    while let Some(link) = links[usize::from(at)] {
-        chain.push((link.shard, at));
-        at = link.from;
+    let mut current_peer = end;
+    while let Some(link) = links[usize::from(current_peer)] {
+        chain.push((link.shard, current_peer));
+        current_peer = link.from;
     }
     chain.reverse();
     chain

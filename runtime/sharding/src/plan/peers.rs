@@ -24,48 +24,64 @@ pub(super) struct Peers {
 
 impl Peers {
     pub(super) fn new(map: &ShardMap, members: &[Member]) -> Peers {
-        let mut all = members.to_vec();
-        all.sort_by_key(|member| member.replica);
-        all.dedup_by_key(|member| member.replica);
-        let known = all.len();
+        let mut all_members = members.to_vec();
+        all_members.sort_by_key(|member| member.replica);
+        all_members.dedup_by_key(|member| member.replica);
+        let member_count = all_members.len();
         for row in map.table().iter().filter(|row| row.uses.held > 0) {
-            if all[..known].binary_search_by_key(&row.replica, |member| member.replica).is_err() {
+            if all_members[..member_count]
+                .binary_search_by_key(&row.replica, |member| member.replica)
+                .is_err()
+            {
                 let (capacity, zone, status) = (0, Zone::default(), MemberStatus::Lost);
-                all.push(Member { replica: row.replica, capacity, zone, status });
+                all_members.push(Member { replica: row.replica, capacity, zone, status });
             }
         }
         // A peer index has 16 bits, far more than any cluster needs. Beyond that, members without replicas
         // are dropped.
-        all.truncate(usize::from(NO_PEER));
-        all.sort_by_key(|member| member.replica);
-        for member in all.iter_mut().filter(|member| member.capacity == 0) {
+        all_members.truncate(usize::from(NO_PEER));
+        all_members.sort_by_key(|member| member.replica);
+        for member in all_members.iter_mut().filter(|member| member.capacity == 0) {
             if matches!(member.status, MemberStatus::Live | MemberStatus::Ineligible) {
                 member.status = MemberStatus::Draining;
             }
         }
         // An unsuitable owner is better than no owner.
         for excluded in [MemberStatus::Ineligible, MemberStatus::Quarantined] {
-            if all.iter().all(|member| member.status != MemberStatus::Live) {
+            if all_members.iter().all(|member| member.status != MemberStatus::Live) {
                 let is_eligible = |member: &&mut Member| member.status == excluded && member.capacity > 0;
-                all.iter_mut().filter(is_eligible).for_each(|member| member.status = MemberStatus::Live);
+                all_members
+                    .iter_mut()
+                    .filter(is_eligible)
+                    .for_each(|member| member.status = MemberStatus::Live);
             }
         }
 
-        let index = |replica: &Replica| all.binary_search_by_key(replica, |member| member.replica);
+        let index = |replica: &Replica| all_members.binary_search_by_key(replica, |member| member.replica);
         let of_slot: Vec<Peer> =
             map.table().iter().map(|row| index(&row.replica).map_or(NO_PEER, |at| at as Peer)).collect();
-        let is_live = |peer: usize| all.get(peer).is_some_and(|member| is_live(member.status));
+        let is_live = |peer: usize| all_members.get(peer).is_some_and(|member| is_live(member.status));
         let live_slots = of_slot.iter().map(|peer| is_live(usize::from(*peer))).collect();
-        let mut names: Vec<Zone> = all.iter().map(|member| member.zone).collect();
+        let mut names: Vec<Zone> = all_members.iter().map(|member| member.zone).collect();
         names.sort_unstable();
         names.dedup();
-        let zones =
-            all.iter().map(|member| names.partition_point(|name| *name < member.zone) as u16).collect();
-        let all_peers = || 0..all.len() as Peer;
+        let zones = all_members
+            .iter()
+            .map(|member| names.partition_point(|name| *name < member.zone) as u16)
+            .collect();
+        let all_peers = || 0..all_members.len() as Peer;
         let live = all_peers().filter(|peer| is_live(usize::from(*peer))).collect();
-        let may_own = |peer: &Peer| all[usize::from(*peer)].status == MemberStatus::Live;
+        let may_own = |peer: &Peer| all_members[usize::from(*peer)].status == MemberStatus::Live;
         let owners = all_peers().filter(may_own).collect();
-        Peers { zones, zone_count: names.len(), live, owners, slot_peers: of_slot, live_slots, all }
+        Peers {
+            zones,
+            zone_count: names.len(),
+            live,
+            owners,
+            slot_peers: of_slot,
+            live_slots,
+            all: all_members,
+        }
     }
 
     pub(super) fn len(&self) -> usize {

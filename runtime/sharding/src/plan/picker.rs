@@ -54,13 +54,13 @@ impl Tournament {
 
     #[inline]
     fn set(&mut self, leaf: u16, entry: TreeEntry) {
-        let mut at = self.tree.len() / 2 + usize::from(leaf);
+        let mut tree_index = self.tree.len() / 2 + usize::from(leaf);
         let mut min = entry;
-        self.tree[at] = min;
-        while at > 1 {
-            min = min.min(self.tree[at ^ 1]);
-            at /= 2;
-            self.tree[at] = min;
+        self.tree[tree_index] = min;
+        while tree_index > 1 {
+            min = min.min(self.tree[tree_index ^ 1]);
+            tree_index /= 2;
+            self.tree[tree_index] = min;
         }
     }
 }
@@ -117,22 +117,22 @@ impl<'a> Picker<'a> {
     /// Picks the best peer for a new replica of the shard whose replicas are `set`, and adds `weight` to that
     /// peer's load.
     pub(super) fn pick(&mut self, set: &[Peer], weight: u64) -> Option<Peer> {
-        let mut skipped = [None; SKIPPED_PEERS_MAX];
+        let mut skipped_peers = [None; SKIPPED_PEERS_MAX];
         let mut skipped_count = 0;
         let choice = loop {
-            let best = self.best(set);
-            match best {
+            let best_candidate = self.best(set);
+            match best_candidate {
                 Some(peer) if self.peers.shares_node(peer, set) && skipped_count < SKIPPED_PEERS_MAX => {
                     let state = self.states[usize::from(peer)];
                     self.zones[usize::from(state.zone)].set(state.leaf, TreeEntry::EMPTY);
-                    skipped[skipped_count] = Some(peer);
+                    skipped_peers[skipped_count] = Some(peer);
                     skipped_count += 1;
                 }
                 Some(peer) if self.peers.shares_node(peer, set) => break None,
                 other => break other,
             }
         };
-        skipped.into_iter().flatten().for_each(|peer| self.update_entry(peer));
+        skipped_peers.into_iter().flatten().for_each(|peer| self.update_entry(peer));
         if let Some(peer) = choice {
             self.add(peer, weight as f64);
         }
@@ -171,15 +171,15 @@ impl<'a> Picker<'a> {
         if let [zone] = &self.zones[..] {
             return zone.minimum().map(|(_, peer)| peer);
         }
-        let mut best: Option<(usize, TreeEntry, Peer)> = None;
+        let mut best_candidate: Option<(usize, TreeEntry, Peer)> = None;
         for (zone, tournament) in self.zones.iter().enumerate() {
             let Some((key, peer)) = tournament.minimum() else { continue };
             let zone_replicas = self.peers.count_in_zone(zone, set);
-            if best.is_none_or(|(fewest, min, _)| (zone_replicas, key) < (fewest, min)) {
-                best = Some((zone_replicas, key, peer));
+            if best_candidate.is_none_or(|(fewest, min, _)| (zone_replicas, key) < (fewest, min)) {
+                best_candidate = Some((zone_replicas, key, peer));
             }
         }
-        best.map(|(_, _, peer)| peer)
+        best_candidate.map(|(_, _, peer)| peer)
     }
 
     #[inline]

@@ -157,8 +157,8 @@ pub(super) fn explain(
         PlanStep::Spread => Reason::SpreadsZones,
         PlanStep::BalanceOwners => Reason::LevelsOwners,
         PlanStep::BalanceReplicas => {
-            let mut gained = after.replicas().iter().filter(|peer| !before.has(**peer));
-            let newcomer = gained.find(|peer| holds_nothing(map, peers, **peer));
+            let mut gained_peers = after.replicas().iter().filter(|peer| !before.has(**peer));
+            let newcomer = gained_peers.find(|peer| holds_nothing(map, peers, **peer));
             newcomer
                 .map_or(Reason::LevelsReplicas, |newcomer| Reason::Newcomer(peers.replica(*newcomer).node))
         }
@@ -180,9 +180,9 @@ fn explain_repair(peers: &Peers, target_replicas: usize, before: ShardPlacement)
     });
     let find_with_status = |status| before.replicas().iter().find(|peer| peers.status(**peer) == status);
     let replica_reason = || {
-        let lost =
+        let lost_reason =
             find_with_status(MemberStatus::Lost).map(|peer| Reason::NodeLost(peers.replica(*peer).node));
-        lost.or_else(|| {
+        lost_reason.or_else(|| {
             find_with_status(MemberStatus::Draining).map(|peer| Reason::NodeDrains(peers.replica(*peer).node))
         })
     };

@@ -8,13 +8,13 @@ use super::{MemberStatus, shares};
 /// Gives every shard an owner and `target_replicas` replicas, as far as the members allow.
 pub(super) fn repair(draft: &mut Draft<'_>, target_replicas: usize) {
     let achievable = target_replicas.min(draft.peers.live_nodes());
-    let degraded: Vec<u32> =
+    let degraded_shards: Vec<u32> =
         (0..draft.shard_count()).filter(|shard| !draft.is_healthy(*shard, achievable)).collect();
-    if degraded.is_empty() {
+    if degraded_shards.is_empty() {
         return;
     }
-    let degraded = match draft.weights.is_uniform() {
-        true => degraded,
+    let degraded_shards = match draft.weights.is_uniform() {
+        true => degraded_shards,
         false => draft
             .weights
             .heaviest_first()
@@ -31,7 +31,7 @@ pub(super) fn repair(draft: &mut Draft<'_>, target_replicas: usize) {
     );
     let mean = shard_weight_total as f64 / f64::from(draft.shard_count().max(1));
     let mut picker = Picker::new(draft.peers, &shares, |peer| draft.held.load(peer), mean);
-    for shard in degraded {
+    for shard in degraded_shards {
         let before = draft.committed(shard);
         let after = repair_shard(draft, &mut picker, shard, before, target_replicas);
         if after != before {
@@ -87,16 +87,16 @@ fn repair_replicas(
 ) -> ShardPlacement {
     let peers = draft.peers;
     let mut after = ShardPlacement::with_owner(before.owner);
-    let stays = |peer: &&Peer| keeps_replicas(peers.status(**peer));
-    let mut remaining = before.replicas().iter().filter(stays).count();
-    let mut dropped = Vec::new();
+    let keeps_replica = |peer: &&Peer| keeps_replicas(peers.status(**peer));
+    let mut remaining = before.replicas().iter().filter(keeps_replica).count();
+    let mut dropped_peers = Vec::new();
     while remaining > target_replicas {
-        let Some(peer) = choose_surplus_replica(draft, before, &dropped) else { break };
+        let Some(peer) = choose_surplus_replica(draft, before, &dropped_peers) else { break };
         picker.release(peer, weight);
-        dropped.push(peer);
+        dropped_peers.push(peer);
         remaining -= 1;
     }
-    for peer in before.replicas().iter().filter(stays).filter(|peer| !dropped.contains(peer)) {
+    for peer in before.replicas().iter().filter(keeps_replica).filter(|peer| !dropped_peers.contains(peer)) {
         after.add(*peer);
     }
     while after.replicas().len() < target_replicas {
@@ -114,8 +114,9 @@ fn repair_replicas(
     if !after.replicas().is_empty() && all_available {
         return after;
     }
-    let leaving = before.replicas().iter().filter(|peer| peers.status(**peer) == MemberStatus::Draining);
-    for peer in leaving {
+    let draining_peers =
+        before.replicas().iter().filter(|peer| peers.status(**peer) == MemberStatus::Draining);
+    for peer in draining_peers {
         if after.replicas().len() < target_replicas && !peers.shares_node(*peer, after.replicas()) {
             after.add(*peer);
         }
@@ -158,11 +159,20 @@ fn keeps_replicas(status: MemberStatus) -> bool {
 
 /// Chooses the replica to remove when there are too many. Prefers one on an unreachable, full or quarantined
 /// node, then one that shares its zone, then the one on the most loaded node.
-fn choose_surplus_replica(draft: &Draft<'_>, placement: ShardPlacement, dropped: &[Peer]) -> Option<Peer> {
+fn choose_surplus_replica(
+    draft: &Draft<'_>,
+    placement: ShardPlacement,
+    dropped_peers: &[Peer],
+) -> Option<Peer> {
     let peers = draft.peers;
-    let stays = |peer: &Peer| keeps_replicas(peers.status(*peer));
-    let set: Vec<Peer> =
-        placement.replicas().iter().copied().filter(stays).filter(|peer| !dropped.contains(peer)).collect();
+    let keeps_replica = |peer: &Peer| keeps_replicas(peers.status(*peer));
+    let set: Vec<Peer> = placement
+        .replicas()
+        .iter()
+        .copied()
+        .filter(keeps_replica)
+        .filter(|peer| !dropped_peers.contains(peer))
+        .collect();
     let rank = |peer: &Peer| {
         let is_not_live = !peers.is_live(*peer);
         (is_not_live, peers.count_in_zone(peers.zone(*peer), &set), draft.held.ratio_with(*peer, 0), *peer)

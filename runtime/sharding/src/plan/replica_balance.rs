@@ -36,13 +36,13 @@ pub(super) fn balance_replicas(draft: &mut Draft<'_>, target_replicas: usize, th
     }
     let shards = draft.weights.heaviest_first();
     for _ in 0..ROUNDS_MAX {
-        let mut moved = false;
+        let mut has_moved = false;
         for pass in BalancePass::ALL {
             for scope in [MovableReplicas::Followers, MovableReplicas::All] {
-                moved |= run_pass(draft, &shards, scope, pass);
+                has_moved |= run_pass(draft, &shards, scope, pass);
             }
         }
-        if !moved {
+        if !has_moved {
             return;
         }
     }
@@ -50,23 +50,23 @@ pub(super) fn balance_replicas(draft: &mut Draft<'_>, target_replicas: usize, th
 
 /// Returns whether any replica was moved.
 fn run_pass(draft: &mut Draft<'_>, shards: &[u32], scope: MovableReplicas, pass: BalancePass) -> bool {
-    let mut moved = false;
+    let mut has_moved = false;
     for shard in shards.iter().copied() {
         if !draft.held.needs(pass) {
-            return moved;
+            return has_moved;
         }
         if (draft.is_owner_unreachable(shard) && scope != MovableReplicas::Placed)
             || !draft.may_move(&[shard])
         {
             continue;
         }
-        let best = best_move(draft, shard, scope, pass);
-        if let Some((from, to)) = best.filter(|_| draft.can_recover(shard)) {
+        let chosen_move = best_move(draft, shard, scope, pass);
+        if let Some((from, to)) = chosen_move.filter(|_| draft.can_recover(shard)) {
             draft.move_replica(shard, from, to);
-            moved = true;
+            has_moved = true;
         }
     }
-    moved
+    has_moved
 }
 
 fn best_move(
@@ -75,7 +75,7 @@ fn best_move(
     scope: MovableReplicas,
     pass: BalancePass,
 ) -> Option<(Peer, Peer)> {
-    let (peers, held) = (draft.peers, &draft.held);
+    let (peers, replica_loads) = (draft.peers, &draft.held);
     let weight = draft.weights.get(shard);
     let placement = draft.read(shard);
     let set = placement.replicas();
@@ -83,30 +83,30 @@ fn best_move(
     if scope == MovableReplicas::Followers && draft.new_replica_count(shard) >= new_replicas_max(set.len()) {
         return None;
     }
-    let mut best: Option<(f64, Peer, Peer)> = None;
+    let mut best_candidate: Option<(f64, Peer, Peer)> = None;
     for from in set.iter().copied() {
         let is_movable = match scope {
             MovableReplicas::Placed => !committed.has(from),
             MovableReplicas::Followers => from != placement.owner || set.len() == 1,
             MovableReplicas::All => true,
         };
-        if !is_movable || !peers.is_live(from) || !held.may_move_from(pass, from, weight) {
+        if !is_movable || !peers.is_live(from) || !replica_loads.may_move_from(pass, from, weight) {
             continue;
         }
         for to in peers.live().iter().copied() {
-            let ratio = held.ratio_with(to, weight);
-            let better = best.is_none_or(|(best_ratio, _, _)| ratio < best_ratio);
+            let ratio = replica_loads.ratio_with(to, weight);
+            let better = best_candidate.is_none_or(|(best_ratio, _, _)| ratio < best_ratio);
             if better
-                && held.may_move(pass, from, to, weight)
+                && replica_loads.may_move(pass, from, to, weight)
                 && !peers.shares_node(to, set)
                 && peers.keeps_owner(set, from, to)
                 && spread::gain(peers, set, from, to) >= 0
             {
-                best = Some((ratio, from, to));
+                best_candidate = Some((ratio, from, to));
             }
         }
     }
-    best.map(|(_, from, to)| (from, to))
+    best_candidate.map(|(_, from, to)| (from, to))
 }
 
 /// Returns how many of a shard's replicas may be new at once while the rest still form a write quorum. The

@@ -22,17 +22,17 @@ pub(super) fn divide(total: f64, claims: &[Claim]) -> Vec<f64> {
             return shares;
         }
         let unit = remaining / capacity as f64;
-        let before = open.len();
+        let open_count = open.len();
         open.retain(|at| {
             let claim = claims[*at];
-            let full = claim.capacity as f64 * unit >= claim.share_max as f64;
-            if full {
+            let is_full = claim.capacity as f64 * unit >= claim.share_max as f64;
+            if is_full {
                 shares[*at] = claim.share_max as f64;
                 remaining -= claim.share_max as f64;
             }
-            !full
+            !is_full
         });
-        if open.len() == before {
+        if open.len() == open_count {
             open.iter().for_each(|at| shares[*at] = claims[*at].capacity as f64 * unit);
             return shares;
         }
@@ -59,24 +59,26 @@ pub(super) fn replica_shares(
     target_replicas: usize,
 ) -> Vec<f64> {
     let mut zones: Vec<Vec<usize>> = vec![Vec::new(); peers.zone_count()];
-    for (at, peer) in peers.live().iter().enumerate() {
-        zones[peers.zone(*peer)].push(at);
+    for (index, peer) in peers.live().iter().enumerate() {
+        zones[peers.zone(*peer)].push(index);
     }
-    let claim =
-        |at: &usize| Claim { capacity: peers.capacity(peers.live()[*at]), share_max: shard_weight_total };
+    let claim = |index: &usize| Claim {
+        capacity: peers.capacity(peers.live()[*index]),
+        share_max: shard_weight_total,
+    };
     let per_zone_max = replicas_per_zone_max(zones.iter().map(Vec::len), target_replicas);
     let zone_claims: Vec<Claim> = zones
         .iter()
         .map(|nodes| Claim {
-            capacity: nodes.iter().map(|at| claim(at).capacity).sum(),
+            capacity: nodes.iter().map(|index| claim(index).capacity).sum(),
             share_max: shard_weight_total.saturating_mul(nodes.len().min(per_zone_max) as u64),
         })
         .collect();
     let mut shares = vec![0.0; peers.live().len()];
     for (zone_share, nodes) in divide(total as f64, &zone_claims).into_iter().zip(&zones) {
         let claims: Vec<Claim> = nodes.iter().map(claim).collect();
-        for (share, at) in divide(zone_share, &claims).into_iter().zip(nodes) {
-            shares[*at] = share;
+        for (share, index) in divide(zone_share, &claims).into_iter().zip(nodes) {
+            shares[*index] = share;
         }
     }
     shares

@@ -38,16 +38,16 @@ pub(super) fn gain(peers: &Peers, set: &[Peer], from: Peer, to: Peer) -> isize {
 fn best_move(draft: &Draft<'_>, placement: ShardPlacement) -> Option<(Peer, Peer)> {
     let peers = draft.peers;
     let set = placement.replicas();
-    let crowded = |peer: &&Peer| peers.is_live(**peer) && peers.count_in_zone(peers.zone(**peer), set) > 1;
-    let moves = set.iter().filter(crowded).flat_map(|from| {
+    let is_crowded = |peer: &&Peer| peers.is_live(**peer) && peers.count_in_zone(peers.zone(**peer), set) > 1;
+    let moves = set.iter().filter(is_crowded).flat_map(|from| {
         let targets = peers.live().iter().filter(|to| !peers.shares_node(**to, set));
         let moves = targets.map(|to| (*from, *to)).filter(|(from, to)| gain(peers, set, *from, *to) > 0);
         moves.filter(|(from, to)| peers.keeps_owner(set, *from, *to))
     });
     moves.min_by(|a, b| {
-        let gains = gain(peers, set, b.0, b.1).cmp(&gain(peers, set, a.0, a.1));
+        let gain_order = gain(peers, set, b.0, b.1).cmp(&gain(peers, set, a.0, a.1));
         let owners = (a.0 == placement.owner).cmp(&(b.0 == placement.owner));
         let loads = draft.held.ratio_with(a.1, 1).total_cmp(&draft.held.ratio_with(b.1, 1));
-        gains.then(owners).then(loads).then(a.cmp(b))
+        gain_order.then(owners).then(loads).then(a.cmp(b))
     })
 }

@@ -17,8 +17,8 @@ impl<'a> Weights<'a> {
         let values = &values[..values.len().min(shard_count as usize)];
         let first = values.first().copied().unwrap_or(1).max(1);
         let is_complete = values.len() == shard_count as usize;
-        let same = values.iter().all(|weight| (*weight).max(1) == first) && (is_complete || first == 1);
-        Weights { values, shard_count, uniform: same.then_some(1) }
+        let is_uniform = values.iter().all(|weight| (*weight).max(1) == first) && (is_complete || first == 1);
+        Weights { values, shard_count, uniform: is_uniform.then_some(1) }
     }
 
     pub(super) fn get(&self, shard: u32) -> u64 {

@@ -74,10 +74,16 @@ impl ShardRow {
         true
     }
 
-    /// Applies a commit that was decided in term `decided` and written in term `written`. Returns false if it
+    /// Applies a commit that was decided in term `decided_term` and written in term `written_term`. Returns false if it
     /// has no effect.
-    pub fn commit<R: Rules>(&mut self, rules: R, epoch: Epoch, decided: Term, written: Term) -> bool {
-        if rules.holds(Rule::CommitInItsTerm) && decided != written {
+    pub fn commit<R: Rules>(
+        &mut self,
+        rules: R,
+        epoch: Epoch,
+        decided_term: Term,
+        written_term: Term,
+    ) -> bool {
+        if rules.holds(Rule::CommitInItsTerm) && decided_term != written_term {
             return false;
         }
         let matches_epoch =
@@ -177,15 +183,15 @@ impl ShardControl {
     pub fn apply_commit_with_rules<R: Rules>(
         &mut self,
         rules: R,
-        written: Term,
-        decided: Term,
+        written_term: Term,
+        decided_term: Term,
         epoch: Epoch,
         shards: &[ShardId],
     ) -> Vec<ShardId> {
-        let mut changed = Vec::with_capacity(shards.len());
+        let mut changed_shards = Vec::with_capacity(shards.len());
         for shard in shards {
             let mut row = self.row(*shard);
-            if !row.commit(rules, epoch, decided, written) {
+            if !row.commit(rules, epoch, decided_term, written_term) {
                 continue;
             }
             let Assignment { epoch, owner, replicas } = row.committed;
@@ -194,10 +200,10 @@ impl ShardControl {
             if self.committed.assign(*shard, epoch, owner, &replicas).is_ok() {
                 self.pending.remove(shard);
                 self.repaired.extend(self.repairs.remove(shard).map(|epoch| (*shard, epoch)));
-                changed.push(*shard);
+                changed_shards.push(*shard);
             }
         }
-        changed
+        changed_shards
     }
 
     /// Makes new leases valid only on nodes that have applied the entry at `index` (rule 16), as if it were a
@@ -210,7 +216,7 @@ impl ShardControl {
     pub fn apply_propose(&mut self, index: u64, changes: &[Change]) -> Vec<ShardId> {
         let epoch = Epoch(index);
         self.newest_proposal = self.newest_proposal.max(epoch);
-        let mut changed = Vec::with_capacity(changes.len());
+        let mut changed_shards = Vec::with_capacity(changes.len());
         for change in changes.iter().filter(|change| change.shard.0 < self.committed.shard_count()) {
             let mut row = self.row(change.shard);
             if row.propose(AllRules, epoch, change)
@@ -218,10 +224,10 @@ impl ShardControl {
             {
                 self.pending.insert(change.shard, pending);
                 self.repairs.remove(&change.shard);
-                changed.push(change.shard);
+                changed_shards.push(change.shard);
             }
         }
-        changed
+        changed_shards
     }
 
     /// Applies the operator's repair at control log index `index`. A repair is a proposal that recovers from
@@ -237,23 +243,23 @@ impl ShardControl {
             empty_policy == EmptyShardPolicy::StartEmpty
                 || self.row(change.shard).committed.replicas.into_iter().any(survives)
         };
-        let known = changes.iter().filter(|change| change.shard.0 < self.committed.shard_count());
-        let allowed: Vec<Change> = known.filter(is_allowed).cloned().collect();
-        let changed = self.apply_propose(index, &allowed);
-        self.repairs.extend(changed.iter().map(|shard| (*shard, Epoch(index))));
-        changed
+        let valid_changes = changes.iter().filter(|change| change.shard.0 < self.committed.shard_count());
+        let allowed_changes: Vec<Change> = valid_changes.filter(is_allowed).cloned().collect();
+        let changed_shards = self.apply_propose(index, &allowed_changes);
+        self.repairs.extend(changed_shards.iter().map(|shard| (*shard, Epoch(index))));
+        changed_shards
     }
 
-    /// Applies a `Commit` entry that was decided in term `decided` and written to the control log in term
-    /// `written`. Returns the shards that changed.
+    /// Applies a `Commit` entry that was decided in term `decided_term` and written to the control log in term
+    /// `written_term`. Returns the shards that changed.
     pub fn apply_commit(
         &mut self,
-        written: Term,
-        decided: Term,
+        written_term: Term,
+        decided_term: Term,
         epoch: Epoch,
         shards: &[ShardId],
     ) -> Vec<ShardId> {
-        self.apply_commit_with_rules(AllRules, written, decided, epoch, shards)
+        self.apply_commit_with_rules(AllRules, written_term, decided_term, epoch, shards)
     }
 }
 
@@ -299,8 +305,9 @@ mod tests {
     fn repair_tracks_survivors_while_pending() {
         let mut control = ShardControl::new(1);
         let replica = |node| Replica { node: NodeId(node), disk: DiskId(node) };
-        let three = Change { replicas: smallvec![replica(1), replica(2), replica(3)], ..change(0, 1) };
-        control.apply_propose(5, &[three]);
+        let three_replica_change =
+            Change { replicas: smallvec![replica(1), replica(2), replica(3)], ..change(0, 1) };
+        control.apply_propose(5, &[three_replica_change]);
         control.apply_commit(Term(1), Term(1), Epoch(5), &[ShardId(0)]);
         assert_eq!(control.survivors(ShardId(0)), None);
         assert_eq!(

@@ -52,14 +52,14 @@ impl LastHeartbeats {
 }
 
 /// Returns the time since which a majority of each voter set has received no heartbeat from an earlier
-/// leader. `before` returns that time for one voter, if it is known.
+/// leader. `last_contact_of` returns that time for one voter, if it is known.
 pub fn earlier_leaders_last_contact<R: Rules>(
     rules: R,
     sets: &[BTreeSet<NodeId>],
-    before: impl Fn(NodeId) -> Option<Time>,
+    last_contact_of: impl Fn(NodeId) -> Option<Time>,
 ) -> Option<Time> {
     let times = |set: &BTreeSet<NodeId>| {
-        let mut times: Vec<Time> = set.iter().filter_map(|voter| before(*voter)).collect();
+        let mut times: Vec<Time> = set.iter().filter_map(|voter| last_contact_of(*voter)).collect();
         times.sort_unstable();
         times
     };
@@ -96,18 +96,18 @@ mod tests {
     fn last_contact_needs_each_majority() {
         let set = |nodes: &[u64]| nodes.iter().copied().map(NodeId).collect::<BTreeSet<NodeId>>();
         // Each voter's last heartbeat time equals its node ID.
-        let last_contact = |sets: &[BTreeSet<NodeId>], replied: &[u64]| {
+        let last_contact = |sets: &[BTreeSet<NodeId>], replied_nodes: &[u64]| {
             earlier_leaders_last_contact(AllRules, sets, |voter| {
-                replied.contains(&voter.0).then_some(Time(voter.0))
+                replied_nodes.contains(&voter.0).then_some(Time(voter.0))
             })
         };
-        let three = [set(&[1, 2, 3])];
-        assert_eq!(last_contact(&three, &[1]), None);
-        assert_eq!(last_contact(&three, &[1, 3]), Some(Time(3)));
-        assert_eq!(last_contact(&three, &[1, 2, 3]), Some(Time(2)));
-        let changing = [set(&[1, 2, 3]), set(&[3, 4, 5])];
-        assert_eq!(last_contact(&changing, &[1, 2, 3]), None);
-        assert_eq!(last_contact(&changing, &[1, 2, 3, 4]), Some(Time(4)));
+        let three_voters = [set(&[1, 2, 3])];
+        assert_eq!(last_contact(&three_voters, &[1]), None);
+        assert_eq!(last_contact(&three_voters, &[1, 3]), Some(Time(3)));
+        assert_eq!(last_contact(&three_voters, &[1, 2, 3]), Some(Time(2)));
+        let joint_voters = [set(&[1, 2, 3]), set(&[3, 4, 5])];
+        assert_eq!(last_contact(&joint_voters, &[1, 2, 3]), None);
+        assert_eq!(last_contact(&joint_voters, &[1, 2, 3, 4]), Some(Time(4)));
         assert_eq!(last_contact(&[], &[]), None);
     }
 }

@@ -82,8 +82,10 @@ impl Follower {
 
     /// Returns the position after which the log must retain all entries for this replica.
     pub(super) fn retain_after(&self, tail: Position, retention: RetentionCutoff) -> Option<Position> {
-        let within = |from: Position, entries: u64| from > Position(0) && from.0 + entries >= tail.0;
-        let from = match self.transfer.filter(|_| self.needs_snapshot) {
+        let is_within = |start_position: Position, entries: u64| {
+            start_position > Position(0) && start_position.0 + entries >= tail.0
+        };
+        let start_position = match self.transfer.filter(|_| self.needs_snapshot) {
             Some(transfer) => transfer.base.max(self.acked),
             None => self.acked,
         };
@@ -91,8 +93,8 @@ impl Follower {
             Some(_) => (SNAPSHOT_RETAINED_ENTRIES_MAX, retention.snapshot),
             None => (RETAINED_ENTRIES_MAX, retention.lagging),
         };
-        let is_active = self.retries < UNREACHABLE_RETRIES && within(from, entries_max);
-        (is_active || within(from, UNACKED_ENTRIES_MAX)).then_some(from.max(cutoff))
+        let is_active = self.retries < UNREACHABLE_RETRIES && is_within(start_position, entries_max);
+        (is_active || is_within(start_position, UNACKED_ENTRIES_MAX)).then_some(start_position.max(cutoff))
     }
 
     pub(super) fn replicate(
@@ -112,12 +114,12 @@ impl Follower {
                 self.send_snapshot(now, shard, out);
                 return;
             };
-            let upto = last.min(Position(self.next.0 + RANGE_ENTRIES_MAX - 1));
+            let range_end = last.min(Position(self.next.0 + RANGE_ENTRIES_MAX - 1));
             out.push(ShardEffect::Append(
                 self.replica.node,
-                AppendRange { shard, previous, last: upto, commit },
+                AppendRange { shard, previous, last: range_end, commit },
             ));
-            self.next = upto.next();
+            self.next = range_end.next();
             self.sent_at = now;
             self.sent_commit = commit;
         }

@@ -46,8 +46,8 @@ impl LeaseBound {
 
     /// Applies an entry that sets the bound. The entry is void unless it was written in the term in which it
     /// was decided, because another leader may have granted longer leases in between.
-    pub fn apply(&mut self, written: Term, decided: Term, ms: u32) {
-        if written == decided {
+    pub fn apply(&mut self, written_term: Term, decided_term: Term, ms: u32) {
+        if written_term == decided_term {
             self.ms = Some(ms);
         }
     }
@@ -141,15 +141,15 @@ impl NodeLease {
             true => lease.unwrap_or(self.configured.min(IMPLICIT_TIMING.lease)),
             false => self.configured,
         };
-        let until = *sent + self.last_length;
+        let expiry = *sent + self.last_length;
         if proposal > applied && rules.holds(Rule::GrantAfterApply) {
             if self.waiting.len() == TRACKED_RENEWALS_MAX {
                 self.waiting.pop_front();
             }
-            self.waiting.push_back((until, proposal));
+            self.waiting.push_back((expiry, proposal));
             return false;
         }
-        self.extend(until)
+        self.extend(expiry)
     }
 
     /// Records that all proposals up to `applied` have been applied. Returns whether the lease was extended.
@@ -160,18 +160,18 @@ impl NodeLease {
         ready.is_some_and(|until| self.extend(until))
     }
 
-    fn extend(&mut self, until: Time) -> bool {
-        let extended = until > self.until;
-        self.until = self.until.max(until);
-        extended
+    fn extend(&mut self, expiry: Time) -> bool {
+        let is_extended = expiry > self.until;
+        self.until = self.until.max(expiry);
+        is_extended
     }
 
-    /// Accounts for a machine pause of length `by` that the clock did not count. Renewals become that much
+    /// Accounts for a machine pause of length `pause` that the clock did not count. Renewals become that much
     /// older, and leases expire that much sooner.
-    pub fn deduct_pause(&mut self, by: Duration) {
-        self.sent.iter_mut().for_each(|(_, sent)| *sent = *sent - by);
-        self.waiting.iter_mut().for_each(|(until, _)| *until = *until - by);
-        self.until = self.until - by;
+    pub fn deduct_pause(&mut self, pause: Duration) {
+        self.sent.iter_mut().for_each(|(_, sent)| *sent = *sent - pause);
+        self.waiting.iter_mut().for_each(|(until, _)| *until = *until - pause);
+        self.until = self.until - pause;
     }
 
     /// Returns the expiry time. The node may serve strictly before it.
@@ -203,10 +203,10 @@ pub struct GrantedLease {
 impl GrantedLease {
     /// Records that a lease of length `lease` is granted now.
     pub fn grant(&mut self, now: Time, proposal: Epoch, lease: Duration) {
-        let until = now + add_drift_margin(lease);
+        let expiry = now + add_drift_margin(lease);
         match self.grants.back_mut() {
-            Some((newest, end)) if *newest == proposal => *end = until.max(*end),
-            _ => self.grants.push_back((proposal, until)),
+            Some((newest, end)) if *newest == proposal => *end = expiry.max(*end),
+            _ => self.grants.push_back((proposal, expiry)),
         }
         self.grants.retain(|(_, end)| *end > now);
     }

@@ -111,12 +111,13 @@ impl LogIndex {
         let mut position = self.last.min(other.last);
         let floor = self.base.position.max(other.base.position);
         while position >= floor {
-            let (mine, theirs) = (self.stamp(position)?, other.stamp(position)?);
-            if mine == theirs {
-                return Some(Tail { stamp: mine, position });
+            let (own_stamp, other_stamp) = (self.stamp(position)?, other.stamp(position)?);
+            if own_stamp == other_stamp {
+                return Some(Tail { stamp: own_stamp, position });
             }
             // No position in the run with the higher stamp can match, so continue before that run.
-            let later = if mine > theirs { self.run_start(position) } else { other.run_start(position) };
+            let later =
+                if own_stamp > other_stamp { self.run_start(position) } else { other.run_start(position) };
             if later <= floor {
                 return None;
             }
@@ -174,28 +175,28 @@ mod tests {
     #[test]
     fn cut_log_equals_shorter_log() {
         for at in 0..6 {
-            let mut cut = log(&[1, 1, 3, 3, 4]);
-            cut.truncate_after(Position(at));
-            assert_eq!(cut, log(&[1, 1, 3, 3, 4][..(at as usize).min(5)]));
+            let mut cut_log = log(&[1, 1, 3, 3, 4]);
+            cut_log.truncate_after(Position(at));
+            assert_eq!(cut_log, log(&[1, 1, 3, 3, 4][..(at as usize).min(5)]));
         }
     }
 
     #[test]
     fn truncation_keeps_tail_and_later_stamps() {
         for at in 0..=5 {
-            let whole = log(&[1, 1, 3, 3, 4]);
-            let mut short = whole.clone();
-            short.truncate(Position(at));
-            assert_eq!(short.tail(), whole.tail());
+            let full_log = log(&[1, 1, 3, 3, 4]);
+            let mut short_log = full_log.clone();
+            short_log.truncate(Position(at));
+            assert_eq!(short_log.tail(), full_log.tail());
             for position in 0..=6 {
-                let expected = if position < at { None } else { whole.stamp(Position(position)) };
+                let expected = if position < at { None } else { full_log.stamp(Position(position)) };
                 assert_eq!(
-                    short.stamp(Position(position)),
+                    short_log.stamp(Position(position)),
                     expected,
                     "truncated at {at}, read at {position}"
                 );
             }
-            let mut grown = short.clone();
+            let mut grown = short_log.clone();
             grown.push(Epoch(4));
             assert_eq!(grown.tail(), tail(4, 6));
         }
@@ -206,9 +207,9 @@ mod tests {
         assert_eq!(log(&[1, 1, 3]).last_common(&log(&[1, 1, 1, 1])), Some(tail(1, 2)));
         assert_eq!(log(&[1, 2, 4]).last_common(&log(&[1, 3, 3])), Some(tail(1, 1)));
         assert_eq!(log(&[]).last_common(&log(&[1])), Some(tail(0, 0)));
-        let mut truncated = log(&[1, 1, 3]);
-        truncated.truncate(Position(2));
-        assert_eq!(truncated.last_common(&log(&[1])), None);
-        assert_eq!(truncated.last_common(&log(&[1, 1, 1])), Some(tail(1, 2)));
+        let mut truncated_log = log(&[1, 1, 3]);
+        truncated_log.truncate(Position(2));
+        assert_eq!(truncated_log.last_common(&log(&[1])), None);
+        assert_eq!(truncated_log.last_common(&log(&[1, 1, 1])), Some(tail(1, 2)));
     }
 }

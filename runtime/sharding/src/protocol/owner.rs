@@ -128,20 +128,20 @@ impl OwnerCore {
 
     /// Starts serving. Returns true if the owner was not serving before.
     pub fn serve(&mut self) -> bool {
-        let starts = self.stage != OwnerStage::Serving;
+        let is_starting = self.stage != OwnerStage::Serving;
         self.stage = OwnerStage::Serving;
-        starts
+        is_starting
     }
 
     /// Returns the position up to which a write quorum of the epoch's replicas has the log.
     fn quorum_position(&self, local_durable: Position) -> Position {
-        let counting =
+        let quorum_acks =
             self.followers.iter().filter(|follower| follower.in_quorum).map(|follower| follower.acked);
-        let mut reached: SmallVec<[Position; 5]> =
-            counting.chain(self.is_replica.then_some(local_durable)).collect();
-        reached.sort_unstable();
-        let needed = write_quorum(reached.len());
-        reached.len().checked_sub(needed).map_or(Position(0), |index| reached[index])
+        let mut positions: SmallVec<[Position; 5]> =
+            quorum_acks.chain(self.is_replica.then_some(local_durable)).collect();
+        positions.sort_unstable();
+        let quorum_size = write_quorum(positions.len());
+        positions.len().checked_sub(quorum_size).map_or(Position(0), |index| positions[index])
     }
 
     /// Advances the stage and the commit position according to the replicas' progress. `local_durable` is the
@@ -153,9 +153,9 @@ impl OwnerCore {
         local_durable: Position,
         out: &mut Vec<ShardEffect>,
     ) {
-        let reached = self.quorum_position(local_durable);
+        let quorum_position = self.quorum_position(local_durable);
         match self.stage {
-            OwnerStage::Recovered if reached >= self.barrier => {
+            OwnerStage::Recovered if quorum_position >= self.barrier => {
                 self.stage = OwnerStage::Confirmed;
                 self.waiting_since = None;
                 out.push(ShardEffect::Confirm(self.shard.epoch));
@@ -165,10 +165,10 @@ impl OwnerCore {
                 }
             }
             OwnerStage::Serving => {
-                if reached > self.commit {
-                    self.commit = reached;
+                if quorum_position > self.commit {
+                    self.commit = quorum_position;
                     self.waiting_since = Some(cx.now);
-                    out.push(ShardEffect::Committed(self.shard.epoch, reached));
+                    out.push(ShardEffect::Committed(self.shard.epoch, quorum_position));
                 }
                 if self.commit >= log.tail().position {
                     self.waiting_since = None;
@@ -192,20 +192,20 @@ impl OwnerCore {
         if let OwnerStage::Copying { source, .. } = self.stage {
             return has_replied(source.node);
         }
-        let counting = || self.followers.iter().filter(|follower| follower.in_quorum);
-        let responsive = counting().filter(|follower| has_replied(follower.replica.node)).count();
+        let quorum_followers = || self.followers.iter().filter(|follower| follower.in_quorum);
+        let responsive = quorum_followers().filter(|follower| has_replied(follower.replica.node)).count();
         let local = usize::from(self.is_replica);
-        responsive + local >= write_quorum(counting().count() + local)
+        responsive + local >= write_quorum(quorum_followers().count() + local)
     }
 
     /// Whether `tick` has work to do.
     pub fn is_busy(&self, log: &LogIndex) -> bool {
-        let behind =
+        let is_behind =
             |follower: &Follower| follower.acked < log.tail().position || follower.sent_commit < self.commit;
         let is_learner = |follower: &Follower| !follower.in_quorum;
         self.stage != OwnerStage::Serving
             || self.learning.is_some()
-            || self.followers.iter().any(|follower| behind(follower) || is_learner(follower))
+            || self.followers.iter().any(|follower| is_behind(follower) || is_learner(follower))
     }
 
     /// Sends each replica the entries that it lacks, within the limit on unacknowledged entries.
@@ -351,9 +351,12 @@ impl OwnerCore {
             learners.replicas.iter().filter(is_caught_up).count() >= write_quorum(learners.replicas.len());
         // All new replicas must have caught up too, because the old ones delete their data when the change is
         // committed.
-        let new = self.followers.iter().filter(|follower| !follower.in_quorum);
-        let new = new.filter(|follower| learners.replicas.contains(&follower.replica));
-        if owner && enough && new.map(|follower| &follower.replica).all(|replica| is_caught_up(&replica)) {
+        let new_followers = self.followers.iter().filter(|follower| !follower.in_quorum);
+        let new_followers = new_followers.filter(|follower| learners.replicas.contains(&follower.replica));
+        if owner
+            && enough
+            && new_followers.map(|follower| &follower.replica).all(|replica| is_caught_up(&replica))
+        {
             self.learning = None;
             out.push(ShardEffect::CaughtUp(self.shard.epoch));
         }
@@ -371,11 +374,11 @@ impl OwnerCore {
     pub fn lagging(&self, log: &LogIndex) -> impl Iterator<Item = (NodeId, u64)> {
         let tail = log.tail().position;
         let is_lagging = move |follower: &&Follower| follower.in_quorum && follower.is_lagging(tail);
-        let lacking = move |follower: &Follower| tail.0.saturating_sub(follower.acked.0);
+        let lag_of = move |follower: &Follower| tail.0.saturating_sub(follower.acked.0);
         self.followers
             .iter()
             .filter(is_lagging)
-            .map(move |follower| (follower.replica.node, lacking(follower)))
+            .map(move |follower| (follower.replica.node, lag_of(follower)))
     }
 
     /// Whether calls may run in this epoch, as far as the owner knows. The caller must check the lease.
@@ -439,13 +442,13 @@ mod tests {
         let mut owner =
             OwnerCore::recovered(&context(Time(0)), SHARD, Position(1), &replicas, &log, &mut out);
         assert_eq!(sent(&out), (1, 3));
-        let late = context(Time(0) + Timing::DEFAULT.resend);
+        let late_context = context(Time(0) + Timing::DEFAULT.resend);
         out.clear();
-        owner.tick(&late, &log, &mut out);
+        owner.tick(&late_context, &log, &mut out);
         assert_eq!(sent(&out), (4, 3), "the probe is empty, because the entries may only be delayed");
         out.clear();
         owner.handle_append_reply(
-            &late,
+            &late_context,
             replica(2),
             AppendResult::Mismatch(LogIndex::default()),
             &log,

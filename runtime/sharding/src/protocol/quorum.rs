@@ -34,13 +34,13 @@ pub enum RecoverySource {
     Copy(Replica),
 }
 
-/// Chooses the log from which a new owner recovers (rule 11). On a tie, `preferred` wins, because it does not
+/// Chooses the log from which a new owner recovers (rule 11). On a tie, `preferred_node` wins, because it does not
 /// have to copy its own log.
 pub fn choose_source<R: Rules>(
     rules: R,
     committed: &[Replica],
     seals: &[Seal],
-    preferred: NodeId,
+    preferred_node: NodeId,
 ) -> RecoverySource {
     if committed.is_empty() {
         return RecoverySource::Empty;
@@ -53,13 +53,13 @@ pub fn choose_source<R: Rules>(
         };
         member || !rules.holds(Rule::TailsOfCommitted)
     };
-    let needed = if rules.holds(Rule::SealQuorum) { seal_quorum(committed.len()) } else { 1 };
-    if seals.iter().filter(counts).count() < needed {
+    let quorum_size = if rules.holds(Rule::SealQuorum) { seal_quorum(committed.len()) } else { 1 };
+    if seals.iter().filter(counts).count() < quorum_size {
         return RecoverySource::NotYet;
     }
     let rank = |seal: &&Seal| {
         let Tail { stamp, position } = seal.tail;
-        let is_preferred = seal.replica.node == preferred;
+        let is_preferred = seal.replica.node == preferred_node;
         if rules.holds(Rule::StampBeforePosition) {
             (stamp.0, position.0, is_preferred)
         } else {
@@ -80,8 +80,8 @@ pub fn choose_survivor(survivors: &[Replica], seals: &[Seal]) -> RecoverySource 
         return RecoverySource::Empty;
     }
     let seal_of = |survivor: &Replica| seals.iter().find(|seal| seal.replica == *survivor);
-    let sealed: Option<Vec<&Seal>> = survivors.iter().map(seal_of).collect();
-    let highest = sealed.and_then(|seals| seals.into_iter().max_by_key(|seal| seal.tail));
+    let survivor_seals: Option<Vec<&Seal>> = survivors.iter().map(seal_of).collect();
+    let highest = survivor_seals.and_then(|seals| seals.into_iter().max_by_key(|seal| seal.tail));
     highest.map_or(RecoverySource::NotYet, |seal| RecoverySource::Copy(seal.replica))
 }
 

@@ -61,8 +61,8 @@ pub struct ReplicaCore {
 
 impl ReplicaCore {
     /// Creates the replica from its stored form.
-    pub fn restore(stored: StoredShard) -> ReplicaCore {
-        let StoredShard { shard, seal, log, applied, state } = stored;
+    pub fn restore(stored_shard: StoredShard) -> ReplicaCore {
+        let StoredShard { shard, seal, log, applied, state } = stored_shard;
         let applied = applied.max(log.base().position);
         let durable = log.tail().position;
         ReplicaCore {
@@ -131,32 +131,32 @@ impl ReplicaCore {
         out.push(ShardEffect::Seal(epoch));
     }
 
-    /// Records that all writes up to `upto` are durable. Returns whether this made the newest seal durable.
+    /// Records that all writes up to `durable_seq` are durable. Returns whether this made the newest seal durable.
     pub fn handle_durable<R: Rules>(
         &mut self,
         cx: &StepContext<R>,
-        upto: WriteSeq,
+        durable_seq: WriteSeq,
         out: &mut Vec<ShardEffect>,
     ) -> bool {
-        let completed = self.queued.iter().take_while(|(seq, _)| *seq <= upto).count();
-        let before = self.durable_seal;
-        for (_, write) in self.queued.drain(..completed) {
+        let completed_count = self.queued.iter().take_while(|(seq, _)| *seq <= durable_seq).count();
+        let old_seal = self.durable_seal;
+        for (_, write) in self.queued.drain(..completed_count) {
             match write {
                 QueuedWrite::Seal(epoch) => self.durable_seal = self.durable_seal.max(epoch),
                 QueuedWrite::Log(position) => self.durable = self.durable.max(position),
             }
         }
-        if completed == 0 {
+        if completed_count == 0 {
             return false;
         }
-        let sealed = self.durable_seal > before && self.durable_seal == self.seal;
-        if sealed {
+        let is_newly_sealed = self.durable_seal > old_seal && self.durable_seal == self.seal;
+        if is_newly_sealed {
             out.push(ShardEffect::Sealed(self.seal));
             self.request_resend(out);
         }
         self.acknowledge(cx, out);
         self.apply_committed(out);
-        sealed
+        is_newly_sealed
     }
 
     /// Asks an owner whose append arrived before the seal to resend it.
@@ -183,10 +183,10 @@ impl ReplicaCore {
     /// Returns whether an owner's message is accepted. If its epoch is not sealed here yet, remembers the
     /// owner until it is.
     fn admit<R: Rules>(&mut self, cx: &StepContext<R>, from: NodeId, epoch: Epoch) -> bool {
-        let accepted = self.accepts(cx.rules, epoch);
-        if accepted || epoch >= self.seal {
-            let known = self.owner.filter(|owner| owner.epoch == epoch && owner.node == from);
-            if known.is_none() && self.owner.is_none_or(|owner| accepted || owner.epoch <= epoch) {
+        let is_accepted = self.accepts(cx.rules, epoch);
+        if is_accepted || epoch >= self.seal {
+            let known_owner = self.owner.filter(|owner| owner.epoch == epoch && owner.node == from);
+            if known_owner.is_none() && self.owner.is_none_or(|owner| is_accepted || owner.epoch <= epoch) {
                 self.owner = Some(OwnerLink {
                     epoch,
                     node: from,
@@ -199,7 +199,7 @@ impl ReplicaCore {
                 owner.reply_pending = true;
             }
         }
-        accepted
+        is_accepted
     }
 
     /// Handles an append from the owner of an epoch.
@@ -243,11 +243,11 @@ impl ReplicaCore {
         mut entries: Vec<Entry>,
         out: &mut Vec<ShardEffect>,
     ) -> Position {
-        let mut at = previous.position;
+        let mut last_position = previous.position;
         let existing = entries.iter().take_while(|entry| {
-            let same = self.log.stamp(at.next()) == Some(entry.stamp);
-            at = if same { at.next() } else { at };
-            same
+            let is_same = self.log.stamp(last_position.next()) == Some(entry.stamp);
+            last_position = if is_same { last_position.next() } else { last_position };
+            is_same
         });
         let existing = existing.count();
         let last = Position(previous.position.0 + entries.len() as u64);
@@ -256,7 +256,7 @@ impl ReplicaCore {
         if existing == entries.len() && !cuts_short {
             return last;
         }
-        self.truncate_after(at);
+        self.truncate_after(last_position);
         entries.drain(..existing);
         let previous = self.log.tail();
         for entry in &entries {
@@ -297,35 +297,36 @@ impl ReplicaCore {
         else {
             return;
         };
-        let (reached, matched) = match cx.rules.holds(Rule::AckMatched) {
+        let (reached_position, matched_position) = match cx.rules.holds(Rule::AckMatched) {
             true => (owner.matched.min(self.durable), owner.matched),
             false => (self.durable, self.log.tail().position),
         };
-        let reached = if cx.rules.holds(Rule::AckDurable) { reached } else { matched };
-        if reached < matched && reached <= owner.acked {
+        let reached_position =
+            if cx.rules.holds(Rule::AckDurable) { reached_position } else { matched_position };
+        if reached_position < matched_position && reached_position <= owner.acked {
             return;
         }
-        owner.reply_pending = reached < matched;
-        owner.acked = owner.acked.max(reached);
+        owner.reply_pending = reached_position < matched_position;
+        owner.acked = owner.acked.max(reached_position);
         let shard = ShardEpoch { shard: self.shard, epoch: owner.epoch };
         out.push(ShardEffect::AppendReply(
             owner.node,
-            Appended { shard, outcome: AppendResult::Matched(reached) },
+            Appended { shard, outcome: AppendResult::Matched(reached_position) },
         ));
     }
 
     /// Applies the entries that are committed, matched and durable (rule 14).
     fn apply_committed(&mut self, out: &mut Vec<ShardEffect>) {
-        let matched = self.owner.map_or(Position(0), |owner| owner.matched);
-        self.apply_upto(self.commit.min(matched), out);
+        let matched_position = self.owner.map_or(Position(0), |owner| owner.matched);
+        self.apply_upto(self.commit.min(matched_position), out);
     }
 
     /// Applies entries up to `position`, as far as the log is durable.
     pub fn apply_upto(&mut self, position: Position, out: &mut Vec<ShardEffect>) {
-        let upto = position.min(self.durable);
-        if upto > self.applied && self.restoring.is_none() {
-            self.applied = upto;
-            out.push(ShardEffect::Apply(upto));
+        let apply_limit = position.min(self.durable);
+        if apply_limit > self.applied && self.restoring.is_none() {
+            self.applied = apply_limit;
+            out.push(ShardEffect::Apply(apply_limit));
         }
     }
 
@@ -339,20 +340,20 @@ impl ReplicaCore {
         snapshot: SnapshotId,
         out: &mut Vec<ShardEffect>,
     ) -> bool {
-        let admitted = self.admit(cx, from, epoch);
-        if admitted && self.restoring.is_some() {
+        let is_admitted = self.admit(cx, from, epoch);
+        if is_admitted && self.restoring.is_some() {
             return self.restore_state(cx, base, snapshot, out);
         }
         let has_base = self.log.contains(base) && cx.rules.holds(Rule::SnapshotKeepsSuffix);
         let is_stale = base.position <= self.applied && cx.rules.holds(Rule::SnapshotKeepsSuffix);
-        if !admitted || has_base || is_stale {
+        if !is_admitted || has_base || is_stale {
             out.push(ShardEffect::Discard(snapshot));
-            if admitted {
+            if is_admitted {
                 // Applied entries are committed, so the owner's log has them too.
                 self.advance_matched(if has_base { base.position } else { self.applied });
                 self.acknowledge(cx, out);
             }
-            return admitted;
+            return is_admitted;
         }
         self.replace(cx, base, snapshot, out);
         true
@@ -428,12 +429,12 @@ impl ReplicaCore {
     }
 
     /// Drops entries that the durable state contains.
-    pub fn compact(&mut self, upto: Position, out: &mut Vec<ShardEffect>) {
-        let upto = upto.min(self.applied).min(self.durable);
-        if upto <= self.log.base().position {
+    pub fn compact(&mut self, last_position: Position, out: &mut Vec<ShardEffect>) {
+        let last_position = last_position.min(self.applied).min(self.durable);
+        if last_position <= self.log.base().position {
             return;
         }
-        self.log.truncate(upto);
+        self.log.truncate(last_position);
         out.push(ShardEffect::Write(Record::Truncate { shard: self.shard, base: self.log.base() }));
     }
 

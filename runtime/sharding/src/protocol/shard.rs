@@ -37,11 +37,11 @@ pub struct ShardCore {
 
 impl ShardCore {
     /// Creates the shard from its stored form.
-    pub fn restore(stored: StoredShard) -> ShardCore {
-        let shard = stored.shard;
+    pub fn restore(stored_shard: StoredShard) -> ShardCore {
+        let shard = stored_shard.shard;
         ShardCore {
             shard,
-            replica: ReplicaCore::restore(stored),
+            replica: ReplicaCore::restore(stored_shard),
             owner: None,
             recovery_permit: None,
             missing_state: MissingStateTracker::default(),
@@ -61,8 +61,8 @@ impl ShardCore {
     /// Returns the epoch in which calls may run, ignoring the lease.
     pub fn serving<R: Rules>(&self, rules: R) -> Option<Epoch> {
         let owner = self.owner.as_ref().filter(|owner| owner.is_serving())?;
-        let unsealed = self.replica.seal() == owner.epoch() || !rules.holds(Rule::ReplyUnsealed);
-        unsealed.then_some(owner.epoch())
+        let is_unsealed = self.replica.seal() == owner.epoch() || !rules.holds(Rule::ReplyUnsealed);
+        is_unsealed.then_some(owner.epoch())
     }
 
     /// Whether `tick` has work to do.
@@ -129,12 +129,12 @@ impl ShardCore {
 
     /// Stops owning the shard. The seal follows immediately and never waits for running calls (rule 8).
     fn stop<R: Rules>(&mut self, cx: &StepContext<R>, out: &mut Vec<ShardEffect>) {
-        let serving = self.serving(cx.rules);
-        if serving.is_some() && !cx.rules.holds(Rule::ReplyUnsealed) {
+        let serving_epoch = self.serving(cx.rules);
+        if serving_epoch.is_some() && !cx.rules.holds(Rule::ReplyUnsealed) {
             return;
         }
         self.owner = None;
-        if let Some(epoch) = serving {
+        if let Some(epoch) = serving_epoch {
             out.push(ShardEffect::NotServing(epoch));
         }
     }
@@ -154,9 +154,10 @@ impl ShardCore {
         out: &mut Vec<ShardEffect>,
     ) {
         let Some(owner) = &mut self.owner else { return };
-        let copied = !matches!(owner.stage(), OwnerStage::Copying { .. });
+        let is_copied = !matches!(owner.stage(), OwnerStage::Copying { .. });
         let committed = &row.committed;
-        if copied && committed.epoch == owner.epoch() && committed.is_owned_by(cx.me.node) && owner.serve() {
+        if is_copied && committed.epoch == owner.epoch() && committed.is_owned_by(cx.me.node) && owner.serve()
+        {
             out.push(ShardEffect::Serving(owner.epoch()));
             self.advance_owner(cx, out);
         }
@@ -171,20 +172,20 @@ impl ShardCore {
         }
     }
 
-    /// Records that all writes up to `upto` are durable. If the leader requested a recovery before the seal
+    /// Records that all writes up to `durable_seq` are durable. If the leader requested a recovery before the seal
     /// was durable, it can start now, and the caller must call `recover` with the returned epoch and source.
     pub fn handle_durable<R: Rules>(
         &mut self,
         cx: &StepContext<R>,
-        upto: WriteSeq,
+        durable_seq: WriteSeq,
         out: &mut Vec<ShardEffect>,
     ) -> Option<(Epoch, Option<Replica>)> {
-        let sealed = self.replica.handle_durable(cx, upto, out);
-        if sealed {
+        let is_newly_sealed = self.replica.handle_durable(cx, durable_seq, out);
+        if is_newly_sealed {
             self.replica.request_state(cx, out);
         }
         self.advance_owner(cx, out);
-        let permit = self.recovery_permit.filter(|_| sealed)?;
+        let permit = self.recovery_permit.filter(|_| is_newly_sealed)?;
         permit.deferred_source.map(|source| (permit.epoch, source))
     }
 
@@ -212,10 +213,10 @@ impl ShardCore {
                 self.write_barrier(cx, self.replica.log().tail(), row, out);
             }
             Some(source) => {
-                let same = |owner: &&mut Box<OwnerCore>| {
+                let is_copying_epoch = |owner: &&mut Box<OwnerCore>| {
                     owner.epoch() == epoch && matches!(owner.stage(), OwnerStage::Copying { .. })
                 };
-                match self.owner.as_mut().filter(same) {
+                match self.owner.as_mut().filter(is_copying_epoch) {
                     Some(owner) if matches!(owner.stage(), OwnerStage::Copying { source: old, .. } if old == source) =>
                     {
                         return;
@@ -430,9 +431,16 @@ impl ShardCore {
 
     /// Drops log entries that the durable state contains, except for entries that a replica will soon be
     /// sent. Entries up to the cutoff in `retention` are dropped regardless.
-    pub fn compact(&mut self, upto: Position, retention: RetentionCutoff, out: &mut Vec<ShardEffect>) {
-        let needed = self.owner.as_ref().and_then(|owner| owner.retain_after(self.replica.log(), retention));
-        self.replica.compact(needed.map_or(upto, |needed| upto.min(needed)), out);
+    pub fn compact(
+        &mut self,
+        last_position: Position,
+        retention: RetentionCutoff,
+        out: &mut Vec<ShardEffect>,
+    ) {
+        let retain_after =
+            self.owner.as_ref().and_then(|owner| owner.retain_after(self.replica.log(), retention));
+        self.replica
+            .compact(retain_after.map_or(last_position, |retain_after| last_position.min(retain_after)), out);
     }
 
     /// Resends requests that have not been answered in time.

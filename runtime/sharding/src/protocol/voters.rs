@@ -42,18 +42,18 @@ mod tests {
         nodes.into_iter().map(NodeId).collect()
     }
 
-    /// Returns the quorum time if each voter in `by` has acknowledged at the time that equals its node ID.
-    fn ack_time(sets: &[BTreeSet<NodeId>], by: &[u64]) -> Option<u64> {
-        let last_ack = |voter: NodeId| by.contains(&voter.0).then_some(Time(voter.0));
+    /// Returns the quorum time if each voter in `acked_nodes` has acknowledged at the time that equals its node ID.
+    fn ack_time(sets: &[BTreeSet<NodeId>], acked_nodes: &[u64]) -> Option<u64> {
+        let last_ack = |voter: NodeId| acked_nodes.contains(&voter.0).then_some(Time(voter.0));
         quorum_ack_time(AllRules, sets, last_ack).map(|time| time.0)
     }
 
     #[test]
     fn quorum_time_is_its_oldest_ack() {
-        let three = [set([1, 2, 3])];
-        assert_eq!(ack_time(&three, &[3]), None);
-        assert_eq!(ack_time(&three, &[1, 3]), Some(1));
-        assert_eq!(ack_time(&three, &[1, 2, 3]), Some(2));
+        let three_voters = [set([1, 2, 3])];
+        assert_eq!(ack_time(&three_voters, &[3]), None);
+        assert_eq!(ack_time(&three_voters, &[1, 3]), Some(1));
+        assert_eq!(ack_time(&three_voters, &[1, 2, 3]), Some(2));
         assert_eq!(ack_time(&[set([1, 2, 3, 4])], &[3, 4]), None, "half is not a majority");
     }
 
@@ -61,14 +61,14 @@ mod tests {
     fn membership_change_needs_both_majorities() {
         // Five of seven nodes vote. The leader is partitioned with one other voter and the two non-voters,
         // and writes a new membership.
-        let (old, new) = (set([1, 2, 3, 4, 5]), set([1, 2, 3, 6, 7]));
+        let (old_voters, new_voters) = (set([1, 2, 3, 4, 5]), set([1, 2, 3, 6, 7]));
         assert_eq!(
-            ack_time(&[old.clone(), new.clone()], &[1, 2, 6, 7]),
+            ack_time(&[old_voters.clone(), new_voters.clone()], &[1, 2, 6, 7]),
             None,
             "four of seven, but two of the old five"
         );
-        assert_eq!(ack_time(std::slice::from_ref(&new), &[1, 2, 6, 7]), Some(2));
-        assert_eq!(ack_time(&[old, new], &[1, 2, 3, 6]), Some(1));
+        assert_eq!(ack_time(std::slice::from_ref(&new_voters), &[1, 2, 6, 7]), Some(2));
+        assert_eq!(ack_time(&[old_voters, new_voters], &[1, 2, 3, 6]), Some(1));
     }
 
     #[test]

@@ -38,9 +38,9 @@ impl PeerClock {
 
     /// Adds a reading that arrived at local time `now`. A delayed one does not lower the bound.
     pub fn update(&mut self, reading: ClockReading, now: Time) {
-        let known = self.earliest(now);
-        let is_better = known.incarnation != reading.incarnation || known.time < reading.time;
-        *self = PeerClock::new(if is_better { reading } else { known }, now.max(self.received));
+        let known_bound = self.earliest(now);
+        let is_better = known_bound.incarnation != reading.incarnation || known_bound.time < reading.time;
+        *self = PeerClock::new(if is_better { reading } else { known_bound }, now.max(self.received));
     }
 
     /// Returns the earliest time that the peer's clock can show at local time `at`.
@@ -196,9 +196,9 @@ mod tests {
         let mut clock = PeerClock::new(reading(5_000), Time(0));
         clock.update(reading(5_001), Time(1_000 * MS));
         assert_eq!(clock.earliest(Time(1_000 * MS)), reading(5_980));
-        let restarted = ClockReading { incarnation: 2, time: Time(7) };
-        clock.update(restarted, Time(1_000 * MS));
-        assert_eq!(clock.earliest(Time(1_000 * MS)), restarted);
+        let restart_reading = ClockReading { incarnation: 2, time: Time(7) };
+        clock.update(restart_reading, Time(1_000 * MS));
+        assert_eq!(clock.earliest(Time(1_000 * MS)), restart_reading);
     }
 
     #[test]

@@ -126,10 +126,10 @@ mod tests {
         ]
         .concat();
         assert_eq!(bytes, expected);
-        let decoded = RequestHistory::decode(&bytes).unwrap();
-        assert!(ids.iter().all(|id| decoded.status(*id) == RequestStatus::Executed(Position(0))));
-        assert_eq!(decoded.status(RequestId::new(9, 996, 996)), RequestStatus::Forgotten);
-        assert_eq!(decoded.encode(), bytes);
+        let decoded_history = RequestHistory::decode(&bytes).unwrap();
+        assert!(ids.iter().all(|id| decoded_history.status(*id) == RequestStatus::Executed(Position(0))));
+        assert_eq!(decoded_history.status(RequestId::new(9, 996, 996)), RequestStatus::Forgotten);
+        assert_eq!(decoded_history.encode(), bytes);
         for cut in [0, 1, 2, 9, 11, 30, bytes.len() - 1] {
             assert!(RequestHistory::decode(&bytes[..cut]).is_none(), "cut at {cut}");
         }

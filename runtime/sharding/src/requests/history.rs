@@ -48,18 +48,18 @@ pub struct RequestHistory {
 }
 
 impl RequestHistory {
-    /// Records that the entry at `at` has executed a request. Calls `forget` for each entry whose request can
+    /// Records that the entry at `position` has executed a request. Calls `forget` for each entry whose request can
     /// no longer be retried. Returns whether this request can still be retried.
-    pub fn record(&mut self, id: RequestId, at: Position, mut forget: impl FnMut(Position)) -> bool {
+    pub fn record(&mut self, id: RequestId, position: Position, mut forget: impl FnMut(Position)) -> bool {
         self.count += 1;
         let process = self.processes.entry(id.process()).or_default();
         process.last_active = self.count;
         let number = id.number();
         let open = number >= process.known_from;
         if open {
-            match process.insert(number, at) {
+            match process.insert(number, position) {
                 None => self.stored += 1,
-                Some(before) if before != at => forget(before),
+                Some(before) if before != position => forget(before),
                 Some(_) => {}
             }
         }
@@ -75,8 +75,8 @@ impl RequestHistory {
             let largest = self.processes.values_mut().max_by_key(|process| process.executed.len());
             let Some(process) = largest else { return };
             let last = process.executed.len().div_ceil(EVICTION_DIVISOR) - 1;
-            let below = process.executed[last].0 + 1;
-            self.stored -= process.forget_below(below, &mut forget);
+            let new_floor = process.executed[last].0 + 1;
+            self.stored -= process.forget_below(new_floor, &mut forget);
         }
         while self.processes.len() > PROCESSES_MAX {
             let idlest = self.processes.iter().min_by_key(|(_, process)| process.last_active);
@@ -126,11 +126,11 @@ impl ProcessHistory {
     }
 
     /// Returns the previous position if the request was already recorded.
-    fn insert(&mut self, number: u64, at: Position) -> Option<Position> {
+    fn insert(&mut self, number: u64, position: Position) -> Option<Position> {
         match self.find(number) {
-            Ok(index) => Some(std::mem::replace(&mut self.executed[index].1, at)),
+            Ok(index) => Some(std::mem::replace(&mut self.executed[index].1, position)),
             Err(index) => {
-                self.executed.insert(index, (number, at));
+                self.executed.insert(index, (number, position));
                 None
             }
         }
@@ -139,17 +139,17 @@ impl ProcessHistory {
     /// Returns the number of requests removed.
     fn forget_below(&mut self, number: u64, forget: &mut impl FnMut(Position)) -> usize {
         self.known_from = self.known_from.max(number);
-        let before = self.executed.len();
+        let old_len = self.executed.len();
         while let Some((_, at)) = self.executed.pop_front_if(|(oldest, _)| *oldest < number) {
             forget(at);
         }
-        before - self.executed.len()
+        old_len - self.executed.len()
     }
 
     /// Returns the highest request number that counts as forgotten if this process is evicted.
     fn newest(&self) -> u64 {
-        let known = self.executed.back().map_or(0, |(number, _)| *number);
-        known.max(self.known_from.saturating_sub(1))
+        let last_executed = self.executed.back().map_or(0, |(number, _)| *number);
+        last_executed.max(self.known_from.saturating_sub(1))
     }
 }
 
@@ -162,38 +162,42 @@ mod tests {
     use super::*;
     use crate::requests::OpenRequests;
 
-    fn record(history: &mut RequestHistory, id: RequestId, at: u64) -> Vec<u64> {
+    fn record(history: &mut RequestHistory, id: RequestId, log_position: u64) -> Vec<u64> {
         let mut forgotten = Vec::new();
-        history.record(id, Position(at), |position| forgotten.push(position.0));
+        history.record(id, Position(log_position), |position| forgotten.push(position.0));
         forgotten
     }
 
     #[test]
     fn open_request_outlives_other_traffic() {
         let mut history = RequestHistory::default();
-        let (mut first, mut other) = (OpenRequests::new(1), OpenRequests::new(2));
-        let retried = first.begin(1_000);
-        record(&mut history, retried, 1);
+        let (mut first, mut other_requests) = (OpenRequests::new(1), OpenRequests::new(2));
+        let retried_request = first.begin(1_000);
+        record(&mut history, retried_request, 1);
         for at in 2..100_000 {
-            let id = other.begin(1_000 + at);
+            let id = other_requests.begin(1_000 + at);
             record(&mut history, id, at);
-            other.end(id);
+            other_requests.end(id);
         }
         history.shrink(100, |_| ());
-        assert_eq!(history.status(retried), RequestStatus::Executed(Position(1)));
+        assert_eq!(history.status(retried_request), RequestStatus::Executed(Position(1)));
         assert!(history.stored <= 2, "finished requests are dropped");
-        first.end(retried);
+        first.end(retried_request);
         assert_eq!(record(&mut history, first.begin(200_000), 100_000), [1]);
-        assert_eq!(history.status(retried), RequestStatus::Forgotten, "a late attempt is not executed");
+        assert_eq!(
+            history.status(retried_request),
+            RequestStatus::Forgotten,
+            "a late attempt is not executed"
+        );
     }
 
     #[test]
     fn evicted_request_is_never_new() {
         let mut history = RequestHistory::default();
-        let (mut busy, mut quiet) = (OpenRequests::new(1), OpenRequests::new(2));
+        let (mut busy, mut quiet_requests) = (OpenRequests::new(1), OpenRequests::new(2));
         let slow = busy.begin(1);
-        let late = quiet.begin(1);
-        record(&mut history, late, 1);
+        let late_request = quiet_requests.begin(1);
+        record(&mut history, late_request, 1);
         let first = busy.begin(2);
         record(&mut history, first, 2);
         for at in 3..1_000 {
@@ -208,7 +212,7 @@ mod tests {
             "the request was not executed, but the history cannot know that"
         );
         assert_eq!(
-            history.status(late),
+            history.status(late_request),
             RequestStatus::Executed(Position(1)),
             "another node's history is unaffected"
         );
@@ -219,14 +223,14 @@ mod tests {
     fn evicted_process_is_not_new() {
         let mut history = RequestHistory::default();
         let mut idle = OpenRequests::new(u64::MAX);
-        let retried = idle.begin(10);
-        record(&mut history, retried, 1);
+        let retried_request = idle.begin(10);
+        record(&mut history, retried_request, 1);
         for process in 0..PROCESSES_MAX as u64 {
             record(&mut history, OpenRequests::new(process).begin(100 + process), 2 + process);
             history.shrink(usize::MAX, |_| ());
         }
         assert_eq!(history.processes.len(), PROCESSES_MAX);
-        assert_eq!(history.status(retried), RequestStatus::Forgotten);
+        assert_eq!(history.status(retried_request), RequestStatus::Forgotten);
         assert_eq!(history.status(idle.begin(100)), RequestStatus::New);
         assert_eq!(history.status(RequestId(9_999 << 64 | 3)), RequestStatus::New, "numbering starts at 0");
     }

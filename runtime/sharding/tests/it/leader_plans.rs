@@ -68,8 +68,8 @@ impl InstantCluster {
             started: Vec::new(),
         };
         cluster.set_members(&[1, 2, 3, 4]);
-        let elected = LeaderEvent::Elected { term: TERM, at: cluster.now };
-        cluster.step(elected);
+        let election = LeaderEvent::Elected { term: TERM, at: cluster.now };
+        cluster.step(election);
         cluster.step(LeaderEvent::Settings(settings));
         cluster.settle();
         assert!(
@@ -172,16 +172,16 @@ impl InstantCluster {
     }
 
     fn rebalance(&mut self, order: RebalanceOrder) -> Result<u32, PlanRejection> {
-        let accepted = self.core.rebalance(self.now, &self.control, order)?;
+        let accepted_plan = self.core.rebalance(self.now, &self.control, order)?;
         self.step(LeaderEvent::Tick);
-        Ok(accepted.moves)
+        Ok(accepted_plan.moves)
     }
 
     /// Returns the owner and replicas of each shard.
     fn map(&self) -> Vec<(NodeId, BTreeSet<NodeId>)> {
         let map = self.control.committed();
-        let held = |shard| map.replicas(shard).map(|replica| replica.node).collect();
-        map.shards().map(|shard| (map.owner(shard).unwrap(), held(shard))).collect()
+        let replica_nodes = |shard| map.replicas(shard).map(|replica| replica.node).collect();
+        map.shards().map(|shard| (map.owner(shard).unwrap(), replica_nodes(shard))).collect()
     }
 }
 
@@ -191,11 +191,11 @@ fn apply_plan(
     plan: &PlanPreview,
 ) -> Vec<(NodeId, BTreeSet<NodeId>)> {
     for planned_move in &plan.moves {
-        let (owner, held) = &mut map[planned_move.shard.index()];
+        let (owner, replica_nodes) = &mut map[planned_move.shard.index()];
         assert_eq!(planned_move.from, Some(*owner));
         *owner = planned_move.to;
-        held.retain(|node| !planned_move.loses.contains(node));
-        held.extend(planned_move.gains.iter().copied());
+        replica_nodes.retain(|node| !planned_move.loses.contains(node));
+        replica_nodes.extend(planned_move.gains.iter().copied());
     }
     map
 }
@@ -222,8 +222,8 @@ fn executed_plan_matches_preview() {
     cluster.settle();
     assert_eq!(cluster.map(), apply_plan(before, &plan));
     assert!(cluster.moved.values().all(|moves| *moves == 1), "{:?}", cluster.moved);
-    let five = plan.nodes.iter().find(|forecast| forecast.node == NodeId(5)).unwrap();
-    assert!(five.before.held == 0 && (13..=15).contains(&five.after.held), "{five:?}");
+    let node_five = plan.nodes.iter().find(|forecast| forecast.node == NodeId(5)).unwrap();
+    assert!(node_five.before.held == 0 && (13..=15).contains(&node_five.after.held), "{node_five:?}");
     assert!(cluster.preview(&PreviewRequest::default()).moves.is_empty(), "the plan after a plan is empty");
 }
 
@@ -245,10 +245,13 @@ fn stale_or_unknown_plan_is_rejected() {
     cluster.settle();
     assert_eq!(cluster.map(), before);
 
-    let mut other = InstantCluster::new(PAUSED);
-    assert_eq!(other.rebalance(RebalanceOrder::Plan(plan.id)), Err(PlanRejection::UnknownPlan(plan.id)));
-    let rejected = leader_core().rebalance(Time(1), &cluster.control, RebalanceOrder::Now);
-    assert_eq!(rejected, Err(PlanRejection::NotLeader));
+    let mut other_cluster = InstantCluster::new(PAUSED);
+    assert_eq!(
+        other_cluster.rebalance(RebalanceOrder::Plan(plan.id)),
+        Err(PlanRejection::UnknownPlan(plan.id))
+    );
+    let rejection = leader_core().rebalance(Time(1), &cluster.control, RebalanceOrder::Now);
+    assert_eq!(rejection, Err(PlanRejection::NotLeader));
 }
 
 #[test]
@@ -273,59 +276,63 @@ fn moves_to_ineligible_node_are_dropped() {
         );
         cluster.set_members_with(&[1, 2, 3, 4, 5], &[(5, status)]);
         cluster.settle();
-        let assigned = cluster
+        let assigned_count = cluster
             .map()
             .iter()
             .filter(|(owner, held)| *owner == NodeId(5) || held.contains(&NodeId(5)))
             .count();
-        assert_eq!(assigned, 0, "{status:?}");
+        assert_eq!(assigned_count, 0, "{status:?}");
     }
 }
 
 #[test]
 fn hypothetical_plan_cannot_be_executed() {
     let mut cluster = InstantCluster::new(DEFAULTS);
-    let more = cluster.preview(&PreviewRequest { with_nodes: 2, ..PreviewRequest::default() });
-    let new: Vec<_> = more.nodes.iter().filter(|forecast| forecast.simulated.is_some()).collect();
-    assert_eq!(new.iter().map(|forecast| forecast.simulated).collect::<Vec<_>>(), [Some(1), Some(2)]);
+    let grow_preview = cluster.preview(&PreviewRequest { with_nodes: 2, ..PreviewRequest::default() });
+    let new_nodes: Vec<_> =
+        grow_preview.nodes.iter().filter(|forecast| forecast.simulated.is_some()).collect();
+    assert_eq!(new_nodes.iter().map(|forecast| forecast.simulated).collect::<Vec<_>>(), [Some(1), Some(2)]);
     assert!(
-        new.iter().all(|forecast| forecast.before.held == 0 && forecast.after.held >= SHARDS / 3),
-        "{new:?}"
+        new_nodes.iter().all(|forecast| forecast.before.held == 0 && forecast.after.held >= SHARDS / 3),
+        "{new_nodes:?}"
     );
-    let fewer = cluster.preview(&PreviewRequest { without: vec![NodeId(2)], ..PreviewRequest::default() });
-    let mut from_node_2 = fewer.moves.iter().filter(|planned_move| planned_move.loses.contains(&NodeId(2)));
+    let shrink_preview =
+        cluster.preview(&PreviewRequest { without: vec![NodeId(2)], ..PreviewRequest::default() });
+    let mut from_node_2 =
+        shrink_preview.moves.iter().filter(|planned_move| planned_move.loses.contains(&NodeId(2)));
     assert!(
         from_node_2.all(|planned_move| planned_move.reason == Reason::NodeDrains(NodeId(2))),
         "{:?}",
-        fewer.moves
+        shrink_preview.moves
     );
-    let two = fewer.nodes.iter().find(|forecast| forecast.node == NodeId(2)).unwrap();
-    assert!(two.before.owned > 0 && two.after.held == 0, "{two:?}");
+    let node_two = shrink_preview.nodes.iter().find(|forecast| forecast.node == NodeId(2)).unwrap();
+    assert!(node_two.before.owned > 0 && node_two.after.held == 0, "{node_two:?}");
     let weights = (0..SHARDS).map(|shard| 1 + 50 * u32::from(shard < 4)).collect();
-    let weighed = cluster.preview(&PreviewRequest { weights: Some(weights), ..PreviewRequest::default() });
+    let weighted_preview =
+        cluster.preview(&PreviewRequest { weights: Some(weights), ..PreviewRequest::default() });
     for (plan, assumption) in [
-        (more, PlanAssumption::MoreNodes),
-        (fewer, PlanAssumption::FewerNodes),
-        (weighed, PlanAssumption::OtherWeights),
+        (grow_preview, PlanAssumption::MoreNodes),
+        (shrink_preview, PlanAssumption::FewerNodes),
+        (weighted_preview, PlanAssumption::OtherWeights),
     ] {
-        let rejected = Err(PlanRejection::Hypothetical(plan.id, assumption));
-        assert_eq!(cluster.rebalance(RebalanceOrder::Plan(plan.id)), rejected);
+        let rejection = Err(PlanRejection::Hypothetical(plan.id, assumption));
+        assert_eq!(cluster.rebalance(RebalanceOrder::Plan(plan.id)), rejection);
     }
     cluster.settle();
     assert_eq!(cluster.moved.len(), 0);
-    let mut rejected =
+    let mut rejection =
         |request: PreviewRequest| cluster.core.preview(cluster.now, &cluster.control, &request).unwrap_err();
-    let without = vec![NodeId(9)];
+    let removed_nodes = vec![NodeId(9)];
     assert_eq!(
-        rejected(PreviewRequest { without, ..PreviewRequest::default() }),
+        rejection(PreviewRequest { without: removed_nodes, ..PreviewRequest::default() }),
         PlanRejection::UnknownNode(NodeId(9))
     );
     assert_eq!(
-        rejected(PreviewRequest { with_nodes: 65, ..PreviewRequest::default() }),
+        rejection(PreviewRequest { with_nodes: 65, ..PreviewRequest::default() }),
         PlanRejection::TooManyNodes
     );
     assert_eq!(
-        rejected(PreviewRequest { weights: Some(vec![1]), ..PreviewRequest::default() }),
+        rejection(PreviewRequest { weights: Some(vec![1]), ..PreviewRequest::default() }),
         PlanRejection::WrongWeights
     );
 }
@@ -356,19 +363,19 @@ fn two_replicas_shrink_after_timeout() {
     cluster.set_members_with(&[1, 2, 3, 4], &[(3, MemberStatus::Draining), (4, MemberStatus::Draining)]);
     cluster.settle();
     cluster.set_members(&[1, 2]);
-    let both = BTreeSet::from([NodeId(1), NodeId(2)]);
-    assert!(cluster.map().iter().all(|(_, held)| *held == both), "{:?}", cluster.map());
+    let both_nodes = BTreeSet::from([NodeId(1), NodeId(2)]);
+    assert!(cluster.map().iter().all(|(_, held)| *held == both_nodes), "{:?}", cluster.map());
 
     let down_since = cluster.now;
     while cluster.now.since(down_since) < Timing::DEFAULT.shrink_after {
-        assert!(cluster.map().iter().all(|(_, held)| *held == both), "a restart moves no data");
+        assert!(cluster.map().iter().all(|(_, held)| *held == both_nodes), "a restart moves no data");
         cluster.advance(&[2]);
     }
     (0..40).for_each(|_| cluster.advance(&[2]));
-    let alone = (NodeId(1), BTreeSet::from([NodeId(1)]));
-    assert!(cluster.map().iter().all(|shard| *shard == alone), "{:?}", cluster.map());
+    let single_node_placement = (NodeId(1), BTreeSet::from([NodeId(1)]));
+    assert!(cluster.map().iter().all(|shard| *shard == single_node_placement), "{:?}", cluster.map());
     cluster.settle();
-    assert!(cluster.map().iter().all(|(_, held)| *held == both), "{:?}", cluster.map());
+    assert!(cluster.map().iter().all(|(_, held)| *held == both_nodes), "{:?}", cluster.map());
 }
 
 #[test]
@@ -377,8 +384,8 @@ fn manual_rebalance_ignores_cooldown() {
     let owner =
         |cluster: &InstantCluster, shard: u32| cluster.control.committed().owner(ShardId(shard)).unwrap();
     let first = owner(&cluster, 0);
-    let colocated: Vec<u32> = (0..SHARDS).filter(|shard| owner(&cluster, *shard) == first).collect();
-    cluster.set_weights(|shard| 1 + 100 * u32::from(colocated.contains(&shard)));
+    let colocated_shards: Vec<u32> = (0..SHARDS).filter(|shard| owner(&cluster, *shard) == first).collect();
+    cluster.set_weights(|shard| 1 + 100 * u32::from(colocated_shards.contains(&shard)));
     cluster.settle();
     let moved_first: BTreeSet<ShardId> = cluster.moved.keys().copied().collect();
     assert!(moved_first.len() > 2 && cluster.moved.values().all(|moves| *moves == 1), "{:?}", cluster.moved);
@@ -393,7 +400,7 @@ fn manual_rebalance_ignores_cooldown() {
     );
     cluster.settle();
     assert!(moved_first.iter().all(|shard| cluster.moved[shard] == 1), "{:?}", cluster.moved);
-    let mut forced = InstantCluster {
+    let mut forced_cluster = InstantCluster {
         moved: BTreeMap::new(),
         started: Vec::new(),
         core: cluster.core.clone(),
@@ -401,9 +408,13 @@ fn manual_rebalance_ignores_cooldown() {
         nodes: cluster.nodes.clone(),
         ..cluster
     };
-    assert!(forced.rebalance(RebalanceOrder::Now).unwrap() > 0);
-    forced.settle();
-    assert!(forced.moved.keys().any(|shard| moved_first.contains(shard)), "{:?}", forced.moved);
+    assert!(forced_cluster.rebalance(RebalanceOrder::Now).unwrap() > 0);
+    forced_cluster.settle();
+    assert!(
+        forced_cluster.moved.keys().any(|shard| moved_first.contains(shard)),
+        "{:?}",
+        forced_cluster.moved
+    );
 
     cluster.moved.clear();
     cluster.wait(Duration::from_secs(300));
@@ -421,10 +432,10 @@ fn hysteresis_absorbs_small_drift() {
     assert!(!cluster.moved.is_empty());
     let map = cluster.map();
     let owned_by = |node: u64| (0..240).filter(|shard| map[*shard].0 == NodeId(node)).collect::<Vec<usize>>();
-    let all: u32 = (0..240).map(weight).sum();
+    let total_weight: u32 = (0..240).map(weight).sum();
     for node in 1..=4 {
         let share_ratio =
-            f64::from(owned_by(node).into_iter().map(weight).sum::<u32>()) * 4.0 / f64::from(all);
+            f64::from(owned_by(node).into_iter().map(weight).sum::<u32>()) * 4.0 / f64::from(total_weight);
         assert!((0.95..=1.05).contains(&share_ratio), "node {node} owns {share_ratio} of its share");
     }
 
@@ -447,23 +458,23 @@ fn new_node_bypasses_cooldown() {
     cluster.settle();
     cluster.set_members(&[1, 2, 3, 4, 5, 6]);
     cluster.settle();
-    let held = cluster.map().iter().filter(|(_, held)| held.contains(&NodeId(6))).count();
-    assert!(held >= SHARDS as usize * 3 / 6 - 1, "node 6 holds {held} replicas");
+    let held_count = cluster.map().iter().filter(|(_, held_count)| held_count.contains(&NodeId(6))).count();
+    assert!(held_count >= SHARDS as usize * 3 / 6 - 1, "node 6 holds {held_count} replicas");
 }
 
 #[test]
 fn failover_is_counted_as_node_lost() {
     let mut cluster = InstantCluster::new(DEFAULTS);
-    let owned = |cluster: &InstantCluster| {
+    let count_owned = |cluster: &InstantCluster| {
         let map = cluster.control.committed();
         map.shards().filter(|shard| map.owner(*shard) == Some(NodeId(1))).count() as u64
     };
-    let before = owned(&cluster);
-    assert!(before > 0);
+    let owned_before = count_owned(&cluster);
+    assert!(owned_before > 0);
     (0..16).for_each(|_| cluster.advance(&[1]));
-    assert_eq!(owned(&cluster), 0);
+    assert_eq!(count_owned(&cluster), 0);
     let (term, counters) = cluster.core.move_counters().unwrap();
-    assert_eq!((term, counters.get(MoveOutcome::Done, "node-lost")), (TERM, before));
+    assert_eq!((term, counters.get(MoveOutcome::Done, "node-lost")), (TERM, owned_before));
 }
 
 #[test]
@@ -472,16 +483,20 @@ fn new_nodes_replace_missing_replicas_first() {
         let mut cluster = InstantCluster::new(ClusterSettings { moves_in_flight: 1, ..DEFAULTS });
         (0..100).for_each(|_| cluster.advance(&[dead]));
         let map = cluster.control.committed();
-        let degraded: BTreeSet<ShardId> =
+        let degraded_shards: BTreeSet<ShardId> =
             map.shards().filter(|shard| map.replicas(*shard).any(|held| held == replica(dead))).collect();
-        assert!(!degraded.is_empty(), "without a replacement, the node keeps its replicas");
+        assert!(!degraded_shards.is_empty(), "without a replacement, the node keeps its replicas");
 
         cluster.started.clear();
         cluster.set_members(&[1, 2, 3, 4, 5, 6, 7, 8]);
         (0..100).for_each(|_| cluster.advance(&[dead]));
         assert_eq!(cluster.control.committed().held(NodeId(dead)), 0);
         assert!(cluster.map().iter().all(|(_, replicas)| replicas.len() == 3));
-        assert!(degraded.contains(&cluster.started[0]), "{:?} of {degraded:?}", cluster.started);
+        assert!(
+            degraded_shards.contains(&cluster.started[0]),
+            "{:?} of {degraded_shards:?}",
+            cluster.started
+        );
     }
 }
 
@@ -490,7 +505,7 @@ fn earlier_join_does_not_shorten_replica_grace() {
     let mut cluster = InstantCluster::new(DEFAULTS);
     cluster.set_members(&[1, 2, 3, 4, 5]);
     cluster.settle();
-    let held = cluster.control.committed().held(NodeId(4));
+    let held_count = cluster.control.committed().held(NodeId(4));
     (0..100).for_each(|_| cluster.advance(&[4]));
-    assert_eq!(cluster.control.committed().held(NodeId(4)), held);
+    assert_eq!(cluster.control.committed().held(NodeId(4)), held_count);
 }

@@ -17,8 +17,8 @@ fn replica(node: u64) -> Replica {
 }
 
 /// Returns the members, with the given nodes in quarantine.
-pub(crate) fn members(quarantined: &[u64]) -> Vec<Member> {
-    let status = |node| match quarantined.contains(&node) {
+pub(crate) fn members(quarantined_nodes: &[u64]) -> Vec<Member> {
+    let status = |node| match quarantined_nodes.contains(&node) {
         true => MemberStatus::Quarantined,
         false => MemberStatus::Live,
     };
@@ -54,9 +54,9 @@ impl TestLeader {
         let mut leader =
             TestLeader { core: LeaderCore::new(settings), control, now: Time(1_000_000_000), renewals: 0 };
         let members = members(&[]);
-        let elected = LeaderEvent::Elected { term: TERM, at: leader.now };
+        let election = LeaderEvent::Elected { term: TERM, at: leader.now };
         assert_eq!(requested_handovers(&leader.step(LeaderEvent::Members(members))), []);
-        assert_eq!(requested_handovers(&leader.step(elected)), []);
+        assert_eq!(requested_handovers(&leader.step(election)), []);
         assert_eq!(requested_handovers(&leader.renew(&NODES)), [], "all is level");
         leader
     }

@@ -71,14 +71,14 @@ fn magic_distinguishes_map_from_changes() {
 #[test]
 fn every_bit_flip_is_detected() {
     for bit in 0..MAP.len() * 8 {
-        let mut damaged = MAP.to_vec();
-        damaged[bit / 8] ^= 1 << (bit % 8);
-        assert!(decode_map(&damaged).is_err(), "bit {bit}");
+        let mut damaged_bytes = MAP.to_vec();
+        damaged_bytes[bit / 8] ^= 1 << (bit % 8);
+        assert!(decode_map(&damaged_bytes).is_err(), "bit {bit}");
     }
     for bit in 0..CHANGES.len() * 8 {
-        let mut damaged = CHANGES.to_vec();
-        damaged[bit / 8] ^= 1 << (bit % 8);
-        assert!(decode_changes(&damaged).is_err(), "bit {bit}");
+        let mut damaged_bytes = CHANGES.to_vec();
+        damaged_bytes[bit / 8] ^= 1 << (bit % 8);
+        assert!(decode_changes(&damaged_bytes).is_err(), "bit {bit}");
     }
 }
 
@@ -95,8 +95,8 @@ fn wrong_length_is_detected() {
 
 /// Replaces the checksum with one that matches the bytes, as an attacker would.
 fn forged(mut bytes: Vec<u8>) -> Vec<u8> {
-    let covered = bytes.len().saturating_sub(4);
-    bytes.truncate(covered);
+    let checksum_offset = bytes.len().saturating_sub(4);
+    bytes.truncate(checksum_offset);
     let checksum = crc32(&bytes);
     bytes.extend_from_slice(&checksum.to_le_bytes());
     bytes

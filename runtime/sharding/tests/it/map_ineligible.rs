@@ -11,11 +11,14 @@ use crate::planner_fixture::PlannerFixture;
 /// Returns the number of shards that the member owns, and the number that it has a replica of.
 fn owned_and_held(cluster: &PlannerFixture, member: usize) -> (usize, usize) {
     let replica = cluster.members[member].replica;
-    let owned =
+    let owned_count =
         cluster.map.shards().filter(|shard| cluster.map.owner_replica(*shard) == Some(replica)).count();
-    let held =
-        cluster.map.shards().filter(|shard| cluster.map.replicas(*shard).any(|held| held == replica)).count();
-    (owned, held)
+    let held_count = cluster
+        .map
+        .shards()
+        .filter(|shard| cluster.map.replicas(*shard).any(|held_count| held_count == replica))
+        .count();
+    (owned_count, held_count)
 }
 
 #[test]
@@ -23,15 +26,15 @@ fn full_node_keeps_only_its_replicas() {
     let mut cluster = PlannerFixture::new(60, 3);
     cluster.join_many(4);
     cluster.settle(1);
-    let (owned, held) = owned_and_held(&cluster, 0);
-    assert!(owned > 0 && held > 0);
+    let (owned_count, held_count) = owned_and_held(&cluster, 0);
+    assert!(owned_count > 0 && held_count > 0);
     cluster.set_status(0, MemberStatus::Full);
     cluster.settle(2);
-    assert_eq!(owned_and_held(&cluster, 0), (0, held), "it stays a replica");
+    assert_eq!(owned_and_held(&cluster, 0), (0, held_count), "it stays a replica");
     // Another node's replicas go to the nodes that have free space.
     cluster.set_status(1, MemberStatus::Lost);
     cluster.settle(3);
-    assert_eq!(owned_and_held(&cluster, 0), (0, held), "it takes no other");
+    assert_eq!(owned_and_held(&cluster, 0), (0, held_count), "it takes no other");
     cluster.set_status(0, MemberStatus::Live);
     cluster.settle(3);
     assert!(owned_and_held(&cluster, 0).0 > 0, "with room it owns again");
@@ -42,29 +45,34 @@ fn quarantined_node_keeps_only_its_replicas() {
     let mut cluster = PlannerFixture::new(60, 3);
     cluster.join_many(4);
     cluster.settle(1);
-    let (owned, held) = owned_and_held(&cluster, 0);
-    assert!(owned > 0 && held > 0);
+    let (owned_count, held_count) = owned_and_held(&cluster, 0);
+    assert!(owned_count > 0 && held_count > 0);
     cluster.set_status(0, MemberStatus::Quarantined);
     let node = cluster.members[0].replica.node;
-    let planned = plan_with_reasons(
+    let planned_changes = plan_with_reasons(
         &cluster.map,
         &cluster.members,
         &cluster.weights,
         &cluster.settings,
         &BTreeSet::new(),
     );
-    let with_reason =
-        planned.iter().filter(|planned_move| planned_move.reason == Reason::NodeQuarantined(node)).count();
-    assert_eq!(with_reason, owned, "each that it owns goes for that reason");
-    let gains = |change: &Change| {
+    let with_reason = planned_changes
+        .iter()
+        .filter(|planned_move| planned_move.reason == Reason::NodeQuarantined(node))
+        .count();
+    assert_eq!(with_reason, owned_count, "each that it owns goes for that reason");
+    let adds_replica = |change: &Change| {
         change.replicas.iter().any(|new| cluster.map.replicas(change.shard).all(|old| old != *new))
     };
-    assert!(!planned.iter().any(|planned_move| gains(&planned_move.change)), "no data is copied");
+    assert!(
+        !planned_changes.iter().any(|planned_move| adds_replica(&planned_move.change)),
+        "no data is copied"
+    );
     cluster.settle(2);
-    assert_eq!(owned_and_held(&cluster, 0), (0, held), "it stays a replica");
+    assert_eq!(owned_and_held(&cluster, 0), (0, held_count), "it stays a replica");
     cluster.set_status(1, MemberStatus::Lost);
     cluster.settle(3);
-    assert_eq!(owned_and_held(&cluster, 0), (0, held), "it takes no other");
+    assert_eq!(owned_and_held(&cluster, 0), (0, held_count), "it takes no other");
     // The node crashes once more and comes back.
     cluster.set_status(0, MemberStatus::Unreachable);
     cluster.settle(2);
@@ -86,14 +94,14 @@ fn unlabeled_node_only_holds_replicas() {
     };
     [0, 1, 2].into_iter().for_each(|member| cluster.set_status(member, MemberStatus::Ineligible));
     let node = cluster.members[0].replica.node;
-    let planned = plan_with_reasons(
+    let planned_changes = plan_with_reasons(
         &cluster.map,
         &cluster.members,
         &cluster.weights,
         &cluster.settings,
         &BTreeSet::new(),
     );
-    assert!(planned.iter().any(|planned_move| planned_move.reason == Reason::LabelMissing(node)));
+    assert!(planned_changes.iter().any(|planned_move| planned_move.reason == Reason::LabelMissing(node)));
     cluster.settle(2);
     let ineligible = unfit(&cluster, MemberStatus::Ineligible);
     for shard in cluster.map.shards() {
@@ -111,13 +119,13 @@ fn unlabeled_node_only_holds_replicas() {
     cluster.set_status(3, MemberStatus::Lost);
     cluster.settle(3);
     assert_eq!(owned_and_held(&cluster, 4), (60, 60));
-    let held: usize = (0..3).map(|member| owned_and_held(&cluster, member).1).sum();
-    assert_eq!(held, 60);
+    let held_count: usize = (0..3).map(|member| owned_and_held(&cluster, member).1).sum();
+    assert_eq!(held_count, 60);
     // No eligible owner is left, and an ineligible owner is better than none.
     cluster.set_status(4, MemberStatus::Lost);
     cluster.settle(3);
-    let owned: usize = (0..3).map(|member| owned_and_held(&cluster, member).0).sum();
-    assert_eq!(owned, 60);
+    let owned_count: usize = (0..3).map(|member| owned_and_held(&cluster, member).0).sum();
+    assert_eq!(owned_count, 60);
 }
 
 #[test]
@@ -158,6 +166,6 @@ fn nothing_moves_when_all_are_full() {
     cluster.set_status(2, MemberStatus::Unreachable);
     cluster.settle(2);
     assert_eq!(owned_and_held(&cluster, 2).0, 0);
-    let owned: usize = [0, 1, 3].map(|member| owned_and_held(&cluster, member).0).into_iter().sum();
-    assert_eq!(owned, 60);
+    let owned_count: usize = [0, 1, 3].map(|member| owned_and_held(&cluster, member).0).into_iter().sum();
+    assert_eq!(owned_count, 60);
 }

@@ -37,8 +37,8 @@ fn key_shards_are_stable() {
     for (key, shard) in INTEGERS {
         assert_eq!(shard_of_i64(key, SHARDS).0, shard, "{key}");
     }
-    let long: Vec<u8> = (0..100_000u32).map(|n| n.wrapping_mul(n) as u8).collect();
-    assert_eq!(shard_of_bytes(&long, 65_536).0, 13147);
+    let long_key: Vec<u8> = (0..100_000u32).map(|n| n.wrapping_mul(n) as u8).collect();
+    assert_eq!(shard_of_bytes(&long_key, 65_536).0, 13147);
 }
 
 /// Covers every length up to three blocks, so that every path through the hash is tested.
@@ -127,7 +127,7 @@ fn strings_spread_like_random_numbers() {
         let (fullest, empty) = spread(1_000, keys);
         assert!(fullest <= 150 && empty == 0, "{name}: {fullest} %, {empty} empty");
     }
-    let short = (0..=u16::MAX).map(|number| shard_of_bytes(&number.to_be_bytes(), 100).0);
-    let (fullest, empty) = spread(100, short);
+    let short_key_shards = (0..=u16::MAX).map(|number| shard_of_bytes(&number.to_be_bytes(), 100).0);
+    let (fullest, empty) = spread(100, short_key_shards);
     assert!(fullest <= 120 && empty == 0, "two bytes: {fullest} %");
 }

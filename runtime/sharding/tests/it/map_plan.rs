@@ -65,53 +65,60 @@ fn check_plan(cluster: &PlannerFixture, before: &ShardMap, changes: &[Change]) {
     let shards: Vec<ShardId> = changes.iter().map(|change| change.shard).collect();
     assert!(shards.is_sorted_by(|a, b| a < b), "one change for each shard, in ascending order");
     for change in changes {
-        let old: Vec<_> = before.replicas(change.shard).collect();
-        let unreachable = old.iter().filter(|replica| cluster.status(**replica) == MemberStatus::Unreachable);
+        let old_replicas: Vec<_> = before.replicas(change.shard).collect();
+        let unreachable =
+            old_replicas.iter().filter(|replica| cluster.status(**replica) == MemberStatus::Unreachable);
         for replica in unreachable {
             assert!(change.replicas.contains(replica), "silence takes ownership, never a replica");
         }
         if !cluster.can_recover(before, change.shard) {
-            assert!(old.iter().all(|replica| change.replicas.contains(replica)), "the last copies stay");
-            assert_eq!(old.len(), change.replicas.len(), "nobody joins what cannot be recovered");
+            assert!(
+                old_replicas.iter().all(|replica| change.replicas.contains(replica)),
+                "the last copies stay"
+            );
+            assert_eq!(old_replicas.len(), change.replicas.len(), "nobody joins what cannot be recovered");
         }
         let owner = cluster.map.owner_replica(change.shard).unwrap();
         let dead = before.owner_replica(change.shard).is_some_and(|owner| {
             matches!(cluster.status(owner), MemberStatus::Unreachable | MemberStatus::Lost)
         });
-        let with_log = old.iter().any(|replica| cluster.status(*replica) == MemberStatus::Live);
+        let with_log = old_replicas.iter().any(|replica| cluster.status(*replica) == MemberStatus::Live);
         if dead && with_log {
-            assert!(old.contains(&owner), "a dead owner's shard goes to one that has its log");
+            assert!(old_replicas.contains(&owner), "a dead owner's shard goes to one that has its log");
         }
         assert_ne!(cluster.status(owner), MemberStatus::Lost);
-        let quarantined = change.replicas.iter().filter(|r| cluster.status(**r) == MemberStatus::Quarantined);
-        quarantined
-            .for_each(|replica| assert!(old.contains(replica), "a node in quarantine takes nothing on"));
+        let quarantined_replicas =
+            change.replicas.iter().filter(|r| cluster.status(**r) == MemberStatus::Quarantined);
+        quarantined_replicas.for_each(|replica| {
+            assert!(old_replicas.contains(replica), "a node in quarantine takes nothing on")
+        });
     }
-    let wanted = usize::from(cluster.settings.replicas);
+    let target_replicas = usize::from(cluster.settings.replicas);
     for shard in cluster.map.shards() {
-        check_shard(cluster, before, shard, wanted);
+        check_shard(cluster, before, shard, target_replicas);
     }
 }
 
-fn check_shard(cluster: &PlannerFixture, before: &ShardMap, shard: ShardId, wanted: usize) {
+fn check_shard(cluster: &PlannerFixture, before: &ShardMap, shard: ShardId, target_replicas: usize) {
     let replicas: Vec<_> = cluster.map.replicas(shard).collect();
     if !cluster.can_recover(before, shard) || cluster.live_count() == 0 {
         return;
     }
     let owner = cluster.map.owner_replica(shard).unwrap();
     assert!(
-        replicas.len() >= wanted.min(cluster.eligible_count()),
+        replicas.len() >= target_replicas.min(cluster.eligible_count()),
         "shard {shard} has {} replicas",
         replicas.len()
     );
-    assert!(replicas.len() <= wanted);
+    assert!(replicas.len() <= target_replicas);
     assert!(replicas.iter().all(|replica| cluster.status(*replica) != MemberStatus::Lost));
     let has_eligible_owner = replicas.iter().any(|replica| cluster.status(*replica) == MemberStatus::Live);
     assert!(has_eligible_owner, "shard {shard} has a replica that may own it");
     assert!(cluster.status(owner) == MemberStatus::Live, "shard {shard} has an owner that may");
-    if cluster.eligible_count() >= wanted {
-        let draining = replicas.iter().filter(|replica| cluster.status(**replica) == MemberStatus::Draining);
-        assert_eq!(draining.count(), 0, "who leaves is replaced where somebody can");
+    if cluster.eligible_count() >= target_replicas {
+        let draining_replicas =
+            replicas.iter().filter(|replica| cluster.status(**replica) == MemberStatus::Draining);
+        assert_eq!(draining_replicas.count(), 0, "who leaves is replaced where somebody can");
     }
 }
 
@@ -293,8 +300,8 @@ fn slack(minimum: u64) -> u64 {
 }
 
 /// Asserts that all live nodes own and hold the same number of shards, give or take one.
-fn assert_balanced(world: &PlannerFixture) {
-    let loads = world.loads();
+fn assert_balanced(cluster: &PlannerFixture) {
+    let loads = cluster.loads();
     let spread = |metric: fn(&(u64, u64)) -> u64| {
         loads.iter().map(metric).max().unwrap_or(0) - loads.iter().map(metric).min().unwrap_or(0)
     };
@@ -302,15 +309,15 @@ fn assert_balanced(world: &PlannerFixture) {
     assert!(spread(|load| load.1) <= 1, "owned and held: {loads:?}");
 }
 
-/// Returns the fewest moves that bring the `staying` nodes and the new, empty nodes to equal shares, give or
+/// Returns the fewest moves that bring the `staying_loads` nodes and the new, empty nodes to equal shares, give or
 /// take one.
-fn minimum_moves(total: u64, staying: &[u64], nodes: usize) -> u64 {
+fn minimum_moves(total: u64, staying_loads: &[u64], nodes: usize) -> u64 {
     let base_share = total / nodes as u64;
     let mut remainder = total % nodes as u64;
     // A node above the base share keeps one extra, until the remainder is used up.
-    let mut staying = staying.to_vec();
-    staying.sort_by_key(|load| std::cmp::Reverse(*load));
-    let retained = staying.iter().map(|load| {
+    let mut staying_loads = staying_loads.to_vec();
+    staying_loads.sort_by_key(|load| std::cmp::Reverse(*load));
+    let retained_loads = staying_loads.iter().map(|load| {
         if *load > base_share && remainder > 0 {
             remainder -= 1;
             base_share + 1
@@ -318,49 +325,50 @@ fn minimum_moves(total: u64, staying: &[u64], nodes: usize) -> u64 {
             (*load).min(base_share)
         }
     });
-    total - retained.sum::<u64>()
+    total - retained_loads.sum::<u64>()
 }
 
 #[test]
 fn unreachable_owner_fails_over_to_replicas() {
-    let mut world = PlannerFixture::new(300, 3);
-    world.join_many(10);
-    world.settle(1);
-    let before = world.map.clone();
-    world.set_status(4, MemberStatus::Unreachable);
-    let changes = world.plan();
-    let dead = world.members[4].replica.node;
-    let owned = before.shards().filter(|shard| before.owner(*shard) == Some(dead)).count();
-    assert!(changes.len() >= owned);
-    world.apply(&changes);
-    assert_eq!(world.map.owned(dead), 0);
+    let mut cluster = PlannerFixture::new(300, 3);
+    cluster.join_many(10);
+    cluster.settle(1);
+    let before = cluster.map.clone();
+    cluster.set_status(4, MemberStatus::Unreachable);
+    let changes = cluster.plan();
+    let dead = cluster.members[4].replica.node;
+    let owned_count = before.shards().filter(|shard| before.owner(*shard) == Some(dead)).count();
+    assert!(changes.len() >= owned_count);
+    cluster.apply(&changes);
+    assert_eq!(cluster.map.owned(dead), 0);
     for shard in before.shards() {
-        let same = before.replicas(shard).all(|replica| world.map.replicas(shard).any(|now| now == replica));
-        assert!(same, "replicas stay where they are");
+        let has_same_replicas =
+            before.replicas(shard).all(|replica| cluster.map.replicas(shard).any(|now| now == replica));
+        assert!(has_same_replicas, "replicas stay where they are");
     }
-    assert_ownership_balanced(&world);
+    assert_ownership_balanced(&cluster);
 }
 
 #[test]
 fn recovered_node_regains_its_share() {
-    let mut world = PlannerFixture::new(300, 3);
-    world.join_many(10);
-    world.settle(1);
-    world.set_status(4, MemberStatus::Unreachable);
-    world.settle(2);
-    world.set_status(4, MemberStatus::Live);
-    world.settle(1);
-    assert_eq!(world.map.owned(world.members[4].replica.node), 30);
+    let mut cluster = PlannerFixture::new(300, 3);
+    cluster.join_many(10);
+    cluster.settle(1);
+    cluster.set_status(4, MemberStatus::Unreachable);
+    cluster.settle(2);
+    cluster.set_status(4, MemberStatus::Live);
+    cluster.settle(1);
+    assert_eq!(cluster.map.owned(cluster.members[4].replica.node), 30);
 }
 
 #[test]
 fn failover_spreads_load_widely() {
-    let mut world = PlannerFixture::new(10_000, 3);
-    world.join_many(50);
-    world.settle(1);
-    world.settings.threshold_percent = 10;
-    world.set_status(17, MemberStatus::Unreachable);
-    let changes = world.plan();
+    let mut cluster = PlannerFixture::new(10_000, 3);
+    cluster.join_many(50);
+    cluster.settle(1);
+    cluster.settings.threshold_percent = 10;
+    cluster.set_status(17, MemberStatus::Unreachable);
+    let changes = cluster.plan();
     let successors: BTreeSet<_> = changes.iter().map(|change| change.owner).collect();
     assert!(successors.len() >= 40, "{} heirs", successors.len());
     assert_eq!(changes.len(), 200, "nobody else's shards change");
@@ -368,68 +376,71 @@ fn failover_spreads_load_widely() {
 
 #[test]
 fn drain_completes_with_too_few_nodes() {
-    let mut world = PlannerFixture::new(64, 3);
-    world.join_many(3);
-    world.settle(1);
-    world.set_status(0, MemberStatus::Draining);
-    world.settle(1);
-    let draining = world.members[0].replica;
-    assert!(world.map.holders().iter().all(|holder| holder.replica != draining));
-    assert!(world.map.shards().all(|shard| world.map.replicas(shard).len() == 2));
-    world.join_many(1);
-    world.settle(1);
-    assert!(world.map.shards().all(|shard| world.map.replicas(shard).len() == 3));
+    let mut cluster = PlannerFixture::new(64, 3);
+    cluster.join_many(3);
+    cluster.settle(1);
+    cluster.set_status(0, MemberStatus::Draining);
+    cluster.settle(1);
+    let draining_replica = cluster.members[0].replica;
+    assert!(cluster.map.holders().iter().all(|holder| holder.replica != draining_replica));
+    assert!(cluster.map.shards().all(|shard| cluster.map.replicas(shard).len() == 2));
+    cluster.join_many(1);
+    cluster.settle(1);
+    assert!(cluster.map.shards().all(|shard| cluster.map.replicas(shard).len() == 3));
 }
 
 #[test]
 fn drain_waits_for_unreachable_replica() {
-    let mut world = PlannerFixture::new(64, 3);
-    world.join_many(3);
-    world.settle(1);
-    world.set_status(1, MemberStatus::Unreachable);
-    world.set_status(0, MemberStatus::Draining);
-    world.settle(2);
-    let draining = world.members[0].replica;
-    assert_eq!(world.map.owned(draining.node), 0);
-    assert!(world.map.shards().all(|shard| world.map.replicas(shard).len() == 3));
+    let mut cluster = PlannerFixture::new(64, 3);
+    cluster.join_many(3);
+    cluster.settle(1);
+    cluster.set_status(1, MemberStatus::Unreachable);
+    cluster.set_status(0, MemberStatus::Draining);
+    cluster.settle(2);
+    let draining_replica = cluster.members[0].replica;
+    assert_eq!(cluster.map.owned(draining_replica.node), 0);
+    assert!(cluster.map.shards().all(|shard| cluster.map.replicas(shard).len() == 3));
 }
 
 #[test]
 fn drain_waits_for_unreachable_replacement() {
-    let mut world = PlannerFixture::new(64, 3);
-    world.join_many(3);
-    world.settle(1);
-    world.join_many(1);
-    world.set_status(3, MemberStatus::Unreachable);
-    world.set_status(0, MemberStatus::Draining);
-    world.settle(2);
-    let draining = world.members[0].replica;
-    assert_eq!(world.map.owned(draining.node), 0);
-    assert!(world.map.shards().all(|shard| world.map.replicas(shard).len() == 3), "no replica is given up");
-    world.set_status(3, MemberStatus::Lost);
-    world.settle(1);
-    assert!(world.map.shards().all(|shard| world.map.replicas(shard).len() == 2), "nobody is waited for");
+    let mut cluster = PlannerFixture::new(64, 3);
+    cluster.join_many(3);
+    cluster.settle(1);
+    cluster.join_many(1);
+    cluster.set_status(3, MemberStatus::Unreachable);
+    cluster.set_status(0, MemberStatus::Draining);
+    cluster.settle(2);
+    let draining_replica = cluster.members[0].replica;
+    assert_eq!(cluster.map.owned(draining_replica.node), 0);
+    assert!(
+        cluster.map.shards().all(|shard| cluster.map.replicas(shard).len() == 3),
+        "no replica is given up"
+    );
+    cluster.set_status(3, MemberStatus::Lost);
+    cluster.settle(1);
+    assert!(cluster.map.shards().all(|shard| cluster.map.replicas(shard).len() == 2), "nobody is waited for");
 }
 
 #[test]
 fn last_node_is_not_drained() {
-    let mut world = PlannerFixture::new(64, 3);
-    world.join_many(1);
-    world.settle(1);
-    world.set_status(0, MemberStatus::Draining);
-    world.settle(1);
-    let last = world.members[0].replica;
-    assert!(world.map.shards().all(|shard| world.map.replicas(shard).eq([last])));
+    let mut cluster = PlannerFixture::new(64, 3);
+    cluster.join_many(1);
+    cluster.settle(1);
+    cluster.set_status(0, MemberStatus::Draining);
+    cluster.settle(1);
+    let last = cluster.members[0].replica;
+    assert!(cluster.map.shards().all(|shard| cluster.map.replicas(shard).eq([last])));
 }
 
 #[test]
 fn empty_cluster_has_empty_plan() {
-    let world = PlannerFixture::new(64, 3);
-    assert!(world.plan().is_empty());
+    let cluster = PlannerFixture::new(64, 3);
+    assert!(cluster.plan().is_empty());
 }
 
-fn assert_ownership_balanced(world: &PlannerFixture) {
-    let owned: Vec<u64> = world.loads().iter().map(|load| load.0).collect();
-    let spread = owned.iter().max().unwrap() - owned.iter().min().unwrap();
-    assert!(spread <= 1, "{owned:?}");
+fn assert_ownership_balanced(cluster: &PlannerFixture) {
+    let owner_loads: Vec<u64> = cluster.loads().iter().map(|load| load.0).collect();
+    let spread = owner_loads.iter().max().unwrap() - owner_loads.iter().min().unwrap();
+    assert!(spread <= 1, "{owner_loads:?}");
 }

@@ -64,9 +64,12 @@ fn stale_view_waits_for_epoch() {
 fn forwarding_stops_at_hop_limit() {
     let last = HopState { epoch: Epoch(5), hops: HOPS_MAX - 1 };
     assert!(matches!(route(&elsewhere(), last), Route::Forward { .. }));
-    let exhausted = HopState { epoch: Epoch(5), hops: HOPS_MAX };
-    assert_eq!(route(&elsewhere(), exhausted), Route::Reject(RouteRejection::TooManyHops));
-    assert!(matches!(route(&serving(), exhausted), Route::Dispatch { .. }), "the owner runs it all the same");
+    let exhausted_hops = HopState { epoch: Epoch(5), hops: HOPS_MAX };
+    assert_eq!(route(&elsewhere(), exhausted_hops), Route::Reject(RouteRejection::TooManyHops));
+    assert!(
+        matches!(route(&serving(), exhausted_hops), Route::Dispatch { .. }),
+        "the owner runs it all the same"
+    );
 }
 
 #[test]

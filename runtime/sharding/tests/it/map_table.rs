@@ -67,17 +67,17 @@ fn invalid_assignment_changes_nothing() {
     map.assign(ShardId(0), Epoch(1), Some(NodeId(1)), &replicas(&[1, 2])).unwrap();
     let before = map.clone();
     let shard = ShardId(0);
-    let mut rejected =
+    let mut assign_error =
         |shard, owner, replicas: &[Replica]| map.assign(shard, Epoch(2), owner, replicas).unwrap_err();
 
-    let unknown = rejected(ShardId(2), None, &[]);
+    let unknown = assign_error(ShardId(2), None, &[]);
     assert_eq!(unknown, AssignError::UnknownShard { shard: ShardId(2), shard_count: 2 });
-    let no_replica = rejected(shard, Some(NodeId(3)), &replicas(&[1, 2]));
+    let no_replica = assign_error(shard, Some(NodeId(3)), &replicas(&[1, 2]));
     assert_eq!(no_replica, AssignError::OwnerWithoutReplica { shard, owner: NodeId(3) });
-    let many = rejected(shard, None, &replicas(&[1, 2, 3, 4, 5, 6]));
-    assert_eq!(many, AssignError::TooManyReplicas { shard, replicas: 6 });
+    let too_many_error = assign_error(shard, None, &replicas(&[1, 2, 3, 4, 5, 6]));
+    assert_eq!(too_many_error, AssignError::TooManyReplicas { shard, replicas: 6 });
     let other_disk = Replica { disk: DiskId(0), ..replica(1) };
-    let twice = rejected(shard, None, &[replica(1), replica(2), other_disk]);
-    assert_eq!(twice, AssignError::TwoReplicasOnNode { shard, node: NodeId(1) });
+    let duplicate_error = assign_error(shard, None, &[replica(1), replica(2), other_disk]);
+    assert_eq!(duplicate_error, AssignError::TwoReplicasOnNode { shard, node: NodeId(1) });
     assert_eq!(map, before);
 }

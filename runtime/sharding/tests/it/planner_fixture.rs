@@ -66,11 +66,11 @@ impl PlannerFixture {
     /// Plans and applies until the plan is empty, and returns all changes. Panics if that takes more than
     /// `rounds_max` rounds.
     pub(crate) fn settle(&mut self, rounds_max: usize) -> Vec<Change> {
-        let mut all = Vec::new();
+        let mut all_changes = Vec::new();
         for _ in 0..rounds_max {
             let changes = self.plan();
             self.apply(&changes);
-            all.extend(changes);
+            all_changes.extend(changes);
         }
         let remaining = self.plan();
         assert!(
@@ -79,7 +79,7 @@ impl PlannerFixture {
             remaining.len(),
             remaining.first()
         );
-        all
+        all_changes
     }
 
     /// Returns the effective status of the member that stores `replica`. A replica without a member is

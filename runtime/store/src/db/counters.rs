@@ -121,21 +121,24 @@ impl ScanCounters {
     /// database's summary, if known. Groups without stored counters must account for the remaining
     /// difference.
     pub(super) fn damaged(&self, summary: Option<RowCounters>) -> BTreeSet<Vec<u8>> {
-        let mut damaged = self.corrupt.clone();
-        if summary == Some(self.total()) && damaged.is_empty() {
-            return damaged;
+        let mut damaged_groups = self.corrupt.clone();
+        if summary == Some(self.total()) && damaged_groups.is_empty() {
+            return damaged_groups;
         }
-        let differs =
+        let is_mismatched =
             |group: &&Vec<u8>| self.groups.get(*group).copied().unwrap_or_default() != self.stored[*group];
-        damaged.extend(self.stored.keys().filter(differs).cloned());
-        let uncounted = || self.groups.iter().filter(|(group, _)| !self.stored.contains_key(*group));
-        let stored = self.stored.values().fold(self.ungrouped, |sum, counters| sum.plus(*counters));
+        damaged_groups.extend(self.stored.keys().filter(is_mismatched).cloned());
+        let uncounted_groups = || self.groups.iter().filter(|(group, _)| !self.stored.contains_key(*group));
+        let stored_total = self.stored.values().fold(self.ungrouped, |sum, counters| sum.plus(*counters));
         // A row with a damaged key may belong to another group.
-        let lost = self.corrupt.iter().any(|group| !self.stored.contains_key(group));
-        if lost || summary != Some(uncounted().fold(stored, |sum, (_, counters)| sum.plus(*counters))) {
-            damaged.extend(uncounted().map(|(group, _)| group.clone()));
+        let has_lost_group = self.corrupt.iter().any(|group| !self.stored.contains_key(group));
+        if has_lost_group
+            || summary
+                != Some(uncounted_groups().fold(stored_total, |sum, (_, counters)| sum.plus(*counters)))
+        {
+            damaged_groups.extend(uncounted_groups().map(|(group, _)| group.clone()));
         }
-        damaged
+        damaged_groups
     }
 }
 
@@ -147,13 +150,13 @@ mod tests {
         RowCounters { entries, sum }
     }
 
-    fn scan_counters(groups: &[(u8, RowCounters)], stored: &[(u8, RowCounters)]) -> ScanCounters {
+    fn scan_counters(groups: &[(u8, RowCounters)], stored_counters: &[(u8, RowCounters)]) -> ScanCounters {
         let map = |list: &[(u8, RowCounters)]| {
             list.iter().map(|(group, counters)| (vec![*group], *counters)).collect()
         };
         ScanCounters {
             groups: map(groups),
-            stored: map(stored),
+            stored: map(stored_counters),
             ungrouped: row_counters(2, 9),
             corrupt: BTreeSet::new(),
         }
@@ -161,46 +164,53 @@ mod tests {
 
     #[test]
     fn only_mismatched_groups_are_damaged() {
-        let written = [(1, row_counters(3, 30)), (2, row_counters(4, 40)), (3, row_counters(1, 5))];
-        let total = scan_counters(&written, &written).total();
-        let counters = scan_counters(&[(1, row_counters(3, 30)), (2, row_counters(3, 33))], &written);
+        let written_counters = [(1, row_counters(3, 30)), (2, row_counters(4, 40)), (3, row_counters(1, 5))];
+        let total = scan_counters(&written_counters, &written_counters).total();
+        let counters =
+            scan_counters(&[(1, row_counters(3, 30)), (2, row_counters(3, 33))], &written_counters);
         assert_eq!(counters.damaged(Some(total)), BTreeSet::from([vec![2], vec![3]]));
         assert_eq!(counters.damaged(None), BTreeSet::from([vec![2], vec![3]]));
     }
 
     #[test]
     fn uncounted_groups_must_match_summary() {
-        let written = [(1, row_counters(3, 30)), (2, row_counters(4, 40))];
-        let total = scan_counters(&written, &written).total();
+        let written_counters = [(1, row_counters(3, 30)), (2, row_counters(4, 40))];
+        let total = scan_counters(&written_counters, &written_counters).total();
         assert_eq!(
-            scan_counters(&written, &[]).damaged(Some(total)),
+            scan_counters(&written_counters, &[]).damaged(Some(total)),
             BTreeSet::new(),
             "an older build has written it"
         );
-        assert_eq!(scan_counters(&written, &written[..1]).damaged(Some(total)), BTreeSet::new());
+        assert_eq!(
+            scan_counters(&written_counters, &written_counters[..1]).damaged(Some(total)),
+            BTreeSet::new()
+        );
         let actual = [(1, row_counters(3, 30)), (2, row_counters(3, 33))];
-        assert_eq!(scan_counters(&actual, &written[..1]).damaged(Some(total)), BTreeSet::from([vec![2]]));
+        assert_eq!(
+            scan_counters(&actual, &written_counters[..1]).damaged(Some(total)),
+            BTreeSet::from([vec![2]])
+        );
         assert_eq!(scan_counters(&actual, &[]).damaged(Some(total)), BTreeSet::from([vec![1], vec![2]]));
-        assert_eq!(scan_counters(&written, &[]).damaged(None), BTreeSet::from([vec![1], vec![2]]));
+        assert_eq!(scan_counters(&written_counters, &[]).damaged(None), BTreeSet::from([vec![1], vec![2]]));
     }
 
     #[test]
     fn corrupt_key_damages_both_groups() {
-        let written = [(1, row_counters(3, 30)), (2, row_counters(4, 40))];
-        let total = scan_counters(&written, &written).total();
+        let written_counters = [(1, row_counters(3, 30)), (2, row_counters(4, 40))];
+        let total = scan_counters(&written_counters, &written_counters).total();
         // The damage moved a row's key from one group to another.
         let actual = [(1, row_counters(4, 35)), (2, row_counters(3, 35))];
         let actual =
             |stored| ScanCounters { corrupt: BTreeSet::from([vec![1]]), ..scan_counters(&actual, stored) };
-        let both = BTreeSet::from([vec![1], vec![2]]);
-        assert_eq!(actual(&written).damaged(Some(total)), both);
-        assert_eq!(actual(&[]).damaged(Some(total)), both);
+        let both_groups = BTreeSet::from([vec![1], vec![2]]);
+        assert_eq!(actual(&written_counters).damaged(Some(total)), both_groups);
+        assert_eq!(actual(&[]).damaged(Some(total)), both_groups);
     }
 
     #[test]
     fn stale_counters_are_harmless() {
-        let (now, then) = ([(1, row_counters(5, 50))], [(1, row_counters(3, 30))]);
-        let counters = scan_counters(&now, &then);
+        let (now, stale_counters) = ([(1, row_counters(5, 50))], [(1, row_counters(3, 30))]);
+        let counters = scan_counters(&now, &stale_counters);
         assert_eq!(counters.damaged(Some(counters.total())), BTreeSet::new());
     }
 }

@@ -105,11 +105,11 @@ pub(super) fn write<T>(
         if bytes > LARGE_CHANGE_BYTES {
             sled.flush()?;
         }
-        let changed = change()?;
+        let change_output = change()?;
         if unwritten_bytes(sled)? > UNWRITTEN_BYTES_MAX {
             sled.flush()?;
         }
-        Ok(changed)
+        Ok(change_output)
     })
 }
 

@@ -29,17 +29,17 @@ impl Table {
         if value.len() > LARGE_BYTES_MAX {
             return Err(DbError::TooLarge { bytes: value.len(), bytes_max: LARGE_BYTES_MAX });
         }
-        let mut encoded = BytesMut::with_capacity(HEADER_BYTES + value.len());
-        encoded.extend_from_slice(&(value.len() as u64).to_le_bytes());
-        encoded.extend_from_slice(&crc32fast::hash(value).to_le_bytes());
-        encoded.extend_from_slice(value);
-        let mut encoded = encoded.freeze();
-        let (mut changes, old) = (Vec::new(), self.chunk_count(key)?);
-        while !encoded.is_empty() {
-            let chunk = encoded.split_to(encoded.len().min(VALUE_BYTES_MAX));
+        let mut encoded_value = BytesMut::with_capacity(HEADER_BYTES + value.len());
+        encoded_value.extend_from_slice(&(value.len() as u64).to_le_bytes());
+        encoded_value.extend_from_slice(&crc32fast::hash(value).to_le_bytes());
+        encoded_value.extend_from_slice(value);
+        let mut encoded_value = encoded_value.freeze();
+        let (mut changes, old_chunk_count) = (Vec::new(), self.chunk_count(key)?);
+        while !encoded_value.is_empty() {
+            let chunk = encoded_value.split_to(encoded_value.len().min(VALUE_BYTES_MAX));
             changes.push((self.chunk_key(key, changes.len()), Some(chunk)));
         }
-        changes.extend((changes.len()..old).map(|number| (self.chunk_key(key, number), None)));
+        changes.extend((changes.len()..old_chunk_count).map(|number| (self.chunk_key(key, number), None)));
         self.inner.apply(changes)
     }
 
@@ -65,8 +65,8 @@ impl Table {
     /// Removes a value set by [`Table::put_large`]. Durable after the next checkpoint. Changes nothing on
     /// error.
     pub fn remove_large(&self, key: &[u8]) -> Result<(), DbError> {
-        let old = self.chunk_count(key)?;
-        self.inner.apply((0..old).map(|number| (self.chunk_key(key, number), None)))
+        let old_chunk_count = self.chunk_count(key)?;
+        self.inner.apply((0..old_chunk_count).map(|number| (self.chunk_key(key, number), None)))
     }
 
     fn chunk_count(&self, key: &[u8]) -> Result<usize, DbError> {

@@ -43,12 +43,17 @@ impl DbMetadata {
 
     /// Returns the checksum that a row was counted with. It is not verified in a damaged group, whose rows
     /// are only ever deleted.
-    pub(super) fn stored_crc(&self, dir: &Path, full_key: &[u8], stored: &[u8]) -> Result<u32, DbError> {
+    pub(super) fn stored_crc(
+        &self,
+        dir: &Path,
+        full_key: &[u8],
+        stored_value: &[u8],
+    ) -> Result<u32, DbError> {
         let is_damaged =
             |group: &[u8]| self.counters.as_ref().is_some_and(|counters| counters.damaged.contains(group));
-        match stored.first_chunk::<CRC_BYTES>() {
+        match stored_value.first_chunk::<CRC_BYTES>() {
             Some(crc) if self.group(full_key).is_some_and(is_damaged) => Ok(u32::from_le_bytes(*crc)),
-            _ => verify_crc(dir, full_key, stored),
+            _ => verify_crc(dir, full_key, stored_value),
         }
     }
 
@@ -103,8 +108,8 @@ impl MetadataUpdate {
     fn change(&mut self, metadata: &DbMetadata, full_key: &[u8], change: impl Fn(&mut RowCounters)) {
         change(&mut self.total);
         if let Some(group) = metadata.group(full_key) {
-            let known = || metadata.group_counters(group).unwrap_or_default();
-            change(self.groups.entry(group.to_vec()).or_insert_with(known));
+            let current_counters = || metadata.group_counters(group).unwrap_or_default();
+            change(self.groups.entry(group.to_vec()).or_insert_with(current_counters));
         }
     }
 

@@ -77,9 +77,10 @@ impl Db {
         let DbScan { sled, summary, counters: count, bytes } = DbScan::run(dir, name, None)?;
         let summary = summary.ok_or_else(|| DbError::damaged(dir, "its summary is missing"))?;
         if count.ungrouped != summary.total {
-            let (written, actual) = (summary.total.entries, count.ungrouped.entries);
-            let detail =
-                format!("contents do not match the summary ({written} entries written, {actual} found)");
+            let (recorded_entries, actual) = (summary.total.entries, count.ungrouped.entries);
+            let detail = format!(
+                "contents do not match the summary ({recorded_entries} entries written, {actual} found)"
+            );
             return Err(DbError::damaged(dir, detail));
         }
         Ok(Db::new(dir, sled, DbMetadata { summary, counters: None, bytes: bytes as i64 }))
@@ -96,21 +97,21 @@ impl Db {
         name: &str,
         recovery: &RecoveryOptions<'_>,
     ) -> Result<RecoveredDb, DbError> {
-        let staging = prepare(dir, name)?;
+        let staging_dir = prepare(dir, name)?;
         let grouping = RowGrouping::new(recovery.table, recovery.group_bytes);
         if is_damaged(dir, name, recovery)? {
-            rebuild_from_intact_rows(dir, &staging, recovery)?;
+            rebuild_from_intact_rows(dir, &staging_dir, recovery)?;
         }
         let mut scan = match DbScan::run(dir, name, Some(&grouping)) {
             Ok(scan) if scan.summary.is_some() => scan,
             Err(error) if !error.is_damaged() => return Err(error),
             _ => {
-                rebuild_from_intact_rows(dir, &staging, recovery)?;
+                rebuild_from_intact_rows(dir, &staging_dir, recovery)?;
                 DbScan::run(dir, name, Some(&grouping))?
             }
         };
         if should_compact(dir, scan.bytes, recovery.space)? {
-            scan.sled = replacement::compact(dir, &staging, &scan.sled)?;
+            scan.sled = replacement::compact(dir, &staging_dir, &scan.sled)?;
         }
         scan.finish_recovery(dir, name, recovery, grouping)
     }
@@ -122,8 +123,8 @@ impl Db {
         let metadata = self.inner.lock();
         let bytes = u64::try_from(metadata.bytes).unwrap_or(0);
         if bytes <= ONLINE_COMPACTION_BYTES_MAX && should_compact(dir, bytes, space)? {
-            let new = replacement::compact(dir, &prepare_staging_dir(dir)?, &self.inner.sled())?;
-            *self.inner.sled.write() = new;
+            let new_db = replacement::compact(dir, &prepare_staging_dir(dir)?, &self.inner.sled())?;
+            *self.inner.sled.write() = new_db;
         }
         Ok(())
     }
@@ -143,9 +144,9 @@ impl Db {
 /// Creates the database if it does not exist, and removes unfinished files in and next to it. Returns the
 /// staging directory for copies.
 fn prepare(dir: &Path, name: &str) -> Result<std::path::PathBuf, DbError> {
-    let staging = prepare_staging_dir(dir)?;
+    let staging_dir = prepare_staging_dir(dir)?;
     if !dir.exists() {
-        create(dir, &staging, name)?;
+        create(dir, &staging_dir, name)?;
     }
     for entry in fs::read_dir(dir).map_err(DbError::io("list", dir))? {
         let path = entry.map_err(DbError::io("list", dir))?.path();
@@ -153,25 +154,25 @@ fn prepare(dir: &Path, name: &str) -> Result<std::path::PathBuf, DbError> {
             fs::remove_file(&path).map_err(DbError::io("clear", dir))?;
         }
     }
-    segments::migrate(dir, &staging)?;
-    Ok(staging)
+    segments::migrate(dir, &staging_dir)?;
+    Ok(staging_dir)
 }
 
-/// Creates an empty database in `staging` and moves it into place. A database without a summary is therefore
+/// Creates an empty database in `staging_dir` and moves it into place. A database without a summary is therefore
 /// damaged, not new.
-fn create(dir: &Path, staging: &Path, name: &str) -> Result<(), DbError> {
-    let sled = open(staging, "create", SEGMENT_BYTES)?;
-    Db::new(staging, sled, DbMetadata { summary: DbSummary::new(name), counters: None, bytes: 0 })
+fn create(dir: &Path, staging_dir: &Path, name: &str) -> Result<(), DbError> {
+    let sled = open(staging_dir, "create", SEGMENT_BYTES)?;
+    Db::new(staging_dir, sled, DbMetadata { summary: DbSummary::new(name), counters: None, bytes: 0 })
         .checkpoint()?;
-    fs::rename(staging, dir).map_err(DbError::io("create", dir))?;
+    fs::rename(staging_dir, dir).map_err(DbError::io("create", dir))?;
     sync_parent(dir)
 }
 
 /// Opens sled's data file, creating an empty one if it is missing.
 fn open_file(dir: &Path) -> Result<File, DbError> {
     let mut options = File::options();
-    let opened = options.read(true).write(true).create(true).truncate(false).open(dir.join(SLED_FILE));
-    opened.map_err(DbError::io("open", dir))
+    let open_result = options.read(true).write(true).create(true).truncate(false).open(dir.join(SLED_FILE));
+    open_result.map_err(DbError::io("open", dir))
 }
 
 /// Returns whether sled's log is damaged before the required checkpoint. Anything after that checkpoint may
@@ -180,15 +181,16 @@ fn is_damaged(dir: &Path, name: &str, recovery: &RecoveryOptions<'_>) -> Result<
     let file = open_file(dir)?;
     let scan = scan_log(&file, SEGMENT_BYTES).map_err(DbError::io("read", dir))?;
     let Some(damage) = scan.damage else { return Ok(scan.segments.is_empty()) };
-    let before = summary_before(&file, SEGMENT_BYTES, &scan, damage).map_err(DbError::io("read", dir))?;
-    let before = before.and_then(|bytes| DbSummary::decode(dir, name, &bytes).ok());
-    Ok(before.is_none_or(|summary| summary.checkpoints < recovery.checkpoints))
+    let earlier_summary =
+        summary_before(&file, SEGMENT_BYTES, &scan, damage).map_err(DbError::io("read", dir))?;
+    let earlier_summary = earlier_summary.and_then(|bytes| DbSummary::decode(dir, name, &bytes).ok());
+    Ok(earlier_summary.is_none_or(|summary| summary.checkpoints < recovery.checkpoints))
 }
 
 /// Replaces a damaged database with a new one that holds all intact rows.
 fn rebuild_from_intact_rows(
     dir: &Path,
-    staging: &Path,
+    staging_dir: &Path,
     recovery: &RecoveryOptions<'_>,
 ) -> Result<(), DbError> {
     let file = open_file(dir)?;
@@ -199,12 +201,12 @@ fn rebuild_from_intact_rows(
     if !recovery.space.has_reserve(COPY_FACTOR * rescue.bytes + COPY_BYTES) {
         return Err(DbError::NoSpace { dir: dir.to_path_buf() });
     }
-    let new = replace(dir, staging, OldDbAction::Keep, |new| {
-        let lost = rescue.for_each_row(dir, |key, stored| insert(dir, new, key, stored))?;
+    let new_db = replace(dir, staging_dir, OldDbAction::Keep, |new_db| {
+        let lost = rescue.for_each_row(dir, |key, stored| insert(dir, new_db, key, stored))?;
         tracing::error!(target: LOG_TARGET, dir = %dir.display(), lost, "skipped rows that failed verification");
         Ok(())
     });
-    new.map(drop)
+    new_db.map(drop)
 }
 
 /// Returns whether the file is mostly garbage, given `bytes` of rows, and there is space for a compacted
@@ -267,49 +269,50 @@ impl DbScan {
         grouping: RowGrouping,
     ) -> Result<RecoveredDb, DbError> {
         let DbScan { sled, summary, counters: count, bytes } = self;
-        let damaged = count.damaged(summary.as_ref().map(|summary| summary.total));
+        let damaged_groups = count.damaged(summary.as_ref().map(|summary| summary.total));
         let mut summary = summary.unwrap_or_else(|| DbSummary {
             checkpoints: recovery.checkpoints.max(1),
             ..DbSummary::new(name)
         });
-        let (mut batch, mut changed) = (sled::Batch::default(), false);
-        let (mut ungrouped, mut known) = (count.ungrouped, count.stored.clone());
+        let (mut batch, mut has_changed) = (sled::Batch::default(), false);
+        let (mut ungrouped_counters, mut group_counters) = (count.ungrouped, count.stored.clone());
         let groups = count.groups.keys().chain(count.stored.keys());
         for group in groups.collect::<std::collections::BTreeSet<_>>() {
             let actual = count.groups.get(group).copied().unwrap_or_default();
-            let stored = count.stored.get(group).copied();
-            let row_counters = match stored.filter(|stored| *stored != actual) {
-                _ if !damaged.contains(group) => actual,
-                Some(stored) => stored,
+            let stored_counters = count.stored.get(group).copied();
+            let row_counters = match stored_counters.filter(|stored_counters| *stored_counters != actual) {
+                _ if !damaged_groups.contains(group) => actual,
+                Some(stored_counters) => stored_counters,
                 // One row more than exists, so that the group never counts as complete.
                 None => actual.plus(RowCounters { entries: 1, sum: 0 }),
             };
-            if stored == Some(row_counters) {
+            if stored_counters == Some(row_counters) {
                 continue;
             }
-            changed = true;
+            has_changed = true;
             let key = RowGrouping::counters_key(group);
-            if let Some(stored) = stored {
-                ungrouped.remove(crc(&key, &stored.encode()));
+            if let Some(stored_counters) = stored_counters {
+                ungrouped_counters.remove(crc(&key, &stored_counters.encode()));
             }
             if row_counters == RowCounters::default() {
-                known.remove(group);
+                group_counters.remove(group);
                 batch.remove(key);
             } else {
                 let crc = crc(&key, &row_counters.encode());
-                ungrouped.add(crc);
-                known.insert(group.clone(), row_counters);
+                ungrouped_counters.add(crc);
+                group_counters.insert(group.clone(), row_counters);
                 batch.insert(key, [&crc.to_le_bytes()[..], &row_counters.encode()].concat());
             }
         }
-        let total = known.values().fold(ungrouped, |sum, row_counters| sum.plus(*row_counters));
-        if changed || summary.total != total {
+        let total =
+            group_counters.values().fold(ungrouped_counters, |sum, row_counters| sum.plus(*row_counters));
+        if has_changed || summary.total != total {
             summary.total = total;
             batch.insert(SUMMARY_KEY, summary.encode());
             run_sled(dir, "write", || sled.apply_batch(batch))?;
         }
-        let groups = damaged.iter().map(|group| Bytes::copy_from_slice(group)).collect();
-        let counters = Some(GroupCounters { grouping, stored: known, damaged });
+        let groups = damaged_groups.iter().map(|group| Bytes::copy_from_slice(group)).collect();
+        let counters = Some(GroupCounters { grouping, stored: group_counters, damaged: damaged_groups });
         let metadata = DbMetadata { summary, counters, bytes: bytes as i64 };
         Ok(RecoveredDb { db: Db::new(dir, sled, metadata), damaged: groups })
     }

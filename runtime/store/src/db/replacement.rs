@@ -39,16 +39,16 @@ pub(super) enum OldDbAction {
 
 /// Returns the directory in which to build a copy of the database. Cleans up after an earlier attempt.
 pub(super) fn prepare_staging_dir(dir: &Path) -> Result<PathBuf, DbError> {
-    let (staging, replaced) = (sibling(dir, ".new"), replaced_path(dir));
-    if replaced.exists() && !dir.exists() {
-        rename(dir, &replaced, dir)?;
+    let (staging_dir, replaced_dir) = (sibling(dir, ".new"), replaced_path(dir));
+    if replaced_dir.exists() && !dir.exists() {
+        rename(dir, &replaced_dir, dir)?;
     }
-    for leftover in [&staging, &replaced] {
+    for leftover in [&staging_dir, &replaced_dir] {
         if leftover.exists() {
             clear_staging_dir(dir, leftover)?;
         }
     }
-    Ok(staging)
+    Ok(staging_dir)
 }
 
 /// Returns the temporary path of a database during a swap without `RENAME_EXCHANGE`.
@@ -63,19 +63,23 @@ fn sibling(dir: &Path, suffix: &str) -> PathBuf {
 }
 
 /// Swaps a database and its copy.
-fn swap(dir: &Path, staging: &Path) -> Result<(), DbError> {
-    match renameat_with(CWD, staging, CWD, dir, RenameFlags::EXCHANGE) {
+fn swap(dir: &Path, staging_dir: &Path) -> Result<(), DbError> {
+    match renameat_with(CWD, staging_dir, CWD, dir, RenameFlags::EXCHANGE) {
         Ok(()) => sync_parent(dir),
         Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
-            swap_steps(dir, staging).iter().try_for_each(|(from, to)| rename(dir, from, to))
+            swap_steps(dir, staging_dir).iter().try_for_each(|(from, to)| rename(dir, from, to))
         }
         Err(error) => Err(DbError::io("replace", dir)(error.into())),
     }
 }
 
 /// Returns the renames that swap two directories, as (source, target) pairs.
-fn swap_steps(dir: &Path, staging: &Path) -> [(PathBuf, PathBuf); 3] {
-    [(dir.into(), replaced_path(dir)), (staging.into(), dir.into()), (replaced_path(dir), staging.into())]
+fn swap_steps(dir: &Path, staging_dir: &Path) -> [(PathBuf, PathBuf); 3] {
+    [
+        (dir.into(), replaced_path(dir)),
+        (staging_dir.into(), dir.into()),
+        (replaced_path(dir), staging_dir.into()),
+    ]
 }
 
 /// Renames durably, so that a power cut cannot reorder the steps of a swap.
@@ -86,12 +90,12 @@ fn rename(dir: &Path, from: &Path, to: &Path) -> Result<(), DbError> {
 
 /// Removes the staging directory, which holds an unfinished copy or a replaced database. A damaged database
 /// is moved aside instead.
-fn clear_staging_dir(dir: &Path, staging: &Path) -> Result<(), DbError> {
-    if !staging.join(KEEP_MARKER).exists() {
-        return fs::remove_dir_all(staging).map_err(DbError::io("remove the temporary copy of", dir));
+fn clear_staging_dir(dir: &Path, staging_dir: &Path) -> Result<(), DbError> {
+    if !staging_dir.join(KEEP_MARKER).exists() {
+        return fs::remove_dir_all(staging_dir).map_err(DbError::io("remove the temporary copy of", dir));
     }
     let aside = damaged_path(dir);
-    fs::rename(staging, &aside).map_err(DbError::io("rename the damaged copy of", dir))?;
+    fs::rename(staging_dir, &aside).map_err(DbError::io("rename the damaged copy of", dir))?;
     tracing::warn!(target: LOG_TARGET, put_aside = %aside.display(), "keeping the damaged database until all data is recovered");
     sync_parent(dir)
 }
@@ -114,57 +118,57 @@ pub(super) fn remove_damaged(dir: &Path) -> Result<(), DbError> {
     Ok(())
 }
 
-/// Fills a new database in `staging`, makes it durable, swaps it with the old one, and returns it open. If
+/// Fills a new database in `staging_dir`, makes it durable, swaps it with the old one, and returns it open. If
 /// the old database is open, its files are unlinked. Leaves the database unchanged on error.
 pub(super) fn replace(
     dir: &Path,
-    staging: &Path,
-    old: OldDbAction,
+    staging_dir: &Path,
+    old_db_action: OldDbAction,
     fill: impl FnOnce(&sled::Db) -> Result<(), DbError>,
 ) -> Result<SledHandle, DbError> {
-    if staging.exists() {
-        clear_staging_dir(dir, staging)?;
+    if staging_dir.exists() {
+        clear_staging_dir(dir, staging_dir)?;
     }
-    let new = open(staging, "copy", SEGMENT_BYTES).map_err(|error| error.into_copy_error(dir))?;
-    if let Err(error) = fill(&new).and_then(|()| sync(staging, &new)) {
-        drop(new);
+    let new_db = open(staging_dir, "copy", SEGMENT_BYTES).map_err(|error| error.into_copy_error(dir))?;
+    if let Err(error) = fill(&new_db).and_then(|()| sync(staging_dir, &new_db)) {
+        drop(new_db);
         // Any leftovers are removed at the next start.
-        let _ = fs::remove_dir_all(staging);
+        let _ = fs::remove_dir_all(staging_dir);
         return Err(error.into_copy_error(dir));
     }
-    mark(dir, old).map_err(DbError::io("mark", dir))?;
-    swap(dir, staging)?;
+    mark(dir, old_db_action).map_err(DbError::io("mark", dir))?;
+    swap(dir, staging_dir)?;
     // NFS cannot remove a directory while a file in it is open. The next copy or start removes it.
-    if let Err(error) = clear_staging_dir(dir, staging) {
+    if let Err(error) = clear_staging_dir(dir, staging_dir) {
         tracing::warn!(target: LOG_TARGET, ?error, "cannot remove the replaced database yet");
     }
-    Ok(new)
+    Ok(new_db)
 }
 
 /// Replaces a database with a compacted copy. The old database stays open.
-pub(super) fn compact(dir: &Path, staging: &Path, old: &sled::Db) -> Result<SledHandle, DbError> {
+pub(super) fn compact(dir: &Path, staging_dir: &Path, old_db: &sled::Db) -> Result<SledHandle, DbError> {
     tracing::info!(target: LOG_TARGET, dir = %dir.display(), "compacting database");
-    replace(dir, staging, OldDbAction::Remove, |new| copy_rows(dir, old, new))
+    replace(dir, staging_dir, OldDbAction::Remove, |new| copy_rows(dir, old_db, new))
 }
 
 /// Copies every row.
-pub(super) fn copy_rows(dir: &Path, old: &sled::Db, new: &sled::Db) -> Result<(), DbError> {
-    let mut rows = old.iter();
+pub(super) fn copy_rows(dir: &Path, old_db: &sled::Db, new_db: &sled::Db) -> Result<(), DbError> {
+    let mut rows = old_db.iter();
     while let Some((key, value)) = run_sled(dir, "read", || rows.next().transpose())? {
-        insert(dir, new, &key, &value)?;
+        insert(dir, new_db, &key, &value)?;
     }
     Ok(())
 }
 
 /// Adds a row to a copy.
-pub(super) fn insert(dir: &Path, new: &sled::Db, key: &[u8], value: &[u8]) -> Result<(), DbError> {
-    write(dir, "copy", new, key.len() + value.len(), || new.insert(key, value)).map(drop)
+pub(super) fn insert(dir: &Path, new_db: &sled::Db, key: &[u8], value: &[u8]) -> Result<(), DbError> {
+    write(dir, "copy", new_db, key.len() + value.len(), || new_db.insert(key, value)).map(drop)
 }
 
 /// Marks a database to be kept or removed.
-fn mark(dir: &Path, old: OldDbAction) -> io::Result<()> {
+fn mark(dir: &Path, old_db_action: OldDbAction) -> io::Result<()> {
     let mark = dir.join(KEEP_MARKER);
-    match old {
+    match old_db_action {
         OldDbAction::Keep => File::create(mark)?.sync_all()?,
         OldDbAction::Remove if mark.exists() => fs::remove_file(mark)?,
         OldDbAction::Remove => {}
@@ -193,10 +197,10 @@ mod tests {
         for (steps, expected) in [(0, "old"), (1, "old"), (2, "new"), (3, "new")] {
             let parent = tempfile::tempdir().unwrap();
             let dir = parent.path().join("state.db");
-            let staging = sibling(&dir, ".new");
+            let staging_dir = sibling(&dir, ".new");
             create(&dir, b"old");
-            create(&staging, b"new");
-            for (from, to) in &swap_steps(&dir, &staging)[..steps] {
+            create(&staging_dir, b"new");
+            for (from, to) in &swap_steps(&dir, &staging_dir)[..steps] {
                 rename(&dir, from, to).unwrap();
             }
             assert!(Db::exists(&dir));

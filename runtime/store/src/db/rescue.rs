@@ -57,8 +57,8 @@ impl DbRescue {
                 let (SegmentItem::Message(message) | SegmentItem::Damage(_, Some(message))) = item else {
                     return;
                 };
-                let LogMessage { page, kind, body_offset: at, body, crc_valid: checks, .. } = message;
-                let change = PageChange { offset: at, bytes: body.len(), kind, crc_valid: checks };
+                let LogMessage { page, kind, body_offset, body, crc_valid: checks, .. } = message;
+                let change = PageChange { offset: body_offset, bytes: body.len(), kind, crc_valid: checks };
                 match kind {
                     _ if message.lsn >= torn_lsn => {}
                     MessageKind::Free if checks => drop(pages.remove(&page)),
@@ -72,19 +72,19 @@ impl DbRescue {
         for changes in pages.into_values() {
             let Some(Leaf { lo, hi, rows, .. }) = read_leaf(&file, &changes)? else { continue };
             bytes += rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum::<u64>();
-            let whole = changes.iter().all(|change| change.crc_valid);
-            leaves.push(RescuedLeaf { lo, hi, changes, intact: whole });
+            let is_intact = changes.iter().all(|change| change.crc_valid);
+            leaves.push(RescuedLeaf { lo, hi, changes, intact: is_intact });
         }
         leaves.sort_by(|a, b| a.lo.cmp(&b.lo));
         // Drop pages that a split created but nothing points to yet, and pages that were merged into their
         // predecessor. The previous page has their rows.
         let mut end: Option<Vec<u8>> = Some(Vec::new());
         leaves.retain(|leaf| {
-            let covered = end.as_ref().is_none_or(|end| leaf.lo < *end);
-            if leaf.intact && !covered {
+            let is_covered = end.as_ref().is_none_or(|end| leaf.lo < *end);
+            if leaf.intact && !is_covered {
                 end = Some(leaf.hi.clone()).filter(|hi| !hi.is_empty());
             }
-            !leaf.intact || !covered
+            !leaf.intact || !is_covered
         });
         Ok(DbRescue { file, leaves, bytes })
     }
@@ -98,23 +98,23 @@ impl DbRescue {
     ) -> Result<u64, DbError> {
         let intact: Vec<&RescuedLeaf> = self.leaves.iter().filter(|leaf| leaf.intact).collect();
         let is_covered = |key: &Vec<u8>| {
-            let before = intact.partition_point(|leaf| leaf.lo <= *key);
-            let leaf = before.checked_sub(1).map(|position| intact[position]);
+            let preceding_count = intact.partition_point(|leaf| leaf.lo <= *key);
+            let leaf = preceding_count.checked_sub(1).map(|position| intact[position]);
             leaf.is_some_and(|leaf| leaf.hi.is_empty() || *key < leaf.hi)
         };
-        let mut lost = 0;
+        let mut lost_count = 0;
         for rescued in &self.leaves {
             let leaf = read_leaf(&self.file, &rescued.changes).map_err(DbError::io("read", dir))?;
             let Some(leaf) = leaf else { continue };
             for (key, stored) in &leaf.rows {
                 match (rescued.intact || !is_covered(key), is_intact(key, stored)) {
                     (true, true) => visit(key, stored)?,
-                    (true, false) => lost += 1,
+                    (true, false) => lost_count += 1,
                     (false, _) => {}
                 }
             }
         }
-        Ok(lost)
+        Ok(lost_count)
     }
 }
 
@@ -160,13 +160,13 @@ fn read_leaf(file: &File, changes: &[PageChange]) -> io::Result<Option<Leaf>> {
             (MessageKind::Node, _) if change.crc_valid => leaf = pages::decode_leaf(&body),
             (MessageKind::Node, before) => {
                 let Some(mut decoded_leaf) = pages::decode_leaf(&body) else { continue };
-                let old = before.take().map(|before| before.rows).unwrap_or_default();
+                let old_rows = before.take().map(|before| before.rows).unwrap_or_default();
                 decoded_leaf.rows.retain(|key, stored| key == SUMMARY_KEY || is_intact(key, stored));
                 if let Some(summary) = decoded_leaf.rows.get_mut(SUMMARY_KEY)
                     && !is_intact(SUMMARY_KEY, summary)
-                    && let Some(old) = old.get(SUMMARY_KEY)
+                    && let Some(old_rows) = old_rows.get(SUMMARY_KEY)
                 {
-                    summary.clone_from(old);
+                    summary.clone_from(old_rows);
                 }
                 leaf = Some(decoded_leaf);
             }

@@ -14,12 +14,12 @@ const SMALL_SEGMENT_CONFIG: &[u8] = b"segment_size: 524288\n";
 const CONFIG_FILE: &str = "conf";
 
 /// Replaces a database that has small segments with a copy that has large ones. The copy is built in
-/// `staging`. Blocks on disk I/O. Leaves the database unchanged on error.
-pub(super) fn migrate(dir: &Path, staging: &Path) -> Result<(), DbError> {
+/// `staging_dir`. Blocks on disk I/O. Leaves the database unchanged on error.
+pub(super) fn migrate(dir: &Path, staging_dir: &Path) -> Result<(), DbError> {
     if !fs::read(dir.join(CONFIG_FILE)).is_ok_and(|config| config.starts_with(SMALL_SEGMENT_CONFIG)) {
         return Ok(());
     }
     tracing::info!(dir = %dir.display(), "migrating database to larger segments");
-    let old = open_when_unlocked(dir, SMALL_SEGMENT_BYTES)?;
-    replace(dir, staging, OldDbAction::Remove, |new| copy_rows(dir, &old, new)).map(drop)
+    let old_db = open_when_unlocked(dir, SMALL_SEGMENT_BYTES)?;
+    replace(dir, staging_dir, OldDbAction::Remove, |new| copy_rows(dir, &old_db, new)).map(drop)
 }

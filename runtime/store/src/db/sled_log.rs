@@ -133,14 +133,14 @@ impl SledSegment {
     /// Reads the segment at `offset` in the file, if there is one.
     pub(super) fn read(file: &File, offset: u64, length: usize) -> io::Result<Option<SledSegment>> {
         let mut bytes = vec![0; length];
-        let mut read = 0;
-        while read < length {
-            match file.read_at(&mut bytes[read..], offset + read as u64)? {
+        let mut bytes_read = 0;
+        while bytes_read < length {
+            match file.read_at(&mut bytes[bytes_read..], offset + bytes_read as u64)? {
                 0 => break,
-                more => read += more,
+                more => bytes_read += more,
             }
         }
-        bytes.truncate(read);
+        bytes.truncate(bytes_read);
         let mut segment = SledSegment { number: 0, offset, length, bytes, header_valid: true };
         Ok(segment.find_number().map(|(number, header_valid)| {
             (segment.number, segment.header_valid) = (number, header_valid);
@@ -196,16 +196,8 @@ impl SledSegment {
         hasher.update(&frame[4..head]);
         let checks = hasher.finalize() ^ CRC_MASK == u32::from_le_bytes(*frame.first_chunk()?);
         let end = position + head + length;
-        let at = self.offset + (position + head) as u64;
-        Some(LogMessage {
-            lsn: self.lsn(position),
-            kind,
-            page,
-            body,
-            body_offset: at,
-            crc_valid: checks,
-            end,
-        })
+        let body_offset = self.offset + (position + head) as u64;
+        Some(LogMessage { lsn: self.lsn(position), kind, page, body, body_offset, crc_valid: checks, end })
     }
 
     fn valid_message_at(&self, position: usize) -> Option<LogMessage<'_>> {
@@ -232,8 +224,9 @@ impl SledSegment {
             let Some(next) = (position + 1..used).find(|next| self.valid_message_at(*next).is_some()) else {
                 break;
             };
-            let unverified = self.parse_message(&self.bytes, position).filter(|message| message.end == next);
-            visit(SegmentItem::Damage(self.lsn(position), unverified));
+            let unverified_message =
+                self.parse_message(&self.bytes, position).filter(|message| message.end == next);
+            visit(SegmentItem::Damage(self.lsn(position), unverified_message));
             position = next;
         }
         self.lsn(position)

@@ -44,15 +44,15 @@ impl DbSummary {
     }
 
     pub(crate) fn decode(dir: &Path, name: &str, bytes: &[u8]) -> Result<DbSummary, DbError> {
-        let damaged = || DbError::damaged(dir, "its summary failed verification");
+        let damage_error = || DbError::damaged(dir, "its summary failed verification");
         // The checksum covers the whole record in every version, so that a newer version can be distinguished
         // from damage.
-        let (bytes, crc) = bytes.split_last_chunk::<4>().ok_or_else(damaged)?;
+        let (bytes, crc) = bytes.split_last_chunk::<4>().ok_or_else(damage_error)?;
         if crc32fast::hash(bytes) != u32::from_le_bytes(*crc) {
-            return Err(damaged());
+            return Err(damage_error());
         }
-        let rest = bytes.strip_prefix(MAGIC).ok_or_else(damaged)?;
-        let (version, rest) = rest.split_first_chunk::<4>().ok_or_else(damaged)?;
+        let rest = bytes.strip_prefix(MAGIC).ok_or_else(damage_error)?;
+        let (version, rest) = rest.split_first_chunk::<4>().ok_or_else(damage_error)?;
         let version = u32::from_le_bytes(*version);
         if version > FORMAT_VERSION {
             return Err(DbError::NewerVersion {
@@ -61,10 +61,10 @@ impl DbSummary {
                 known: FORMAT_VERSION,
             });
         }
-        let (name_bytes, rest) = rest.split_first_chunk::<4>().ok_or_else(damaged)?;
+        let (name_bytes, rest) = rest.split_first_chunk::<4>().ok_or_else(damage_error)?;
         let (name_bytes, numbers) =
-            rest.split_at_checked(u32::from_le_bytes(*name_bytes) as usize).ok_or_else(damaged)?;
-        let stored_name = String::from_utf8(name_bytes.to_vec()).map_err(|_| damaged())?;
+            rest.split_at_checked(u32::from_le_bytes(*name_bytes) as usize).ok_or_else(damage_error)?;
+        let stored_name = String::from_utf8(name_bytes.to_vec()).map_err(|_| damage_error())?;
         if stored_name != name {
             return Err(DbError::WrongDatabase {
                 dir: dir.to_path_buf(),
@@ -72,8 +72,8 @@ impl DbSummary {
                 found: stored_name,
             });
         }
-        let (checkpoints, total) = numbers.split_first_chunk::<8>().ok_or_else(damaged)?;
-        let total = RowCounters::decode(total).ok_or_else(damaged)?;
+        let (checkpoints, total) = numbers.split_first_chunk::<8>().ok_or_else(damage_error)?;
+        let total = RowCounters::decode(total).ok_or_else(damage_error)?;
         Ok(DbSummary { name: stored_name, checkpoints: u64::from_le_bytes(*checkpoints), total })
     }
 }
@@ -95,20 +95,23 @@ mod tests {
 
     #[test]
     fn decode_distinguishes_version_name_and_damage() {
-        let good = DbSummary::new("raft").encode();
+        let valid_bytes = DbSummary::new("raft").encode();
         assert!(matches!(
-            DbSummary::decode(Path::new("x"), "gossip", &good),
+            DbSummary::decode(Path::new("x"), "gossip", &valid_bytes),
             Err(DbError::WrongDatabase { .. })
         ));
-        let mut newer = good[..good.len() - 4].to_vec();
+        let mut newer = valid_bytes[..valid_bytes.len() - 4].to_vec();
         newer[8] = 2;
         newer.extend_from_slice(&crc32fast::hash(&newer).to_le_bytes());
-        let rejected = DbSummary::decode(Path::new("x"), "raft", &newer);
-        assert!(matches!(rejected, Err(DbError::NewerVersion { found: 2, .. })));
-        for bit in 0..good.len() * 8 {
-            let mut bad = good.clone();
-            bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(matches!(DbSummary::decode(Path::new("x"), "raft", &bad), Err(DbError::Damaged { .. })));
+        let decode_result = DbSummary::decode(Path::new("x"), "raft", &newer);
+        assert!(matches!(decode_result, Err(DbError::NewerVersion { found: 2, .. })));
+        for bit in 0..valid_bytes.len() * 8 {
+            let mut corrupt_bytes = valid_bytes.clone();
+            corrupt_bytes[bit / 8] ^= 1 << (bit % 8);
+            assert!(matches!(
+                DbSummary::decode(Path::new("x"), "raft", &corrupt_bytes),
+                Err(DbError::Damaged { .. })
+            ));
         }
     }
 }

@@ -57,12 +57,12 @@ impl SegmentCleaner {
         if usage.records == 0 {
             return CleanupAction::Retire;
         }
-        let needed = state.index.live_bytes().div_ceil(segment_bytes - FRAMES_START);
-        let (segments_max, fits) = match state.disk_full {
-            false => (SEGMENTS_MIN + GARBAGE_FACTOR * needed, true),
-            true => (1 + needed, usage.bytes < available / RESERVE_FRACTION),
+        let needed_segments = state.index.live_bytes().div_ceil(segment_bytes - FRAMES_START);
+        let (segments_max, has_space) = match state.disk_full {
+            false => (SEGMENTS_MIN + GARBAGE_FACTOR * needed_segments, true),
+            true => (1 + needed_segments, usage.bytes < available / RESERVE_FRACTION),
         };
-        if state.segments.len() as u64 > segments_max && fits {
+        if state.segments.len() as u64 > segments_max && has_space {
             CleanupAction::Relocate
         } else {
             CleanupAction::Nothing
@@ -99,20 +99,20 @@ impl SegmentCleaner {
 
     /// Takes live records up to a total cost of `cost_max`, but at least one.
     pub(crate) fn take_live_records(&mut self, state: &WalState, cost_max: usize) -> Vec<PendingRecord> {
-        let (mut relocated, mut cost) = (Vec::new(), 0);
+        let (mut relocated_records, mut cost) = (Vec::new(), 0);
         let mut needed = Vec::new();
         while let Some((record, location)) = self.records.pop_front() {
             state.index.collect_live(&record, location, &mut needed);
             let record_cost: usize =
                 needed.iter().map(|record| RECORD_COST_BYTES + record.payload.len()).sum();
-            if cost + record_cost > cost_max && !relocated.is_empty() {
+            if cost + record_cost > cost_max && !relocated_records.is_empty() {
                 self.records.push_front((record, location));
                 break;
             }
             cost += record_cost;
-            relocated.extend(needed.drain(..).map(|record| (record, RecordLocation::Disk(location))));
+            relocated_records.extend(needed.drain(..).map(|record| (record, RecordLocation::Disk(location))));
         }
-        relocated
+        relocated_records
     }
 
     /// Logs that the segments before the first live one are retired, and returns the number of that segment.

@@ -146,8 +146,8 @@ impl WalCore {
         if state.closing {
             return Err(WalError::Closed);
         }
-        let rejecting = state.disk_full && access == SpaceAccess::Normal;
-        if rejecting && records.iter().any(|record| matches!(record, Record::Append { .. })) {
+        let should_reject = state.disk_full && access == SpaceAccess::Normal;
+        if should_reject && records.iter().any(|record| matches!(record, Record::Append { .. })) {
             return Err(WalError::DiskFull { dir: self.dir.to_path_buf(), fatal: false });
         }
         state.index.check(&records)?;

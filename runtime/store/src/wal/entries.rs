@@ -75,8 +75,8 @@ impl LogEntries {
     }
 
     pub(crate) fn first_hole(&self) -> Option<u64> {
-        let at = self.locations.iter().position(|location| *location == RecordLocation::Hole)?;
-        Some(self.base + 1 + at as u64)
+        let hole_slot = self.locations.iter().position(|location| *location == RecordLocation::Hole)?;
+        Some(self.base + 1 + hole_slot as u64)
     }
 
     fn slot(&self, index: u64) -> Option<usize> {
@@ -91,12 +91,12 @@ impl LogEntries {
     /// Sets the location of an existing entry, and returns its old location.
     pub(crate) fn replace(&mut self, index: u64, location: RecordLocation) -> Option<RecordLocation> {
         let slot = self.slot(index)?;
-        let old = std::mem::replace(&mut self.locations[slot], location);
+        let old_location = std::mem::replace(&mut self.locations[slot], location);
         // A queued entry is already counted with the size that it has on disk.
-        if !matches!(old, RecordLocation::Queued(_)) {
-            self.bytes = self.bytes - disk_bytes(old, None) + disk_bytes(location, None);
+        if !matches!(old_location, RecordLocation::Queued(_)) {
+            self.bytes = self.bytes - disk_bytes(old_location, None) + disk_bytes(location, None);
         }
-        Some(old)
+        Some(old_location)
     }
 
     /// Adds holes at the end, up to and including `index`.

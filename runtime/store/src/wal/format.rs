@@ -213,12 +213,12 @@ fn write_frame_header(
     head[4..8].copy_from_slice(&crc.to_le_bytes());
 }
 
-pub(crate) fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
+pub(crate) fn u32_at(bytes: &[u8], offset: usize) -> u32 {
+    u32::from_le_bytes(bytes[offset..offset + 4].try_into().expect("four bytes"))
 }
 
-pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
+pub(crate) fn u64_at(bytes: &[u8], offset: usize) -> u64 {
+    u64::from_le_bytes(bytes[offset..offset + 8].try_into().expect("eight bytes"))
 }
 
 #[cfg(test)]
@@ -269,12 +269,15 @@ mod tests {
 
     #[test]
     fn header_bit_flips_are_detected() {
-        let good = HEADER.encode();
-        assert_eq!(SegmentHeader::decode(&good), Ok(HEADER));
+        let valid_bytes = HEADER.encode();
+        assert_eq!(SegmentHeader::decode(&valid_bytes), Ok(HEADER));
         for bit in 0..HEADER_BYTES * 8 {
-            let mut bad = good;
-            bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(matches!(SegmentHeader::decode(&bad), Err(HeaderError::Damaged { .. })), "bit {bit}");
+            let mut corrupt_bytes = valid_bytes;
+            corrupt_bytes[bit / 8] ^= 1 << (bit % 8);
+            assert!(
+                matches!(SegmentHeader::decode(&corrupt_bytes), Err(HeaderError::Damaged { .. })),
+                "bit {bit}"
+            );
         }
     }
 

@@ -49,12 +49,12 @@ impl WalIndex {
     /// Checks that the records can be applied in order.
     pub(crate) fn check(&self, records: &[Record]) -> Result<(), WalError> {
         // The base and last index of each log that these records change.
-        let mut changed: BTreeMap<LogId, Option<(u64, u64)>> = BTreeMap::new();
+        let mut changed_logs: BTreeMap<LogId, Option<(u64, u64)>> = BTreeMap::new();
         for record in records {
             let bounds = |log: &LogId| self.logs.get(&log.0).map(|entries| (entries.base(), entries.last()));
             match record {
                 Record::Append { log, index, .. } => {
-                    let current = changed.entry(*log).or_insert_with(|| bounds(log));
+                    let current = changed_logs.entry(*log).or_insert_with(|| bounds(log));
                     let (base, last) = current.unwrap_or((index.saturating_sub(1), index.saturating_sub(1)));
                     if *index != last + 1 {
                         return Err(WalError::OutOfOrder { log: *log, index: *index, expected: last + 1 });
@@ -62,7 +62,7 @@ impl WalIndex {
                     *current = Some((base, *index));
                 }
                 Record::Truncate { log, from } => {
-                    let current = changed.entry(*log).or_insert_with(|| bounds(log));
+                    let current = changed_logs.entry(*log).or_insert_with(|| bounds(log));
                     let Some((base, last)) = current else { continue };
                     if *from <= *base {
                         return Err(WalError::TruncateBelowFirst {
@@ -74,12 +74,12 @@ impl WalIndex {
                     *last = (*last).min(from - 1);
                 }
                 Record::Purge { log, upto } => {
-                    let current = changed.entry(*log).or_insert_with(|| bounds(log));
+                    let current = changed_logs.entry(*log).or_insert_with(|| bounds(log));
                     let (base, last) = current.unwrap_or((*upto, *upto));
                     *current = Some((base.max(*upto), last.max(*upto)));
                 }
                 Record::Drop { log } => {
-                    changed.insert(*log, None);
+                    changed_logs.insert(*log, None);
                 }
                 Record::Set { slot, .. } | Record::Clear { slot } => {
                     if *slot >= super::FIRST_RESERVED_SLOT {
@@ -102,13 +102,13 @@ impl WalIndex {
             RecordKind::Drop => self.drop_log(record.key),
             RecordKind::Set => {
                 let register = Register { value: record.payload.clone(), location };
-                let old = self.registers.insert(record.key, register);
+                let old_register = self.registers.insert(record.key, register);
                 self.retain(location, record.disk_bytes());
-                self.release_register(old);
+                self.release_register(old_register);
             }
             RecordKind::Clear => {
-                let old = self.registers.remove(&record.key);
-                self.release_register(old);
+                let old_register = self.registers.remove(&record.key);
+                self.release_register(old_register);
             }
         }
         true
@@ -116,7 +116,7 @@ impl WalIndex {
 
     fn append(&mut self, record: &DiskRecord, location: RecordLocation) -> bool {
         let Some(base) = record.index.checked_sub(1) else { return false };
-        let new = !self.logs.contains_key(&record.key);
+        let is_new = !self.logs.contains_key(&record.key);
         let entries = self.logs.entry(record.key).or_insert_with(|| LogEntries::new(base, location));
         if record.index <= entries.last() {
             return false;
@@ -130,7 +130,7 @@ impl WalIndex {
             self.cached_order.push_back((record.key, record.index));
         }
         self.retain(location, record.disk_bytes());
-        if new {
+        if is_new {
             self.retain(location, RECORD_HEADER_BYTES);
         }
         true
@@ -140,14 +140,14 @@ impl WalIndex {
     /// replay.
     fn apply_relocated(&mut self, record: &DiskRecord, location: RecordLocation) {
         let base = record.index.saturating_sub(1);
-        let new = !self.logs.contains_key(&record.key);
+        let is_new = !self.logs.contains_key(&record.key);
         let entries = self.logs.entry(record.key).or_insert_with(|| LogEntries::new(base, location));
         entries.lower_base(entries.base().min(base));
         entries.extend_to(record.index);
-        let old = entries.replace(record.index, location);
+        let old_location = entries.replace(record.index, location);
         self.retain(location, record.disk_bytes());
-        self.release(old.unwrap_or(RecordLocation::Hole));
-        if new {
+        self.release(old_location.unwrap_or(RecordLocation::Hole));
+        if is_new {
             self.retain(location, RECORD_HEADER_BYTES);
         }
     }
@@ -162,58 +162,59 @@ impl WalIndex {
             return false;
         }
         entries.lower_base(record.index);
-        let old = entries.replace_base_location(location);
+        let old_location = entries.replace_base_location(location);
         self.retain(location, RECORD_HEADER_BYTES);
-        self.release_base(old);
+        self.release_base(old_location);
         true
     }
 
-    fn truncate(&mut self, key: u64, from: u64) {
+    fn truncate(&mut self, key: u64, first_index: u64) {
         let Some(entries) = self.logs.get_mut(&key) else { return };
-        let mut removed = Vec::new();
+        let mut removed_entries = Vec::new();
         // Indexes start at 1. Truncating from 0 would loop forever.
-        while entries.last() >= from.max(1) {
+        while entries.last() >= first_index.max(1) {
             match entries.pop_last() {
-                Some(entry) => removed.push(entry),
+                Some(entry) => removed_entries.push(entry),
                 // During replay, the entries in between were in segments that have been deleted.
-                None => entries.rebase(from.saturating_sub(1)),
+                None => entries.rebase(first_index.saturating_sub(1)),
             }
         }
-        self.release_entries(removed);
+        self.release_entries(removed_entries);
     }
 
-    fn purge(&mut self, key: u64, upto: u64, location: RecordLocation) {
-        let new = !self.logs.contains_key(&key);
-        let entries = self.logs.entry(key).or_insert_with(|| LogEntries::new(upto, RecordLocation::Hole));
-        if upto <= entries.base() && !new {
+    fn purge(&mut self, key: u64, last_index: u64, location: RecordLocation) {
+        let is_new = !self.logs.contains_key(&key);
+        let entries =
+            self.logs.entry(key).or_insert_with(|| LogEntries::new(last_index, RecordLocation::Hole));
+        if last_index <= entries.base() && !is_new {
             return;
         }
-        let mut removed = Vec::new();
-        while entries.base() < upto {
+        let mut removed_entries = Vec::new();
+        while entries.base() < last_index {
             match entries.pop_first() {
-                Some(entry) => removed.push(entry),
-                None => entries.rebase(upto),
+                Some(entry) => removed_entries.push(entry),
+                None => entries.rebase(last_index),
             }
         }
-        let old = entries.replace_base_location(location);
+        let old_location = entries.replace_base_location(location);
         self.retain(location, RECORD_HEADER_BYTES);
-        self.release_base(old);
-        self.release_entries(removed);
+        self.release_base(old_location);
+        self.release_entries(removed_entries);
     }
 
     fn drop_log(&mut self, key: u64) {
         let Some(mut entries) = self.logs.remove(&key) else { return };
         self.release_base(entries.base_location());
-        let mut removed = Vec::new();
+        let mut removed_entries = Vec::new();
         while let Some(entry) = entries.pop_last() {
-            removed.push(entry);
+            removed_entries.push(entry);
         }
-        self.release_entries(removed);
+        self.release_entries(removed_entries);
     }
 
     /// Releases the disk and cache usage of entries that were removed from their log.
-    fn release_entries(&mut self, removed: Vec<(RecordLocation, Option<Bytes>)>) {
-        for (location, payload) in removed {
+    fn release_entries(&mut self, removed_entries: Vec<(RecordLocation, Option<Bytes>)>) {
+        for (location, payload) in removed_entries {
             self.release(location);
             if let Some(payload) = payload {
                 self.cached_bytes -= payload.len();
@@ -222,23 +223,29 @@ impl WalIndex {
         }
     }
 
-    /// Updates the index after a record is written: references to `old` now point to `new`.
-    pub(crate) fn mark_written(&mut self, record: &DiskRecord, old: RecordLocation, new: DiskLocation) {
-        let location = RecordLocation::Disk(new);
+    /// Updates the index after a record is written: references to `old_location` now point to `new_location`.
+    pub(crate) fn mark_written(
+        &mut self,
+        record: &DiskRecord,
+        old_location: RecordLocation,
+        new_location: DiskLocation,
+    ) {
+        let location = RecordLocation::Disk(new_location);
         if matches!(record.kind, RecordKind::Set) {
             if let Some(register) =
-                self.registers.get_mut(&record.key).filter(|register| register.location == old)
+                self.registers.get_mut(&record.key).filter(|register| register.location == old_location)
             {
                 register.location = location;
                 self.retain(location, record.disk_bytes());
-                self.release(old);
+                self.release(old_location);
             }
             return;
         }
         let Some(entries) = self.logs.get_mut(&record.key) else { return };
         let is_entry = matches!(record.kind, RecordKind::Append | RecordKind::Relocated)
-            && entries.location(record.index) == Some(old);
-        let is_base = !matches!(record.kind, RecordKind::Relocated) && entries.base_location() == old;
+            && entries.location(record.index) == Some(old_location);
+        let is_base =
+            !matches!(record.kind, RecordKind::Relocated) && entries.base_location() == old_location;
         if is_entry {
             entries.replace(record.index, location);
         }
@@ -247,11 +254,11 @@ impl WalIndex {
         }
         if is_entry {
             self.retain(location, record.disk_bytes());
-            self.release(old);
+            self.release(old_location);
         }
         if is_base {
             self.retain(location, RECORD_HEADER_BYTES);
-            self.release_base(old);
+            self.release_base(old_location);
         }
     }
 
@@ -401,12 +408,12 @@ impl WalIndex {
         }
     }
 
-    fn release_bytes(&mut self, at: DiskLocation, bytes: u64) {
-        let usage = self.usage.entry(at.segment).or_default();
+    fn release_bytes(&mut self, location: DiskLocation, bytes: u64) {
+        let usage = self.usage.entry(location.segment).or_default();
         usage.records -= 1;
         usage.bytes -= bytes;
         if usage.records == 0 {
-            self.usage.remove(&at.segment);
+            self.usage.remove(&location.segment);
         }
     }
 

@@ -134,18 +134,18 @@ pub(crate) struct DiskRecord {
 
 impl From<Record> for DiskRecord {
     fn from(record: Record) -> DiskRecord {
-        let bare = |kind, key, index| DiskRecord { kind, key, index, payload: Bytes::new() };
+        let without_payload = |kind, key, index| DiskRecord { kind, key, index, payload: Bytes::new() };
         match record {
             Record::Append { log, index, payload } => {
                 DiskRecord { kind: RecordKind::Append, key: log.0, index, payload }
             }
-            Record::Truncate { log, from } => bare(RecordKind::Truncate, log.0, from),
-            Record::Purge { log, upto } => bare(RecordKind::Purge, log.0, upto),
-            Record::Drop { log } => bare(RecordKind::Drop, log.0, 0),
+            Record::Truncate { log, from } => without_payload(RecordKind::Truncate, log.0, from),
+            Record::Purge { log, upto } => without_payload(RecordKind::Purge, log.0, upto),
+            Record::Drop { log } => without_payload(RecordKind::Drop, log.0, 0),
             Record::Set { slot, value } => {
                 DiskRecord { kind: RecordKind::Set, key: slot, index: 0, payload: value }
             }
-            Record::Clear { slot } => bare(RecordKind::Clear, slot, 0),
+            Record::Clear { slot } => without_payload(RecordKind::Clear, slot, 0),
         }
     }
 }
@@ -173,11 +173,12 @@ impl DiskRecord {
     /// Consumes the first record from `bytes`. Returns `None` if it is invalid.
     pub(crate) fn decode(bytes: &mut Bytes) -> Option<DiskRecord> {
         let payload_bytes = u32_at(bytes.get(..RECORD_HEADER_BYTES)?, 4) as usize;
-        let encoded = bytes.get(..RECORD_HEADER_BYTES + payload_bytes)?;
-        if u32_at(encoded, 0) != crc32fast::hash(&encoded[4..]) {
+        let record_bytes = bytes.get(..RECORD_HEADER_BYTES + payload_bytes)?;
+        if u32_at(record_bytes, 0) != crc32fast::hash(&record_bytes[4..]) {
             return None;
         }
-        let (kind, key, index) = (RecordKind::decode(encoded[8])?, u64_at(encoded, 9), u64_at(encoded, 17));
+        let (kind, key, index) =
+            (RecordKind::decode(record_bytes[8])?, u64_at(record_bytes, 9), u64_at(record_bytes, 17));
         bytes.advance(RECORD_HEADER_BYTES);
         Some(DiskRecord { kind, key, index, payload: bytes.split_to(payload_bytes) })
     }
@@ -202,9 +203,9 @@ mod tests {
         let mut bytes = Vec::new();
         DiskRecord::from(Record::Set { slot: 3, value: Bytes::from_static(b"vote") }).encode(&mut bytes);
         for bit in 0..bytes.len() * 8 {
-            let mut bad = bytes.clone();
-            bad[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(DiskRecord::decode(&mut Bytes::from(bad)), None, "bit {bit}");
+            let mut corrupt_bytes = bytes.clone();
+            corrupt_bytes[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(DiskRecord::decode(&mut Bytes::from(corrupt_bytes)), None, "bit {bit}");
         }
     }
 }

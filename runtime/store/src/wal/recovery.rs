@@ -57,15 +57,15 @@ pub(crate) fn recover(dir: &Path) -> Result<Option<RecoveredLog>, WalError> {
     let (mut end, mut torn_bytes, mut last_batch) = (FRAMES_START, 0, None);
     for segment in segments.values() {
         if segment.header.disk != disk {
-            let what = format!("the segment belongs to disk {}, not to {disk}", segment.header.disk);
-            return Err(segment.damaged(24, what));
+            let detail = format!("the segment belongs to disk {}, not to {disk}", segment.header.disk);
+            return Err(segment.damaged(24, detail));
         }
         if segment.header.first_sequence != replay.next_sequence {
-            let what = format!(
+            let detail = format!(
                 "expected first batch {}, found {}: the end of the previous segment is missing",
                 replay.next_sequence, segment.header.first_sequence
             );
-            return Err(segment.damaged(40, what));
+            return Err(segment.damaged(40, detail));
         }
         let bytes = segment.load()?;
         (end, last_batch) = replay.replay_segment(segment, &bytes)?;
@@ -79,8 +79,8 @@ pub(crate) fn recover(dir: &Path) -> Result<Option<RecoveredLog>, WalError> {
         return Err(missing(dir, number));
     }
     if let Some((log, index)) = replay.index.first_hole() {
-        let what = format!("entry {index} of log {log} is missing from all segments");
-        return Err(segments[&first].damaged(FRAMES_START, what));
+        let detail = format!("entry {index} of log {log} is missing from all segments");
+        return Err(segments[&first].damaged(FRAMES_START, detail));
     }
     repair_tail(&segments[&last], last_batch, end, torn_bytes, replay.next_sequence)?;
     segments.retain(|number, _| *number >= floor);
@@ -90,8 +90,8 @@ pub(crate) fn recover(dir: &Path) -> Result<Option<RecoveredLog>, WalError> {
 }
 
 fn missing(dir: &Path, number: u32) -> WalError {
-    let what = "the segment file is missing".to_owned();
-    WalError::Damaged { file: segment_path(dir, number), offset: 0, detail: what }
+    let detail = "the segment file is missing".to_owned();
+    WalError::Damaged { file: segment_path(dir, number), offset: 0, detail }
 }
 
 struct LogReplay {
@@ -110,8 +110,8 @@ impl LogReplay {
         while let Some(batch) = BatchFrame::read(segment, bytes, offset, self.next_sequence) {
             for (record, location) in batch.decode_records(segment)? {
                 if !self.index.apply(&record, RecordLocation::Disk(location)) {
-                    let what = format!("index {} of log {} is out of order", record.index, record.key);
-                    return Err(segment.damaged(u64::from(location.offset), what));
+                    let detail = format!("index {} of log {} is out of order", record.index, record.key);
+                    return Err(segment.damaged(u64::from(location.offset), detail));
                 }
             }
             let next = batch.end();
@@ -155,7 +155,7 @@ impl BatchFrame {
     ) -> Result<Vec<(DiskRecord, DiskLocation)>, WalError> {
         // The count comes from the disk, so the body's length limits the allocation.
         let capacity = (self.records as usize).min(self.body.len() / RECORD_HEADER_BYTES);
-        let (mut rest, mut decoded) = (self.body.clone(), Vec::with_capacity(capacity));
+        let (mut rest, mut decoded_records) = (self.body.clone(), Vec::with_capacity(capacity));
         for _ in 0..self.records {
             let offset = self.end() - rest.len() as u64;
             let record = DiskRecord::decode(&mut rest);
@@ -166,37 +166,37 @@ impl BatchFrame {
                 // Copy the value, because a register outlives the segment's buffer.
                 record.payload = Bytes::copy_from_slice(&record.payload);
             }
-            decoded.push((record, DiskLocation { segment: segment.header.number, offset, bytes }));
+            decoded_records.push((record, DiskLocation { segment: segment.header.number, offset, bytes }));
         }
-        Ok(decoded)
+        Ok(decoded_records)
     }
 }
 
 /// Examines the bytes after the last complete batch, and returns the size of the torn tail, or 0. Reports
 /// damage if a later frame or the batch's mark proves that the missing batch was durable.
 fn check_tail(segment: &Segment, bytes: &Bytes, end: u64, next_sequence: u64) -> Result<u64, WalError> {
-    let mut at = end as usize;
-    while at + FRAME_HEADER_BYTES <= bytes.len() {
-        if let Some(head) =
-            FrameHeader::decode(segment.frame_location(at as u64), &bytes[at..]).filter(|head| {
+    let mut offset = end as usize;
+    while offset + FRAME_HEADER_BYTES <= bytes.len() {
+        if let Some(head) = FrameHeader::decode(segment.frame_location(offset as u64), &bytes[offset..])
+            .filter(|head| {
                 let is_torn_batch =
-                    at as u64 == end && head.kind == FrameKind::Batch && head.sequence == next_sequence;
+                    offset as u64 == end && head.kind == FrameKind::Batch && head.sequence == next_sequence;
                 head.sequence >= next_sequence && !is_torn_batch
             })
         {
-            let what = format!(
-                "batch {next_sequence} failed verification, but the frame at byte {at} (sequence {}) shows \
+            let detail = format!(
+                "batch {next_sequence} failed verification, but the frame at byte {offset} (sequence {}) shows \
                  that it was fully written",
                 head.sequence
             );
-            return Err(segment.damaged(end, what));
+            return Err(segment.damaged(end, detail));
         }
-        at += FRAME_ALIGN;
+        offset += FRAME_ALIGN;
     }
     let location = segment.frame_location(end);
     let rest = &bytes[end as usize..];
-    let marked = next_sequence.checked_sub(1).filter(|_| rest.len() >= FRAME_HEADER_BYTES);
-    let clean = match marked.map(|sequence| encode_mark(location, sequence)) {
+    let marked_sequence = next_sequence.checked_sub(1).filter(|_| rest.len() >= FRAME_HEADER_BYTES);
+    let clean = match marked_sequence.map(|sequence| encode_mark(location, sequence)) {
         Some(mark) if rest.starts_with(&mark) => FRAME_HEADER_BYTES,
         _ => 0,
     };

@@ -54,12 +54,12 @@ pub(crate) fn prepare(dir: &Path, bytes: u64) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.create_new(true).read(true).write(true).mode(0o600);
     let file = open_with_retry(|| options.open(&path))?;
-    let filled = zero_fill(&file, bytes);
-    if filled.is_err() {
+    let fill_result = zero_fill(&file, bytes);
+    if fill_result.is_err() {
         // A partially filled file is useless.
         remove_if_exists(&path)?;
     }
-    filled.map(|()| file)
+    fill_result.map(|()| file)
 }
 
 fn zero_fill(mut file: &File, bytes: u64) -> io::Result<()> {
@@ -92,14 +92,18 @@ fn remove_if_exists(path: &Path) -> io::Result<()> {
 
 impl Segment {
     /// Durably turns a prepared file into the next segment.
-    pub(crate) fn activate(dir: &Path, prepared: File, header: SegmentHeader) -> Result<Segment, WalError> {
+    pub(crate) fn activate(
+        dir: &Path,
+        prepared_file: File,
+        header: SegmentHeader,
+    ) -> Result<Segment, WalError> {
         let path = segment_path(dir, header.number);
         let fail = |step| WalError::failed(step, &path);
-        prepared.write_all_at(&header.encode(), 0).map_err(fail("writing the header of"))?;
-        prepared.sync_data().map_err(fail("fdatasync of"))?;
+        prepared_file.write_all_at(&header.encode(), 0).map_err(fail("writing the header of"))?;
+        prepared_file.sync_data().map_err(fail("fdatasync of"))?;
         fs::rename(dir.join(SPARE), &path).map_err(fail("renaming the spare segment to"))?;
         sync_dir(dir).map_err(fail("fsync of the directory of"))?;
-        Ok(Segment { header, path, file: prepared })
+        Ok(Segment { header, path, file: prepared_file })
     }
 
     /// Reads a whole segment file.
@@ -128,31 +132,31 @@ impl Segment {
         }
     }
 
-    pub(crate) fn damaged(&self, offset: u64, what: impl Into<String>) -> WalError {
-        WalError::Damaged { file: self.path.clone(), offset, detail: what.into() }
+    pub(crate) fn damaged(&self, offset: u64, detail: impl Into<String>) -> WalError {
+        WalError::Damaged { file: self.path.clone(), offset, detail: detail.into() }
     }
 }
 
 /// Opens a segment file and checks its header.
 pub(crate) fn open(dir: &Path, number: u32) -> Result<Segment, WalError> {
     let path = segment_path(dir, number);
-    let opened = OpenOptions::new().read(true).write(true).open(&path);
-    let file = opened.map_err(WalError::io("open", &path))?;
+    let open_result = OpenOptions::new().read(true).write(true).open(&path);
+    let file = open_result.map_err(WalError::io("open", &path))?;
     let file_bytes = file.metadata().map_err(WalError::io("get the size of", &path))?.len();
-    let damaged =
-        |offset, what: &str| WalError::Damaged { file: path.clone(), offset, detail: what.to_owned() };
+    let damage_error =
+        |offset, detail: &str| WalError::Damaged { file: path.clone(), offset, detail: detail.to_owned() };
     if file_bytes < HEADER_BYTES as u64 {
-        return Err(damaged(file_bytes, "the header is truncated"));
+        return Err(damage_error(file_bytes, "the header is truncated"));
     }
     let mut bytes = [0; HEADER_BYTES];
     file.read_exact_at(&mut bytes, 0).map_err(WalError::io("read", &path))?;
     let header = SegmentHeader::decode(&bytes).map_err(|error| WalError::header(&path, error))?;
     if header.number != number {
-        return Err(damaged(16, &format!("the file contains segment {:08x}", header.number)));
+        return Err(damage_error(16, &format!("the file contains segment {:08x}", header.number)));
     }
     if header.file_bytes != file_bytes {
-        let what = format!("expected a file size of {} bytes, found {file_bytes}", header.file_bytes);
-        return Err(damaged(file_bytes.min(header.file_bytes), &what));
+        let detail = format!("expected a file size of {} bytes, found {file_bytes}", header.file_bytes);
+        return Err(damage_error(file_bytes.min(header.file_bytes), &detail));
     }
     Ok(Segment { header, path, file })
 }

@@ -41,11 +41,11 @@ impl WalProgress {
     /// # Cancel safety
     /// Cancel safe. Dropping the future does not affect the submission.
     pub async fn wait_for(&mut self, seq: WriteSeq) -> Result<(), WalError> {
-        let done = |durability: &DurabilityState| match durability {
+        let is_done = |durability: &DurabilityState| match durability {
             DurabilityState::Durable(durable) => *durable >= seq,
             DurabilityState::Stopped(..) => true,
         };
-        match self.durability.wait_for(done).await {
+        match self.durability.wait_for(is_done).await {
             Ok(durability) => match &*durability {
                 DurabilityState::Stopped(durable, error) if *durable < seq => Err(error.clone()),
                 _ => Ok(()),

@@ -126,11 +126,11 @@ impl WalWriter {
     fn next_batch(&mut self) -> Result<Option<PendingBatch>, WalError> {
         let core = self.core.clone();
         // Wait without the lock, so that readers are not blocked.
-        let mut awaited = self.take_prepared(true);
+        let mut awaited_segment = self.take_prepared(true);
         let mut state = core.lock();
         loop {
-            let prepared = awaited.take().or_else(|| self.take_prepared(false));
-            self.update_next_segment(&mut state, prepared)?;
+            let prepared_segment = awaited_segment.take().or_else(|| self.take_prepared(false));
+            self.update_next_segment(&mut state, prepared_segment)?;
             let available = self.segment.header.file_bytes.saturating_sub(self.end);
             state.segment_free_bytes = available;
             let action = SegmentCleaner::next_action(&state, core.options.segment_bytes, available);
@@ -179,13 +179,13 @@ impl WalWriter {
             CleanupAction::Nothing => {}
         }
         let mut records = std::mem::take(&mut state.queue);
-        let relocated = live.len() as u64;
+        let relocated_count = live.len() as u64;
         records.extend(live);
         PendingBatch {
             records,
             cost: std::mem::take(&mut state.queue_cost),
             upto: state.submitted,
-            relocated,
+            relocated: relocated_count,
             floor,
         }
     }
@@ -236,9 +236,9 @@ impl WalWriter {
         let write = self.segment.file.write_all_at(&self.buffer, self.end);
         write.map_err(WalError::failed("writing", &self.segment.path))?;
         let (segment, end) = (self.segment.header.number, self.end);
-        let to_location = |(at, bytes): (usize, usize)| DiskLocation {
+        let to_location = |(offset, bytes): (usize, usize)| DiskLocation {
             segment,
-            offset: u32::try_from(end + at as u64).expect("a segment is smaller than 4 GiB"),
+            offset: u32::try_from(end + offset as u64).expect("a segment is smaller than 4 GiB"),
             bytes: u32::try_from(bytes).expect("a record is smaller than its segment"),
         };
         Ok(locations.into_iter().map(to_location).collect())
@@ -257,19 +257,19 @@ impl WalWriter {
             state.index.mark_written(record, *old, *new);
         }
         state.index.evict(core.options.cache_bytes_max);
-        let mut retired = Vec::new();
+        let mut retired_segments = Vec::new();
         while let Some(oldest) =
             state.segments.first_entry().filter(|oldest| Some(*oldest.key()) < batch.floor)
         {
-            retired.push(oldest.remove());
+            retired_segments.push(oldest.remove());
         }
         state.stats.commits += 1;
         state.stats.records += batch.records.len() as u64 - batch.relocated;
         state.stats.relocated += batch.relocated;
         state.stats.written_bytes += self.buffer.len() as u64;
         state.stats.sync_us += sync.as_micros() as u64;
-        let until = Instant::now() + (sync / GATHER_FRACTION).min(GATHER_DELAY_MAX);
-        self.gather = GatherWindow { until, records: batch.records.len() + state.queue.len() };
+        let deadline = Instant::now() + (sync / GATHER_FRACTION).min(GATHER_DELAY_MAX);
+        self.gather = GatherWindow { until: deadline, records: batch.records.len() + state.queue.len() };
         let idle = state.queue.is_empty();
         drop(state);
         core.queue_permits.add_permits(batch.cost);
@@ -277,7 +277,7 @@ impl WalWriter {
         if idle {
             self.write_mark()?;
         }
-        for segment in retired {
+        for segment in retired_segments {
             if let Err(error) = std::fs::remove_file(&segment.path) {
                 // The segment is retired, so the next start retries the deletion.
                 tracing::warn!(file = %segment.path.display(), %error, "cannot delete an old segment");
@@ -298,19 +298,23 @@ impl WalWriter {
 
     fn roll_over(&mut self) -> Result<(), WalError> {
         let options = &self.core.options;
-        let prepared = match std::mem::replace(&mut self.next, NextSegment::Unprepared { not_before: None }) {
-            NextSegment::Ready(file) => Ok(file),
-            NextSegment::Preparing(preparation) => preparation.finish(),
-            NextSegment::Unprepared { .. } => super::segment::prepare(&self.core.dir, options.segment_bytes),
-        };
+        let prepared_file =
+            match std::mem::replace(&mut self.next, NextSegment::Unprepared { not_before: None }) {
+                NextSegment::Ready(file) => Ok(file),
+                NextSegment::Preparing(preparation) => preparation.finish(),
+                NextSegment::Unprepared { .. } => {
+                    super::segment::prepare(&self.core.dir, options.segment_bytes)
+                }
+            };
         let header = SegmentHeader {
             number: self.segment.header.number + 1,
             disk: self.segment.header.disk,
             file_bytes: options.segment_bytes,
             first_sequence: self.next_sequence,
         };
-        let prepared = prepared.map_err(WalError::failed("preparing a segment after", &self.segment.path))?;
-        let segment = Arc::new(Segment::activate(&self.core.dir, prepared, header)?);
+        let prepared_file =
+            prepared_file.map_err(WalError::failed("preparing a segment after", &self.segment.path))?;
+        let segment = Arc::new(Segment::activate(&self.core.dir, prepared_file, header)?);
         self.core.lock().segments.insert(header.number, segment.clone());
         self.segment = segment;
         self.end = FRAMES_START;
@@ -325,8 +329,8 @@ impl WalWriter {
         {
             return None;
         }
-        let unprepared = NextSegment::Unprepared { not_before: Some(Instant::now() + DISK_FULL_RETRY) };
-        match std::mem::replace(&mut self.next, unprepared) {
+        let retry_state = NextSegment::Unprepared { not_before: Some(Instant::now() + DISK_FULL_RETRY) };
+        match std::mem::replace(&mut self.next, retry_state) {
             NextSegment::Preparing(preparation) => Some(preparation.finish()),
             NextSegment::Ready(_) | NextSegment::Unprepared { .. } => None,
         }
@@ -336,10 +340,10 @@ impl WalWriter {
     fn update_next_segment(
         &mut self,
         state: &mut WalState,
-        prepared: Option<io::Result<File>>,
+        prepare_result: Option<io::Result<File>>,
     ) -> Result<(), WalError> {
-        let failed = WalError::failed("preparing a segment after", &self.segment.path);
-        match prepared.map(|prepared| prepared.map_err(&failed)) {
+        let to_wal_error = WalError::failed("preparing a segment after", &self.segment.path);
+        match prepare_result.map(|prepare_result| prepare_result.map_err(&to_wal_error)) {
             Some(Ok(file)) => {
                 self.next = NextSegment::Ready(file);
                 state.disk_full = false;
@@ -359,7 +363,7 @@ impl WalWriter {
             && not_before.is_none_or(|at| Instant::now() >= at)
         {
             let start = SegmentPreparation::start(self.core.dir.clone(), self.core.options.segment_bytes);
-            self.next = NextSegment::Preparing(start.map_err(&failed)?);
+            self.next = NextSegment::Preparing(start.map_err(&to_wal_error)?);
         }
         Ok(())
     }

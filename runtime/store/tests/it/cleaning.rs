@@ -107,12 +107,12 @@ async fn resurrected_segments_are_ignored() {
     let (expected, after) = (content(&wal).unwrap(), DiskImage::capture(&wal_dir));
     // Skip the spare segment, which any open log may have.
     let segments = before.0.keys().filter(|name| name.ends_with(".wal"));
-    let removed: Vec<_> = segments.filter(|name| !after.0.contains_key(*name)).collect();
-    assert!(removed.len() >= 2, "{removed:?}");
+    let removed_segments: Vec<_> = segments.filter(|name| !after.0.contains_key(*name)).collect();
+    assert!(removed_segments.len() >= 2, "{removed_segments:?}");
     // Any of the deletions may have been lost in a power cut.
-    for survivors in 1..1 << removed.len().min(4) {
+    for survivors in 1..1 << removed_segments.len().min(4) {
         let mut image = after.clone();
-        for (at, name) in removed.iter().enumerate().filter(|(at, _)| survivors & (1 << at) != 0) {
+        for (at, name) in removed_segments.iter().enumerate().filter(|(at, _)| survivors & (1 << at) != 0) {
             let _ = at;
             image.0.insert((*name).clone(), before.0[*name].clone());
         }
@@ -121,6 +121,6 @@ async fn resurrected_segments_are_ignored() {
         let (wal, _) = open(&copy);
         assert_eq!(content(&wal).unwrap(), expected, "{survivors:b}");
         wal.close().unwrap();
-        assert!(removed.iter().all(|name| !copy.join(name).exists()));
+        assert!(removed_segments.iter().all(|name| !copy.join(name).exists()));
     }
 }

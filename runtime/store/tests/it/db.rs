@@ -108,10 +108,10 @@ fn open_removes_unfinished_snapshots() {
     let checkpoints = db.checkpoints();
     drop(db);
     // sled would mistake this for its newest snapshot.
-    let unfinished = path.join("snap.000000000FFFFFFF.generating");
-    fs::write(&unfinished, "half").unwrap();
+    let unfinished_snapshot = path.join("snap.000000000FFFFFFF.generating");
+    fs::write(&unfinished_snapshot, "half").unwrap();
     assert_eq!(open(&path).0.checkpoints(), checkpoints);
-    assert!(!unfinished.exists());
+    assert!(!unfinished_snapshot.exists());
 }
 
 /// Returns the files of a database directory. Skips subdirectories, because the values are too small to be
@@ -127,8 +127,8 @@ fn image(dir: &Path) -> DiskImage {
 #[test]
 fn bit_flips_are_reported_or_harmless() {
     let dir = tempfile::tempdir().unwrap();
-    let (home, copy) = (dir.path().join("home"), dir.path().join("copy"));
-    let (db, table) = open(&home);
+    let (original_dir, copy) = (dir.path().join("home"), dir.path().join("copy"));
+    let (db, table) = open(&original_dir);
     for number in 0..200u32 {
         table.put(format!("key {number}").as_bytes(), &[number as u8; 150]).unwrap();
         if number % 50 == 0 {
@@ -138,56 +138,59 @@ fn bit_flips_are_reported_or_harmless() {
     let checkpoints = db.checkpoint().unwrap();
     let expected = read_all(&table);
     drop((db, table));
-    let good = image(&home);
-    let used: Vec<_> = good
+    let intact_image = image(&original_dir);
+    let used: Vec<_> = intact_image
         .0
         .iter()
         .flat_map(|(name, bytes)| {
-            (0..bytes.len()).filter(|at| bytes[*at] != 0).map(|at| (name.clone(), at)).collect::<Vec<_>>()
+            (0..bytes.len())
+                .filter(|offset| bytes[*offset] != 0)
+                .map(|offset| (name.clone(), offset))
+                .collect::<Vec<_>>()
         })
         .collect();
-    good.restore(&copy);
+    intact_image.restore(&copy);
     assert_eq!(read_all(&open(&copy).1), expected, "the copy must be valid before it is corrupted");
-    let (mut reported, mut harmless) = (0, 0);
+    let (mut reported_count, mut harmless) = (0, 0);
     let started = Instant::now();
     silence_sled();
     for case in 0..200usize {
-        let (name, at) = &used[case * 7919 % used.len()];
-        let mut flipped = good.clone();
-        flipped.0.get_mut(name).unwrap()[*at] ^= 1 << (case % 8);
-        flipped.restore(&copy);
+        let (name, offset) = &used[case * 7919 % used.len()];
+        let mut corrupt_image = intact_image.clone();
+        corrupt_image.0.get_mut(name).unwrap()[*offset] ^= 1 << (case % 8);
+        corrupt_image.restore(&copy);
         match Db::open(&copy, "raft") {
-            Ok(db) if db.checkpoints() < checkpoints => reported += 1,
+            Ok(db) if db.checkpoints() < checkpoints => reported_count += 1,
             Ok(db) => {
-                assert_eq!(read_all(&db.table("state").unwrap()), expected, "byte {at} of {name}");
+                assert_eq!(read_all(&db.table("state").unwrap()), expected, "byte {offset} of {name}");
                 harmless += 1;
             }
             Err(error) => {
                 assert!(!error.to_string().is_empty());
-                reported += 1;
+                reported_count += 1;
             }
         }
-        assert!(started.elapsed() < Duration::from_secs(120), "case {case}: byte {at} of {name}");
+        assert!(started.elapsed() < Duration::from_secs(120), "case {case}: byte {offset} of {name}");
     }
-    println!("{reported} reported, {harmless} harmless");
-    assert!(reported > 20);
+    println!("{reported_count} reported, {harmless} harmless");
+    assert!(reported_count > 20);
 }
 
 #[test]
 fn truncation_is_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let (home, copy) = (dir.path().join("home"), dir.path().join("copy"));
-    let (db, table) = open(&home);
+    let (original_dir, copy) = (dir.path().join("home"), dir.path().join("copy"));
+    let (db, table) = open(&original_dir);
     for number in 0..100u32 {
         table.put(&number.to_be_bytes(), &[1; 200]).unwrap();
     }
     let checkpoints = db.checkpoint().unwrap();
     drop((db, table));
     for parts in 0..8 {
-        let mut short = image(&home);
-        let file = short.0.get_mut("db").unwrap();
+        let mut truncated_image = image(&original_dir);
+        let file = truncated_image.0.get_mut("db").unwrap();
         file.truncate(file.len() * parts / 8);
-        short.restore(&copy);
+        truncated_image.restore(&copy);
         if let Ok(db) = Db::open(&copy, "raft") {
             assert!(
                 db.checkpoints() < checkpoints || read_all(&db.table("state").unwrap()).len() == 100,
@@ -221,15 +224,15 @@ fn space_is_preallocated_only_when_needed() {
     let space = DiskSpace::open(dir.path(), SpaceWatermarks::default()).unwrap();
     let (db, table) = open(&dir.path().join("raft.db"));
     let file = dir.path().join("raft.db/db");
-    let preallocated = || {
+    let preallocated_bytes = || {
         let metadata = fs::metadata(&file).unwrap();
         (metadata.blocks() * 512).saturating_sub(metadata.len())
     };
     db.reserve_space(&space, RESERVE_BYTES).unwrap();
-    let (reserved, end) = (preallocated(), fs::metadata(&file).unwrap().len());
-    assert!(reserved >= RESERVE_BYTES, "{reserved}");
+    let (reserved_bytes, end) = (preallocated_bytes(), fs::metadata(&file).unwrap().len());
+    assert!(reserved_bytes >= RESERVE_BYTES, "{reserved_bytes}");
     db.reserve_space(&space, RESERVE_BYTES).unwrap();
-    assert_eq!(preallocated(), reserved);
+    assert_eq!(preallocated_bytes(), reserved_bytes);
     // Once the space is used up, more is preallocated.
     let mut key = 0_u32;
     while fs::metadata(&file).unwrap().len() < end + 2 * RESERVE_BYTES {
@@ -240,7 +243,7 @@ fn space_is_preallocated_only_when_needed() {
         }
     }
     db.reserve_space(&space, RESERVE_BYTES).unwrap();
-    assert!(preallocated() >= RESERVE_BYTES);
+    assert!(preallocated_bytes() >= RESERVE_BYTES);
     assert!(db.reserve_space(&space, space.report().free_bytes).unwrap_err().is_no_space());
 }
 
@@ -284,16 +287,16 @@ fn small_segments_are_migrated() {
     let small = dir.path().join("small.db");
     let copy = sled::Config::new().path(&small).segment_size(512 << 10).open().unwrap();
     // sled releases its lock a moment after its last handle is dropped.
-    let until = Instant::now() + Duration::from_secs(30);
-    let from = loop {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    let source_db = loop {
         match sled::Config::new().path(&path).segment_size(8 << 20).open() {
-            Err(_) if Instant::now() < until => std::thread::sleep(Duration::from_millis(5)),
+            Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(5)),
             opened => break opened.unwrap(),
         }
     };
-    from.iter().map(Result::unwrap).for_each(|(key, value)| drop(copy.insert(key, value).unwrap()));
+    source_db.iter().map(Result::unwrap).for_each(|(key, value)| drop(copy.insert(key, value).unwrap()));
     copy.flush().unwrap();
-    drop((from, copy));
+    drop((source_db, copy));
     assert_ne!(blob_count(&small), 0, "such values were in files of their own");
 
     for _ in 0..2 {

@@ -40,8 +40,8 @@ fn read_all(db: &Db) -> RowsByGroup {
     groups
 }
 
-fn damaged(opened: &RecoveredDb) -> BTreeSet<u8> {
-    opened.damaged.iter().map(|group| group[0]).collect()
+fn damaged(recovered_db: &RecoveredDb) -> BTreeSet<u8> {
+    recovered_db.damaged.iter().map(|group| group[0]).collect()
 }
 
 fn key(group: u8, number: u32) -> Vec<u8> {
@@ -85,13 +85,13 @@ fn damaged_copies(dir: &Path) -> Vec<PathBuf> {
 #[test]
 fn bit_flip_damages_only_its_page() {
     let parent = tempfile::tempdir().unwrap();
-    let home = parent.path().join("home.db");
-    let opened = open(&home, 0);
-    let checkpoints = fill(&opened.db, 60, 90);
-    let written = read_all(&opened.db);
-    drop(opened);
-    let original = fs::read(home.join(FILE)).unwrap();
-    let used: Vec<usize> = (0..original.len()).filter(|at| original[*at] != 0).collect();
+    let original_dir = parent.path().join("home.db");
+    let recovered_db = open(&original_dir, 0);
+    let checkpoints = fill(&recovered_db.db, 60, 90);
+    let written_rows = read_all(&recovered_db.db);
+    drop(recovered_db);
+    let original = fs::read(original_dir.join(FILE)).unwrap();
+    let used: Vec<usize> = (0..original.len()).filter(|offset| original[*offset] != 0).collect();
     let (mut hit, mut harmless) = (0, 0);
     silence_sled();
     for case in 0..200_usize {
@@ -100,43 +100,43 @@ fn bit_flip_damages_only_its_page() {
             break;
         }
         let dir = parent.path().join(format!("{case}.db"));
-        copy(&home, &dir);
+        copy(&original_dir, &dir);
         let mut bytes = original.clone();
         // Every other case hits the newest pages, most of which are live.
         let candidates = if case % 2 == 0 { &used[..] } else { &used[used.len() * 4 / 5..] };
-        let at = candidates[case * 104_729 % candidates.len()];
-        bytes[at] ^= 1 << (case % 8);
+        let offset = candidates[case * 104_729 % candidates.len()];
+        bytes[offset] ^= 1 << (case % 8);
         fs::write(dir.join(FILE), &bytes).unwrap();
-        let opened = open(&dir, checkpoints);
-        let damaged = damaged(&opened);
+        let recovered_db = open(&dir, checkpoints);
+        let damaged_groups = damaged(&recovered_db);
         // A page can span the end of one group and the start of the next.
-        assert!(damaged.len() <= 2, "byte {at}: {damaged:?}");
-        let actual = read_all(&opened.db);
-        for (group, rows) in written.iter().filter(|(group, _)| !damaged.contains(group)) {
-            assert_eq!(actual.get(group), Some(rows), "byte {at}, group {group}");
+        assert!(damaged_groups.len() <= 2, "byte {offset}: {damaged_groups:?}");
+        let actual = read_all(&recovered_db.db);
+        for (group, rows) in written_rows.iter().filter(|(group, _)| !damaged_groups.contains(group)) {
+            assert_eq!(actual.get(group), Some(rows), "byte {offset}, group {group}");
         }
-        if damaged.is_empty() {
+        if damaged_groups.is_empty() {
             harmless += 1
         } else {
             hit += 1
         }
         // The damage stays recorded until the group is emptied.
-        drop(opened);
-        let reopened = open(&dir, checkpoints);
-        assert_eq!(self::damaged(&reopened), damaged, "byte {at}, at the next start");
-        for group in damaged {
-            let (table, mut batch) = (reopened.db.table(TABLE).unwrap(), Batch::default());
+        drop(recovered_db);
+        let reopened_db = open(&dir, checkpoints);
+        assert_eq!(self::damaged(&reopened_db), damaged_groups, "byte {offset}, at the next start");
+        for group in damaged_groups {
+            let (table, mut batch) = (reopened_db.db.table(TABLE).unwrap(), Batch::default());
             let keys = table.keys(&[group][..]..&[group + 1][..], usize::MAX).unwrap();
             keys.into_iter().for_each(|key| batch.remove(key));
             batch.mark_group_empty(vec![group]);
             table.apply(batch).unwrap();
         }
-        drop(reopened);
-        let healed = open(&dir, checkpoints);
-        assert!(healed.damaged.is_empty(), "byte {at}");
-        healed.db.remove_damaged_copies().unwrap();
+        drop(reopened_db);
+        let repaired_db = open(&dir, checkpoints);
+        assert!(repaired_db.damaged.is_empty(), "byte {offset}");
+        repaired_db.db.remove_damaged_copies().unwrap();
         assert!(damaged_copies(&dir).is_empty());
-        drop(healed);
+        drop(repaired_db);
         fs::remove_dir_all(&dir).unwrap();
     }
     println!("{hit} hit a group, {harmless} none");
@@ -147,9 +147,9 @@ fn bit_flip_damages_only_its_page() {
 fn damaged_file_is_preserved() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("state.db");
-    let opened = open(&dir, 0);
-    let checkpoints = fill(&opened.db, 20, 500);
-    drop(opened);
+    let recovered_db = open(&dir, 0);
+    let checkpoints = fill(&recovered_db.db, 20, 500);
+    drop(recovered_db);
     let mut bytes = fs::read(dir.join(FILE)).unwrap();
     let middle = bytes.iter().rposition(|byte| *byte != 0).unwrap() / 2;
     bytes[middle] ^= 4;
@@ -171,10 +171,10 @@ fn destroyed_database_opens_empty() {
             1 => fs::write(dir.join(FILE), b"").unwrap(),
             _ => fs::remove_file(dir.join(FILE)).unwrap(),
         }
-        let opened = open(&dir, 7);
-        assert!(opened.damaged.is_empty() && read_all(&opened.db).is_empty());
-        opened.db.table(TABLE).unwrap().put(b"a", b"1").unwrap();
-        assert!(opened.db.checkpoint().unwrap() > 7, "no count comes twice");
+        let recovered_db = open(&dir, 7);
+        assert!(recovered_db.damaged.is_empty() && read_all(&recovered_db.db).is_empty());
+        recovered_db.db.table(TABLE).unwrap().put(b"a", b"1").unwrap();
+        assert!(recovered_db.db.checkpoint().unwrap() > 7, "no count comes twice");
     }
 }
 
@@ -189,12 +189,12 @@ fn data_from_older_build_is_intact() {
         fill(&older, 10 + round, 50);
         expected.extend(read_all(&older));
         drop(older);
-        let opened = open(&dir, 0);
-        assert!(opened.damaged.is_empty(), "round {round}");
-        assert_eq!(read_all(&opened.db), expected);
-        opened.db.table(TABLE).unwrap().remove(&key(3, 4)).unwrap();
+        let recovered_db = open(&dir, 0);
+        assert!(recovered_db.damaged.is_empty(), "round {round}");
+        assert_eq!(read_all(&recovered_db.db), expected);
+        recovered_db.db.table(TABLE).unwrap().remove(&key(3, 4)).unwrap();
         expected.get_mut(&3).unwrap().remove(&key(3, 4)[..]);
-        opened.db.checkpoint().unwrap();
+        recovered_db.db.checkpoint().unwrap();
     }
 }
 
@@ -202,25 +202,25 @@ fn data_from_older_build_is_intact() {
 fn open_compacts_garbage() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("state.db");
-    let opened = open(&dir, 0);
-    let table = opened.db.table(TABLE).unwrap();
+    let recovered_db = open(&dir, 0);
+    let table = recovered_db.db.table(TABLE).unwrap();
     for round in 0..2_u8 {
         for number in 0..2000 {
             table.put(&key(round, number), &vec![round ^ number as u8; 50 << 10]).unwrap();
         }
         (0..2000).for_each(|number| table.remove(&key(round, number)).unwrap());
-        opened.db.checkpoint().unwrap();
+        recovered_db.db.checkpoint().unwrap();
     }
     table.put(&key(1, 1), b"left").unwrap();
-    let checkpoints = opened.db.checkpoint().unwrap();
-    let before = fs::metadata(dir.join(FILE)).unwrap().len();
-    drop((opened, table));
-    let opened = open(&dir, checkpoints);
-    let after = fs::metadata(dir.join(FILE)).unwrap().len();
-    println!("{before} bytes before, {after} after");
-    assert!(after < 16 << 20, "{after} bytes are left of {before}");
-    assert_eq!(opened.db.checkpoints(), checkpoints);
-    assert_eq!(read_all(&opened.db)[&1].values().collect::<Vec<_>>(), ["left"]);
+    let checkpoints = recovered_db.db.checkpoint().unwrap();
+    let size_before = fs::metadata(dir.join(FILE)).unwrap().len();
+    drop((recovered_db, table));
+    let recovered_db = open(&dir, checkpoints);
+    let size_after = fs::metadata(dir.join(FILE)).unwrap().len();
+    println!("{size_before} bytes before, {size_after} after");
+    assert!(size_after < 16 << 20, "{size_after} bytes are left of {size_before}");
+    assert_eq!(recovered_db.db.checkpoints(), checkpoints);
+    assert_eq!(read_all(&recovered_db.db)[&1].values().collect::<Vec<_>>(), ["left"]);
     assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 1, "no other files may remain");
 }
 

@@ -73,15 +73,15 @@ async fn exhausted_reserve_is_fatal() {
     let Some(disk) = Tmpfs::mount(64 + 20) else { return };
     let dir = disk.0.join("wal");
     let (wal, _) = open(&dir);
-    let mut written = 0u8;
+    let mut written_count = 0u8;
     let error = loop {
-        let failure = match wal.submit(vec![set(u64::from(written), vec![written; 2000])]).await {
+        let failure = match wal.submit(vec![set(u64::from(written_count), vec![written_count; 2000])]).await {
             Ok(ticket) => ticket.durable().await.err(),
             Err(error) => Some(error),
         };
         match failure {
             Some(error) => break error,
-            None => written += 1,
+            None => written_count += 1,
         }
     };
     assert!(matches!(error, WalError::DiskFull { fatal: true, .. }), "{error}");
@@ -93,7 +93,7 @@ async fn exhausted_reserve_is_fatal() {
     drop(wal);
     // Acknowledged writes survive.
     let (wal, _) = open(&dir);
-    for slot in 0..written {
+    for slot in 0..written_count {
         assert_eq!(wal.register(u64::from(slot)).unwrap(), vec![slot; 2000]);
     }
 }

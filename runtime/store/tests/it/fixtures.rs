@@ -96,11 +96,11 @@ impl DiskImage {
 
 /// Returns the start and end offsets of a segment's batches, following the documented format.
 pub(crate) fn batches(segment: &[u8]) -> Vec<(usize, usize)> {
-    let (mut at, mut frames) = (4096, Vec::new());
-    while segment.len() >= at + 32 && &segment[at..at + 3] == b"SLb" {
-        let body = u32::from_le_bytes(segment[at + 16..at + 20].try_into().unwrap()) as usize;
-        frames.push((at, at + 32 + body));
-        at += 32 + body;
+    let (mut offset, mut frames) = (4096, Vec::new());
+    while segment.len() >= offset + 32 && &segment[offset..offset + 3] == b"SLb" {
+        let body = u32::from_le_bytes(segment[offset + 16..offset + 20].try_into().unwrap()) as usize;
+        frames.push((offset, offset + 32 + body));
+        offset += 32 + body;
     }
     frames
 }

@@ -57,11 +57,11 @@ fn next_record(model: &mut WalContent, kind: u8, key: u8, size: u16, count: u64)
             Record::Truncate { log, from: *base + 1 + entries.len() as u64 }
         }
         (6..=7, Some((base, entries))) => {
-            let upto = *base + u64::from(size) % (entries.len() as u64 + 3);
-            let purged = (upto - *base).min(entries.len() as u64);
-            entries.drain(..purged as usize);
-            *base = upto;
-            Record::Purge { log, upto }
+            let purge_index = *base + u64::from(size) % (entries.len() as u64 + 3);
+            let purged_count = (purge_index - *base).min(entries.len() as u64);
+            entries.drain(..purged_count as usize);
+            *base = purge_index;
+            Record::Purge { log, upto: purge_index }
         }
         (_, Some((base, entries))) => {
             entries.push(payload.clone());
@@ -84,9 +84,9 @@ fn read_back(dir: &Path, image: &DiskImage) -> Result<WalContent, WalError> {
 /// Runs one case, and returns the number of segments deleted.
 async fn run(steps: Vec<WalOp>) -> usize {
     let dir = tempfile::tempdir().unwrap();
-    let (home, copy) = (dir.path().join("wal"), dir.path().join("copy"));
-    let (mut wal, _) = open(&home);
-    let (mut model, mut count, mut deleted) = (WalContent::default(), 0, 0);
+    let (wal_dir, copy) = (dir.path().join("wal"), dir.path().join("copy"));
+    let (mut wal, _) = open(&wal_dir);
+    let (mut model, mut count, mut deleted_count) = (WalContent::default(), 0, 0);
     let mut start = DiskImage(BTreeMap::new());
     let mut states = vec![model.clone()];
     for step in steps {
@@ -102,25 +102,26 @@ async fn run(steps: Vec<WalOp>) -> usize {
         assert_eq!(content(&wal).unwrap(), model, "before closing");
         wal.close().unwrap();
         drop(wal);
-        let image = DiskImage::capture(&home);
-        let removed: Vec<_> = start.0.keys().filter(|name| !image.0.contains_key(*name)).cloned().collect();
-        deleted += removed.len();
+        let image = DiskImage::capture(&wal_dir);
+        let removed_segments: Vec<_> =
+            start.0.keys().filter(|name| !image.0.contains_key(*name)).cloned().collect();
+        deleted_count += removed_segments.len();
         match step {
             WalOp::Undelete => {
-                let mut undeleted = image.clone();
-                for name in removed {
-                    undeleted.0.insert(name.clone(), start.0[&name].clone());
+                let mut undeleted_image = image.clone();
+                for name in removed_segments {
+                    undeleted_image.0.insert(name.clone(), start.0[&name].clone());
                 }
-                assert_eq!(read_back(&copy, &undeleted).unwrap(), model, "undeleted");
+                assert_eq!(read_back(&copy, &undeleted_image).unwrap(), model, "undeleted");
             }
-            WalOp::Tear(newest) if removed.is_empty() => {
+            WalOp::Tear(newest) if removed_segments.is_empty() => {
                 let mut torn = image.clone();
                 let name = torn.0.keys().rfind(|name| name.ends_with(".wal")).unwrap().clone();
                 let segment = torn.last_segment();
                 let frames = batches(segment);
                 // Tear no further back than the last start, because segments may have been deleted before it.
-                let old = start.0.get(&name).map_or(0, |segment| batches(segment).len());
-                let keep = frames.len().saturating_sub(usize::from(newest)).max(old);
+                let old_batch_count = start.0.get(&name).map_or(0, |segment| batches(segment).len());
+                let keep = frames.len().saturating_sub(usize::from(newest)).max(old_batch_count);
                 if let Some((cut, _)) = frames.get(keep) {
                     segment[*cut..].fill(0);
                 }
@@ -129,27 +130,31 @@ async fn run(steps: Vec<WalOp>) -> usize {
             }
             _ => {}
         }
-        wal = open(&home).0;
+        wal = open(&wal_dir).0;
         assert_eq!(content(&wal).unwrap(), model, "after opening");
-        start = DiskImage::capture(&home);
+        start = DiskImage::capture(&wal_dir);
         states = vec![model.clone()];
     }
     wal.close().unwrap();
     drop(wal);
-    assert_eq!(content(&open(&home).0).unwrap(), model, "at the end");
-    deleted
+    assert_eq!(content(&open(&wal_dir).0).unwrap(), model, "at the end");
+    deleted_count
 }
 
 #[test]
 fn log_matches_model() {
     let config = ProptestConfig { cases: 40, failure_persistence: None, ..ProptestConfig::default() };
     let mut runner = TestRunner::new(config);
-    let deleted = Cell::new(0);
+    let deleted_count = Cell::new(0);
     let result = runner.run(&steps(), |steps| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        deleted.set(deleted.get() + runtime.block_on(run(steps)));
+        deleted_count.set(deleted_count.get() + runtime.block_on(run(steps)));
         Ok(())
     });
     result.unwrap();
-    assert!(deleted.get() > 20, "{} segments were deleted: the cases are too tame", deleted.get());
+    assert!(
+        deleted_count.get() > 20,
+        "{} segments were deleted: the cases are too tame",
+        deleted_count.get()
+    );
 }

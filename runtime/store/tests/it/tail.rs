@@ -73,10 +73,10 @@ async fn corruption_reports_file_and_offset() {
     let end = frames.last().unwrap().1;
     // The header, the batches, the mark, some of the zeros.
     for at in (0..64).chain(4096..end + 40).chain((end + 40..64 << 10).step_by(4099)) {
-        let mut flipped = image.clone();
-        flipped.last_segment()[at] ^= 1 << (at % 8);
-        let before = flipped.clone();
-        match read_back(&copy, &flipped) {
+        let mut corrupt_image = image.clone();
+        corrupt_image.last_segment()[at] ^= 1 << (at % 8);
+        let before = corrupt_image.clone();
+        match read_back(&copy, &corrupt_image) {
             Ok(actual) => {
                 assert!(at >= end, "damage to byte {at} was not detected");
                 assert_eq!(actual, states[3], "byte {at}");
@@ -100,9 +100,9 @@ async fn corrupt_unmarked_batch_is_dropped() {
     let (start, end) = *batches(image.last_segment()).last().unwrap();
     image.last_segment()[end..].fill(0);
     for at in start..end {
-        let mut flipped = image.clone();
-        flipped.last_segment()[at] ^= 1 << (at % 8);
-        assert_eq!(read_back(&dir.path().join("copy"), &flipped).unwrap(), states[2], "byte {at}");
+        let mut corrupt_image = image.clone();
+        corrupt_image.last_segment()[at] ^= 1 << (at % 8);
+        assert_eq!(read_back(&dir.path().join("copy"), &corrupt_image).unwrap(), states[2], "byte {at}");
     }
 }
 
@@ -122,9 +122,9 @@ async fn write_long_log(dir: &Path) -> (WalContent, DiskImage) {
 #[tokio::test]
 async fn damaged_older_segment_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
-    let (all, image) = write_long_log(&dir.path().join("wal")).await;
+    let (full_content, image) = write_long_log(&dir.path().join("wal")).await;
     let copy = dir.path().join("copy");
-    assert_eq!(read_back(&copy, &image).unwrap(), all);
+    assert_eq!(read_back(&copy, &image).unwrap(), full_content);
     let names: Vec<_> = image.0.keys().filter(|name| name.ends_with(".wal")).cloned().collect();
     assert!(names.len() >= 3, "{names:?}");
     for name in &names[..names.len() - 1] {
@@ -135,27 +135,27 @@ async fn damaged_older_segment_is_rejected() {
         let short_file = |segment: &mut Vec<u8>| segment.truncate(start);
         let corruptions: [Corruption<'_>; 4] = [&wrong_bit, &lost_page, &lost_page_and_mark, &short_file];
         for corrupt in corruptions {
-            let mut damaged = image.clone();
-            corrupt(damaged.0.get_mut(name).unwrap());
-            assert!(matches!(read_back(&copy, &damaged), Err(WalError::Damaged { .. })), "{name}");
+            let mut damaged_image = image.clone();
+            corrupt(damaged_image.0.get_mut(name).unwrap());
+            assert!(matches!(read_back(&copy, &damaged_image), Err(WalError::Damaged { .. })), "{name}");
         }
-        let mut damaged = image.clone();
-        damaged.0.remove(name);
-        let Err(WalError::Damaged { file, detail: what, .. }) = read_back(&copy, &damaged) else {
+        let mut damaged_image = image.clone();
+        damaged_image.0.remove(name);
+        let Err(WalError::Damaged { file, detail, .. }) = read_back(&copy, &damaged_image) else {
             panic!("{name}")
         };
-        assert!(file.ends_with(name) && what.contains("missing"), "{} {what}", file.display());
+        assert!(file.ends_with(name) && detail.contains("missing"), "{} {detail}", file.display());
     }
 }
 
 #[tokio::test]
 async fn foreign_segment_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
-    let (_, mut one) = write_long_log(&dir.path().join("one")).await;
-    let (_, two) = write_long_log(&dir.path().join("two")).await;
+    let (_, mut first_image) = write_long_log(&dir.path().join("one")).await;
+    let (_, second_image) = write_long_log(&dir.path().join("two")).await;
     let name = "00000002.wal".to_owned();
-    one.0.insert(name.clone(), two.0[&name].clone());
-    let rejection = read_back(&dir.path().join("copy"), &one).unwrap_err();
+    first_image.0.insert(name.clone(), second_image.0[&name].clone());
+    let rejection = read_back(&dir.path().join("copy"), &first_image).unwrap_err();
     assert!(rejection.to_string().contains("belongs to disk"), "{rejection}");
 }
 
@@ -182,9 +182,9 @@ async fn frame_in_payload_is_not_replayed() {
     let (wal, _) = open(&dir.path().join("wal"));
     wal.submit(vec![append(5, 1, frame.clone())]).await.unwrap().durable().await.unwrap();
     wal.submit(vec![append(5, 2, frame)]).await.unwrap().durable().await.unwrap();
-    let all = content(&wal).unwrap();
+    let full_content = content(&wal).unwrap();
     drop(wal);
-    assert_eq!(content(&open(&dir.path().join("wal")).0).unwrap(), all);
+    assert_eq!(content(&open(&dir.path().join("wal")).0).unwrap(), full_content);
 }
 
 #[tokio::test]
@@ -197,8 +197,8 @@ async fn read_detects_damage_while_open() {
     wal.submit(vec![]).await.unwrap().durable().await.unwrap();
     let mut image = DiskImage::capture(dir.path());
     let segment = image.last_segment();
-    let at = segment.windows(1000).position(|bytes| bytes == [1; 1000]).unwrap();
-    segment[at + 500] ^= 1;
+    let offset = segment.windows(1000).position(|bytes| bytes == [1; 1000]).unwrap();
+    segment[offset + 500] ^= 1;
     // Overwrite in place, because the log holds the file open.
     std::fs::write(&segment_files(dir.path())[0], &*segment).unwrap();
     let rejection = wal.read(shardloom_store::LogId(0), 1..2, 100).unwrap_err();

@@ -25,8 +25,8 @@ async fn submission_is_visible_and_survives_reopen() {
 
 #[tokio::test]
 async fn disk_ids_differ() {
-    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    assert_ne!(open(one.path()).1.disk, open(two.path()).1.disk);
+    let (first_dir, second_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    assert_ne!(open(first_dir.path()).1.disk, open(second_dir.path()).1.disk);
 }
 
 #[tokio::test]
@@ -34,8 +34,8 @@ async fn truncate_purge_and_drop() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, _) = open(dir.path());
     let log = LogId::shard(ShardId(3));
-    let five = (1..=5).map(|index| append(log.0, index, format!("old {index}"))).collect();
-    wal.submit(five).await.unwrap();
+    let five_appends = (1..=5).map(|index| append(log.0, index, format!("old {index}"))).collect();
+    wal.submit(five_appends).await.unwrap();
     wal.submit(vec![Record::Truncate { log, from: 4 }, append(log.0, 4, "new 4")]).await.unwrap();
     wal.submit(vec![Record::Purge { log, upto: 2 }]).await.unwrap();
     let expected = vec![(3, Bytes::from("old 3")), (4, Bytes::from("new 4"))];
@@ -139,14 +139,14 @@ async fn progress_counts_submissions_in_order() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, _) = open(dir.path());
     let mut progress = wal.progress();
-    let one = wal.submit(vec![set(1, "a")]).await.unwrap();
-    let two = wal.submit(vec![set(1, "b")]).await.unwrap();
-    assert!(one.seq() < two.seq());
-    while progress.durable() < two.seq() {
+    let first_ticket = wal.submit(vec![set(1, "a")]).await.unwrap();
+    let second_ticket = wal.submit(vec![set(1, "b")]).await.unwrap();
+    assert!(first_ticket.seq() < second_ticket.seq());
+    while progress.durable() < second_ticket.seq() {
         progress.changed().await.unwrap();
     }
-    one.durable().await.unwrap();
-    two.durable().await.unwrap();
+    first_ticket.durable().await.unwrap();
+    second_ticket.durable().await.unwrap();
 }
 
 #[test]

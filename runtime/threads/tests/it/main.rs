@@ -54,12 +54,12 @@ async fn echo(tasks: &mut JoinSet<()>) -> SocketAddr {
     let address = listener.local_addr().unwrap();
     tasks.spawn(async move {
         let mut socket = MigratingSocket::new(listener.accept().await.unwrap().0);
-        let serving = run_on_call_threads(async move {
+        let echo_task = run_on_call_threads(async move {
             while let Ok(byte) = socket.read_u8().await {
                 socket.write_all(&[byte, is_on_single().into()]).await.unwrap();
             }
         });
-        serving.await;
+        echo_task.await;
     });
     address
 }
@@ -72,8 +72,8 @@ fn connection_survives_migration() {
         let mut until_served = async |by_single: bool| {
             for byte in (0..=u8::MAX).cycle() {
                 client.write_u8(byte).await.unwrap();
-                let [echoed, was_single] = client.read_u16().await.unwrap().to_be_bytes();
-                assert_eq!(echoed, byte);
+                let [echoed_byte, was_single] = client.read_u16().await.unwrap().to_be_bytes();
+                assert_eq!(echoed_byte, byte);
                 if (was_single == 1) == by_single {
                     break;
                 }
@@ -92,11 +92,11 @@ fn connection_survives_migration() {
 #[test]
 fn stuck_single_thread_blocks_nothing_new() {
     run(async {
-        let ((stuck, is_stuck), (release, released)) = (oneshot::channel(), mpsc::sync_channel::<()>(0));
+        let ((stuck, is_stuck), (release, release_rx)) = (oneshot::channel(), mpsc::sync_channel::<()>(0));
         let mut tasks = JoinSet::new();
         tasks.spawn(run_on_call_threads(async move {
             stuck.send(is_on_single()).unwrap();
-            let _ = released.recv();
+            let _ = release_rx.recv();
         }));
         assert!(is_stuck.await.unwrap());
         wait_for_active_count(POOL_THREADS).await;
@@ -115,9 +115,9 @@ fn stuck_single_thread_blocks_nothing_new() {
 fn migrated_task_propagates_result_and_panic() {
     run(async {
         assert!(run_on_call_threads(async { is_on_single() }).await);
-        let panicked =
+        let panic_result =
             AssertUnwindSafe(run_on_call_threads(async { panic!("on purpose") })).catch_unwind().await;
-        assert_eq!(panicked.unwrap_err().downcast_ref(), Some(&"on purpose"));
+        assert_eq!(panic_result.unwrap_err().downcast_ref(), Some(&"on purpose"));
     });
 }
 

@@ -26,8 +26,9 @@ impl PeerNet {
     /// Also accepts join requests from nodes that have the same shared secret, presenting the `identity`
     /// derived from it. Call this before the node has a cluster identity. Fails if called twice.
     pub fn set_shared_secret_identity(&self, identity: NodeIdentity) -> Result<(), TransportError> {
-        let twice = |_| TransportError::Identity("this node already has a shared secret".to_owned());
-        self.inner.shared_identity.set(identity).map_err(twice)
+        let already_set_error =
+            |_| TransportError::Identity("this node already has a shared secret".to_owned());
+        self.inner.shared_identity.set(identity).map_err(already_set_error)
     }
 
     /// Presents this identity from now on, and trusts only the CA that signed it. See
@@ -47,8 +48,10 @@ impl PeerNet {
             MemberConfig::new(credentials, self.inner.shared_identity.get(), &self.inner.options)
                 .map_err(identity_error)?,
         );
-        let before = self.inner.member.borrow().clone();
-        if before.is_some_and(|before| (before.cluster, before.node) != (member.cluster, member.node)) {
+        let old_member = self.inner.member.borrow().clone();
+        if old_member
+            .is_some_and(|old_member| (old_member.cluster, old_member.node) != (member.cluster, member.node))
+        {
             let reason = "this node already has another identity".to_owned();
             return Err(TransportError::Identity(reason));
         }
@@ -72,8 +75,8 @@ impl PeerNet {
             let peers = self.inner.peers.read();
             peers.values().cloned().collect()
         };
-        let renewed = join_all(peers.iter().map(|peer| self.renew_link(&member, peer))).await;
-        renewed.into_iter().collect()
+        let renew_results = join_all(peers.iter().map(|peer| self.renew_link(&member, peer))).await;
+        renew_results.into_iter().collect()
     }
 
     async fn renew_link(&self, member: &MemberConfig, peer: &Arc<RemotePeer>) -> Result<(), TransportError> {

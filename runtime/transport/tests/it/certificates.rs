@@ -50,12 +50,12 @@ async fn wrong_node_at_address_is_rejected() {
 async fn request_and_serve_require_identity() {
     let cluster = TestCluster::new(1);
     let a = cluster.start(1);
-    let unjoined =
+    let unjoined_net =
         PeerNet::bind(loopback_address(), &NodeKey::create().unwrap(), PeerOptions::default()).unwrap();
-    let error = unjoined
+    let error = unjoined_net
         .request(a.id, a.address(), TrafficClass::Control, "x".into(), test_deadline())
         .await
         .unwrap_err();
     assert!(matches!(error, TransportError::NoIdentity), "{error}");
-    assert!(matches!(unjoined.serve(a.echo.clone()), Err(TransportError::NoIdentity)));
+    assert!(matches!(unjoined_net.serve(a.echo.clone()), Err(TransportError::NoIdentity)));
 }

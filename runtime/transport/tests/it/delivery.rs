@@ -38,15 +38,15 @@ async fn full_queue_blocks_until_deadline() {
     a.request(&b, TrafficClass::Appends, b"warm").await.unwrap();
     a.net.partition(b.address());
     let body = Bytes::from(vec![0; 1 << 20]);
-    let until = Instant::now() + Duration::from_secs(1);
-    let mut queued = 0;
+    let deadline = Instant::now() + Duration::from_secs(1);
+    let mut queued_count = 0;
     let error = loop {
-        match a.net.send(b.id, b.address(), TrafficClass::Appends, body.clone(), until).await {
-            Ok(()) => queued += 1,
+        match a.net.send(b.id, b.address(), TrafficClass::Appends, body.clone(), deadline).await {
+            Ok(()) => queued_count += 1,
             Err(error) => break error,
         }
         // 4 MiB are queued, and QUIC's own send window holds some more.
-        assert!(queued < 64, "nothing bounds the queue");
+        assert!(queued_count < 64, "nothing bounds the queue");
     };
     assert!(matches!(error, TransportError::Deadline { delivery: Delivery::NotSent }), "{error}");
 }

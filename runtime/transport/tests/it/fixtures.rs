@@ -36,8 +36,8 @@ impl TestCluster {
     }
 
     pub(crate) fn identity(&self, node: u64, key: &NodeKey) -> NodeIdentity {
-        let signed = self.ca.sign(NodeId(node), &key.signing_request().unwrap()).unwrap();
-        NodeIdentity::new(key, signed).unwrap()
+        let certificates = self.ca.sign(NodeId(node), &key.signing_request().unwrap()).unwrap();
+        NodeIdentity::new(key, certificates).unwrap()
     }
 
     pub(crate) fn start(&self, node: u64) -> TestNode {
@@ -97,12 +97,12 @@ impl TestNode {
 
     /// Retries a request until it succeeds.
     pub(crate) async fn request_with_retry(&self, to: &TestNode, class: TrafficClass, body: &[u8]) -> Bytes {
-        let until = test_deadline();
+        let overall_deadline = test_deadline();
         loop {
-            let deadline = until.min(Instant::now() + Duration::from_millis(500));
+            let deadline = overall_deadline.min(Instant::now() + Duration::from_millis(500));
             match self.request_until(to, class, body, deadline).await {
                 Ok(reply) => return reply,
-                Err(error) => assert!(Instant::now() < until, "no answer in time: {error}"),
+                Err(error) => assert!(Instant::now() < overall_deadline, "no answer in time: {error}"),
             }
             tokio::task::yield_now().await;
         }
@@ -143,11 +143,11 @@ impl PeerHandler for EchoHandler {
     fn handle(&self, incoming: IncomingMessage) -> BoxFuture<'static, Bytes> {
         match &*incoming.body {
             b"hold" => {
-                let mut released = self.released.subscribe();
+                let mut release_rx = self.released.subscribe();
                 self.holding.send_modify(|holding| *holding += 1);
                 let guard = HoldGuard(self.holding.clone());
                 async move {
-                    released.wait_for(|released| *released).await.unwrap();
+                    release_rx.wait_for(|release_rx| *release_rx).await.unwrap();
                     drop(guard);
                     Bytes::from_static(b"released")
                 }
@@ -179,8 +179,8 @@ impl PeerHandler for EchoHandler {
 
 /// Waits until a watched counter equals `expected`.
 pub(crate) async fn wait_for_count(number: &watch::Sender<usize>, expected: usize) {
-    let mut watched = number.subscribe();
-    let reached =
-        tokio::time::timeout(TEST_TIMEOUT, watched.wait_for(|number| *number == expected)).await.is_ok();
-    assert!(reached, "still at {} after {TEST_TIMEOUT:?}, {expected} was awaited", *number.borrow());
+    let mut count_rx = number.subscribe();
+    let is_reached =
+        tokio::time::timeout(TEST_TIMEOUT, count_rx.wait_for(|number| *number == expected)).await.is_ok();
+    assert!(is_reached, "still at {} after {TEST_TIMEOUT:?}, {expected} was awaited", *number.borrow());
 }

@@ -25,9 +25,9 @@ async fn node_joins_then_uses_certificate() {
     let request = Bytes::from(key.signing_request().unwrap().der);
     let (node, reply) = net.join(a.address(), &token, request, test_deadline()).await.unwrap();
     assert_eq!(node, a.id);
-    let signed: NodeCertificates =
+    let certificates: NodeCertificates =
         cluster.ca.sign(NodeId(2), &SigningRequest { der: reply.to_vec() }).unwrap();
-    net.set_identity(&NodeIdentity::new(&key, signed).unwrap()).unwrap();
+    net.set_identity(&NodeIdentity::new(&key, certificates).unwrap()).unwrap();
 
     let reply = net
         .request(a.id, a.address(), TrafficClass::Control, "who am I".into(), test_deadline())

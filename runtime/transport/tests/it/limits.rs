@@ -57,14 +57,14 @@ async fn expired_deadline_sends_nothing() {
 async fn in_flight_limit_rejects_then_recovers() {
     let cluster = TestCluster::new(1);
     let (a, b) = (cluster.start_with(1, few_in_flight()), cluster.start(2));
-    let mut blocked = send_blocked_requests(&a, &b, TrafficClass::Requests, 4);
+    let mut blocked_requests = send_blocked_requests(&a, &b, TrafficClass::Requests, 4);
     wait_for_count(&b.echo.holding, 4).await;
     let error = a.request(&b, TrafficClass::Requests, b"x").await.unwrap_err();
     assert!(matches!(error, TransportError::Overloaded { at_peer: false, .. }), "{error}");
     assert_eq!(error.delivery(), Delivery::NotSent);
     assert_eq!(a.request(&b, TrafficClass::Control, b"urgent").await.unwrap(), "urgent");
     b.echo.released.send_replace(true);
-    while let Some(reply) = blocked.join_next().await {
+    while let Some(reply) = blocked_requests.join_next().await {
         assert_eq!(reply.unwrap().unwrap(), "released");
     }
     assert_eq!(a.request(&b, TrafficClass::Requests, b"x").await.unwrap(), "x");
@@ -108,9 +108,9 @@ async fn peer_reports_overload() {
 async fn cancelled_request_releases_permit() {
     let cluster = TestCluster::new(1);
     let (a, b) = (cluster.start_with(1, few_in_flight()), cluster.start(2));
-    let held = send_blocked_requests(&a, &b, TrafficClass::Requests, 4);
+    let blocked_requests = send_blocked_requests(&a, &b, TrafficClass::Requests, 4);
     wait_for_count(&b.echo.holding, 4).await;
-    drop(held);
+    drop(blocked_requests);
     b.echo.released.send_replace(true);
     a.request_with_retry(&b, TrafficClass::Requests, b"x").await;
 }
@@ -121,8 +121,10 @@ async fn bulk_does_not_starve_control() {
     let (a, b) = (cluster.start(1), cluster.start(2));
     let body: Bytes = (0..64u32 << 20).map(|n| (n % 251) as u8).collect();
     let mut bulk = JoinSet::new();
-    let (net, id, address, sent) = (a.net.clone(), b.id, b.address(), body.clone());
-    bulk.spawn(async move { net.request(id, address, TrafficClass::Bulk, sent, test_deadline()).await });
+    let (net, id, address, request_body) = (a.net.clone(), b.id, b.address(), body.clone());
+    bulk.spawn(
+        async move { net.request(id, address, TrafficClass::Bulk, request_body, test_deadline()).await },
+    );
     let mut control_replies = 0;
     let reply = loop {
         tokio::select! {

@@ -129,14 +129,14 @@ async fn unjoined_node_may_only_join() {
 async fn unjoined_limit_does_not_affect_members() {
     let cluster = TestCluster::new(1);
     let (a, b) = (cluster.start(1), cluster.start(2));
-    let mut unjoined = Vec::new();
+    let mut unjoined_connections = Vec::new();
     for _ in 0..32 {
-        unjoined.push(connect_raw(&cluster, None, &b).await);
+        unjoined_connections.push(connect_raw(&cluster, None, &b).await);
     }
     // A connection takes its permit once the server sees it. The extra one is rejected.
     let (_endpoint, one_more) = connect_raw(&cluster, None, &b).await;
-    let closed = tokio::time::timeout(TEST_TIMEOUT, one_more.closed()).await.unwrap();
-    assert!(closed.to_string().contains("too many nodes are joining"), "{closed}");
+    let close_reason = tokio::time::timeout(TEST_TIMEOUT, one_more.closed()).await.unwrap();
+    assert!(close_reason.to_string().contains("too many nodes are joining"), "{close_reason}");
     assert_eq!(a.request(&b, TrafficClass::Control, b"x").await.unwrap(), "x");
 }
 
@@ -160,11 +160,11 @@ async fn handler_failure_affects_only_its_caller() {
     let cluster = TestCluster::new(1);
     let (a, b) = (cluster.start(1), cluster.start(2));
     for command in ["panic", "panic later", "too much"] {
-        let (bad, good) = tokio::join!(
+        let (bad_result, good_result) = tokio::join!(
             a.request(&b, TrafficClass::Control, command.as_bytes()),
             a.request(&b, TrafficClass::Control, b"x")
         );
-        assert!(matches!(bad, Err(TransportError::Failed)), "{command}: {bad:?}");
-        assert_eq!(good.unwrap(), "x");
+        assert!(matches!(bad_result, Err(TransportError::Failed)), "{command}: {bad_result:?}");
+        assert_eq!(good_result.unwrap(), "x");
     }
 }

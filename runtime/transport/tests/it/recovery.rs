@@ -50,11 +50,11 @@ async fn peer_death_gives_unknown_delivery() {
     let cluster = TestCluster::new(1);
     let (a, b) = (cluster.start(1), cluster.start(2));
     let request = a.request(&b, TrafficClass::Requests, b"hold");
-    let killed = async {
+    let kill_peer = async {
         wait_for_count(&b.echo.holding, 1).await;
         b.net.close().await;
     };
-    let (reply, ()) = tokio::join!(request, killed);
+    let (reply, ()) = tokio::join!(request, kill_peer);
     let error = reply.unwrap_err();
     assert!(matches!(error, TransportError::Lost { delivery: Delivery::Unknown, .. }), "{error}");
     assert!(error.to_string().contains("closing"), "{error}");
@@ -137,10 +137,10 @@ async fn forgotten_peer_is_redialled() {
 async fn follows_peer_to_new_address() {
     let cluster = TestCluster::new(1);
     let a = cluster.start(1);
-    let old = cluster.start(2);
-    a.request(&old, TrafficClass::Control, b"x").await.unwrap();
-    let new = cluster.start(2);
-    assert_eq!(a.request(&new, TrafficClass::Control, b"moved").await.unwrap(), "moved");
+    let old_node = cluster.start(2);
+    a.request(&old_node, TrafficClass::Control, b"x").await.unwrap();
+    let new_node = cluster.start(2);
+    assert_eq!(a.request(&new_node, TrafficClass::Control, b"moved").await.unwrap(), "moved");
 }
 
 #[tokio::test]

@@ -55,35 +55,35 @@ async fn live_rotation_loses_no_messages() {
     // Signing the same key again produces a different certificate.
     assert_eq!(a.net.certificate_fingerprint(b.id), b.net.certificate_fingerprint(b.id));
 
-    let sending = async {
+    let send_messages = async {
         for n in 0..MESSAGES {
             let body = Bytes::from(n.to_le_bytes().to_vec());
             a.net.send(b.id, b.address(), TrafficClass::Appends, body, test_deadline()).await.unwrap();
             tokio::task::yield_now().await;
         }
     };
-    let held = a.request(&b, TrafficClass::Requests, b"hold");
-    let rotating = async {
+    let held_request = a.request(&b, TrafficClass::Requests, b"hold");
+    let rotate = async {
         wait_for_count(&b.echo.holding, 1).await;
         a.net.set_credentials(&ids_a.introduced()).unwrap();
         b.net.set_credentials(&ids_b.introduced()).unwrap();
         b.net.set_credentials(&ids_b.switched()).unwrap();
         a.net.set_credentials(&ids_a.switched()).unwrap();
         // The held request keeps its connection, and later requests use the new one.
-        let renewed = async { tokio::try_join!(a.net.renew_links(), b.net.renew_links()).unwrap() };
+        let renew_links = async { tokio::try_join!(a.net.renew_links(), b.net.renew_links()).unwrap() };
         let later = async {
             while a.net.certificate_fingerprint(b.id) != Some(ids_b.new.fingerprint()) {
                 a.request(&b, TrafficClass::Requests, b"y").await.unwrap();
             }
             b.echo.released.send_replace(true);
         };
-        tokio::join!(renewed, later);
+        tokio::join!(renew_links, later);
         a.net.set_credentials(&ids_a.retired()).unwrap();
         b.net.set_credentials(&ids_b.retired()).unwrap();
         tokio::try_join!(a.net.renew_links(), b.net.renew_links()).unwrap();
     };
-    let (held, (), ()) = tokio::join!(held, sending, rotating);
-    assert_eq!(held.unwrap(), "released");
+    let (held_request, (), ()) = tokio::join!(held_request, send_messages, rotate);
+    assert_eq!(held_request.unwrap(), "released");
     wait_for_count(&b.echo.delivered, MESSAGES).await;
     for (from, to) in [(&a, &b), (&b, &a)] {
         let name = format!("Some({})", from.id);
@@ -130,12 +130,12 @@ async fn old_certificate_works_until_ca_retired() {
 #[tokio::test]
 async fn rotation_cannot_change_node_id() {
     let (old, new) = two_authorities();
-    let (a, other) = (old.start(1), TestCluster::new(9));
+    let (a, other_cluster) = (old.start(1), TestCluster::new(9));
     let key = NodeKey::create().unwrap();
     let error = a.net.set_identity(&new.identity(2, &key)).unwrap_err();
     assert!(error.to_string().contains("another identity"), "{error}");
     let credentials = Credentials::new(old.identity(1, &a.key));
-    assert!(credentials.with_trusted_ca(other.ca.certificate_pem()).is_err(), "another cluster's CA");
+    assert!(credentials.with_trusted_ca(other_cluster.ca.certificate_pem()).is_err(), "another cluster's CA");
     a.net.set_identity(&new.identity(1, &key)).unwrap();
 }
 

@@ -29,10 +29,11 @@ impl TestCallThread {
 
     /// Blocks the thread, as a slow disk would, until the returned sender is dropped.
     async fn block(&self) -> mpsc::SyncSender<()> {
-        let ((blocked, is_blocked), (release, released)) = (oneshot::channel(), mpsc::sync_channel(0));
+        let ((blocked_sender, is_blocked), (release, release_receiver)) =
+            (oneshot::channel(), mpsc::sync_channel(0));
         self.0.as_ref().unwrap().spawn(async move {
-            blocked.send(()).unwrap();
-            let _ = released.recv();
+            blocked_sender.send(()).unwrap();
+            let _ = release_receiver.recv();
         });
         is_blocked.await.unwrap();
         release
@@ -52,13 +53,13 @@ fn is_call_thread() -> bool {
 /// Sends appends and heartbeat-like requests in both directions.
 async fn exchange(a: &TestNode, b: &TestNode) {
     for (from, to) in [(a, b), (b, a)] {
-        let before = *to.echo.delivered.borrow();
+        let delivered_before = *to.echo.delivered.borrow();
         for sent in 1..=10 {
             from.net
                 .send(to.id, to.address(), TrafficClass::Appends, Bytes::from("x"), test_deadline())
                 .await
                 .unwrap();
-            wait_for_count(&to.echo.delivered, before + sent).await;
+            wait_for_count(&to.echo.delivered, delivered_before + sent).await;
             assert_eq!(from.request(to, TrafficClass::Control, b"later").await.unwrap(), "later");
         }
     }
@@ -70,11 +71,11 @@ async fn responsive_without_call_threads() {
     let (a, b) = (cluster.start(1), cluster.start(2));
     let calls = [TestCallThread::attach(&a), TestCallThread::attach(&b)];
     exchange(&a, &b).await;
-    let blocked = [calls[0].block().await, calls[1].block().await];
+    let blockers = [calls[0].block().await, calls[1].block().await];
     exchange(&a, &b).await;
     // A node that connects only now.
     exchange(&cluster.start(3), &b).await;
-    drop(blocked);
+    drop(blockers);
     exchange(&a, &b).await;
     drop(calls);
     exchange(&a, &b).await;
@@ -85,15 +86,15 @@ async fn forwarded_calls_wait_for_call_threads() {
     let cluster = TestCluster::new(1);
     let (a, b) = (cluster.start(1), cluster.start(2));
     let calls = TestCallThread::attach(&b);
-    let blocked = calls.block().await;
+    let blocker = calls.block().await;
     b.echo.released.send_replace(true);
-    let released = async {
+    let release_calls = async {
         wait_for_count(&b.echo.holding, 1).await;
         exchange(&a, &b).await;
         assert_eq!(*b.echo.holding.borrow(), 1, "the cluster's thread has run it");
-        drop(blocked);
+        drop(blocker);
     };
-    let (reply, ()) = tokio::join!(a.request(&b, TrafficClass::Requests, b"hold"), released);
+    let (reply, ()) = tokio::join!(a.request(&b, TrafficClass::Requests, b"hold"), release_calls);
     assert_eq!(reply.unwrap(), "released");
     assert!(a.request(&b, TrafficClass::Requests, b"panic later").await.is_err());
 }
@@ -120,12 +121,13 @@ async fn shared_task_follows_every_wake() {
         on_calls
     };
     let handle = calls.0.as_ref().unwrap().handle();
-    let alone = timeout(TEST_TIMEOUT, handle.spawn(send_requests(requests.clone()))).await.unwrap().unwrap();
-    assert!(alone > WAKES / 2, "{alone} of {WAKES} ran on the thread that asked");
-    let both = async {
+    let local_count =
+        timeout(TEST_TIMEOUT, handle.spawn(send_requests(requests.clone()))).await.unwrap().unwrap();
+    assert!(local_count > WAKES / 2, "{local_count} of {WAKES} ran on the thread that asked");
+    let both_tasks = async {
         tokio::join!(handle.spawn(send_requests(requests.clone())), send_requests(requests)).0.unwrap()
     };
-    timeout(TEST_TIMEOUT, both).await.unwrap();
+    timeout(TEST_TIMEOUT, both_tasks).await.unwrap();
     timeout(TEST_TIMEOUT, tasks.join_next()).await.unwrap().unwrap().unwrap();
 }
 
@@ -149,30 +151,30 @@ async fn shared_task_propagates_outcome_and_cancellation() {
         }
     };
     let (threads, mut tasks) = (node.net.threads(), JoinSet::new());
-    let moved = on_calls();
+    let shared_task = on_calls();
     threads.spawn_shared(&mut tasks, async move {
-        moved.await;
+        shared_task.await;
         7
     });
     assert_eq!(timeout(TEST_TIMEOUT, tasks.join_next()).await.unwrap().unwrap().unwrap(), 7);
 
-    let moved = on_calls();
+    let shared_task = on_calls();
     threads.spawn_shared(&mut tasks, async move {
-        moved.await;
+        shared_task.await;
         panic!("asked to")
     });
     assert!(timeout(TEST_TIMEOUT, tasks.join_next()).await.unwrap().unwrap().unwrap_err().is_panic());
 
-    let (moved, held, (started, has_started)) = (on_calls(), Arc::new(()), oneshot::channel());
-    let holds = Arc::clone(&held);
+    let (shared_task, sentinel, (started, has_started)) = (on_calls(), Arc::new(()), oneshot::channel());
+    let sentinel_clone = Arc::clone(&sentinel);
     threads.spawn_shared(&mut tasks, async move {
-        moved.await;
+        shared_task.await;
         started.send(()).unwrap();
-        let _holds = holds;
+        let _holds = sentinel_clone;
         pending().await
     });
     timeout(TEST_TIMEOUT, has_started).await.unwrap().unwrap();
     let _blocked = calls.block().await;
     tasks.shutdown().await;
-    assert_eq!(Arc::strong_count(&held), 1, "it waits for the thread of calls");
+    assert_eq!(Arc::strong_count(&sentinel), 1, "it waits for the thread of calls");
 }

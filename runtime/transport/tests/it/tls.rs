@@ -22,12 +22,12 @@ struct CertificateFiles {
 }
 
 fn files() -> CertificateFiles {
-    let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let certified_key = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let directory = tempfile::tempdir().unwrap();
     let (certificate, key) = (directory.path().join("server.crt"), directory.path().join("server.key"));
-    std::fs::write(&certificate, generated.cert.pem()).unwrap();
-    std::fs::write(&key, generated.signing_key.serialize_pem()).unwrap();
-    CertificateFiles { _directory: directory, certificate, key, pem: generated.cert.pem() }
+    std::fs::write(&certificate, certified_key.cert.pem()).unwrap();
+    std::fs::write(&key, certified_key.signing_key.serialize_pem()).unwrap();
+    CertificateFiles { _directory: directory, certificate, key, pem: certified_key.cert.pem() }
 }
 
 #[tokio::test]
@@ -60,8 +60,8 @@ async fn accepts_tls_rejects_plain_http() {
         let mut plain = TcpStream::connect(address).await.unwrap();
         plain.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     };
-    let both = async { tokio::join!(server, client) };
-    tokio::time::timeout(TEST_TIMEOUT, both).await.unwrap();
+    let exchange = async { tokio::join!(server, client) };
+    tokio::time::timeout(TEST_TIMEOUT, exchange).await.unwrap();
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn reload_detects_changes_reports_errors_once() {
 
 #[test]
 fn errors_name_the_file() {
-    let (others, files) = (files(), files());
+    let (other_files, files) = (files(), files());
     let load_error =
         |certificate: &Path, key: &Path| HttpsAcceptor::from_pem_files(certificate, key).unwrap_err();
     let nowhere = Path::new("/nowhere/at.all");
@@ -92,35 +92,40 @@ fn errors_name_the_file() {
     assert!(
         matches!(load_error(&files.key, &files.key), HttpsError::Content { path, .. } if path == files.key)
     );
-    let swapped = load_error(&files.certificate, &files.certificate);
-    assert!(matches!(swapped, HttpsError::Content { path, .. } if path == files.certificate));
-    let mixed = load_error(&files.certificate, &others.key).to_string();
-    assert!(mixed.contains("server.crt") && mixed.contains("cannot be used together"), "{mixed}");
+    let swapped_error = load_error(&files.certificate, &files.certificate);
+    assert!(matches!(swapped_error, HttpsError::Content { path, .. } if path == files.certificate));
+    let mismatch_error = load_error(&files.certificate, &other_files.key).to_string();
+    assert!(
+        mismatch_error.contains("server.crt") && mismatch_error.contains("cannot be used together"),
+        "{mismatch_error}"
+    );
 }
 
 #[tokio::test]
 async fn outbound_verifies_name_and_ca() {
-    let (others, files) = (files(), files());
+    let (other_files, files) = (files(), files());
     let acceptor = HttpsAcceptor::from_pem_files(&files.certificate, &files.key).unwrap();
     let listener = TcpListener::bind(loopback_address()).await.unwrap();
     let address = listener.local_addr().unwrap();
-    let (trusted, untrusted) = (
+    let (trusted_store, untrusted_store) = (
         TrustStore::from_pem(files.pem.as_bytes()).unwrap(),
-        TrustStore::from_pem(others.pem.as_bytes()).unwrap(),
+        TrustStore::from_pem(other_files.pem.as_bytes()).unwrap(),
     );
-    for (trust, name, is_valid) in
-        [(&trusted, "localhost", true), (&trusted, "other.test", false), (&untrusted, "localhost", false)]
-    {
+    for (trust, name, is_valid) in [
+        (&trusted_store, "localhost", true),
+        (&trusted_store, "other.test", false),
+        (&untrusted_store, "localhost", false),
+    ] {
         let server =
             async { acceptor.accept(MigratingSocket::new(listener.accept().await.unwrap().0)).await.is_ok() };
         let client = async {
             let tcp = TcpStream::connect(address).await.unwrap();
             trust.connect(name, tcp).await
         };
-        let both = async { tokio::join!(server, client) };
-        let (_, connected) = tokio::time::timeout(TEST_TIMEOUT, both).await.unwrap();
-        assert_eq!(connected.is_ok(), is_valid, "{name}");
-        assert!(is_valid || matches!(connected, Err(OutboundTlsError::Handshake(_))));
+        let handshake = async { tokio::join!(server, client) };
+        let (_, connect_result) = tokio::time::timeout(TEST_TIMEOUT, handshake).await.unwrap();
+        assert_eq!(connect_result.is_ok(), is_valid, "{name}");
+        assert!(is_valid || matches!(connect_result, Err(OutboundTlsError::Handshake(_))));
     }
     assert!(matches!(TrustStore::from_pem(b"nothing"), Err(OutboundTlsError::NoAuthorities)));
 }

@@ -24,8 +24,8 @@ fn check_rejected(reply: &Reply, status: u16, code: &str) -> Result<()> {
 
 fn wait_for_total(cluster: &Cluster, workload: &str, key: &str, total: &str) -> Result<()> {
     cluster.wait(&format!("{workload} to have {total}"), WAIT_TIMEOUT, |cluster| {
-        let found = cluster.call(0, workload, key, "get", b"")?.ensure_ok()?.text();
-        ensure!(found == total, "{found}");
+        let actual = cluster.call(0, workload, key, "get", b"")?.ensure_ok()?.text();
+        ensure!(actual == total, "{actual}");
         Ok(())
     })
 }
@@ -77,10 +77,10 @@ fn unauthorized_response_points_to_login() {
             "https://app.example",
         ];
         cluster.deploy("web-kv", "shop", &flags)?;
-        let rejected =
+        let reply =
             cluster.request(0, "GET", "/w/shop/mcp").header("origin", "https://app.example").send()?;
-        check_rejected(&rejected, 401, "unauthenticated")?;
-        let challenge = rejected.header("www-authenticate");
+        check_rejected(&reply, 401, "unauthenticated")?;
+        let challenge = reply.header("www-authenticate");
         let metadata_url = challenge
             .split("resource_metadata=\"")
             .nth(1)
@@ -88,11 +88,8 @@ fn unauthorized_response_points_to_login() {
             .trim_end_matches('"');
         let well_known = cluster.url(0, "/.well-known/oauth-protected-resource/w/shop/mcp");
         ensure!(metadata_url == well_known, "{challenge}");
-        ensure!(rejected.header("access-control-allow-origin") == "https://app.example", "{rejected:?}");
-        ensure!(
-            rejected.header("access-control-expose-headers").contains("www-authenticate"),
-            "{rejected:?}"
-        );
+        ensure!(reply.header("access-control-allow-origin") == "https://app.example", "{reply:?}");
+        ensure!(reply.header("access-control-expose-headers").contains("www-authenticate"), "{reply:?}");
 
         let path =
             metadata_url.strip_prefix(&cluster.url(0, "")).context("the metadata URL is not on this node")?;
@@ -119,8 +116,8 @@ fn tokens_enforce_workload_scope_and_expiry() {
             anyhow::Ok(cluster.cli(&args)?.trim().to_owned())
         };
         let token = create("ci", &["--workload", "preview-*", "--expires-in", "90d"])?;
-        let listed = cluster.cli(&["token", "list"])?;
-        let row = listed.lines().find(|row| row.starts_with("ci ")).context("the token is not listed")?;
+        let listing = cluster.cli(&["token", "list"])?;
+        let row = listing.lines().find(|row| row.starts_with("ci ")).context("the token is not listed")?;
         ensure!(row.contains("preview-* shop") && row.trim_end().ends_with('Z'), "{row}");
 
         let run_as_ci = |args: &[&str]| -> Result<String> {
@@ -129,30 +126,30 @@ fn tokens_enforce_workload_scope_and_expiry() {
             Ok(format!("{} {}", output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text)))
         };
         let guest = artefacts::guest("log")?.display().to_string();
-        let deployed = run_as_ci(&["deploy", &guest, "--name", "preview-1"])?;
-        ensure!(deployed.starts_with("0 "), "{deployed}");
+        let deploy_output = run_as_ci(&["deploy", &guest, "--name", "preview-1"])?;
+        ensure!(deploy_output.starts_with("0 "), "{deploy_output}");
         for forbidden in [
             &["undeploy", "bank"][..],
             &["status"],
             &["deploy", &guest, "--name", "shop", "--require-label", "a=b"],
         ] {
-            let rejected = run_as_ci(forbidden)?;
+            let rejection = run_as_ci(forbidden)?;
             ensure!(
-                rejected.contains("the token ci is limited to preview-*, shop,"),
-                "{forbidden:?}: {rejected}"
+                rejection.contains("the token ci is limited to preview-*, shop,"),
+                "{forbidden:?}: {rejection}"
             );
         }
         let brief = create("brief", &["--expires-in", TOKEN_TTL])?;
         let started = Instant::now();
         let follow = cluster.request(0, "GET", "/v1/logs?workload=shop&follow=true").token(&brief);
-        let followed = follow.timeout(WAIT_TIMEOUT).send();
+        let follow_result = follow.timeout(WAIT_TIMEOUT).send();
         ensure!(
-            followed.is_err() && started.elapsed() < WAIT_TIMEOUT,
-            "the feed was not closed when its token became invalid: {followed:?}"
+            follow_result.is_err() && started.elapsed() < WAIT_TIMEOUT,
+            "the feed was not closed when its token became invalid: {follow_result:?}"
         );
         check_rejected(&cluster.request(0, "GET", "/v1/me").token(&brief).send()?, 401, "unauthenticated")?;
-        let listed = cluster.cli(&["token", "list"])?;
-        ensure!(listed.contains("ci ") && !listed.contains("brief"), "{listed}");
+        let listing = cluster.cli(&["token", "list"])?;
+        ensure!(listing.contains("ci ") && !listing.contains("brief"), "{listing}");
         ensure!(cluster.cli(&["audit"])?.contains("revoke the expired token brief"));
         Ok(())
     });
@@ -185,10 +182,10 @@ fn limited_tokens_require_upgraded_cluster() {
     with_cluster(older, |cluster| {
         for limit in [["--workload", "shop"], ["--expires-in", "90d"]] {
             let args = [&["token", "create", "--role", "deployer", "--name", "ci"][..], &limit].concat();
-            let rejected = cluster.cli_output(&args)?;
-            let stderr = String::from_utf8_lossy(&rejected.stderr).into_owned();
+            let output = cluster.cli_output(&args)?;
+            let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
             ensure!(
-                !rejected.status.success() && stderr.contains("until all of its nodes are upgraded"),
+                !output.status.success() && stderr.contains("until all of its nodes are upgraded"),
                 "{stderr}"
             );
         }

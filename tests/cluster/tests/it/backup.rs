@@ -60,11 +60,11 @@ fn large_value(row: usize) -> Vec<u8> {
     vec![b'a' + (row % 26) as u8; LARGE_BYTES]
 }
 
-/// Runs one client, which increments its counter and transfers money until `done` is set.
-fn run_client(urls: &[String], number: usize, counters: &ClientCounters, done: &AtomicBool) -> Result<()> {
+/// Runs one client, which increments its counter and transfers money until `stop` is set.
+fn run_client(urls: &[String], number: usize, counters: &ClientCounters, stop: &AtomicBool) -> Result<()> {
     let http = HttpClient::new();
     let mut round = number;
-    while !done.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         round += 1;
         let url = &urls[round % urls.len()];
         let post = |path: String| http.request("POST", format!("{url}{path}")).timeout(WAIT_TIMEOUT);
@@ -73,9 +73,9 @@ fn run_client(urls: &[String], number: usize, counters: &ClientCounters, done: &
         counters.acknowledged.fetch_add(1, Ordering::SeqCst);
         let (from, to) = (ACCOUNTS[round % 3], ACCOUNTS[(round + 1 + round % 2) % 3]);
         let body = format!(r#"{{"from": "{from}", "to": "{to}", "amount": {}}}"#, round % 40);
-        let moved = post(call_path("bank", &format!("tenant-{number}"), "transfer")).body(body).send()?;
+        let reply = post(call_path("bank", &format!("tenant-{number}"), "transfer")).body(body).send()?;
         // Insufficient funds (409) is a valid reply.
-        ensure!(matches!(moved.status, 200 | 409), "{}: {}", moved.status, moved.text());
+        ensure!(matches!(reply.status, 200 | 409), "{}: {}", reply.status, reply.text());
         counters.transfers.fetch_add(1, Ordering::SeqCst);
     }
     Ok(())
@@ -108,13 +108,13 @@ fn backup_under_load(
     let back_up = || {
         wait_for_transfers(20)?;
         before_backup(cluster)?;
-        let least = read_counters(&counters, |counters| &counters.acknowledged);
+        let minimums = read_counters(&counters, |counters| &counters.acknowledged);
         cluster.cli(&["backup", &to.display().to_string()])?;
         let most = read_counters(&counters, |counters| &counters.attempted);
         wait_for_transfers(20)?;
-        Ok(least.into_iter().zip(most).collect())
+        Ok(minimums.into_iter().zip(most).collect())
     };
-    let client = |number, done: &AtomicBool| run_client(urls, number, &counters[number], done);
+    let client = |number, stop: &AtomicBool| run_client(urls, number, &counters[number], stop);
     let (bounds, _) = run_clients_during(0..CLIENTS, client, back_up)?;
     Ok(bounds)
 }
@@ -124,11 +124,11 @@ fn check_restored(cluster: &Cluster, bounds: &[(u64, u64)]) -> Result<()> {
     for (number, (least, most)) in bounds.iter().enumerate() {
         let reply =
             cluster.call(number % 3, "counter", &format!("count-{number}"), "get", b"")?.ensure_ok()?;
-        let found: u64 = reply.text().parse()?;
-        let in_range = (*least..=*most).contains(&found);
+        let actual: u64 = reply.text().parse()?;
+        let in_range = (*least..=*most).contains(&actual);
         ensure!(
             in_range,
-            "client {number} has {found}, expected between {least} (acknowledged) and {most} (attempted)"
+            "client {number} has {actual}, expected between {least} (acknowledged) and {most} (attempted)"
         );
         let reply =
             cluster.call(number % 3, "bank", &format!("tenant-{number}"), "balances", b"")?.ensure_ok()?;
@@ -169,10 +169,10 @@ fn backup_under_load_restores_elsewhere() {
         check_cli_fails(cluster, &["backup", &backup_path], "is not empty")?;
         check_cli_fails(cluster, &["restore", &backup_path], "differs from the backup")?;
 
-        let unfinished = cluster.directory().join("unfinished");
-        std::fs::create_dir_all(unfinished.join("shards"))?;
+        let unfinished_path = cluster.directory().join("unfinished");
+        std::fs::create_dir_all(unfinished_path.join("shards"))?;
         with_cluster(options(), |other| {
-            check_cli_fails(other, &["restore", &unfinished.display().to_string()], "interrupted")?;
+            check_cli_fails(other, &["restore", &unfinished_path.display().to_string()], "interrupted")?;
             let shard = directory.join("shards/00003.state");
             let original = std::fs::read(&shard)?;
             std::fs::write(&shard, &original[..original.len() - 1])?;
@@ -190,8 +190,8 @@ fn backup_under_load_restores_elsewhere() {
             ensure!(workloads[0]["limits"]["state_bytes"] == 1_000_000, "{workloads}");
             ensure!(workloads[0]["config"]["currency"] == "EUR", "{workloads}");
             // A repeated restore changes nothing. After a write it is rejected, and the write survives.
-            let repeated = other.cli(&["restore", &backup_path])?;
-            ensure!(repeated.contains("nothing was changed"), "{repeated}");
+            let repeat_output = other.cli(&["restore", &backup_path])?;
+            ensure!(repeat_output.contains("nothing was changed"), "{repeat_output}");
             other.call(0, "counter", "once", "add", b"1")?.ensure_ok()?;
             check_cli_fails(other, &["restore", &backup_path], "differs from the backup")?;
             let total = other.call(1, "counter", "once", "get", b"")?.ensure_ok()?.text();
@@ -241,8 +241,8 @@ fn add(cluster: &Cluster, workload: &str, count: &str) -> Result<()> {
 
 fn check_counts(cluster: &Cluster, workload: &str, expected: &str) -> Result<()> {
     for key in KEYS {
-        let found = cluster.call(0, workload, key, "get", b"")?.ensure_ok()?.text();
-        ensure!(found == expected, "{workload} has {found} for {key}, expected {expected}");
+        let actual = cluster.call(0, workload, key, "get", b"")?.ensure_ok()?.text();
+        ensure!(actual == expected, "{workload} has {actual} for {key}, expected {expected}");
     }
     Ok(())
 }
@@ -305,11 +305,11 @@ fn interrupted_restore_resumes_or_aborts() {
         };
         interrupt(cluster, &monday)?;
         ensure!(!in_progress(cluster)?.is_null(), "the restore finished before it was interrupted");
-        let deployed = cluster
+        let deploy_error = cluster
             .deploy("counter", "other", &[])
             .err()
             .context("a deploy over a partly restored state succeeded")?;
-        ensure!(format!("{deployed:#}").contains("a backup is being restored"), "{deployed:#}");
+        ensure!(format!("{deploy_error:#}").contains("a backup is being restored"), "{deploy_error:#}");
         check_cli_fails(cluster, &["restore", &tuesday], "another backup is being restored")?;
         let third = cluster.directory().join("third").display().to_string();
         check_cli_fails(cluster, &["backup", &third], "a backup is being restored")?;
@@ -322,16 +322,16 @@ fn interrupted_restore_resumes_or_aborts() {
         cluster.cli(&["restore", "--give-up"])?;
         ensure!(in_progress(cluster)?.is_null(), "the restore was not aborted");
         // Two concurrent restores both succeed, even if one starts after the other has finished.
-        let mut both =
+        let mut restores =
             [cluster.cli_command(&["restore", &tuesday])?, cluster.cli_command(&["restore", &tuesday])?];
-        let both = both.each_mut().map(|command| command.spawn());
-        for process in both {
+        let restores = restores.each_mut().map(|command| command.spawn());
+        for process in restores {
             ensure!(process?.wait()?.success(), "one of two concurrent restores failed");
         }
         check_counts(cluster, "counter", "3")?;
         for row in 0..LARGE_ROWS {
-            let found = cluster.call(0, "kv", &format!("large-{row}"), "get", b"")?.ensure_ok()?;
-            ensure!(found.body == large_value(row), "large row {row} differs");
+            let reply = cluster.call(0, "kv", &format!("large-{row}"), "get", b"")?.ensure_ok()?;
+            ensure!(reply.body == large_value(row), "large row {row} differs");
         }
         Ok(())
     });
@@ -371,18 +371,18 @@ fn backup_excludes_concurrently_deleted_state() {
 
 /// Returns the settings and deployments that a restore must reproduce.
 fn configuration(cluster: &Cluster) -> Result<Vec<Value>> {
-    let read = |path: &str| cluster.admin(0, "GET", path).send()?.ensure_ok()?.json::<Value>();
-    let mut weigher = read("/v1/admin/weigher")?;
-    Ok(vec![read("/v1/admin/backup/names")?, read("/v1/admin/settings")?, weigher["built_in"].take()])
+    let get_json = |path: &str| cluster.admin(0, "GET", path).send()?.ensure_ok()?.json::<Value>();
+    let mut weigher = get_json("/v1/admin/weigher")?;
+    Ok(vec![get_json("/v1/admin/backup/names")?, get_json("/v1/admin/settings")?, weigher["built_in"].take()])
 }
 
 #[test]
 fn backup_includes_full_cluster_configuration() {
-    let labelled = || {
+    let labelled_options = || {
         let first_flags = ["--label", "disk=nvme"].map(str::to_owned).into();
         Ok::<_, anyhow::Error>(ClusterOptions { bootstrap_flags: first_flags, ..small()? })
     };
-    with_cluster(labelled(), |cluster| {
+    with_cluster(labelled_options(), |cluster| {
         wait_for_newest_level(cluster)?;
         let by_tenant = artefacts::guest("by-tenant")?.display().to_string();
         let with_function = ["--shard-function", by_tenant.as_str()];
@@ -401,31 +401,31 @@ fn backup_includes_full_cluster_configuration() {
         with_cluster(small(), |unlabelled| {
             check_cli_fails(unlabelled, &["restore", &backup], "disk=nvme")?;
             // The state alone can still be restored.
-            let restored = unlabelled.cli(&["restore", &backup, "--no-deploy"])?;
-            ensure!(restored.contains("shardloom resume"), "{restored}");
+            let restore_output = unlabelled.cli(&["restore", &backup, "--no-deploy"])?;
+            ensure!(restore_output.contains("shardloom resume"), "{restore_output}");
             unlabelled.deploy("counter", "counter", &[])?;
             check_counts(unlabelled, "counter", "2")
         });
-        with_cluster(labelled(), |other| {
+        with_cluster(labelled_options(), |other| {
             other.cli(&["restore", &backup])?;
             let after = configuration(other)?;
             ensure!(after == before, "got {after:#?}, expected {before:#?}");
-            let again = back_up(other, "again")?;
-            let saved = |backup: &str| {
+            let second_backup = back_up(other, "again")?;
+            let read_manifest = |backup: &str| {
                 let text = std::fs::read_to_string(Path::new(backup).join("manifest.json"))?;
                 let manifest: Value = serde_json::from_str(&text)?;
                 let parts = ["workloads", "undeployed", "settings", "built_in_weigher", "components"];
                 Ok::<_, anyhow::Error>(parts.map(|part| manifest[part].clone()))
             };
             ensure!(
-                saved(&again)? == saved(&backup)?,
+                read_manifest(&second_backup)? == read_manifest(&backup)?,
                 "a backup of the restored cluster differs from the original"
             );
-            let moved = other
+            let deploy_error = other
                 .deploy("counter", "left", &[])
                 .err()
                 .context("a deploy with a different key mapping succeeded")?;
-            ensure!(format!("{moved:#}").contains("has state on"), "{moved:#}");
+            ensure!(format!("{deploy_error:#}").contains("has state on"), "{deploy_error:#}");
             other.deploy("counter", "left", &with_function)?;
             check_counts(other, "left", "5")?;
             check_counts(other, "counter", "2")?;
@@ -435,7 +435,7 @@ fn backup_includes_full_cluster_configuration() {
             for name in ["left", "counter"] {
                 other.cli(&["undeploy", name, "--delete-state"])?;
             }
-            other.cli(&["restore", &again])?;
+            other.cli(&["restore", &second_backup])?;
             check_counts(other, "counter", "2")?;
             other.cli(&["undeploy", "left", "--delete-state"]).map(drop)
         });

@@ -14,12 +14,12 @@ const KEYS: usize = 20;
 
 /// Runs `shardloom bench` against the counter guest. Each call adds 1.
 fn bench(cluster: &Cluster, args: &[&str]) -> Result<Value> {
-    let printed = cluster.cli(&bench_args(args))?;
-    serde_json::from_str(&printed).context("the output is not JSON")
+    let stdout = cluster.cli(&bench_args(args))?;
+    serde_json::from_str(&stdout).context("the output is not JSON")
 }
 
 fn bench_args<'a>(args: &[&'a str]) -> Vec<&'a str> {
-    let fixed = [
+    let base_args = [
         "bench",
         "counter",
         "--json",
@@ -32,14 +32,14 @@ fn bench_args<'a>(args: &[&'a str]) -> Vec<&'a str> {
         "--body",
         "1",
     ];
-    [fixed.as_slice(), args].concat()
+    [base_args.as_slice(), args].concat()
 }
 
 /// Returns the guest's total over all keys.
 fn guest_total(cluster: &Cluster) -> Result<u64> {
-    let through = cluster.first_running()?;
+    let ingress = cluster.first_running()?;
     (0..KEYS).try_fold(0, |sum, key| {
-        let total = cluster.call(through, "counter", &format!("k-{key}"), "get", b"")?.ensure_ok()?.text();
+        let total = cluster.call(ingress, "counter", &format!("k-{key}"), "get", b"")?.ensure_ok()?.text();
         Ok(sum + total.trim().parse::<u64>()?)
     })
 }
@@ -106,23 +106,23 @@ fn start_bench(cluster: &Cluster, args: &[&str]) -> Result<(Child, String)> {
 
 /// Waits for the run to succeed, and returns its report.
 fn wait_for_report(mut child: Child) -> Result<Value> {
-    let mut printed = String::new();
-    child.stdout.take().context("no standard output")?.read_to_string(&mut printed)?;
+    let mut stdout = String::new();
+    child.stdout.take().context("no standard output")?.read_to_string(&mut stdout)?;
     let status = child.wait()?;
-    ensure!(status.success(), "the command exited with {status}: {printed}");
-    serde_json::from_str(&printed).context("the output is not JSON")
+    ensure!(status.success(), "the command exited with {status}: {stdout}");
+    serde_json::from_str(&stdout).context("the output is not JSON")
 }
 
 #[test]
 fn reported_calls_match_guest_count() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
-        let closed =
+        let closed_report =
             bench(cluster, &["--clients", "8", "--seconds", "2", "--warm-up", "1", "--zipf", "0.99"])?;
-        let mut calls = successful_calls(&closed)?;
-        check_breakdowns(&closed)?;
+        let mut calls = successful_calls(&closed_report)?;
+        check_breakdowns(&closed_report)?;
         ensure!(guest_total(cluster)? == calls, "{calls} were reported, {} counted", guest_total(cluster)?);
-        let lane = &closed["lanes"][0];
+        let lane = &closed_report["lanes"][0];
         ensure!(lane["nodes"].as_array().map(Vec::len) == Some(3), "not all nodes replied: {lane:#}");
         ensure!(number(&lane["latency_us"], "p50")? > 0, "{lane:#}");
 
@@ -142,8 +142,11 @@ fn reported_calls_match_guest_count() {
             number(owner, "direct")? == number(owner, "ok")?,
             "calls did not go directly to their owners: {owner:#}"
         );
-        let one = &open["lanes"][1];
-        ensure!(number(one, "direct")? < number(one, "ok")?, "one node owns everything: {one:#}");
+        let one_node_lane = &open["lanes"][1];
+        ensure!(
+            number(one_node_lane, "direct")? < number(one_node_lane, "ok")?,
+            "one node owns everything: {one_node_lane:#}"
+        );
         Ok(())
     });
 }
@@ -153,7 +156,7 @@ fn reports_failures_when_node_dies() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         for through in ["all", "owner"] {
-            let before = guest_total(cluster)?;
+            let total_before = guest_total(cluster)?;
             let args = ["--clients", "8", "--seconds", "8", "--warm-up", "0", "--through", through];
             let (child, line) = start_bench(cluster, &args)?;
             ensure!(line.contains(" ok "), "no line about the first second: {line:?}");
@@ -163,17 +166,20 @@ fn reports_failures_when_node_dies() {
             let lane = &report["lanes"][0];
             let failures_with = |executed: &str| -> u64 {
                 let failures = lane["failures"].as_array().into_iter().flatten();
-                let matching = failures.filter(|failure| failure["executed"] == executed);
-                matching.filter_map(|failure| failure["calls"].as_u64()).sum()
+                let matching_failures = failures.filter(|failure| failure["executed"] == executed);
+                matching_failures.filter_map(|failure| failure["calls"].as_u64()).sum()
             };
-            let (ok, failed, unknown) =
+            let (ok, failed_count, unknown) =
                 (number(lane, "ok")?, number(lane, "failed")?, failures_with("unknown"));
-            ensure!(failed > 0 && failures_with("no") > 0, "no call through {through} failed: {lane:#}");
-            ensure!(ok > failed, "calls to the other nodes did not continue: {lane:#}");
-            let counted = guest_total(cluster)? - before;
             ensure!(
-                (ok..=ok + unknown).contains(&counted),
-                "through {through}, {counted} calls were counted, {ok} reported and {unknown} unknown: {lane:#}"
+                failed_count > 0 && failures_with("no") > 0,
+                "no call through {through} failed: {lane:#}"
+            );
+            ensure!(ok > failed_count, "calls to the other nodes did not continue: {lane:#}");
+            let guest_count = guest_total(cluster)? - total_before;
+            ensure!(
+                (ok..=ok + unknown).contains(&guest_count),
+                "through {through}, {guest_count} calls were counted, {ok} reported and {unknown} unknown: {lane:#}"
             );
             cluster.restart(2)?;
             cluster.wait_for_members(3, shardloom_harness::cluster::READY_TIMEOUT)?;
@@ -207,17 +213,17 @@ fn calls_http_components_by_path() {
         cluster.deploy("web-kv", "web", &["--key-from", "path:1"])?;
         let args =
             ["bench", "web", "--keys", "3", "--clients", "4", "--seconds", "1", "--warm-up", "0", "--json"];
-        let sent = ["--path", "/{key}", "--method", "PUT", "--body", "tea"];
-        let report: Value = serde_json::from_str(&cluster.cli(&[args.as_slice(), &sent].concat())?)?;
+        let write_args = ["--path", "/{key}", "--method", "PUT", "--body", "tea"];
+        let report: Value = serde_json::from_str(&cluster.cli(&[args.as_slice(), &write_args].concat())?)?;
         successful_calls(&report)?;
         for key in 0..3 {
             let reply = cluster.request(0, "GET", &format!("/w/web/bench-{key}")).send()?.ensure_ok()?;
             ensure!(reply.text() == "tea", "{}", reply.text());
         }
         // A component's own error status is distinguished from a node's error.
-        let read =
+        let read_args =
             ["--path", "/{key}/nothing", "--key-prefix", "none-", "--method", "GET:3", "--method", "HEAD:0"];
-        let output = cluster.cli_output(&[args.as_slice(), &read].concat())?;
+        let output = cluster.cli_output(&[args.as_slice(), &read_args].concat())?;
         ensure!(!output.status.success(), "the command succeeded although every call failed");
         let report: Value = serde_json::from_slice(&output.stdout)?;
         let failure = &report["lanes"][0]["failures"][0];

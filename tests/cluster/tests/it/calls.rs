@@ -29,8 +29,8 @@ fn calls_run_only_on_owner() {
         for round in 1..=3_u32 {
             for key in 0..60 {
                 let key = format!("key-{key}");
-                let through = (round as usize + key.len()) % 3;
-                let reply = cluster.call(through, "words", &key, "", b"")?.ensure_ok()?;
+                let ingress = (round as usize + key.len()) % 3;
+                let reply = cluster.call(ingress, "words", &key, "", b"")?.ensure_ok()?;
                 witness.record(&reply)?;
                 ensure!(reply.text().trim() == round.to_string(), "{key}, round {round}: {}", reply.text());
                 let stamp = reply.owner_stamp().context("the reply has no owner stamp")?;
@@ -106,8 +106,8 @@ fn huge_body_is_rejected_unread() {
         ensure!(reply.body_bytes_sent < UNREAD_MAX, "the node accepted {} bytes", reply.body_bytes_sent);
 
         // A chunked body has no declared length, so it is rejected once it exceeds the limit.
-        let chunked = format!("{head}transfer-encoding: chunked\r\n\r\n40000000\r\n");
-        let reply = raw::send(address, chunked.as_bytes(), GIGABYTE, REJECTION_TIMEOUT)?;
+        let chunked_head = format!("{head}transfer-encoding: chunked\r\n\r\n40000000\r\n");
+        let reply = raw::send(address, chunked_head.as_bytes(), GIGABYTE, REJECTION_TIMEOUT)?;
         ensure!(reply.body_bytes_sent < UNREAD_MAX, "the node accepted {} bytes", reply.body_bytes_sent);
         ensure!(matches!(reply.status, Some(413) | None), "{reply:?}");
         cluster.call(0, "words", "key", "", b"")?.ensure_ok()?;

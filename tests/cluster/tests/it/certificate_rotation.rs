@@ -116,11 +116,11 @@ fn rotation_under_load_revokes_old_certificates() {
         cluster.wait_until_served(READY_TIMEOUT)?;
 
         check_only_new_token_joins(cluster, &old_token)?;
-        let all: Vec<usize> = [0, 1, 2].into_iter().chain([cluster.size() - 1]).collect();
-        for index in &all {
+        let all_nodes: Vec<usize> = [0, 1, 2].into_iter().chain([cluster.size() - 1]).collect();
+        for index in &all_nodes {
             cluster.kill(*index)?;
         }
-        for index in &all {
+        for index in &all_nodes {
             cluster.restart(*index)?;
         }
         cluster.wait_for_members(4, READY_TIMEOUT)?;
@@ -130,13 +130,13 @@ fn rotation_under_load_revokes_old_certificates() {
 
 fn check_only_new_token_joins(cluster: &mut Cluster, old_token: &str) -> Result<()> {
     let flags = cluster.join_flags(old_token)?;
-    let late = cluster.add(&flags)?;
+    let late_node = cluster.add(&flags)?;
     cluster.wait("the old token to be rejected", REJECTION_TIMEOUT, |cluster| {
-        let output = cluster.node(late).log_tail();
+        let output = cluster.node(late_node).log_tail();
         ensure!(output.contains("create a new token"), "{output}");
         Ok(())
     })?;
-    cluster.kill(late)?;
+    cluster.kill(late_node)?;
     ensure!(cluster.status(0)?.nodes.len() == 3, "the node joined with the old token");
     cluster.join()?;
     cluster.wait_for_members(4, READY_TIMEOUT)?;
@@ -151,8 +151,8 @@ fn rotation_survives_crashes_and_elections() {
         let id = cluster.id_of(2)?;
         cluster.kill(2)?;
         cluster.cli(&["certificates", "rotate", "--wait", "0"])?;
-        let again = cluster.cli_output(&["certificates", "rotate"])?;
-        ensure!(!again.status.success(), "a second rotation was started");
+        let second_rotation = cluster.cli_output(&["certificates", "rotate"])?;
+        ensure!(!second_rotation.status.success(), "a second rotation was started");
         // The rotation waits for the stopped node, and reports that.
         cluster.wait("the other nodes to be ready", ROTATION_TIMEOUT, |cluster| {
             let rotation = &certificates(cluster, 0)?["rotation"];
@@ -172,12 +172,12 @@ fn rotation_survives_crashes_and_elections() {
         }
         wait_for_phase(cluster, 0, "switch")?;
         let leader = cluster.leader()?;
-        let via = (leader + 1) % 3;
+        let ingress = (leader + 1) % 3;
         cluster.kill(leader)?;
         cluster.restart(leader)?;
-        wait_for_rotation(cluster, via, 2)?;
+        wait_for_rotation(cluster, ingress, 2)?;
         cluster.wait_until_served(READY_TIMEOUT)?;
-        let total = cluster.call(via, "w", "key", "add", b"3")?.ensure_ok()?.text();
+        let total = cluster.call(ingress, "w", "key", "add", b"3")?.ensure_ok()?.text();
         ensure!(total == "3", "{total}");
 
         // Rotate again, this time from an authority other than the one created at bootstrap.
@@ -193,9 +193,9 @@ fn lost_node_blocks_rotation_until_removed() {
         cluster.deploy("counter", "w", &[])?;
         let id = cluster.id_of(2)?;
         cluster.kill(2)?;
-        let late = cluster.cli_output(&["certificates", "rotate", "--wait", "2"])?;
-        let output = String::from_utf8_lossy(&late.stderr).into_owned();
-        ensure!(!late.status.success() && output.contains(&id), "{output}");
+        let timeout_output = cluster.cli_output(&["certificates", "rotate", "--wait", "2"])?;
+        let output = String::from_utf8_lossy(&timeout_output.stderr).into_owned();
+        ensure!(!timeout_output.status.success() && output.contains(&id), "{output}");
         cluster.cli(&["node", "remove", "--force", &id])?;
         wait_for_rotation(cluster, 0, 2)?;
         cluster.call(0, "w", "key", "add", b"3")?.ensure_ok()?;

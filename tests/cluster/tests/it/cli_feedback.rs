@@ -34,14 +34,14 @@ fn first_stderr_line(mut command: Command) -> Result<String> {
         let _ = sender.send(line);
     });
     let line = line.recv_timeout(SILENCE_MAX);
-    let took = started.elapsed();
+    let elapsed = started.elapsed();
     child.kill()?;
     child.wait()?;
-    line.with_context(|| format!("{command:?} printed nothing for {took:?}"))
+    line.with_context(|| format!("{command:?} printed nothing for {elapsed:?}"))
 }
 
-/// Runs a command in a pseudo-terminal with `typed` as input. Returns whether it succeeded, and its output.
-fn at_terminal(cluster: &Cluster, args: &[&str], typed: &str) -> Result<(bool, String)> {
+/// Runs a command in a pseudo-terminal with `input` as input. Returns whether it succeeded, and its output.
+fn at_terminal(cluster: &Cluster, args: &[&str], input: &str) -> Result<(bool, String)> {
     let inner = cluster.cli_command(args)?;
     let line = [inner.get_program()].into_iter().chain(inner.get_args());
     let line: Vec<String> = line.map(|word| format!("'{}'", word.to_string_lossy())).collect();
@@ -55,7 +55,7 @@ fn at_terminal(cluster: &Cluster, args: &[&str], typed: &str) -> Result<(bool, S
     command.args(["-qec", &line.join(" "), "/dev/null"]);
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("cannot start `script`")?;
-    child.stdin.take().context("no standard input")?.write_all(typed.as_bytes())?;
+    child.stdin.take().context("no standard input")?.write_all(input.as_bytes())?;
     let output = child.wait_with_output()?;
     Ok((output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned()))
 }
@@ -65,18 +65,19 @@ fn change_skips_a_paused_server() {
     with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
         wait_for_newest_level(cluster)?;
         let leader = cluster.leader()?;
-        let paused = (leader + 1) % 3;
-        cluster.pause(paused)?;
+        let paused_node = (leader + 1) % 3;
+        cluster.pause(paused_node)?;
         // Nothing listens on the first address, so the paused node would be the first to accept the change.
-        let closed = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
-        let servers = vec![format!("http://{closed}"), cluster.url(paused, ""), cluster.url(leader, "")];
+        let closed_address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+        let servers =
+            vec![format!("http://{closed_address}"), cluster.url(paused_node, ""), cluster.url(leader, "")];
         let mut command = CommandLine { servers, ..cluster.command_line() }.command(&[
             "settings",
             "set",
             "flap_limit=0",
         ])?;
         let output = command.output()?;
-        cluster.resume(paused)?;
+        cluster.resume(paused_node)?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         Ok(())
     });
@@ -88,11 +89,11 @@ fn waiting_command_explains_why_promptly() {
         cluster.deploy("counter", "counter", &[])?;
         let leader = cluster.leader()?;
         let (survivor, frozen) = ((leader + 1) % 3, (leader + 2) % 3);
-        let through = |cluster: &Cluster, node: usize, args: &[&str]| {
+        let command_via = |cluster: &Cluster, node: usize, args: &[&str]| {
             CommandLine { servers: vec![cluster.url(node, "")], ..cluster.command_line() }.command(args)
         };
         cluster.pause(frozen)?;
-        let stderr = first_stderr_line(through(cluster, frozen, &["nodes"])?)?;
+        let stderr = first_stderr_line(command_via(cluster, frozen, &["nodes"])?)?;
         ensure!(
             stderr.contains("is not responding") && stderr.contains(&cluster.url(frozen, "")),
             "{stderr}"
@@ -107,10 +108,10 @@ fn waiting_command_explains_why_promptly() {
         })?;
         let guest = artefacts::guest("counter")?.display().to_string();
         for args in [["deploy", guest.as_str()].as_slice(), &["undeploy", "counter"], &["token", "create"]] {
-            let stderr = first_stderr_line(through(cluster, survivor, args)?)?;
+            let stderr = first_stderr_line(command_via(cluster, survivor, args)?)?;
             ensure!(stderr.contains("no leader") && stderr.contains("Start node"), "{args:?}: {stderr}");
         }
-        let stderr = first_stderr_line(through(cluster, leader, &["status", "--wait", "30"])?)?;
+        let stderr = first_stderr_line(command_via(cluster, leader, &["status", "--wait", "30"])?)?;
         ensure!(stderr.contains("requesting cluster status"), "{stderr}");
         Ok(())
     });
@@ -120,9 +121,9 @@ fn waiting_command_explains_why_promptly() {
 fn logs_names_unreachable_node() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
-        let gone = (cluster.leader()? + 1) % 3;
-        let id = cluster.id_of(gone)?;
-        cluster.kill(gone)?;
+        let dead_node = (cluster.leader()? + 1) % 3;
+        let id = cluster.id_of(dead_node)?;
+        cluster.kill(dead_node)?;
         let output = cluster.cli_output(&["logs"])?;
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(output.status.success(), "the command failed although other nodes are up: {stderr}");
@@ -136,11 +137,11 @@ fn logs_names_unreachable_node() {
             command.env("XDG_CONFIG_HOME", &home).env_remove("SHARDLOOM_ADMIN_TOKEN");
             Ok(command)
         };
-        let others = (0..3).filter(|node| *node != gone).map(|node| cluster.url(node, "")).collect();
-        let mut login = user(others, &["login"])?.stdin(Stdio::piped()).spawn()?;
+        let other_urls = (0..3).filter(|node| *node != dead_node).map(|node| cluster.url(node, "")).collect();
+        let mut login = user(other_urls, &["login"])?.stdin(Stdio::piped()).spawn()?;
         login.stdin.take().context("no standard input")?.write_all(cluster.token().as_bytes())?;
         ensure!(login.wait()?.success(), "the login failed");
-        let output = user(vec![cluster.url(gone, "")], &["logs"])?.output()?;
+        let output = user(vec![cluster.url(dead_node, "")], &["logs"])?.output()?;
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(output.status.success() && stderr.contains(&format!("node {id} is unreachable")), "{stderr}");
         Ok(())
@@ -158,12 +159,14 @@ fn event_times(cluster: &Cluster, node: usize) -> Result<Vec<(u64, u64, bool)>> 
     events
         .map(|event| {
             let event: Value = serde_json::from_str(event)?;
-            let at = event["at_unix_ms"].as_u64().with_context(|| format!("no time in {event}"))?;
+            let time_ms = event["at_unix_ms"].as_u64().with_context(|| format!("no time in {event}"))?;
             ensure!(
-                event["at"].as_str().is_some_and(|at| at.starts_with("20") && at.ends_with('Z')),
+                event["at"]
+                    .as_str()
+                    .is_some_and(|time_ms| time_ms.starts_with("20") && time_ms.ends_with('Z')),
                 "{event}"
             );
-            Ok((event["index"].as_u64().context("no index")?, at, event["at_is_latest"] == true))
+            Ok((event["index"].as_u64().context("no index")?, time_ms, event["at_is_latest"] == true))
         })
         .collect()
 }
@@ -212,11 +215,11 @@ fn events_report_node_outage_and_return() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         let node = (cluster.leader()? + 1) % 3;
         let id = cluster.id_of(node)?;
-        let wait_for_event = |cluster: &Cluster, what: &str| {
-            cluster.wait(what, READY_TIMEOUT, |cluster| {
+        let wait_for_event = |cluster: &Cluster, expected: &str| {
+            cluster.wait(expected, READY_TIMEOUT, |cluster| {
                 let events = cluster.cli(&["events"])?;
-                ensure!(events.lines().any(|line| line.contains(what) && line.contains(&id)), "{events}");
-                Ok(events.matches(what).count())
+                ensure!(events.lines().any(|line| line.contains(expected) && line.contains(&id)), "{events}");
+                Ok(events.matches(expected).count())
             })
         };
         cluster.kill(node)?;
@@ -241,8 +244,8 @@ fn risky_drain_warns_and_prompts() {
             let nodes = cluster.status(cluster.first_running()?)?.nodes;
             Ok(nodes.into_iter().find(|node| node.id == id).context("the node is no longer a member")?.state)
         };
-        let (succeeded, screen) = at_terminal(cluster, &["node", "drain", &id], "no\n")?;
-        ensure!(!succeeded && screen.contains(loss) && screen.contains("nothing was changed"), "{screen}");
+        let (is_success, screen) = at_terminal(cluster, &["node", "drain", &id], "no\n")?;
+        ensure!(!is_success && screen.contains(loss) && screen.contains("nothing was changed"), "{screen}");
         ensure!(state(cluster)? == NodeState::Live, "the node was drained anyway");
 
         let output = cluster.cli_output(&["node", "drain", &id, "--wait", "0"])?;
@@ -263,12 +266,12 @@ fn deletion_warns_of_messages_and_timers() {
             cluster.cli(&["send", "accounts", key, "--method", "refuse"])?;
         }
         cluster.wait("both messages to be dead-lettered", WAIT_TIMEOUT, |cluster| {
-            let listed = cluster.cli(&["messages", "accounts", "--given-up"])?;
-            ensure!(listed.contains("bob") && listed.contains("eve"), "{listed}");
+            let listing = cluster.cli(&["messages", "accounts", "--given-up"])?;
+            ensure!(listing.contains("bob") && listing.contains("eve"), "{listing}");
             Ok(())
         })?;
-        let (succeeded, screen) = at_terminal(cluster, &["undeploy", "accounts", "--delete-state"], "\n")?;
-        ensure!(!succeeded && screen.contains(", including 2 message(s) and 1 timer(s)."), "{screen}");
+        let (is_success, screen) = at_terminal(cluster, &["undeploy", "accounts", "--delete-state"], "\n")?;
+        ensure!(!is_success && screen.contains(", including 2 message(s) and 1 timer(s)."), "{screen}");
         Ok(())
     });
 }
@@ -281,9 +284,9 @@ fn deletion_prompts_with_state_size() {
             cluster.call(0, "counter", key, "add", b"5")?.ensure_ok()?;
         }
         let undeploy = ["undeploy", "counter", "--delete-state"];
-        let (succeeded, screen) = at_terminal(cluster, &undeploy, "\n")?;
+        let (is_success, screen) = at_terminal(cluster, &undeploy, "\n")?;
         ensure!(
-            !succeeded && screen.contains(" B of state on ") && screen.contains("nothing was changed"),
+            !is_success && screen.contains(" B of state on ") && screen.contains("nothing was changed"),
             "{screen}"
         );
         ensure!(
@@ -291,15 +294,15 @@ fn deletion_prompts_with_state_size() {
             "the state was deleted"
         );
 
-        let (succeeded, screen) = at_terminal(cluster, &undeploy, "yes\n")?;
-        ensure!(succeeded && screen.contains("undeployed counter and deleted"), "{screen}");
+        let (is_success, screen) = at_terminal(cluster, &undeploy, "yes\n")?;
+        ensure!(is_success && screen.contains("undeployed counter and deleted"), "{screen}");
         cluster.deploy("counter", "counter", &[])?;
         ensure!(
             cluster.call(0, "counter", "a", "get", b"")?.ensure_ok()?.text() != "5",
             "the state was not deleted"
         );
-        let (succeeded, screen) = at_terminal(cluster, &[&undeploy[..], &["--yes"]].concat(), "")?;
-        ensure!(succeeded && !screen.contains("Continue?"), "{screen}");
+        let (is_success, screen) = at_terminal(cluster, &[&undeploy[..], &["--yes"]].concat(), "")?;
+        ensure!(is_success && !screen.contains("Continue?"), "{screen}");
         Ok(())
     });
 }
@@ -311,8 +314,8 @@ pub(crate) fn non_loopback_address(node: SocketAddr) -> Result<String> {
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let Ok(server) = TcpStream::connect(node) else { continue };
-            let both = [(client.try_clone(), server.try_clone()), (Ok(server), Ok(client))];
-            for (from, to) in both {
+            let directions = [(client.try_clone(), server.try_clone()), (Ok(server), Ok(client))];
+            for (from, to) in directions {
                 let (Ok(mut from), Ok(mut to)) = (from, to) else { continue };
                 thread::spawn(move || {
                     let _ = io::copy(&mut from, &mut to);
@@ -337,8 +340,8 @@ fn token_over_plain_http_warns() {
         };
         let warning = stderr_text(&["nodes"])?;
         ensure!(warning.matches("unencrypted").count() == 1, "{warning}");
-        let allowed = stderr_text(&["nodes", "--plain-http"])?;
-        ensure!(!allowed.contains("unencrypted"), "{allowed}");
+        let allowed_stderr = stderr_text(&["nodes", "--plain-http"])?;
+        ensure!(!allowed_stderr.contains("unencrypted"), "{allowed_stderr}");
         Ok(())
     });
 }

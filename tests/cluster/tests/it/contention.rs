@@ -133,10 +133,10 @@ fn calls_of_disconnected_clients_never_start() {
             let http = HttpClient::new();
             let request =
                 http.request("POST", cluster.url(owner, &path)).header("shardloom-timeout-ms", "60000");
-            let done = request.body("get done").timeout(READY_TIMEOUT).send()?.ensure_ok()?.text();
+            let done_text = request.body("get done").timeout(READY_TIMEOUT).send()?.ensure_ok()?.text();
             ensure!(
-                done.trim() == "none",
-                "{done} of {IMPATIENT} abandoned calls were executed through node {ingress}, with {padding} bytes of padding"
+                done_text.trim() == "none",
+                "{done_text} of {IMPATIENT} abandoned calls were executed through node {ingress}, with {padding} bytes of padding"
             );
         }
         Ok(())
@@ -169,8 +169,8 @@ fn cpu_bound_guests_do_not_starve() {
             for round in 0..30 {
                 cluster.call(round % 3, "counter", &round.to_string(), "add", b"1")?.ensure_ok()?;
             }
-            let answers = callers.into_iter().map(|caller| join_client(caller)?);
-            answers.collect::<Result<Vec<u16>>>()
+            let replies = callers.into_iter().map(|caller| join_client(caller)?);
+            replies.collect::<Result<Vec<u16>>>()
         })?;
         ensure!(statuses.iter().all(|status| *status == 200), "{statuses:?}");
         Ok(())
@@ -195,8 +195,8 @@ fn memory_limit_evicts_without_failing_calls() {
                 }
             }
             let warm: u64 = cluster.metric(0, "shardloom_instances")?;
-            let evicted: u64 = cluster.metric(0, "shardloom_instances_evicted_total")?;
-            ensure!(warm < 128 && evicted > 0, "{warm} instances are warm, {evicted} were evicted");
+            let evictions: u64 = cluster.metric(0, "shardloom_instances_evicted_total")?;
+            ensure!(warm < 128 && evictions > 0, "{warm} instances are warm, {evictions} were evicted");
             Ok(())
         },
     );

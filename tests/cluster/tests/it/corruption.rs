@@ -38,20 +38,20 @@ fn bit_flip_is_detected_or_harmless() {
         let data = cluster.node(0).data_directory();
         let pristine = data.with_extension("whole");
         fs::rename(&data, &pristine)?;
-        let mut detected = 0;
+        let mut detected_count = 0;
         for flip in 0..flips {
             copy(&pristine, &data)?;
             let location = flip_bit(&data, &mut Random::new(flip, 0))?;
             cluster.restart(0)?;
             let outcome =
                 check_detection(cluster, &id, epochs).with_context(|| format!("flip {flip} {location}"))?;
-            detected += u64::from(outcome);
+            detected_count += u64::from(outcome);
             if cluster.node(0).is_started() {
                 cluster.kill(0)?;
             }
             fs::remove_dir_all(&data)?;
         }
-        println!("{detected} of {flips} bits were noticed, the others did no harm");
+        println!("{detected_count} of {flips} bits were noticed, the others did no harm");
         copy(&pristine, &data)?;
         cluster.restart(0)?;
         cluster.wait_until_served(READY_TIMEOUT)
@@ -101,12 +101,12 @@ fn wait_until_flushed(cluster: &Cluster) -> Result<()> {
     let nodes: Vec<usize> = cluster.running().map(|node| node.index).collect();
     // The first flush may have started before the last write.
     for flush in ["a flush", "another flush"] {
-        let before: Vec<u64> = nodes.iter().map(|node| rounds(*node)).collect::<Result<_>>()?;
+        let rounds_before: Vec<u64> = nodes.iter().map(|node| rounds(*node)).collect::<Result<_>>()?;
         // Only state that has changed is flushed.
         put_all(cluster, 1)?;
         until(flush, READY_TIMEOUT, || {
-            for (node, before) in nodes.iter().zip(&before) {
-                ensure!(rounds(*node)? > *before, "node {node} has not completed a round");
+            for (node, rounds_before) in nodes.iter().zip(&rounds_before) {
+                ensure!(rounds(*node)? > *rounds_before, "node {node} has not completed a round");
             }
             Ok(())
         })?;
@@ -118,10 +118,10 @@ fn wait_until_flushed(cluster: &Cluster) -> Result<()> {
 fn flip(data: &Path, value: &str) -> Result<()> {
     let file = data.join("state.db/db");
     let mut bytes = fs::read(&file)?;
-    let found: Vec<usize> =
+    let offsets: Vec<usize> =
         (0..bytes.len() - value.len()).filter(|at| bytes[*at..].starts_with(value.as_bytes())).collect();
-    ensure!(!found.is_empty(), "{value:?} is not in {}", file.display());
-    found.into_iter().for_each(|at| bytes[at + 4] ^= 8);
+    ensure!(!offsets.is_empty(), "{value:?} is not in {}", file.display());
+    offsets.into_iter().for_each(|at| bytes[at + 4] ^= 8);
     Ok(fs::write(&file, bytes)?)
 }
 
@@ -159,12 +159,15 @@ fn sole_replica_corruption_affects_one_shard() {
         flip(&cluster.node(0).data_directory(), &value(7))?;
         cluster.restart(0)?;
         cluster.wait("the intact shards to be served", READY_TIMEOUT, |cluster| {
-            let served = cluster.status(0)?.shards.served;
-            ensure!(served == 63, "{served} shards are served");
+            let served_count = cluster.status(0)?.shards.served;
+            ensure!(served_count == 63, "{served_count} shards are served");
             Ok(())
         })?;
-        let left = intact_keys(cluster, 0)?;
-        ensure!(left.len() >= KEYS - 8 && !left.contains(&7), "intact keys: {left:?}");
+        let remaining_keys = intact_keys(cluster, 0)?;
+        ensure!(
+            remaining_keys.len() >= KEYS - 8 && !remaining_keys.contains(&7),
+            "intact keys: {remaining_keys:?}"
+        );
         let warnings = cluster.status(0)?.warnings;
         ensure!(warnings.iter().any(|text| text.contains("is damaged on this node's disk")), "{warnings:?}");
         let output = cluster.cli(&["repair", "shards", "--unavailable", "--accept-data-loss"])?;
@@ -183,10 +186,10 @@ fn sole_replica_corruption_affects_one_shard() {
     });
 }
 
-/// Checks that every key except `lost` holds its last value, and returns their number.
-fn count_intact_except(cluster: &Cluster, lost: usize) -> Result<usize> {
+/// Checks that every key except `lost_key` holds its last value, and returns their number.
+fn count_intact_except(cluster: &Cluster, lost_key: usize) -> Result<usize> {
     let mut count = 0;
-    for key in (0..KEYS).filter(|key| *key != lost) {
+    for key in (0..KEYS).filter(|key| *key != lost_key) {
         let reply = cluster.call(0, "kv", &format!("k{key}"), "get", b"")?.ensure_ok()?;
         ensure!(reply.text() == value(key), "k{key} reads {:?}", reply.text());
         count += 1;
@@ -211,9 +214,9 @@ fn complete_log_repairs_sole_replica() {
 
 /// Returns true if the corruption was detected. Fails if it went undetected and caused harm.
 fn check_detection(cluster: &mut Cluster, id: &str, shards: usize) -> Result<bool> {
-    let mut exited = None;
-    let ready = wait_for_ready_or_exit(cluster, &mut exited);
-    if let Some(success) = exited {
+    let mut exit_success = None;
+    let ready = wait_for_ready_or_exit(cluster, &mut exit_success);
+    if let Some(success) = exit_success {
         let log = cluster.node(0).log_tail();
         ensure!(!success, "the node exited successfully despite the corruption");
         ensure!(mentions_corruption(&log), "the node exited without reporting the corruption:\n{log}");
@@ -240,11 +243,11 @@ fn check_detection(cluster: &mut Cluster, id: &str, shards: usize) -> Result<boo
 }
 
 /// Waits until the node is ready or has exited.
-fn wait_for_ready_or_exit(cluster: &mut Cluster, exited: &mut Option<bool>) -> Result<()> {
+fn wait_for_ready_or_exit(cluster: &mut Cluster, exit_success: &mut Option<bool>) -> Result<()> {
     let deadline = std::time::Instant::now() + READY_TIMEOUT;
     loop {
         if let Ok(status) = cluster.node_mut(0).wait_for_exit(Duration::from_millis(20)) {
-            *exited = Some(status.success());
+            *exit_success = Some(status.success());
             return Ok(());
         }
         if cluster.request(0, "GET", "/readyz").send().is_ok_and(|reply| reply.status == 200) {

@@ -129,22 +129,22 @@ fn undeploy_reaches_every_node() {
 fn new_node_runs_existing_workloads() {
     with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
-        let late = cluster.join()?;
+        let new_node = cluster.join()?;
         cluster.wait_for_members(3, Duration::from_secs(60))?;
-        let id = cluster.id_of(late)?;
+        let id = cluster.id_of(new_node)?;
         cluster.wait("the new node to run calls", Duration::from_secs(60), |cluster| {
             let shards = cluster.shards(0)?;
             ensure!(
                 shards.iter().any(|shard| shard.owner.as_ref() == Some(&id)),
                 "the new node owns no shards"
             );
-            let answered = (0..200).any(|key| {
+            let has_answered = (0..200).any(|key| {
                 let reply = cluster
-                    .call(late, "words", &format!("k{key}"), "", b"")
+                    .call(new_node, "words", &format!("k{key}"), "", b"")
                     .and_then(|reply| reply.ensure_ok());
                 reply.ok().and_then(|reply| reply.owner_stamp()).is_some_and(|stamp| stamp.node == id)
             });
-            ensure!(answered, "the new node has served no calls");
+            ensure!(has_answered, "the new node has served no calls");
             Ok(())
         })
     });

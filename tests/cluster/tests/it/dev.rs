@@ -31,8 +31,8 @@ struct DevProcess {
 impl DevProcess {
     fn new() -> Result<DevProcess> {
         // Start the port search at a different offset for each process and test.
-        let before = u32::from(NODES_STARTED.fetch_add(NODES, Ordering::Relaxed));
-        let first_port = 12_000 + (std::process::id() * u32::from(NODES) + before) % 1_800 * 10;
+        let nodes_started = u32::from(NODES_STARTED.fetch_add(NODES, Ordering::Relaxed));
+        let first_port = 12_000 + (std::process::id() * u32::from(NODES) + nodes_started) % 1_800 * 10;
         let first_port = u16::try_from(first_port)?;
         let port =
             (first_port..32_000).step_by(10).find(|port| ports_are_free(*port)).context("no free ports")?;
@@ -136,13 +136,13 @@ impl DevProcess {
     /// Returns each member's node number and ID.
     fn ids(&self) -> Result<Vec<(u16, String)>> {
         let nodes: Vec<Value> = serde_json::from_str(&self.cli(&["nodes", "--json"])?)?;
-        let numbered = nodes.iter().map(|node| {
+        let numbered_ids = nodes.iter().map(|node| {
             let port =
                 node["http"].as_str().and_then(|http| http.rsplit(':').next()).context("no address")?;
             let id = node["id"].as_str().context("no id")?;
             Ok(((port.parse::<u16>()? - self.port) / 10 + 1, id.to_owned()))
         });
-        numbered.collect()
+        numbered_ids.collect()
     }
 
     fn id_of(&self, index: u16) -> Result<String> {
@@ -172,11 +172,11 @@ impl Drop for DevProcess {
 }
 
 fn ports_are_free(port: u16) -> bool {
-    let at = |port| (Ipv4Addr::LOCALHOST, port);
+    let localhost = |port| (Ipv4Addr::LOCALHOST, port);
     (0..NODES).map(|index| port + index * 10).all(|port| {
-        TcpListener::bind(at(port)).is_ok()
-            && UdpSocket::bind(at(port + 1)).is_ok()
-            && UdpSocket::bind(at(port + 2)).is_ok()
+        TcpListener::bind(localhost(port)).is_ok()
+            && UdpSocket::bind(localhost(port + 1)).is_ok()
+            && UdpSocket::bind(localhost(port + 2)).is_ok()
     })
 }
 
@@ -229,7 +229,7 @@ fn temporary_cluster_cleans_up_on_signals() -> Result<()> {
     let mut dev = DevProcess::new()?;
     let temporary = dev.file("tmp");
     std::fs::create_dir(&temporary)?;
-    let left = || Ok::<_, std::io::Error>(std::fs::read_dir(&temporary)?.count());
+    let count_entries = || Ok::<_, std::io::Error>(std::fs::read_dir(&temporary)?.count());
     let home = dev.directory.path().to_owned();
     let started_by = |program: &str, options: &[&str]| -> Result<Command> {
         let mut command = Command::new(program);
@@ -241,9 +241,9 @@ fn temporary_cluster_cleans_up_on_signals() -> Result<()> {
     for signal in ["TERM", "HUP"] {
         // The tests may themselves run under nohup, and children inherit ignored signals.
         dev.run(started_by("env", &["--default-signal=HUP"])?, 1)?;
-        ensure!(left()? == 1, "the temporary directory is not in the expected location");
+        ensure!(count_entries()? == 1, "the temporary directory is not in the expected location");
         dev.stop_with(signal)?;
-        ensure!(left()? == 0, "files remain after {signal}");
+        ensure!(count_entries()? == 0, "files remain after {signal}");
     }
     // Under nohup, the process survives SIGHUP.
     dev.run(started_by("nohup", &[])?, 1)?;
@@ -260,9 +260,9 @@ fn grants_reach_localhost_but_not_nodes() -> Result<()> {
     command.arg("--data").arg(dev.data());
     dev.run(command, 1)?;
     let host = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let (own, node) = (host.local_addr()?.to_string(), format!("127.0.0.1:{}", dev.port));
+    let (host_address, node) = (host.local_addr()?.to_string(), format!("127.0.0.1:{}", dev.port));
     let component = artefacts::guest("web-faulty")?.display().to_string();
-    let grants = [&own, &node].map(|at| format!("--grant=http:{at}"));
+    let grants = [&host_address, &node].map(|at| format!("--grant=http:{at}"));
     dev.cli(&["deploy", &component, "--key-from", "path:1", &grants[0], &grants[1]])?;
     std::thread::spawn(move || {
         let (stream, _) = host.accept()?;
@@ -271,7 +271,8 @@ fn grants_reach_localhost_but_not_nodes() -> Result<()> {
     });
     // Use an address that a node bound only to 127.0.0.1 would not serve.
     let url = format!("http://127.0.0.2:{}/w/web-faulty/fetch", dev.port);
-    for (at, expected) in [(own, "200: hello"), (node, "error: ErrorCode::DestinationIpProhibited")] {
+    for (at, expected) in [(host_address, "200: hello"), (node, "error: ErrorCode::DestinationIpProhibited")]
+    {
         let body =
             HttpClient::new().request("POST", &url).body(format!("http://{at}/healthz")).send()?.text();
         ensure!(body == expected, "{at}: {body}");

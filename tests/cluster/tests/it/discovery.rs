@@ -126,8 +126,8 @@ fn bootstrap_with_crashes(seed: u64) -> Result<()> {
     machines.start(first)?;
     sleep(Duration::from_millis((moments[1] - moments[0]) as u64));
     machines.nodes[second].kill()?;
-    let others: Vec<usize> = (0..5).filter(|index| *index != second).collect();
-    let cluster = wait_until_serving(&mut machines, &others)?;
+    let other_nodes: Vec<usize> = (0..5).filter(|index| *index != second).collect();
+    let cluster = wait_until_serving(&mut machines, &other_nodes)?;
     machines.start(second)?;
     let all = machines.wait_for_cluster(&[0, 1, 2, 3, 4])?;
     ensure!(all == cluster, "the cluster ID is {all}, expected {cluster}");
@@ -184,7 +184,7 @@ fn discovers_by_dns_srv_and_lan() {
     }
     let run = |find: &str| -> Result<()> {
         let network = Network::namespaces()?;
-        let outside = network.as_namespaces()?.bridge_address();
+        let bridge_address = network.as_namespaces()?.bridge_address();
         let mut machines = Machines::in_network(network, 4, 3, |_| find.to_owned())?;
         let records = machines.nodes.iter().flat_map(|node| {
             let (name, peer) = (format!("node-{}.test", node.index), node.addresses.peer);
@@ -194,7 +194,7 @@ fn discovers_by_dns_srv_and_lan() {
                 format!("--srv-host=_shardloom._udp.nodes.test,{name},{}", peer.port()),
             ]
         });
-        let _names = NameServer::start(outside, &records.collect::<Vec<_>>())?;
+        let _names = NameServer::start(bridge_address, &records.collect::<Vec<_>>())?;
         (0..3).try_for_each(|index| machines.start(index))?;
         machines.wait_for_cluster(&[0, 1, 2])?;
         if find == "lan" {
@@ -238,9 +238,9 @@ fn different_secret_forms_separate_cluster() {
         let mut machines = Machines::new(2, 1)?;
         machines.start(0)?;
         let cluster = machines.wait_for_cluster(&[0])?;
-        let other: PathBuf = machines.nodes[1].data_directory().with_extension("secret");
-        fs::write(&other, "ffffffffffffffff0123456789abcdef")?;
-        machines.flags[1] = other.display().to_string();
+        let other_secret: PathBuf = machines.nodes[1].data_directory().with_extension("secret");
+        fs::write(&other_secret, "ffffffffffffffff0123456789abcdef")?;
+        machines.flags[1] = other_secret.display().to_string();
         machines.start(1)?;
         ensure!(machines.wait_for_cluster(&[1])? != cluster);
         Ok(())

@@ -61,8 +61,9 @@ fn erase_removes_only_target_object() {
 
         // Use each node, so that some requests are forwarded to the owner.
         for (node, workload) in ["posted", "timed", "kv"].into_iter().enumerate() {
-            let erased = cluster.cli(&["erase", workload, CUSTOMER, "--server", &cluster.url(node, "")])?;
-            ensure!(erased.starts_with("erased "), "{erased}");
+            let erase_output =
+                cluster.cli(&["erase", workload, CUSTOMER, "--server", &cluster.url(node, "")])?;
+            ensure!(erase_output.starts_with("erased "), "{erase_output}");
         }
         ensure!(!is_in_backup(cluster, "after", PRIVATE)? && !is_in_backup(cluster, "keys", CUSTOMER)?);
         let logs = cluster.cli(&["audit"])? + &cluster.cli(&["logs"])?;
@@ -70,11 +71,12 @@ fn erase_removes_only_target_object() {
         ensure!(note(1)?.status == 502, "a retry restored the erased note");
 
         call_text(cluster, "posted", &similar_key, "add", "5")?;
-        let again = cluster.cli(&["erase", "posted", CUSTOMER])?;
-        ensure!(again.contains("has no data in"), "{again}");
+        let repeat_output = cluster.cli(&["erase", "posted", CUSTOMER])?;
+        ensure!(repeat_output.contains("has no data in"), "{repeat_output}");
         ensure!(call_text(cluster, "posted", &similar_key, "get", "")? == "5");
-        let sent = cluster.cli(&["send", "posted", CUSTOMER, "--method", "add", "--body", "1", "--wait"])?;
-        ensure!(sent.trim() == "1", "the new object is not empty: {sent}");
+        let send_output =
+            cluster.cli(&["send", "posted", CUSTOMER, "--method", "add", "--body", "1", "--wait"])?;
+        ensure!(send_output.trim() == "1", "the new object is not empty: {send_output}");
         let idle = cluster.cli(&["state", "posted", CUSTOMER, "--delete", "nonsense"])?;
         ensure!(idle.starts_with("changed 0 row(s)"), "{idle}");
         Ok(())
@@ -95,8 +97,8 @@ fn handler_erases_object_on_commit() {
         cluster.cli(&["pause", "w"])?;
         call_text(cluster, "w", "ada", "close", "bob")?;
         call_text(cluster, "w", "cy", "close", "bob")?;
-        let left = cluster.cli(&["objects", "w"])?;
-        ensure!(!left.contains("ada") && !left.contains("cy"), "{left}");
+        let listing = cluster.cli(&["objects", "w"])?;
+        ensure!(!listing.contains("ada") && !listing.contains("cy"), "{listing}");
         cluster.kill(0)?;
         cluster.restart(0)?;
         cluster.wait_until_served(WAIT_TIMEOUT)?;
@@ -104,15 +106,15 @@ fn handler_erases_object_on_commit() {
 
         cluster.cli(&["resume", "w"])?;
         cluster.wait("only bob's balance to remain", WAIT_TIMEOUT, |cluster| {
-            let left = [cluster.cli(&["objects", "w"])?, cluster.cli(&["timers", "w"])?];
-            ensure!(left[0] == "bob\n" && left[1].matches("statement").count() == 1, "{left:?}");
+            let listing = [cluster.cli(&["objects", "w"])?, cluster.cli(&["timers", "w"])?];
+            ensure!(listing[0] == "bob\n" && listing[1].matches("statement").count() == 1, "{listing:?}");
             ensure!(call_text(cluster, "w", "bob", "get", "")? == "60", "a client has made too few calls");
             Ok(())
         })?;
 
         cluster.deploy("closing", "by-shard", &[])?;
-        let rejected = cluster.call(0, "by-shard", "ada", "close", b"bob")?.text();
-        ensure!(rejected.contains("this workload uses shard scope"), "{rejected}");
+        let rejection = cluster.call(0, "by-shard", "ada", "close", b"bob")?.text();
+        ensure!(rejection.contains("this workload uses shard scope"), "{rejection}");
         Ok(())
     });
 }

@@ -48,8 +48,8 @@ impl Drop for EventSubscriber {
 
 /// Parses the complete events of a stream.
 fn parse_events(text: &str) -> Result<Vec<(u64, String)>> {
-    let whole = text.rfind("\n\n").map_or("", |end| &text[..end]);
-    let data = whole.lines().filter_map(|line| line.strip_prefix("data: "));
+    let complete_text = text.rfind("\n\n").map_or("", |end| &text[..end]);
+    let data = complete_text.lines().filter_map(|line| line.strip_prefix("data: "));
     data.map(|data| {
         let event: Value = serde_json::from_str(data)?;
         let index = event["index"].as_u64().context("an event without an index")?;
@@ -84,22 +84,28 @@ fn event_stream_resumes_on_another_node() {
         cluster.wait_until_served(READY_TIMEOUT)?;
         cluster.cli(&["undeploy", "words"])?;
         wait::until("the move and undeploy events", SEEN_TIMEOUT, || {
-            let received = second.received()?;
-            let has = |expected: &str| received.iter().any(|(_, kind)| kind == expected);
-            ensure!(has("shards-moved") && has("undeployed"), "{received:?}");
+            let received_events = second.received()?;
+            let has_event = |expected: &str| received_events.iter().any(|(_, kind)| kind == expected);
+            ensure!(has_event("shards-moved") && has_event("undeployed"), "{received_events:?}");
             Ok(())
         })?;
-        let mut all = first;
-        all.extend(second.received()?);
-        let end = all.last().context("no events were received")?.0;
+        let mut all_events = first;
+        all_events.extend(second.received()?);
+        let end = all_events.last().context("no events were received")?.0;
         for node in [0, 2] {
-            let retained: Vec<_> =
+            let stored_events: Vec<_> =
                 retained_events(cluster, node)?.into_iter().filter(|(index, _)| *index <= end).collect();
-            ensure!(retained == all, "node {node} reports {retained:?}, but the subscriber received {all:?}");
+            ensure!(
+                stored_events == all_events,
+                "node {node} reports {stored_events:?}, but the subscriber received {all_events:?}"
+            );
         }
         let types = ["founded", "member-joined", "voters-changed", "shards-proposed"];
         for kind in types {
-            ensure!(all.iter().any(|(_, received)| received == kind), "no {kind} in {all:?}");
+            ensure!(
+                all_events.iter().any(|(_, received_events)| received_events == kind),
+                "no {kind} in {all_events:?}"
+            );
         }
 
         // Repeat with the CLI, which picks a node by itself.
@@ -109,9 +115,9 @@ fn event_stream_resumes_on_another_node() {
         cluster.restart(1)?;
         cluster.wait_until_served(READY_TIMEOUT)?;
         wait::until("the restarted node to have the same events", SEEN_TIMEOUT, || {
-            let retained: Vec<_> =
+            let stored_events: Vec<_> =
                 retained_events(cluster, 1)?.into_iter().filter(|(index, _)| *index <= end).collect();
-            ensure!(retained == all, "the node reports {retained:?}");
+            ensure!(stored_events == all_events, "the node reports {stored_events:?}");
             Ok(())
         })
     });
@@ -135,18 +141,18 @@ fn roles_are_enforced_and_audited() {
         let deploy = ["deploy", guest.as_str(), "--name", "words"];
 
         ensure!(run_with_token(cluster, &board, &["status"])?.0, "a reader token cannot read the status");
-        let (succeeded, output) = run_with_token(cluster, &board, &deploy)?;
-        ensure!(!succeeded && output.contains("board") && output.contains("deployer"), "{output}");
-        let (succeeded, output) = run_with_token(cluster, &ci, &deploy)?;
-        ensure!(succeeded, "{output}");
-        let (succeeded, output) = run_with_token(cluster, &ci, &["settings", "set", "replicas=2"])?;
-        ensure!(!succeeded && output.contains("admin"), "{output}");
+        let (is_success, output) = run_with_token(cluster, &board, &deploy)?;
+        ensure!(!is_success && output.contains("board") && output.contains("deployer"), "{output}");
+        let (is_success, output) = run_with_token(cluster, &ci, &deploy)?;
+        ensure!(is_success, "{output}");
+        let (is_success, output) = run_with_token(cluster, &ci, &["settings", "set", "replicas=2"])?;
+        ensure!(!is_success && output.contains("admin"), "{output}");
         cluster.cli(&["settings", "set", "replicas=2"])?;
         let unknown = cluster.cli_output(&["node", "drain", "00000000000000ff"])?;
         ensure!(!unknown.status.success(), "an unknown node was drained");
         cluster.cli(&["token", "revoke", "ci"])?;
-        let (succeeded, output) = run_with_token(cluster, &ci, &["status"])?;
-        ensure!(!succeeded && output.contains("unauthenticated"), "{output}");
+        let (is_success, output) = run_with_token(cluster, &ci, &["status"])?;
+        ensure!(!is_success && output.contains("unauthenticated"), "{output}");
 
         let list: Vec<Value> = serde_json::from_str(&cluster.cli(&["token", "list", "--json"])?)?;
         let names: Vec<&str> = list.iter().filter_map(|token| token["name"].as_str()).collect();
@@ -154,10 +160,10 @@ fn roles_are_enforced_and_audited() {
 
         let audit: Value = serde_json::from_str(&cluster.cli(&["audit", "--json"])?)?;
         let entries = audit["entries"].as_array().context("no entries")?;
-        let is_audited = |by: &str, what: &str, outcome: &str| {
+        let is_audited = |actor: &str, action: &str, outcome: &str| {
             entries.iter().any(|entry| {
-                entry["by"] == by
-                    && entry["what"].as_str().is_some_and(|is_audited| is_audited.contains(what))
+                entry["by"] == actor
+                    && entry["what"].as_str().is_some_and(|is_audited| is_audited.contains(action))
                     && entry["outcome"] == outcome
             })
         };
@@ -167,23 +173,23 @@ fn roles_are_enforced_and_audited() {
             digest["version"] == 1 && digest["at_unix_ms"].as_u64() > Some(1_700_000_000_000),
             "{digest}"
         );
-        for (by, what, outcome) in [
+        for (actor, action, outcome) in [
             ("ci", "deploy words", "done"),
             ("founder", "set replicas=2", "done"),
             ("founder", "drain node 00000000000000ff", "refused"),
             ("founder", "revoke the token ci", "done"),
         ] {
-            ensure!(is_audited(by, what, outcome), "no {what} by {by} in {audit:#}");
+            ensure!(is_audited(actor, action, outcome), "no {action} by {actor} in {audit:#}");
         }
-        let joined = format!("node {}", cluster.id_of(1)?);
-        ensure!(is_audited(&joined, "join as node", "done"), "no join by {joined} in {audit:#}");
+        let joined_node = format!("node {}", cluster.id_of(1)?);
+        ensure!(is_audited(&joined_node, "join as node", "done"), "no join by {joined_node} in {audit:#}");
         for secret in [&board, &ci] {
             ensure!(!cluster.cli(&["audit", "--json"])?.contains(secret), "a secret is in the audit log");
             ensure!(!logs_contain(cluster.directory(), secret)?, "a secret is in a node's log");
         }
-        let others: Value = cluster.admin(2, "GET", "/v1/audit").send()?.ensure_ok()?.json()?;
-        let here: Value = cluster.admin(0, "GET", "/v1/audit").send()?.ensure_ok()?.json()?;
-        ensure!(others == here, "the nodes' audit logs differ");
+        let other_log: Value = cluster.admin(2, "GET", "/v1/audit").send()?.ensure_ok()?.json()?;
+        let local_log: Value = cluster.admin(0, "GET", "/v1/audit").send()?.ensure_ok()?.json()?;
+        ensure!(other_log == local_log, "the nodes' audit logs differ");
         Ok(())
     });
 }

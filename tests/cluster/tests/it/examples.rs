@@ -29,9 +29,9 @@ struct ReadmeStep {
 impl ReadmeStep {
     /// Returns true if the command changes nothing, so it can be repeated.
     fn is_read_only(&self) -> bool {
-        let has = |word: &str| self.args.iter().any(|arg| arg == word);
-        let reads = ["curl", "objects", "state", "timers", "messages"].into_iter().any(has);
-        reads && !["-X", "--data", "--run", "--retry"].into_iter().any(has)
+        let has_arg = |word: &str| self.args.iter().any(|arg| arg == word);
+        let reads = ["curl", "objects", "state", "timers", "messages"].into_iter().any(has_arg);
+        reads && !["-X", "--data", "--run", "--retry"].into_iter().any(has_arg)
     }
 }
 
@@ -113,8 +113,8 @@ fn run_readme_within(cluster: &Cluster, example: &str, timeout: Duration) -> Res
     ensure!(!steps.is_empty(), "{} has no commands", path.display());
     let files = tempfile::tempdir().context("cannot create a directory for curl's files")?;
     for step in steps {
-        let within = if step.is_read_only() { timeout } else { Duration::ZERO };
-        until("the output shown in the README", within, || check_step(cluster, files.path(), &step))?;
+        let step_timeout = if step.is_read_only() { timeout } else { Duration::ZERO };
+        until("the output shown in the README", step_timeout, || check_step(cluster, files.path(), &step))?;
     }
     Ok(())
 }
@@ -125,12 +125,17 @@ fn check_step(
     files: &Path,
     ReadmeStep { args: words, output }: &ReadmeStep,
 ) -> Result<()> {
-    let done = run(cluster, files, words.clone())?;
-    let (printed, stderr) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
-    let fails = output.starts_with(ERROR_PREFIX);
-    ensure!(done.status.success() != fails, "{words:?} exited with {}: {stderr}", done.status);
-    let found = if fails { stderr.trim() } else { printed.trim() };
-    ensure!(output.is_empty() || found == output, "{words:?}\nprinted {found}\nexpected {output}");
+    let process_output = run(cluster, files, words.clone())?;
+    let (stdout, stderr) =
+        (String::from_utf8_lossy(&process_output.stdout), String::from_utf8_lossy(&process_output.stderr));
+    let expects_error = output.starts_with(ERROR_PREFIX);
+    ensure!(
+        process_output.status.success() != expects_error,
+        "{words:?} exited with {}: {stderr}",
+        process_output.status
+    );
+    let actual = if expects_error { stderr.trim() } else { stdout.trim() };
+    ensure!(output.is_empty() || actual == output, "{words:?}\nprinted {actual}\nexpected {output}");
     Ok(())
 }
 
@@ -142,8 +147,8 @@ fn run(cluster: &Cluster, files: &Path, mut words: Vec<String>) -> Result<Output
         let mut curl = Command::new("curl");
         // Leave the URLs as written, because cookies are stored by address.
         for (index, node) in NODES.iter().enumerate() {
-            let (written, actual) = (authority(node), cluster.url(index, ""));
-            curl.args(["--connect-to", &format!("{written}:{}", authority(&actual))]);
+            let (documented_address, actual) = (authority(node), cluster.url(index, ""));
+            curl.args(["--connect-to", &format!("{documented_address}:{}", authority(&actual))]);
         }
         return curl.current_dir(files).args(words).output().context("cannot start `curl`");
     }
@@ -187,15 +192,15 @@ fn parse_steps(readme: &str) -> Result<Vec<ReadmeStep>> {
 
 /// Splits a command into words like a shell. Only single quotes are supported.
 fn split_command(command: &str) -> Vec<String> {
-    let (mut words, mut quoted) = (Vec::new(), false);
+    let (mut words, mut is_quoted) = (Vec::new(), false);
     let mut word: Option<String> = None;
     for letter in command.chars() {
         match letter {
             '\'' => {
-                quoted = !quoted;
+                is_quoted = !is_quoted;
                 word.get_or_insert_default();
             }
-            ' ' if !quoted => words.extend(word.take()),
+            ' ' if !is_quoted => words.extend(word.take()),
             letter => word.get_or_insert_default().push(letter),
         }
     }

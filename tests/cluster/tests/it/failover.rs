@@ -17,8 +17,8 @@ const KEYS: usize = 40;
 /// Returns a running node that is not the leader.
 fn follower(cluster: &Cluster) -> Result<usize> {
     let leader = cluster.leader()?;
-    let other = cluster.running().map(|node| node.index).find(|index| *index != leader);
-    other.context("no follower")
+    let non_leader = cluster.running().map(|node| node.index).find(|index| *index != leader);
+    non_leader.context("no follower")
 }
 
 /// Calls every key through every running node, retrying until all succeed.
@@ -39,8 +39,8 @@ fn wait_for_failover(cluster: &Cluster, victim: &str) -> Result<()> {
     cluster.wait("new owners", FAILOVER_TIMEOUT, |cluster| {
         for node in cluster.running() {
             for shard in cluster.shards(node.index)? {
-                let moved = shard.owner.as_deref().is_some_and(|owner| owner != victim);
-                ensure!(moved && shard.state == ShardState::Served, "{shard:?}");
+                let has_moved = shard.owner.as_deref().is_some_and(|owner| owner != victim);
+                ensure!(has_moved && shard.state == ShardState::Served, "{shard:?}");
             }
         }
         Ok(())
@@ -162,18 +162,18 @@ fn kill_under_load(cluster: &mut Cluster, victim: usize) -> Result<()> {
     let id = cluster.id_of(victim)?;
     let nodes = (0..3).filter(|index| *index != victim).map(|index| cluster.url(index, "")).collect();
     let load = CounterLoad::new("counter", nodes, 4, "late");
-    let more = || load.wait_for_calls(50, FAILOVER_TIMEOUT);
-    let ((), tally) = load.run_during(|| {
-        more()?;
+    let wait_for_calls = || load.wait_for_calls(50, FAILOVER_TIMEOUT);
+    let ((), report) = load.run_during(|| {
+        wait_for_calls()?;
         cluster.kill(victim)?;
         wait_for_failover(cluster, &id)?;
-        more()?;
+        wait_for_calls()?;
         cluster.restart(victim)?;
         cluster.wait_for_members(3, FAILOVER_TIMEOUT)?;
         cluster.wait_until_settled(FAILOVER_TIMEOUT)?;
-        more()
+        wait_for_calls()
     })?;
-    tally.verify()
+    report.verify()
 }
 
 #[test]
@@ -197,15 +197,17 @@ fn acknowledged_writes_survive_full_crash() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         for key in 0..KEYS {
-            let written = cluster.call(key % 3, "counter", &format!("k{key}"), "add", b"7")?.ensure_ok()?;
-            ensure!(written.text() == "7", "{}", written.text());
+            let write_reply =
+                cluster.call(key % 3, "counter", &format!("k{key}"), "add", b"7")?.ensure_ok()?;
+            ensure!(write_reply.text() == "7", "{}", write_reply.text());
         }
         (0..3).try_for_each(|index| cluster.kill(index))?;
         (0..3).try_for_each(|index| cluster.restart(index))?;
         cluster.wait_until_served(FAILOVER_TIMEOUT)?;
         for key in 0..KEYS {
-            let read = cluster.call((key + 1) % 3, "counter", &format!("k{key}"), "get", b"")?.ensure_ok()?;
-            ensure!(read.text() == "7", "k{key}: {}", read.text());
+            let read_reply =
+                cluster.call((key + 1) % 3, "counter", &format!("k{key}"), "get", b"")?.ensure_ok()?;
+            ensure!(read_reply.text() == "7", "k{key}: {}", read_reply.text());
         }
         Ok(())
     });

@@ -96,12 +96,12 @@ fn counts_failures_and_manages_dead_letters() {
             let late = [metric("failures_total", "slow", "client")?, errors(cluster, "slow")?];
             let messages = [metric("failures_total", "w", "message")?, metric("given_up", "w", "message")?];
             ensure!([late, messages] == [[1; 2]; 2], "{late:?} {messages:?}");
-            let found = [
+            let counts = [
                 metric("failures_total", "w", "timer")? + 1,
                 errors(cluster, "w")?,
                 failures(cluster, "w")?.len() as u64,
             ];
-            ensure!(found == [timers + 1; 3] && metric("given_up", "w", "timer")? == 3, "{found:?}");
+            ensure!(counts == [timers + 1; 3] && metric("given_up", "w", "timer")? == 3, "{counts:?}");
             Ok(())
         };
         cluster.wait("all failures to be counted", WAIT_TIMEOUT, |cluster| check_counts(cluster, 3))?;
@@ -147,10 +147,11 @@ fn quota_warning_and_access_log() {
             cluster.call(0, "w", "ada", "put", &vec![b'x'; bytes])?.ensure_ok()?;
             for node in 0..cluster.size() {
                 cluster.wait("the expected warnings", WAIT_TIMEOUT, |cluster| {
-                    let all = cluster.status(node)?.warnings;
+                    let all_warnings = cluster.status(node)?.warnings;
                     ensure!(
-                        all.iter().filter(|warning| warning.starts_with("w uses 90%")).count() == warnings,
-                        "{all:?}"
+                        all_warnings.iter().filter(|warning| warning.starts_with("w uses 90%")).count()
+                            == warnings,
+                        "{all_warnings:?}"
                     );
                     Ok(())
                 })?;

@@ -21,16 +21,16 @@ fn three_nodes_agree_on_owners() {
             Ok(views.into_iter().next().unwrap_or_default())
         })?;
         ensure!(shards.len() == 64, "{} shards", shards.len());
-        let mut owned: BTreeMap<String, u32> = BTreeMap::new();
+        let mut shard_counts: BTreeMap<String, u32> = BTreeMap::new();
         for (number, shard) in shards.iter().enumerate() {
             ensure!(shard.shard as usize == number && shard.epoch > 0, "{shard:?}");
             let owner = shard.owner.clone().unwrap_or_default();
             ensure!(shard.replicas.contains(&owner), "the owner holds no replica: {shard:?}");
             ensure!(shard.replicas.iter().collect::<BTreeSet<_>>().len() == 3, "{shard:?}");
-            *owned.entry(owner).or_default() += 1;
+            *shard_counts.entry(owner).or_default() += 1;
         }
-        ensure!(owned.len() == 3, "only {owned:?} own shards");
-        ensure!(owned.values().all(|count| (15..=27).contains(count)), "uneven: {owned:?}");
+        ensure!(shard_counts.len() == 3, "only {shard_counts:?} own shards");
+        ensure!(shard_counts.values().all(|count| (15..=27).contains(count)), "uneven: {shard_counts:?}");
         Ok(())
     });
 }
@@ -138,11 +138,11 @@ fn admin_endpoints_require_token() {
 #[test]
 fn step_down_elects_another_leader() {
     with_cluster(ClusterOptions::new(3), |cluster| {
-        let before = cluster.leader()?;
+        let old_leader = cluster.leader()?;
         cluster.cli(&["step-down"])?;
         cluster.wait("another leader", AGREEMENT_TIMEOUT, |cluster| {
-            let after = cluster.leader()?;
-            ensure!(after != before, "node {before} is still the leader");
+            let new_leader = cluster.leader()?;
+            ensure!(new_leader != old_leader, "node {old_leader} is still the leader");
             Ok(())
         })?;
         cluster.wait_until_served(AGREEMENT_TIMEOUT)

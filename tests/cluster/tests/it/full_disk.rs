@@ -29,11 +29,11 @@ fn options(nodes: usize) -> Result<ClusterOptions> {
 fn restart_on_small_disk(cluster: &mut Cluster) -> Result<Option<SmallDisk>> {
     ensure!(cluster.terminate(0).is_ok(), "the node did not shut down");
     let data = cluster.node(0).data_directory();
-    let aside = data.with_extension("aside");
-    std::fs::rename(&data, &aside)?;
+    let saved_data = data.with_extension("aside");
+    std::fs::rename(&data, &saved_data)?;
     let Some(disk) = SmallDisk::mount(&data, DISK_MIB)? else { return Ok(None) };
-    let copied = Command::new("cp").arg("-a").arg(aside.join(".")).arg(&data).status()?;
-    ensure!(copied.success(), "cp exited with {copied}");
+    let copy_status = Command::new("cp").arg("-a").arg(saved_data.join(".")).arg(&data).status()?;
+    ensure!(copy_status.success(), "cp exited with {copy_status}");
     cluster.restart(0)?;
     cluster.wait_until_served(READY_TIMEOUT)?;
     Ok(Some(disk))
@@ -50,7 +50,7 @@ fn shards_leave_full_node_and_return() {
         cluster.wait_until_settled(READY_TIMEOUT)?;
         cluster.deploy("counter", "counter", &[])?;
         let id = cluster.id_of(small)?;
-        let owned = |cluster: &Cluster| {
+        let count_shards = |cluster: &Cluster| {
             let shards = cluster.shards(0)?;
             let count_where = |predicate: &dyn Fn(&&shardloom_api::shards::Shard) -> bool| {
                 shards.iter().filter(predicate).count()
@@ -60,15 +60,15 @@ fn shards_leave_full_node_and_return() {
                 count_where(&|shard| shard.replicas.contains(&id)),
             ))
         };
-        ensure!(owned(cluster)?.0 > 0, "the small node owns nothing");
+        ensure!(count_shards(cluster)?.0 > 0, "the small node owns nothing");
         let nodes = (0..3).map(|index| cluster.url(index, "")).collect();
         let load = CounterLoad::new("counter", nodes, 4, "full");
-        let more = || load.wait_for_calls(50, READY_TIMEOUT);
-        let ((), tally) = load.run_during(|| {
-            more()?;
+        let wait_for_calls = || load.wait_for_calls(50, READY_TIMEOUT);
+        let ((), report) = load.run_during(|| {
+            wait_for_calls()?;
             disk.fill()?;
             until("the full node to own nothing", MOVE_TIMEOUT, || {
-                let (owner, replica) = owned(cluster)?;
+                let (owner, replica) = count_shards(cluster)?;
                 ensure!(owner == 0, "the full node owns {owner} shards");
                 ensure!(replica == 64, "the full node has only {replica} replicas");
                 Ok(())
@@ -81,10 +81,10 @@ fn shards_leave_full_node_and_return() {
                 })?;
             }
             until("the metric", MOVE_TIMEOUT, || check_metric(cluster, small, "shardloom_disk_full 1"))?;
-            more()?;
+            wait_for_calls()?;
             disk.free()?;
             until("the node to own shards again", MOVE_TIMEOUT, || {
-                ensure!(owned(cluster)?.0 > 0, "the node owns no shards");
+                ensure!(count_shards(cluster)?.0 > 0, "the node owns no shards");
                 Ok(())
             })?;
             until("the warning to clear", MOVE_TIMEOUT, || {
@@ -92,13 +92,13 @@ fn shards_leave_full_node_and_return() {
                 ensure!(!warnings.iter().any(|text| text.contains("is full")), "{warnings:?}");
                 check_metric(cluster, small, "shardloom_disk_full 0")
             })?;
-            more()
+            wait_for_calls()
         })?;
         println!(
             "{} calls, {} of them writes; the slowest took {:?}",
-            tally.calls, tally.writes, tally.slowest
+            report.calls, report.writes, report.slowest
         );
-        tally.verify()?;
+        report.verify()?;
         cluster.node_mut(small).check_alive()?;
         cluster.kill(small)
     });
@@ -115,13 +115,13 @@ fn full_cluster_rejects_only_writes() {
         }
         total += 1;
         disk.fill()?;
-        let rejected = until("a call to be rejected", MOVE_TIMEOUT, || {
+        let rejection = until("a call to be rejected", MOVE_TIMEOUT, || {
             let reply = cluster.call(0, "counter", "0", "add", b"1")?;
             total += u64::from(reply.status == 200);
             ensure!(reply.status == 507, "status {}: {}", reply.status, reply.text());
             reply.json::<Value>()
         })?;
-        ensure!(rejected["code"] == "disk-full" && rejected["executed"] == "no", "{rejected}");
+        ensure!(rejection["code"] == "disk-full" && rejection["executed"] == "no", "{rejection}");
         for key in 0..8 {
             let reply = cluster.call(0, "counter", &key.to_string(), "add", b"1")?;
             ensure!(reply.status == 507 && reply.code() == "disk-full", "{}: {}", reply.status, reply.text());
@@ -160,23 +160,23 @@ fn deletes_free_a_full_disk() {
         cluster.call(0, "counter", "small", "add", b"1")?.ensure_ok()?;
         // Write until the disk is full.
         let value = vec![b'v'; 40 << 10];
-        let mut written = 0;
+        let mut written_count = 0;
         until("the disk to be full", MOVE_TIMEOUT, || {
             loop {
-                let reply = cluster.call(0, "kv", &format!("key {written}"), "put", &value)?;
+                let reply = cluster.call(0, "kv", &format!("key {written_count}"), "put", &value)?;
                 if reply.status == 507 {
                     return Ok(());
                 }
                 reply.ensure_ok()?;
-                written += 1;
+                written_count += 1;
             }
         })?;
-        ensure!(written > 500, "only {written} values fit");
-        for key in 0..written / 2 {
+        ensure!(written_count > 500, "only {written_count} values fit");
+        for key in 0..written_count / 2 {
             cluster.call(0, "kv", &format!("key {key}"), "delete", b"")?.ensure_ok()?;
         }
-        let gone = cluster.call(0, "kv", "key 1", "get", b"")?;
-        ensure!(gone.status == 404, "a deleted key still exists: {}", gone.status);
+        let deleted_reply = cluster.call(0, "kv", "key 1", "get", b"")?;
+        ensure!(deleted_reply.status == 404, "a deleted key still exists: {}", deleted_reply.status);
         // Undeploying deletes the rest.
         let output = cluster.cli(&["undeploy", "kv", "--delete-state"])?;
         println!("{output}");
@@ -209,8 +209,8 @@ fn deletes_work_on_externally_filled_disk() {
             // value.
             let delete = cluster.request(0, "POST", &call_path("kv", key, "delete"));
             delete.header("idempotency-key", "once").send()?.ensure_ok()?;
-            let rejected = cluster.call(0, "kv", "more", "put", b"value")?;
-            ensure!(rejected.status == 507, "a write was accepted: {}", rejected.status);
+            let rejection = cluster.call(0, "kv", "more", "put", b"value")?;
+            ensure!(rejection.status == 507, "a write was accepted: {}", rejection.status);
         }
         cluster.node_mut(0).check_alive()?;
         disk.free()?;
@@ -241,8 +241,8 @@ fn full_disk_during_startup_loses_nothing() {
     with_cluster(options(1), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         let Some(disk) = restart_on_small_disk(cluster)? else { return Ok(()) };
-        let starts = std::env::var("SHARDLOOM_RUNS").map_or(Ok(STARTS), |runs| runs.parse())?;
-        for start in 1..=starts {
+        let start_count = std::env::var("SHARDLOOM_RUNS").map_or(Ok(STARTS), |runs| runs.parse())?;
+        for start in 1..=start_count {
             for key in 0..8 {
                 let reply = cluster.call(0, "counter", &key.to_string(), "add", b"1")?.ensure_ok()?.text();
                 ensure!(reply.trim() == start.to_string(), "key {key} reads {reply:?} at start {start}");
@@ -253,12 +253,12 @@ fn full_disk_during_startup_loses_nothing() {
                 cluster.terminate(0)?
             }
             cluster.restart(0)?;
-            let moment = STARTUP_TIME * start as u32 / starts as u32;
+            let moment = STARTUP_TIME * start as u32 / start_count as u32;
             std::thread::sleep(moment);
             disk.fill()?;
-            let exited = cluster.node_mut(0).wait_for_exit(EXIT_TIMEOUT).ok();
+            let exit_status = cluster.node_mut(0).wait_for_exit(EXIT_TIMEOUT).ok();
             disk.free()?;
-            if let Some(status) = exited {
+            if let Some(status) = exit_status {
                 println!("full after {moment:?}: {status}");
                 ensure!(status.code() == Some(EXIT_DISK_FULL), "the node exited with {status}");
                 cluster.restart(0)?;

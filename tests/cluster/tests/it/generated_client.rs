@@ -39,14 +39,14 @@ fn typescript_client_builds_and_runs() {
 
 fn run(cluster: &Cluster, directory: &Path, program: &str, args: &[&str]) -> Result<String> {
     let server = cluster.url(0, "");
-    let done = Command::new(program)
+    let output = Command::new(program)
         .args(args)
         .current_dir(directory)
         .env("SHARDLOOM_SERVER", server.trim_end_matches('/'))
         .env("SHARDLOOM_ADMIN_TOKEN", cluster.token())
         .output()
         .with_context(|| program.to_owned())?;
-    let (stdout, stderr) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
-    ensure!(done.status.success(), "{program} {args:?} exited with {}: {stdout}{stderr}", done.status);
+    let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    ensure!(output.status.success(), "{program} {args:?} exited with {}: {stdout}{stderr}", output.status);
     Ok(stdout.into_owned())
 }

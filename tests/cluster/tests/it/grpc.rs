@@ -103,9 +103,9 @@ fn grpc_works_through_any_node() {
                 for node in 0..3 {
                     let mut client = TallyClient::connect(cluster, node, host, "ada").await?;
                     ensure!(client.add(2).await? == total + 2, "node {node}, {host}");
-                    let rejected = client.add(-1).await.err().context("a negative amount was accepted")?;
-                    ensure!(rejected.code() == Code::FailedPrecondition, "{rejected:?}");
-                    ensure!(rejected.message() == "nothing is taken back", "{rejected:?}");
+                    let rejection = client.add(-1).await.err().context("a negative amount was accepted")?;
+                    ensure!(rejection.code() == Code::FailedPrecondition, "{rejection:?}");
+                    ensure!(rejection.message() == "nothing is taken back", "{rejection:?}");
                     total = client.add_all(&[1, 2, 3]).await?;
                     ensure!(total == 8 * (node as i64 + 1), "{total} through node {node}, {host}, {round}");
                     ensure!(client.count_down(3).await? == [3, 2, 1], "node {node}, {host}");

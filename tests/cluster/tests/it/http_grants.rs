@@ -26,20 +26,25 @@ fn guest_reaches_only_granted_hosts() {
     let options =
         Network::namespaces().and_then(|network| Ok(ClusterOptions { network, ..ClusterOptions::new(2)? }));
     with_cluster(options, |cluster| {
-        let outside = cluster.network().as_namespaces()?.bridge_address();
+        let bridge_address = cluster.network().as_namespaces()?.bridge_address();
         let node = cluster.network().as_namespaces()?.address(1);
         let inner = std::net::Ipv4Addr::LOCALHOST;
         let _outside = ExternalServers::start(
-            outside,
-            &[("granted.test", outside), ("other.test", outside), ("inner.test", inner), ("node.test", node)],
+            bridge_address,
+            &[
+                ("granted.test", bridge_address),
+                ("other.test", bridge_address),
+                ("inner.test", inner),
+                ("node.test", node),
+            ],
         )?;
 
         let component = artefacts::guest("web-faulty")?.display().to_string();
         let deploy = ["deploy", &component, "--key-from", "path:1"];
-        let deployed = cluster.cli_output(&deploy)?;
-        let stderr = String::from_utf8_lossy(&deployed.stderr).into_owned();
+        let deploy_output = cluster.cli_output(&deploy)?;
+        let stderr = String::from_utf8_lossy(&deploy_output.stderr).into_owned();
         let has_warning = stderr.contains("no HTTP grant, so its outgoing requests will be denied");
-        ensure!(deployed.status.success() && has_warning, "{stderr}");
+        ensure!(deploy_output.status.success() && has_warning, "{stderr}");
         let output = fetch(cluster, 0, "http://granted.test/")?;
         ensure!(output == DENIED, "{output}");
         let grants = ["granted.test", "inner.test", "node.test"].map(|host| format!("http:{host}"));
@@ -62,7 +67,7 @@ fn guest_reaches_only_granted_hosts() {
             }
         }
         // A grant for a hostname does not cover the host's IP address.
-        let output = fetch(cluster, 0, &format!("http://{outside}/"))?;
+        let output = fetch(cluster, 0, &format!("http://{bridge_address}/"))?;
         ensure!(output == DENIED, "{output}");
         Ok(())
     });

@@ -54,9 +54,9 @@ impl CertificateFiles {
 }
 
 /// Requests the node's `/healthz`, trusting only this certificate.
-fn check_health(cluster: &Cluster, node: usize, trusted: &CertificatePair) -> Result<()> {
+fn check_health(cluster: &Cluster, node: usize, trusted_pair: &CertificatePair) -> Result<()> {
     let file = cluster.directory().join("trusted.crt");
-    fs::write(&file, trusted.certificate)?;
+    fs::write(&file, trusted_pair.certificate)?;
     let address = cluster.node(node).addresses.http;
     let mut curl = Command::new("curl");
     curl.args(["-sS", "--max-time", "10", "--fail", "--cacert"]).arg(file);
@@ -85,10 +85,10 @@ fn reloads_replaced_certificate() {
         })?;
         ensure!(health.env("SHARDLOOM_HTTP", "127.0.0.1:9").output()?.status.code() == Some(1));
 
-        let plain = format!("http://{}", cluster.node(node).addresses.http);
-        let line = CommandLine { servers: vec![plain], ..cluster.command_line() };
-        let rejected = String::from_utf8_lossy(&line.command(&["nodes"])?.output()?.stderr).into_owned();
-        ensure!(rejected.contains("use https:// in --server"), "{rejected}");
+        let http_url = format!("http://{}", cluster.node(node).addresses.http);
+        let line = CommandLine { servers: vec![http_url], ..cluster.command_line() };
+        let rejection = String::from_utf8_lossy(&line.command(&["nodes"])?.output()?.stderr).into_owned();
+        ensure!(rejection.contains("use https:// in --server"), "{rejection}");
 
         // For a remote address without a scheme, the CLI must not send the token in plain text to a node that
         // has a certificate.
@@ -96,12 +96,12 @@ fn reloads_replaced_certificate() {
             servers: vec![non_loopback_address(cluster.node(node).addresses.http)?],
             ..cluster.command_line()
         };
-        let rejected = String::from_utf8_lossy(&line.command(&["nodes"])?.output()?.stderr).into_owned();
+        let rejection = String::from_utf8_lossy(&line.command(&["nodes"])?.output()?.stderr).into_owned();
         ensure!(
-            rejected.contains("https://") && rejected.contains("certificate is not trusted"),
-            "{rejected}"
+            rejection.contains("https://") && rejection.contains("certificate is not trusted"),
+            "{rejection}"
         );
-        ensure!(!rejected.contains("unencrypted"), "{rejected}");
+        ensure!(!rejection.contains("unencrypted"), "{rejection}");
 
         // A partial replacement is ignored.
         fs::write(&files.key, "no key")?;
@@ -114,9 +114,9 @@ fn reloads_replaced_certificate() {
 
         files.write(&SECOND)?;
         until("the new certificate", RELOAD_TIMEOUT, || check_health(cluster, node, &SECOND))?;
-        let rejected =
+        let rejection =
             check_health(cluster, node, &FIRST).err().context("the old certificate is still served")?;
-        ensure!(rejected.to_string().contains("certificate"), "{rejected:#}");
+        ensure!(rejection.to_string().contains("certificate"), "{rejection:#}");
         Ok(())
     });
 }

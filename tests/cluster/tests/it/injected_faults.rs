@@ -57,14 +57,14 @@ fn survive(cluster: &mut Cluster, victim: VictimRole, fault: Fault) -> Result<()
     fault.prepare(cluster, victim)?;
     wait_for_recovery(cluster)?;
     cluster.wait_until_settled(RECOVERY_TIMEOUT)?;
-    let unaffected = fault.unaffected_nodes(cluster, victim)?;
+    let unaffected_nodes = fault.unaffected_nodes(cluster, victim)?;
     let load = |cluster: &Cluster, nodes: &[usize], clients, name: &str| {
         let urls = nodes.iter().map(|index| cluster.url(*index, "")).collect();
         CounterLoad::new(WORKLOAD, urls, clients, &format!("{fault:?}-{victim}-{name}"))
     };
-    let all: Vec<usize> = (0..cluster.size()).collect();
-    let everywhere = load(cluster, &all, CLIENTS_EVERYWHERE, "everywhere");
-    let load = load(cluster, &unaffected, CLIENTS, "spared");
+    let all_nodes: Vec<usize> = (0..cluster.size()).collect();
+    let everywhere = load(cluster, &all_nodes, CLIENTS_EVERYWHERE, "everywhere");
+    let load = load(cluster, &unaffected_nodes, CLIENTS, "spared");
     let mut description = String::new();
     let result = everywhere.run_during(|| {
         load.run_during(|| {

@@ -45,11 +45,11 @@ fn join_token_is_single_use() {
 #[test]
 fn expired_token_is_rejected() {
     with_cluster(ClusterOptions::new(1), |cluster| {
-        let created = Instant::now();
+        let created_at = Instant::now();
         let token = cluster.cli(&["token", "create", "--expires-in", "1"])?.trim().to_owned();
         let flags = cluster.join_flags(&token)?;
         wait::until("the token to expire", READY_TIMEOUT, || {
-            ensure!(created.elapsed() > TOKEN_EXPIRY_WAIT, "the token has not expired yet");
+            ensure!(created_at.elapsed() > TOKEN_EXPIRY_WAIT, "the token has not expired yet");
             Ok(())
         })?;
         let log = start_rejected_node(cluster, &flags)?;
@@ -63,8 +63,8 @@ fn expired_token_is_rejected() {
 #[test]
 fn foreign_token_is_rejected() {
     with_cluster(ClusterOptions::new(1), |cluster| {
-        let other = Cluster::start(1)?;
-        let flags = cluster.join_flags(&other.create_token()?)?;
+        let other_cluster = Cluster::start(1)?;
+        let flags = cluster.join_flags(&other_cluster.create_token()?)?;
         // The node may exit or retry, but it must log the reason and join neither cluster.
         let index = cluster.add(&flags)?;
         cluster.wait("the reason in the node's log", REJECTION_TIMEOUT, |cluster| {
@@ -73,7 +73,7 @@ fn foreign_token_is_rejected() {
             Ok(())
         })?;
         ensure!(cluster.status(0)?.nodes.len() == 1, "the node joined with the old token");
-        ensure!(other.status(0)?.nodes.len() == 1, "the node joined the other cluster");
+        ensure!(other_cluster.status(0)?.nodes.len() == 1, "the node joined the other cluster");
         Ok(())
     });
 }
@@ -81,15 +81,15 @@ fn foreign_token_is_rejected() {
 #[test]
 fn data_directory_cannot_switch_clusters() {
     with_cluster(ClusterOptions::new(1), |cluster| {
-        let mut other = Cluster::start(1)?;
-        let foreign_node = other.join()?;
-        other.wait_for_members(2, READY_TIMEOUT)?;
-        other.kill(foreign_node)?;
+        let mut other_cluster = Cluster::start(1)?;
+        let foreign_node = other_cluster.join()?;
+        other_cluster.wait_for_members(2, READY_TIMEOUT)?;
+        other_cluster.kill(foreign_node)?;
         let flags = cluster.join_flags(&cluster.create_token()?)?;
-        other.node_mut(foreign_node).start(&flags)?;
-        let status = other.node_mut(foreign_node).wait_for_exit(REJECTION_TIMEOUT)?;
+        other_cluster.node_mut(foreign_node).start(&flags)?;
+        let status = other_cluster.node_mut(foreign_node).wait_for_exit(REJECTION_TIMEOUT)?;
         ensure!(!status.success(), "the node exited successfully despite the corruption");
-        let log = other.node(foreign_node).log_tail();
+        let log = other_cluster.node(foreign_node).log_tail();
         ensure!(log.contains("cluster"), "{log}");
         ensure!(cluster.status(0)?.nodes.len() == 1, "the node joined with the old token");
         Ok(())
@@ -99,10 +99,10 @@ fn data_directory_cannot_switch_clusters() {
 #[test]
 fn clone_of_live_node_is_rejected() {
     with_cluster(ClusterOptions::new(3), |cluster| {
-        let copied = cluster.node(2).data_directory();
+        let source_directory = cluster.node(2).data_directory();
         cluster.pause(2)?;
         let copy = cluster.directory().join("node-4");
-        copy_directory(&copied, &copy)?;
+        copy_directory(&source_directory, &copy)?;
         cluster.resume(2)?;
         cluster.wait_until_served(READY_TIMEOUT)?;
 

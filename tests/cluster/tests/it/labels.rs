@@ -20,8 +20,8 @@ fn wait_for_owners(cluster: &Cluster, owners: &[&str]) -> Result<()> {
             let owner = shard.owner.as_deref().context("a shard has no owner")?;
             ensure!(owners.contains(&owner), "{owner} owns {}", shard.shard);
         }
-        let owns = |node: &str| shards.iter().any(|shard| shard.owner.as_deref() == Some(node));
-        ensure!(owners.iter().all(|node| owns(node)), "one of {owners:?} owns nothing");
+        let is_owner = |node: &str| shards.iter().any(|shard| shard.owner.as_deref() == Some(node));
+        ensure!(owners.iter().all(|node| is_owner(node)), "one of {owners:?} owns nothing");
         Ok(())
     })
 }
@@ -30,12 +30,12 @@ fn wait_for_owners(cluster: &Cluster, owners: &[&str]) -> Result<()> {
 fn required_label_restricts_owners() {
     with_cluster(ClusterOptions::new(2), |cluster| {
         wait_for_newest_level(cluster)?;
-        let wanted = ["--require-label", "disk=nvme"];
-        let rejected = cluster
-            .deploy("counter", "counter", &wanted)
+        let label_flags = ["--require-label", "disk=nvme"];
+        let deploy_error = cluster
+            .deploy("counter", "counter", &label_flags)
             .err()
             .context("the deploy succeeded although no node has the label")?;
-        ensure!(format!("{rejected:#}").contains("no live node has disk=nvme"), "{rejected:#}");
+        ensure!(format!("{deploy_error:#}").contains("no live node has disk=nvme"), "{deploy_error:#}");
         for label in ["disk=nvme", "disk=tape"] {
             let token = cluster.create_token()?;
             let mut flags = cluster.join_flags(&token)?;
@@ -47,9 +47,9 @@ fn required_label_restricts_owners() {
         let ids = (0..4).map(|index| cluster.id_of(index)).collect::<Result<Vec<String>>>()?;
         let with_label = ids[2].as_str();
         let shards = cluster.shards(0)?;
-        let elsewhere = shards.iter().find(|shard| shard.owner.as_deref() != Some(with_label));
-        let moved = elsewhere.context("one node owns all shards")?.shard;
-        cluster.deploy("counter", "counter", &wanted)?;
+        let other_shard = shards.iter().find(|shard| shard.owner.as_deref() != Some(with_label));
+        let moved_shard = other_shard.context("one node owns all shards")?.shard;
+        cluster.deploy("counter", "counter", &label_flags)?;
         wait_for_owners(cluster, &[with_label])?;
         for index in 0..4 {
             for key in 0..8 {
@@ -61,7 +61,8 @@ fn required_label_restricts_owners() {
             shards.iter().all(|shard| shard.replicas.len() == 3),
             "the label restricted the replicas as well"
         );
-        let report: Value = serde_json::from_str(&cluster.cli(&["why", &moved.to_string(), "--json"])?)?;
+        let report: Value =
+            serde_json::from_str(&cluster.cli(&["why", &moved_shard.to_string(), "--json"])?)?;
         let history = report["history"].as_array().context("no history")?;
         let is_label_move = |change: &Value| change["reasons"][0]["reason"] == "label-missing";
         ensure!(history.iter().any(is_label_move), "{report:#}");
@@ -71,8 +72,8 @@ fn required_label_restricts_owners() {
         ensure!(warnings.iter().any(is_label_warning), "{warnings:?}");
         let nodes: Value = serde_json::from_str(&cluster.cli(&["nodes", "--json"])?)?;
         let row = nodes.as_array().and_then(|all| all.iter().find(|node| node["id"] == ids[3].as_str()));
-        let lacks = row.context("the token is not listed")?["lacks_labels"].to_string();
-        ensure!(lacks.contains("disk=nvme (required by counter)"), "{lacks}");
+        let missing_labels = row.context("the token is not listed")?["lacks_labels"].to_string();
+        ensure!(missing_labels.contains("disk=nvme (required by counter)"), "{missing_labels}");
         cluster.wait_until_settled(READY_TIMEOUT)?;
         let plan: Value = serde_json::from_str(&cluster.cli(&["plan", "--json"])?)?;
         ensure!(

@@ -68,22 +68,22 @@ impl Register<'_> {
     }
 
     fn read(&mut self) -> Result<()> {
-        let Ok(found) = self.call("get", Vec::new()) else { return Ok(()) };
-        let last = self.last.iter().copied().find(|number| value(*number) == found);
-        let summary = (found.len(), found.first());
+        let Ok(reply) = self.call("get", Vec::new()) else { return Ok(()) };
+        let last = self.last.iter().copied().find(|number| value(*number) == reply);
+        let summary = (reply.len(), reply.first());
         let last =
             last.with_context(|| format!("{}: got {summary:?}, expected one of {:?}", self.key, self.last))?;
         self.last = vec![last];
         Ok(())
     }
 
-    /// Writes and reads until `done` is set and every size has been written.
-    fn run(mut self, done: &AtomicBool) -> Result<()> {
+    /// Writes and reads until `stop` is set and every size has been written.
+    fn run(mut self, stop: &AtomicBool) -> Result<()> {
         self.write(0);
         for number in 1.. {
             self.write(number);
             self.read()?;
-            if done.load(Ordering::Relaxed) && number >= BYTES.len() {
+            if stop.load(Ordering::Relaxed) && number >= BYTES.len() {
                 break;
             }
         }
@@ -129,8 +129,8 @@ fn large_values_survive_crashes_without_leaks() {
             for client in 0..CLIENTS {
                 cluster.call(0, "w", &key(client), "delete", b"")?.ensure_ok()?;
             }
-            let left = largest_shard_bytes(cluster)?;
-            ensure!(left <= LEFT_BYTES_MAX, "{left} bytes are left on a shard");
+            let remaining_bytes = largest_shard_bytes(cluster)?;
+            ensure!(remaining_bytes <= LEFT_BYTES_MAX, "{remaining_bytes} bytes are left on a shard");
             Ok(())
         })
     });

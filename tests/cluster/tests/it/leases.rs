@@ -77,9 +77,9 @@ fn longer_local_lease_never_serves_stale() {
     }
     with_cluster(ClusterOptions::new(2).and_then(|options| Fault::Isolated.configure(options)), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
-        let isolated = add_node_with_settings(cluster, "timings.lease_ms=15000")?;
-        let (leader, id) = (cluster.leader()?, cluster.id_of(isolated)?);
-        ensure!(leader != isolated, "the last node to join is the leader");
+        let isolated_node = add_node_with_settings(cluster, "timings.lease_ms=15000")?;
+        let (leader, id) = (cluster.leader()?, cluster.id_of(isolated_node)?);
+        ensure!(leader != isolated_node, "the last node to join is the leader");
         let add = |cluster: &Cluster, key: usize| {
             cluster
                 .call(leader, "counter", &format!("k{key}"), "add", b"1")?
@@ -89,7 +89,7 @@ fn longer_local_lease_never_serves_stale() {
         for key in 0..KEYS {
             ensure!(add(cluster, key)? == "1", "k{key}");
         }
-        Fault::Isolated.inject(cluster, isolated, 0)?;
+        Fault::Isolated.inject(cluster, isolated_node, 0)?;
         ensure!(
             cluster.shards(leader)?.iter().all(|shard| shard.owner.as_ref() != Some(&id)),
             "the isolated node still owns shards"
@@ -98,10 +98,10 @@ fn longer_local_lease_never_serves_stale() {
             cluster.wait("a write", FAILOVER_TIMEOUT, |cluster| add(cluster, key))?;
         }
         for key in 0..KEYS {
-            let old = read(cluster, isolated, key)?;
-            ensure!(old.as_deref() != Some("1"), "k{key}: the isolated node served a stale read");
+            let old_value = read(cluster, isolated_node, key)?;
+            ensure!(old_value.as_deref() != Some("1"), "k{key}: the isolated node served a stale read");
         }
-        Fault::Isolated.heal(cluster, isolated)?;
+        Fault::Isolated.heal(cluster, isolated_node)?;
         cluster.wait_for_members(3, READY_TIMEOUT)
     });
 }
@@ -114,15 +114,15 @@ fn leases_survive_slow_heartbeats() {
         cluster.wait("a lease on every node", READY_TIMEOUT, |cluster| {
             (0..3).try_for_each(|node| cluster.request(node, "GET", "/readyz").send()?.ensure_ok().map(drop))
         })?;
-        let (started, mut polls, mut without) = (Instant::now(), 0, 0);
+        let (started, mut polls, mut unready_polls) = (Instant::now(), 0, 0);
         while started.elapsed() < POLL_TIME {
             for node in 0..3 {
                 polls += 1;
-                without += u32::from(cluster.request(node, "GET", "/readyz").send()?.status != 200);
+                unready_polls += u32::from(cluster.request(node, "GET", "/readyz").send()?.status != 200);
             }
             thread::sleep(POLL_INTERVAL);
         }
-        ensure!(without == 0, "a node had no lease in {without} of {polls} polls");
+        ensure!(unready_polls == 0, "a node had no lease in {unready_polls} of {polls} polls");
         Ok(())
     });
 }

@@ -24,13 +24,13 @@ fn clients_receive_events_once_despite_crashes() {
     with_cluster(ClusterOptions::new(NODES), |cluster| {
         cluster.deploy("live", "live", &["--state-scope", "object", "--callers", "token"])?;
         let first_owner = owner(cluster)?;
-        let other = (first_owner + 1) % NODES;
-        let mut via_other = start_subscribers(cluster, other)?;
+        let other_node = (first_owner + 1) % NODES;
+        let mut via_other = start_subscribers(cluster, other_node)?;
         let mut via_owner = start_subscribers(cluster, first_owner)?;
         wait_for(&mut via_other, 0)?;
         wait_for(&mut via_owner, 0)?;
 
-        let count = kill_while_adding(cluster, other)?;
+        let count = kill_while_adding(cluster, other_node)?;
         wait_for(&mut via_other, count)?;
         for subscriber in &via_other {
             ensure!(subscriber.stderr()?.contains("break: "), "{} was not disconnected", subscriber.name);
@@ -40,17 +40,17 @@ fn clients_receive_events_once_despite_crashes() {
                 subscriber.name
             );
         }
-        cluster.restart(other)?;
+        cluster.restart(other_node)?;
         cluster.wait_until_settled(READY_TIMEOUT)?;
 
-        let mut all: Vec<Subscriber> = via_other.into_iter().chain(via_owner).collect();
+        let mut subscribers: Vec<Subscriber> = via_other.into_iter().chain(via_owner).collect();
         let count = kill_while_adding(cluster, owner(cluster)?)?;
-        wait_for(&mut all, count)?;
+        wait_for(&mut subscribers, count)?;
 
         // Ephemeral events may be lost, so send them until every subscriber has one.
         until("every subscriber to get the ephemeral event", READY_TIMEOUT, || {
             call(cluster, "hint", "typing süß: 蟹")?;
-            for subscriber in &all {
+            for subscriber in &subscribers {
                 let hint = subscriber.received()?.hint;
                 ensure!(hint.as_deref() == Some("süß: 蟹"), "{} has {hint:?}", subscriber.name);
             }
@@ -58,7 +58,7 @@ fn clients_receive_events_once_despite_crashes() {
         })?;
 
         cluster.cli(&["undeploy", "live"])?;
-        for subscriber in &mut all {
+        for subscriber in &mut subscribers {
             until("the feed to be rejected", READY_TIMEOUT, || {
                 subscriber.child.try_wait()?.context("the subscriber is still running")
             })?;
@@ -105,8 +105,12 @@ fn wait_for(subscribers: &mut [Subscriber], count: u64) -> Result<()> {
             if let Some(status) = subscriber.child.try_wait()? {
                 bail!(FatalError(format!("it has ended with {status}: {}", subscriber.stderr()?)));
             }
-            let received = subscriber.received()?.count;
-            ensure!(received == Some(count), "the subscriber is at {received:?}: {}", subscriber.stderr()?);
+            let received_count = subscriber.received()?.count;
+            ensure!(
+                received_count == Some(count),
+                "the subscriber is at {received_count:?}: {}",
+                subscriber.stderr()?
+            );
             Ok(())
         })?;
     }
@@ -116,7 +120,7 @@ fn wait_for(subscribers: &mut [Subscriber], count: u64) -> Result<()> {
 /// Starts a subscriber in each installed language. Each knows all nodes, and connects to `first` initially.
 fn start_subscribers(cluster: &Cluster, first: usize) -> Result<Vec<Subscriber>> {
     let scripts = artefacts::workspace().join("tests/cluster/tests/it/libraries");
-    let mut all = vec![Subscriber::start(cluster, "rust", Command::new(example()?), first)?];
+    let mut subscribers = vec![Subscriber::start(cluster, "rust", Command::new(example()?), first)?];
     for (program, script) in [("node", "follow.mjs"), ("python3", "follow.py")] {
         if Command::new(program).arg("--version").output().is_err() {
             // Write to stderr directly, because the test runner captures the output of passing tests.
@@ -126,9 +130,9 @@ fn start_subscribers(cluster: &Cluster, first: usize) -> Result<Vec<Subscriber>>
         let mut command = Command::new(program);
         command.arg(scripts.join(script)).env("PYTHONDONTWRITEBYTECODE", "1");
         command.env("PYTHONPATH", artefacts::workspace().join("sdk/client-python"));
-        all.push(Subscriber::start(cluster, program, command, first)?);
+        subscribers.push(Subscriber::start(cluster, program, command, first)?);
     }
-    Ok(all)
+    Ok(subscribers)
 }
 
 /// Returns the path of the Rust client's example, building it if needed. If `SHARDLOOM_BIN` is set, it was
@@ -180,24 +184,24 @@ impl Subscriber {
     /// Parses the subscriber's output. Events must be consecutive, and the state must never go backwards.
     fn received(&self) -> Result<ReceivedUpdates> {
         let text = fs::read_to_string(&self.updates)?;
-        let mut received = ReceivedUpdates::default();
+        let mut updates = ReceivedUpdates::default();
         for (number, line) in text.split_inclusive('\n').filter(|line| line.ends_with('\n')).enumerate() {
             let (kind, topic, data, id): (String, Option<String>, String, Option<String>) =
                 serde_json::from_str(line)?;
             let count = data.parse().ok();
             match (number, kind.as_str(), topic.as_deref(), id) {
                 (0, "answer", None, None) if count == Some(0) => {}
-                (1.., "state", Some("state"), Some(_)) if count >= received.count.or(Some(0)) => {
-                    (received.count, received.states) = (count, received.states + 1);
+                (1.., "state", Some("state"), Some(_)) if count >= updates.count.or(Some(0)) => {
+                    (updates.count, updates.states) = (count, updates.states + 1);
                 }
-                (2.., "event", Some("added"), Some(_)) if count == received.count.map(|last| last + 1) => {
-                    received.count = count;
+                (2.., "event", Some("added"), Some(_)) if count == updates.count.map(|last| last + 1) => {
+                    updates.count = count;
                 }
-                (2.., "hint", Some("typing"), None) => received.hint = Some(data),
+                (2.., "hint", Some("typing"), None) => updates.hint = Some(data),
                 _ => bail!(FatalError(format!("{} has a wrong line {number}:\n{text}", self.name))),
             }
         }
-        Ok(received)
+        Ok(updates)
     }
 }
 

@@ -19,16 +19,16 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 const OPS_PER_STEP: u64 = 300;
 
 /// Waits until `count` more calls have completed.
-fn wait_for_calls(completed: &AtomicU64, count: u64) -> Result<()> {
-    wait_for_more_calls(completed, count, FAILOVER_TIMEOUT)
+fn wait_for_calls(completed_calls: &AtomicU64, count: u64) -> Result<()> {
+    wait_for_more_calls(completed_calls, count, FAILOVER_TIMEOUT)
 }
 
-/// Runs `act` on the victims while clients call all nodes. Errors include the seed.
+/// Runs `action` on the victims while clients call all nodes. Errors include the seed.
 fn under_load(
     cluster: &mut Cluster,
     seed: u64,
     victims: &[usize],
-    act: impl FnOnce(&mut Cluster, &AtomicU64) -> Result<()>,
+    action: impl FnOnce(&mut Cluster, &AtomicU64) -> Result<()>,
 ) -> Result<SharedReport> {
     // Object scope requires the newest format level.
     wait_for_newest_level(cluster)?;
@@ -48,7 +48,7 @@ fn under_load(
     let ((), record) = load
         .run_during(|| {
             wait_for_calls(&load.completed, OPS_PER_STEP)?;
-            act(cluster, &load.completed)?;
+            action(cluster, &load.completed)?;
             cluster.wait_for_members(3, FAILOVER_TIMEOUT)?;
             cluster.wait_until_served(FAILOVER_TIMEOUT)?;
             wait_for_calls(&load.completed, OPS_PER_STEP)
@@ -64,9 +64,9 @@ fn follower(cluster: &Cluster) -> Result<usize> {
 /// Waits until other nodes have taken over the victim's shards.
 fn wait_for_failover(cluster: &Cluster, victim: &str, survivor: usize) -> Result<()> {
     cluster.wait("new owners", FAILOVER_TIMEOUT, |cluster| {
-        let owned =
+        let victim_shard =
             cluster.shards(survivor)?.into_iter().find(|shard| shard.owner.as_deref() == Some(victim));
-        ensure!(owned.is_none(), "{owned:?}");
+        ensure!(victim_shard.is_none(), "{victim_shard:?}");
         Ok(())
     })
 }
@@ -120,17 +120,17 @@ fn crashes_and_drains_conserve_money() {
             BankLoad { nodes, clients: 4, seed: 14, name: "bank".to_owned(), completed: AtomicU64::new(0) };
         let ((), counts) = load.run_during(|| {
             for victim in [follower(cluster)?, cluster.leader()?] {
-                let drained = cluster.id_of((victim + 1) % 3)?;
+                let drained_id = cluster.id_of((victim + 1) % 3)?;
                 wait_for_calls(&load.completed, OPS_PER_STEP)?;
                 cluster.wait("the node to be drained", FAILOVER_TIMEOUT, |cluster| {
-                    cluster.cli(&["node", "drain", &drained])
+                    cluster.cli(&["node", "drain", &drained_id])
                 })?;
                 wait_for_calls(&load.completed, OPS_PER_STEP)?;
                 cluster.kill(victim)?;
                 cluster.restart(victim)?;
                 // The leader may just have been killed, which can lose the response, so retry.
                 cluster.wait("the drained node to be added again", FAILOVER_TIMEOUT, |cluster| {
-                    cluster.cli(&["node", "add", &drained])
+                    cluster.cli(&["node", "add", &drained_id])
                 })?;
                 cluster.wait_for_members(3, FAILOVER_TIMEOUT)?;
                 cluster.wait_until_served(FAILOVER_TIMEOUT)?;

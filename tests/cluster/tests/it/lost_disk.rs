@@ -49,8 +49,8 @@ fn corrupt_log_is_renamed_and_rebuilt() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         let victim = (cluster.leader()? + 1) % 3;
         check_rebuild(cluster, victim, LostData::Log, damage_log)?;
-        let aside = cluster.node(victim).data_directory().join("wal.damaged-1");
-        ensure!(aside.is_dir(), "{} does not exist", aside.display());
+        let renamed_log = cluster.node(victim).data_directory().join("wal.damaged-1");
+        ensure!(renamed_log.is_dir(), "{} does not exist", renamed_log.display());
         Ok(())
     });
 }
@@ -84,16 +84,16 @@ enum LostData {
 fn check_rebuild(
     cluster: &mut Cluster,
     victim: usize,
-    lost: LostData,
+    lost_data: LostData,
     lose: impl FnOnce(&Path) -> Result<()>,
 ) -> Result<()> {
     cluster.deploy("counter", "counter", &[])?;
-    let others: Vec<usize> = (0..3).filter(|index| *index != victim).collect();
-    let nodes = others.iter().map(|index| cluster.url(*index, "")).collect();
+    let other_nodes: Vec<usize> = (0..3).filter(|index| *index != victim).collect();
+    let nodes = other_nodes.iter().map(|index| cluster.url(*index, "")).collect();
     let load = CounterLoad::new("counter", nodes, 4, "rebuilt");
-    let more = || load.wait_for_calls(50, REBUILD_TIMEOUT);
-    let ((), tally) = load.run_during(|| {
-        more()?;
+    let wait_for_calls = || load.wait_for_calls(50, REBUILD_TIMEOUT);
+    let ((), report) = load.run_during(|| {
+        wait_for_calls()?;
         // Before the first flush, the logs hold everything, so deleting the database would lose nothing.
         until("a flush", REBUILD_TIMEOUT, || {
             let metrics = cluster.admin(victim, "GET", "/metrics").send()?.ensure_ok()?.text();
@@ -102,15 +102,19 @@ fn check_rebuild(
         })?;
         cluster.kill(victim)?;
         lose(&cluster.node(victim).data_directory())?;
-        more()?;
+        wait_for_calls()?;
         cluster.wait_until_served(REBUILD_TIMEOUT)?;
-        let before: Vec<u64> = cluster.shards(others[0])?.iter().map(|shard| shard.epoch).collect();
+        let old_epochs: Vec<u64> = cluster.shards(other_nodes[0])?.iter().map(|shard| shard.epoch).collect();
         cluster.restart(victim)?;
         cluster.wait_for_members(3, REBUILD_TIMEOUT)?;
         until("new replicas of all shards", REBUILD_TIMEOUT, || {
-            let shards = cluster.shards(others[0])?;
-            let old = shards.iter().zip(&before).filter(|(shard, before)| shard.epoch <= **before).count();
-            ensure!(old == 0 || lost == LostData::States, "{old} shards are unchanged");
+            let shards = cluster.shards(other_nodes[0])?;
+            let stale_count = shards
+                .iter()
+                .zip(&old_epochs)
+                .filter(|(shard, old_epochs)| shard.epoch <= **old_epochs)
+                .count();
+            ensure!(stale_count == 0 || lost_data == LostData::States, "{stale_count} shards are unchanged");
             ensure!(
                 shards.iter().all(|shard| shard.state == ShardState::Served),
                 "not all shards are served"
@@ -118,34 +122,37 @@ fn check_rebuild(
             Ok(())
         })?;
         until("three voters", REBUILD_TIMEOUT, || {
-            let nodes = cluster.status(others[0])?.nodes;
+            let nodes = cluster.status(other_nodes[0])?.nodes;
             ensure!(nodes.iter().all(|node| node.role != NodeRole::Learner), "{nodes:?}");
             Ok(())
         })?;
         cluster.wait_until_settled(REBUILD_TIMEOUT)?;
-        more()
+        wait_for_calls()
     })?;
-    println!("{} calls, {} of them writes; the slowest took {:?}", tally.calls, tally.writes, tally.slowest);
-    tally.verify()?;
+    println!(
+        "{} calls, {} of them writes; the slowest took {:?}",
+        report.calls, report.writes, report.slowest
+    );
+    report.verify()?;
     // With another node down, the cluster depends on the rebuilt node's vote, components and acknowledged
     // writes.
-    let read = |cluster: &Cluster, key: &str| -> Result<u64> {
+    let read_counter = |cluster: &Cluster, key: &str| -> Result<u64> {
         let output = cluster.call(victim, "counter", key, "get", b"")?.ensure_ok()?.text();
         output.trim().parse().with_context(|| format!("{key} reads {output:?}"))
     };
     let keys: Vec<String> =
         (0..4).flat_map(|client| (0..8).map(move |key| format!("rebuilt-{client}-{key}"))).collect();
-    let values: Vec<u64> = keys.iter().map(|key| read(cluster, key)).collect::<Result<_>>()?;
+    let values: Vec<u64> = keys.iter().map(|key| read_counter(cluster, key)).collect::<Result<_>>()?;
     ensure!(
-        values.iter().sum::<u64>() >= tally.writes,
+        values.iter().sum::<u64>() >= report.writes,
         "the counters sum to {}, but {} writes were acknowledged",
         values.iter().sum::<u64>(),
-        tally.writes
+        report.writes
     );
-    cluster.kill(others[0])?;
+    cluster.kill(other_nodes[0])?;
     cluster.wait_until_served(READY_TIMEOUT)?;
     for (key, value) in keys.iter().zip(values) {
-        let now = read(cluster, key)?;
+        let now = read_counter(cluster, key)?;
         ensure!(now == value, "{key} reads {now}, expected {value}");
     }
     cluster.call(victim, "counter", &keys[0], "add", b"1")?.ensure_ok()?;

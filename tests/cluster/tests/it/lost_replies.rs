@@ -80,10 +80,10 @@ fn lose_a_reply(
     let leader = cluster.leader()?;
     let ingress = 3 - owner - leader;
     let keys = keys_of_one_shard(cluster, owner, run)?;
-    let (call_key, others) = keys.split_first().context("no keys")?;
+    let (call_key, other_keys) = keys.split_first().context("no keys")?;
     let url = |node: usize, key: &str| cluster.url(node, &call_path(WORKLOAD, key, "add"));
     let ingress_url = url(ingress, call_key);
-    let writer_urls: Vec<String> = others.iter().map(|key| url(owner, key)).collect();
+    let writer_urls: Vec<String> = other_keys.iter().map(|key| url(owner, key)).collect();
 
     relay.drop_packets_to(cluster.node(ingress).addresses.peer.ip());
     let reply = thread::scope(|scope| {
@@ -109,11 +109,11 @@ fn lose_a_reply(
         cluster.wait_until_served(STEP_TIMEOUT)?;
     }
     check_reply(&reply, scenario)?;
-    for (key, total) in std::iter::once((call_key, 1)).chain(others.iter().map(|key| (key, WRITES))) {
-        let found = cluster.call(ingress, WORKLOAD, key, "get", b"")?.ensure_ok()?.text();
+    for (key, total) in std::iter::once((call_key, 1)).chain(other_keys.iter().map(|key| (key, WRITES))) {
+        let actual = cluster.call(ingress, WORKLOAD, key, "get", b"")?.ensure_ok()?.text();
         ensure!(
-            found == total.to_string(),
-            "{key} reads {found}, expected {total}; the caller got {reply:?}"
+            actual == total.to_string(),
+            "{key} reads {actual}, expected {total}; the caller got {reply:?}"
         );
     }
     Ok(())
@@ -122,7 +122,7 @@ fn lose_a_reply(
 /// Returns keys on one shard that `owner` owns: one for the call, and one per writer.
 fn keys_of_one_shard(cluster: &Cluster, owner: usize, run: usize) -> Result<Vec<String>> {
     let id = cluster.id_of(owner)?;
-    let mut found: BTreeMap<u32, Vec<String>> = BTreeMap::new();
+    let mut keys_by_shard: BTreeMap<u32, Vec<String>> = BTreeMap::new();
     for number in 0.. {
         let key = format!("{run}-{number}");
         let stamp = cluster
@@ -133,7 +133,7 @@ fn keys_of_one_shard(cluster: &Cluster, owner: usize, run: usize) -> Result<Vec<
         if stamp.node != id {
             continue;
         }
-        let keys = found.entry(stamp.shard).or_default();
+        let keys = keys_by_shard.entry(stamp.shard).or_default();
         keys.push(key);
         if keys.len() > WRITERS {
             return Ok(std::mem::take(keys));
@@ -151,8 +151,8 @@ fn add(http: &HttpClient, url: &str) -> Result<Reply> {
 fn write(url: &str) -> Result<()> {
     let http = HttpClient::with_connections(1);
     for total in 1..=WRITES {
-        let found = add(&http, url)?.ensure_ok()?.text();
-        ensure!(found == total.to_string(), "{found} after {total} additions");
+        let actual = add(&http, url)?.ensure_ok()?.text();
+        ensure!(actual == total.to_string(), "{actual} after {total} additions");
     }
     Ok(())
 }

@@ -133,8 +133,8 @@ fn performance_runs() -> Result<()> {
 
 #[test]
 fn remaining_pages_run() -> Result<()> {
-    let named = |page: &String| include_str!("manual.rs").contains(&format!("follow(\"{page}\")"));
-    pages()?.iter().filter(|page| !named(page)).try_for_each(|page| follow(page))
+    let has_test = |page: &String| include_str!("manual.rs").contains(&format!("follow(\"{page}\")"));
+    pages()?.iter().filter(|page| !has_test(page)).try_for_each(|page| follow(page))
 }
 
 #[test]
@@ -142,12 +142,15 @@ fn documents_every_limit_and_timing() -> Result<()> {
     let page = read("docs/reference/settings.md")?;
     for section in ["limits", "timings"] {
         let misspelt = ["node", "--data", "none", "--set", &format!("{section}.none=1")];
-        let rejected = Command::new(artefacts::binary()?).args(misspelt).output()?;
+        let output = Command::new(artefacts::binary()?).args(misspelt).output()?;
         // The error lists the valid names.
-        let names = String::from_utf8_lossy(&rejected.stderr);
-        let missing =
+        let names = String::from_utf8_lossy(&output.stderr);
+        let missing_name =
             names.split('`').find(|name| name.contains('_') && !page.contains(&format!("`{name}`")));
-        ensure!(names.contains("_max") && missing.is_none(), "{section}: no row for {missing:?} of {names}");
+        ensure!(
+            names.contains("_max") && missing_name.is_none(),
+            "{section}: no row for {missing_name:?} of {names}"
+        );
     }
     Ok(())
 }
@@ -176,21 +179,21 @@ fn read(page: &str) -> Result<String> {
 
 /// Runs all commands of a page.
 fn follow(page: &str) -> Result<()> {
-    let (elsewhere, here): (Vec<PageStep>, Vec<PageStep>) =
+    let (skipped_steps, local_steps): (Vec<PageStep>, Vec<PageStep>) =
         parse_steps(&read(page)?)?.into_iter().partition(|step| step.expected == ExpectedResult::Elsewhere);
-    for step in elsewhere {
+    for step in skipped_steps {
         check_flags(&step.text).with_context(|| format!("{page}:{}", step.line))?;
     }
-    let Some(first) = here.first() else { return Ok(()) };
+    let Some(first) = local_steps.first() else { return Ok(()) };
     let mut session = PageSession::new()?;
     if !is_server(&first.text) {
         session.run_step(&PageStep { text: "shardloom dev".to_owned(), ..first.clone() })?;
     }
-    for step in &here {
+    for step in &local_steps {
         // Retry read-only commands, since timers and messages take effect asynchronously.
-        let within = if is_read_only(&step.text) { VISIBLE_TIMEOUT } else { Duration::ZERO };
-        let done = until("the output shown on the page", within, || session.run_step(step));
-        done.with_context(|| format!("{page}:{}: {}\n{}", step.line, step.text, session.logs()))?;
+        let timeout = if is_read_only(&step.text) { VISIBLE_TIMEOUT } else { Duration::ZERO };
+        let step_result = until("the output shown on the page", timeout, || session.run_step(step));
+        step_result.with_context(|| format!("{page}:{}: {}\n{}", step.line, step.text, session.logs()))?;
     }
     session.check_background().with_context(|| page.to_owned())
 }
@@ -216,12 +219,12 @@ impl PageSession {
         symlink(fs::canonicalize(artefacts::binary()?)?, programs.join("shardloom"))?;
         let guests = fs::canonicalize(artefacts::guest("word-count")?)?;
         symlink(guests.parent().context("the guests have no parent directory")?, target.join("guests"))?;
-        let (port, reserved) = free_ports()?;
+        let (port, reservation) = free_ports()?;
         let port_offset = port - PAGES_PORT;
         Ok(PageSession {
             directory,
             port_offset,
-            _reserved: reserved,
+            _reserved: reservation,
             variables: String::new(),
             running: Vec::new(),
         })
@@ -232,25 +235,31 @@ impl PageSession {
         if is_server(&text) || text.contains(" --follow") {
             return self.serve(&text);
         }
-        let assigned = assigned_variable(&text);
+        let variable_name = assigned_variable(&text);
         // Save the variable's value instead of the command, so that a token is not created again.
-        let print_variable = assigned.map(|name| format!("\ndeclare -p {name}")).unwrap_or_default();
-        let done = self.shell(&format!("{text}{print_variable}")).output()?;
-        let (printed, stderr) =
-            (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+        let print_variable = variable_name.map(|name| format!("\ndeclare -p {name}")).unwrap_or_default();
+        let process_output = self.shell(&format!("{text}{print_variable}")).output()?;
+        let (stdout, stderr) = (
+            String::from_utf8_lossy(&process_output.stdout),
+            String::from_utf8_lossy(&process_output.stderr),
+        );
         let expected = match &step.expected {
             ExpectedResult::Output(output) => shift_ports(output, self.port_offset),
             ExpectedResult::Success | ExpectedResult::Elsewhere => String::new(),
         };
-        let fails = expected.starts_with(ERROR_PREFIX);
-        ensure!(done.status.success() != fails, "the command exited with {}: {stderr}{printed}", done.status);
-        let found = if fails { stderr.trim() } else { printed.trim() };
+        let expects_error = expected.starts_with(ERROR_PREFIX);
         ensure!(
-            expected.is_empty() || matches_pattern(found, &expected),
-            "the command printed\n{found}\nexpected\n{expected}"
+            process_output.status.success() != expects_error,
+            "the command exited with {}: {stderr}{stdout}",
+            process_output.status
         );
-        if assigned.is_some() {
-            self.variables.push_str(&printed);
+        let actual = if expects_error { stderr.trim() } else { stdout.trim() };
+        ensure!(
+            expected.is_empty() || matches_pattern(actual, &expected),
+            "the command printed\n{actual}\nexpected\n{expected}"
+        );
+        if variable_name.is_some() {
+            self.variables.push_str(&stdout);
         }
         Ok(())
     }
@@ -285,9 +294,11 @@ impl PageSession {
                 ensure!(fs::read_to_string(&log)?.contains(" serves "), "the cluster is still forming");
                 return Ok(());
             }
-            let own = format!("127.0.0.1:{}", PAGES_PORT + self.port_offset);
-            let http =
-                text.split_once("--http ").and_then(|(_, rest)| rest.split(' ').next()).unwrap_or(&own);
+            let own_address = format!("127.0.0.1:{}", PAGES_PORT + self.port_offset);
+            let http = text
+                .split_once("--http ")
+                .and_then(|(_, rest)| rest.split(' ').next())
+                .unwrap_or(&own_address);
             check_success(&self.shell(&format!("curl -sS --fail-with-body http://{http}/readyz")).output()?)?;
             check_success(&self.shell("shardloom status").output()?)
         })
@@ -296,10 +307,11 @@ impl PageSession {
     fn shell(&self, text: &str) -> Command {
         let mut command = Command::new("bash");
         clean_environment(&mut command, self.directory.path());
-        let here = self.directory.path().join("programs").display().to_string();
+        let programs_directory = self.directory.path().join("programs").display().to_string();
         let path = std::env::var("PATH").unwrap_or_default();
-        command.env("PATH", format!("{here}:{path}"));
-        let address = |more: u16| format!("127.0.0.1:{}", PAGES_PORT + self.port_offset + more);
+        command.env("PATH", format!("{programs_directory}:{path}"));
+        let address =
+            |extra_offset: u16| format!("127.0.0.1:{}", PAGES_PORT + self.port_offset + extra_offset);
         command.env("SHARDLOOM_SERVER", format!("http://{}", address(0)));
         command.env("SHARDLOOM_HTTP", address(0)).env("SHARDLOOM_PEER", address(1));
         command.env("SHARDLOOM_GOSSIP", address(2)).current_dir(self.directory.path());
@@ -317,10 +329,10 @@ impl PageSession {
     /// Checks that no background process has exited with an error.
     fn check_background(&mut self) -> Result<()> {
         for (server, log) in &mut self.running {
-            let exited = server.try_wait()?;
+            let exit_status = server.try_wait()?;
             let output = fs::read_to_string(log)?;
-            let fine = exited.is_none_or(|status| status.success()) || output.contains(REMOVED);
-            ensure!(fine, "the command exited with {exited:?}: {output}");
+            let fine = exit_status.is_none_or(|status| status.success()) || output.contains(REMOVED);
+            ensure!(fine, "the command exited with {exit_status:?}: {output}");
         }
         Ok(())
     }
@@ -337,48 +349,49 @@ impl Drop for PageSession {
     }
 }
 
-fn check_success(done: &Output) -> Result<()> {
-    ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+fn check_success(output: &Output) -> Result<()> {
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }
 
 /// Returns the first port of a free range, and the socket that reserves the range.
 fn free_ports() -> Result<(u16, UdpSocket)> {
-    let at = |port| (Ipv4Addr::LOCALHOST, port);
+    let localhost = |port| (Ipv4Addr::LOCALHOST, port);
     let free = PORTS.step_by(PORTS_PER_PAGE).find_map(|port| {
-        let reserved = UdpSocket::bind(at(port + RESERVE_PORT)).ok()?;
+        let reservation = UdpSocket::bind(localhost(port + RESERVE_PORT)).ok()?;
         let is_free = (0..3).map(|node| port + node * 10).all(|port| {
-            TcpListener::bind(at(port)).is_ok()
-                && UdpSocket::bind(at(port + 1)).is_ok()
-                && UdpSocket::bind(at(port + 2)).is_ok()
+            TcpListener::bind(localhost(port)).is_ok()
+                && UdpSocket::bind(localhost(port + 1)).is_ok()
+                && UdpSocket::bind(localhost(port + 2)).is_ok()
         });
-        is_free.then_some((port, reserved))
+        is_free.then_some((port, reservation))
     });
     free.context("no ports are free")
 }
 
-/// Adds `by` to every port in `text`.
-fn shift_ports(text: &str, by: u16) -> String {
+/// Adds `shift` to every port in `text`.
+fn shift_ports(text: &str, shift: u16) -> String {
     PORT_PREFIXES.iter().fold(text.to_owned(), |text, before| {
         let mut parts = text.split(before);
         let first = parts.next().unwrap_or_default().to_owned();
         parts.fold(first, |all, part| {
             let (port, rest) = part.split_at(part.find(|c: char| !c.is_ascii_digit()).unwrap_or(part.len()));
-            let port = port.parse::<u16>().map_or_else(|_| port.to_owned(), |port| (port + by).to_string());
+            let port =
+                port.parse::<u16>().map_or_else(|_| port.to_owned(), |port| (port + shift).to_string());
             format!("{all}{before}{port}{rest}")
         })
     })
 }
 
-/// Returns true if `found` matches `expected`, where `...` matches any text.
-fn matches_pattern(found: &str, expected: &str) -> bool {
+/// Returns true if `actual` matches `expected`, where `...` matches any text.
+fn matches_pattern(actual: &str, expected: &str) -> bool {
     let mut parts = expected.split("...");
-    let Some(mut rest) = found.strip_prefix(parts.next().unwrap_or_default()) else { return false };
+    let Some(mut rest) = actual.strip_prefix(parts.next().unwrap_or_default()) else { return false };
     let parts: Vec<&str> = parts.collect();
     let Some((last, middle)) = parts.split_last() else { return rest.is_empty() };
     for part in middle {
-        let Some((_, after)) = rest.split_once(part) else { return false };
-        rest = after;
+        let Some((_, remainder)) = rest.split_once(part) else { return false };
+        rest = remainder;
     }
     rest.ends_with(last)
 }
@@ -403,13 +416,13 @@ fn assigned_variable(text: &str) -> Option<&str> {
 
 /// Parses the commands in a page's code blocks. A block may be indented, as in a list.
 fn parse_steps(page: &str) -> Result<Vec<PageStep>> {
-    let (mut steps, mut fence, mut joined) = (Vec::<PageStep>::new(), None, false);
+    let (mut steps, mut fence, mut is_continuation) = (Vec::<PageStep>::new(), None, false);
     for (number, line) in (1..).zip(page.lines()) {
         let line = line.trim();
         if let Some(info) = line.strip_prefix("```") {
-            let known = ["", "console", "sh", "sh elsewhere", "ini"].contains(&info);
+            let is_known = ["", "console", "sh", "sh elsewhere", "ini"].contains(&info);
             let shell = ["sh", "bash", "console", "zsh"].iter().any(|word| info.starts_with(word));
-            ensure!(known || !shell, "line {number}: cannot run a block of type {info:?}");
+            ensure!(is_known || !shell, "line {number}: cannot run a block of type {info:?}");
             fence = if fence.is_some() { None } else { Some(info) };
             continue;
         }
@@ -423,7 +436,7 @@ fn parse_steps(page: &str) -> Result<Vec<PageStep>> {
             _ => continue,
         };
         match (text, steps.last_mut()) {
-            (_, Some(last)) if joined => last.text.push_str(&format!(" {line}")),
+            (_, Some(last)) if is_continuation => last.text.push_str(&format!(" {line}")),
             (Some(text), _) if text.is_empty() || text.starts_with('#') => continue,
             (Some(text), _) => steps.push(PageStep { line: number, text: text.to_owned(), expected }),
             (None, Some(PageStep { expected: ExpectedResult::Output(output), .. })) => {
@@ -432,12 +445,12 @@ fn parse_steps(page: &str) -> Result<Vec<PageStep>> {
             }
             (None, _) => continue,
         }
-        joined = false;
+        is_continuation = false;
         if let Some(last) = steps.last_mut()
             && let Some(text) = last.text.strip_suffix('\\')
         {
             last.text = text.trim_end().to_owned();
-            joined = true;
+            is_continuation = true;
         }
     }
     Ok(steps)
@@ -446,20 +459,20 @@ fn parse_steps(page: &str) -> Result<Vec<PageStep>> {
 /// Checks that `shardloom` accepts the flags of a command, without running it.
 fn check_flags(text: &str) -> Result<()> {
     let mut text = text.to_owned();
-    while let Some(at) = text.rfind("$(") {
-        let end = at + text[at..].find(')').context("unterminated substitution")?;
-        check_flags(&text[at + 2..end])?;
-        text.replace_range(at..=end, "x");
+    while let Some(program_index) = text.rfind("$(") {
+        let end = program_index + text[program_index..].find(')').context("unterminated substitution")?;
+        check_flags(&text[program_index + 2..end])?;
+        text.replace_range(program_index..=end, "x");
     }
     for mut words in split_commands(&text) {
         // `shardloom` can also be the name of a Helm release, or a container name that precedes the program.
         let is_name = words.first().is_some_and(|program| program == "helm");
-        let at = words.iter().rposition(|word| word == "shardloom").filter(|_| !is_name);
-        let Some(at) = at else { continue };
-        let flags = words.split_off(at + 1);
-        let done = Command::new(artefacts::binary()?).args(&flags).arg("--help").output()?;
-        if !done.status.success() {
-            bail!("{text}\n{}", String::from_utf8_lossy(&done.stderr));
+        let program_index = words.iter().rposition(|word| word == "shardloom").filter(|_| !is_name);
+        let Some(program_index) = program_index else { continue };
+        let flags = words.split_off(program_index + 1);
+        let output = Command::new(artefacts::binary()?).args(&flags).arg("--help").output()?;
+        if !output.status.success() {
+            bail!("{text}\n{}", String::from_utf8_lossy(&output.stderr));
         }
     }
     Ok(())
@@ -467,7 +480,7 @@ fn check_flags(text: &str) -> Result<()> {
 
 /// Splits a line into commands and their words, like a shell.
 fn split_commands(line: &str) -> Vec<Vec<String>> {
-    let (mut all, mut word, mut quote) = (vec![Vec::new()], None::<String>, None);
+    let (mut commands, mut word, mut quote) = (vec![Vec::new()], None::<String>, None);
     for letter in line.chars().chain([' ']) {
         match (quote, letter) {
             (Some(open), _) if letter == open => quote = None,
@@ -477,15 +490,15 @@ fn split_commands(line: &str) -> Vec<Vec<String>> {
             }
             (None, '#') if word.is_none() => break,
             (None, ' ' | '|' | '&' | ';' | '>') => {
-                all.last_mut().into_iter().for_each(|words| words.extend(word.take()));
+                commands.last_mut().into_iter().for_each(|words| words.extend(word.take()));
                 if letter != ' ' {
-                    all.push(Vec::new());
+                    commands.push(Vec::new());
                 }
             }
             _ => word.get_or_insert_default().push(letter),
         }
     }
-    all
+    commands
 }
 
 #[test]

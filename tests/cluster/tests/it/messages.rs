@@ -47,13 +47,13 @@ fn balances(cluster: &Cluster) -> Result<Vec<i64>> {
 /// Waits until all accounts have the expected balances, and checks that no message is left.
 fn wait_for_balances(cluster: &Cluster, expected: &[i64]) -> Result<()> {
     cluster.wait("all payments to arrive", WAIT_TIMEOUT, |cluster| {
-        let found = balances(cluster)?;
-        ensure!(found == expected, "got {found:?}, expected {expected:?}");
+        let actual = balances(cluster)?;
+        ensure!(actual == expected, "got {actual:?}, expected {expected:?}");
         Ok(())
     })?;
     for kind in [&["messages", "w"][..], &["messages", "w", "--given-up"]] {
-        let left = cluster.cli(kind)?;
-        ensure!(left.trim() == "no messages", "{left}");
+        let listing = cluster.cli(kind)?;
+        ensure!(listing.trim() == "no messages", "{listing}");
     }
     Ok(())
 }
@@ -99,12 +99,12 @@ fn restore_delivers_each_payment_once() {
         cluster.deploy("posted", "w", &["--state-scope", "object"])?;
         let backup = cluster.directory().join("backup").display().to_string();
         let mut expected = vec![0; ACCOUNTS];
-        let own = &*cluster;
+        let source_cluster = &*cluster;
         std::thread::scope(|scope| {
-            let paying =
-                scope.spawn(|| (0..8).try_for_each(|round| pay(own, round * PAYMENTS, &mut expected)));
-            own.cli(&["backup", &backup])?;
-            paying.join().map_err(|_| anyhow::anyhow!("the paying client failed"))?
+            let payer = scope
+                .spawn(|| (0..8).try_for_each(|round| pay(source_cluster, round * PAYMENTS, &mut expected)));
+            source_cluster.cli(&["backup", &backup])?;
+            payer.join().map_err(|_| anyhow::anyhow!("the paying client failed"))?
         })?;
         wait_for_balances(cluster, &expected)?;
         with_cluster(options(), |other| {
@@ -114,15 +114,15 @@ fn restore_delivers_each_payment_once() {
             // Payments that were debited but not yet credited arrive, and none arrives twice. If only the
             // receiver's shard was copied after a payment, the debit is missing.
             other.wait("the payments in flight to arrive", WAIT_TIMEOUT, |other| {
-                let left = other.cli(&["messages", "w"])?;
-                ensure!(left.trim() == "no messages", "{left}");
+                let listing = other.cli(&["messages", "w"])?;
+                ensure!(listing.trim() == "no messages", "{listing}");
                 let sum: i64 = balances(other)?.iter().sum();
                 ensure!(sum >= 0, "{} payments are lost", -sum);
                 Ok(())
             })?;
-            let mut then = balances(other)?;
-            pay(other, 0, &mut then)?;
-            wait_for_balances(other, &then)
+            let mut restored_balances = balances(other)?;
+            pay(other, 0, &mut restored_balances)?;
+            wait_for_balances(other, &restored_balances)
         });
         Ok(())
     });

@@ -48,7 +48,7 @@ fn membership_changes_fail_no_calls() {
     with_cluster(options, |cluster| {
         cluster.deploy("counter", WORKLOAD, &["--config", "word=one"])?;
         let nodes: Vec<String> = (0..3).map(|node| cluster.url(node, "")).collect();
-        let (moved, seen) = under_load(&nodes, |progress| {
+        let (moved_count, report) = under_load(&nodes, |progress| {
             progress.wait_for_calls(CALLS_BETWEEN)?;
             let last = cluster.id_of(2)?;
             run_timed(cluster, &["node", "drain", &last])?;
@@ -60,7 +60,7 @@ fn membership_changes_fail_no_calls() {
             // nothing, so the plan has moves under any load.
             run_timed(cluster, &["rebalance", "pause"])?;
             run_timed(cluster, &["node", "add", &last])?;
-            let moved = rebalance(cluster)?;
+            let moved_count = rebalance(cluster)?;
             ensure!(owners(cluster)?.contains(&Some(last)), "the drained node got no shards back");
             run_timed(cluster, &["rebalance", "resume"])?;
             progress.wait_for_calls(CALLS_BETWEEN)?;
@@ -80,12 +80,12 @@ fn membership_changes_fail_no_calls() {
             run_timed(cluster, &["node", "drain", &fourth])?;
             run_timed(cluster, &["node", "remove", &fourth])?;
             progress.wait_for_calls(CALLS_BETWEEN)?;
-            Ok(moved)
+            Ok(moved_count)
         })?;
-        println!("{moved} shards moved by the plan; {}", seen.format_pauses());
-        ensure!(moved > 0, "the plan had no moves");
-        seen.check_all_answered()?;
-        seen.check_versions(&[])
+        println!("{moved_count} shards moved by the plan; {}", report.format_pauses());
+        ensure!(moved_count > 0, "the plan had no moves");
+        report.check_all_answered()?;
+        report.check_versions(&[])
     });
 }
 

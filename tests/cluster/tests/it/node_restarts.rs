@@ -74,14 +74,14 @@ fn rolling_restart(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// Calls one key after another. A call that fails on one node is retried on the next.
-fn client(nodes: &[String], seed: usize, done: &AtomicBool, calls: &AtomicU64) -> Result<()> {
+fn client(nodes: &[String], seed: usize, stop: &AtomicBool, calls: &AtomicU64) -> Result<()> {
     let http = HttpClient::new();
     let mut sequence = seed;
-    while !done.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         sequence += 1;
         let path = call_path("words", &format!("k{}", sequence % 50), "get");
         let mut errors = Vec::new();
-        let answered = (0..nodes.len()).any(|next| {
+        let is_answered = (0..nodes.len()).any(|next| {
             let node = &nodes[(sequence + next) % nodes.len()];
             match http.request("POST", format!("{node}{path}")).send() {
                 Ok(reply) if reply.status == 200 => true,
@@ -95,7 +95,7 @@ fn client(nodes: &[String], seed: usize, done: &AtomicBool, calls: &AtomicU64) -
                 }
             }
         });
-        if !answered {
+        if !is_answered {
             bail!("call {sequence} failed on every node: {}", errors.join("; "));
         }
         calls.fetch_add(1, Ordering::Relaxed);
@@ -143,9 +143,9 @@ fn removed_node_logs_and_exits() {
 fn last_member_cannot_leave() {
     with_cluster(ClusterOptions::new(2), |cluster| {
         let (first, second) = (cluster.id_of(0)?, cluster.id_of(1)?);
-        let expect_rejected = |cluster: &Cluster, args: &[&str], why: &str| match cluster.cli(args) {
+        let expect_rejected = |cluster: &Cluster, args: &[&str], reason: &str| match cluster.cli(args) {
             Ok(output) => bail!("{args:?} was accepted: {output}"),
-            Err(error) if error.to_string().contains(why) => Ok(()),
+            Err(error) if error.to_string().contains(reason) => Ok(()),
             Err(error) => Err(error),
         };
         cluster.cli(&["node", "drain", &second, "--wait", "60"])?;

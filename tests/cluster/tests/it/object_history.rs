@@ -167,8 +167,11 @@ fn erase_drops_recent_calls() {
         cluster.cli(&["erase", "w", "ada"])?;
         call(cluster, "w", "cy", "close", "bob")?;
         for (key, expected) in [("ada", 0), ("cy", 0), ("di", 1)] {
-            let found = location(cluster, "w", key)?;
-            ensure!(found["calls"].as_array().map_or(0, Vec::len) == expected, "{key}: {found}");
+            let key_location = location(cluster, "w", key)?;
+            ensure!(
+                key_location["calls"].as_array().map_or(0, Vec::len) == expected,
+                "{key}: {key_location}"
+            );
         }
         Ok(())
     });

@@ -26,8 +26,8 @@ fn keys() -> Vec<String> {
 fn check_objects(cluster: &Cluster) -> Result<()> {
     // Retry, because the listing skips (and reports) a shard that is moving.
     cluster.wait("all keys to be listed", WAIT_TIMEOUT, |cluster| {
-        let listed = cluster.cli(&["objects", "carts", "--limit", "1000"])?;
-        ensure!(listed.lines().collect::<Vec<_>>() == keys(), "{listed}");
+        let listing = cluster.cli(&["objects", "carts", "--limit", "1000"])?;
+        ensure!(listing.lines().collect::<Vec<_>>() == keys(), "{listing}");
         Ok(())
     })?;
     for (number, key) in keys().iter().enumerate() {
@@ -56,15 +56,15 @@ fn large_object_is_listed_in_pages() {
             let script: String = rows.map(|row| format!("set-bytes row-{row:03} 1100\n")).collect();
             cluster.call(0, "carts", &key, "", script.as_bytes())?.ensure_ok()?;
         }
-        let (mut found, mut after) = (Vec::new(), None::<String>);
+        let (mut found, mut cursor) = (Vec::new(), None::<String>);
         loop {
             let mut args = vec!["state", "carts", &key, "--json"];
-            args.extend(after.iter().flat_map(|after| ["--after", after]));
+            args.extend(cursor.iter().flat_map(|cursor| ["--after", cursor]));
             let page: Value = serde_json::from_str(&cluster.cli(&args)?)?;
             found
                 .extend(page["rows"].as_array().context("no rows")?.iter().map(|row| row["key"].to_string()));
-            after = page["next"].as_str().map(str::to_owned);
-            if after.is_none() {
+            cursor = page["next"].as_str().map(str::to_owned);
+            if cursor.is_none() {
                 break;
             }
         }
@@ -106,11 +106,11 @@ fn object_state_survives_crash_and_restore() {
             check_objects(other)?;
             other.cli(&["undeploy", "carts", "--delete-state"])?;
             other.cli(&["restore", &backups[1]])?;
-            let rejected = other
+            let deploy_error = other
                 .deploy("scripted", "carts", &[])
                 .err()
                 .context("a deploy without the state scope succeeded")?;
-            ensure!(format!("{rejected:#}").contains("--state-scope object"), "{rejected:#}");
+            ensure!(format!("{deploy_error:#}").contains("--state-scope object"), "{deploy_error:#}");
             other.deploy("scripted", "carts", &["--state-scope", "object"])?;
             check_objects(other)
         });

@@ -25,8 +25,8 @@ fn restart_in_shell(cluster: &mut Cluster, index: usize, setup: &str) -> Result<
     cluster.wait_until_settled(READY_TIMEOUT)
 }
 
-fn add(cluster: &Cluster, via: usize, key: &str) -> Result<String> {
-    let reply = cluster.call(via, "counter", key, "add", b"1")?.ensure_ok()?;
+fn add(cluster: &Cluster, ingress: usize, key: &str) -> Result<String> {
+    let reply = cluster.call(ingress, "counter", key, "add", b"1")?.ensure_ok()?;
     Ok(String::from_utf8_lossy(&reply.body).into_owned())
 }
 
@@ -44,8 +44,8 @@ fn blocked_log_does_not_stall_node() {
         for call in 1..=500 {
             ensure!(add(cluster, node, "k")? == call.to_string());
         }
-        let dropped: u64 = cluster.metric(node, "shardloom_log_lines_dropped_total")?;
-        ensure!(dropped > 0, "the pipe was never full");
+        let dropped_lines: u64 = cluster.metric(node, "shardloom_log_lines_dropped_total")?;
+        ensure!(dropped_lines > 0, "the pipe was never full");
         drop(reader);
         ensure!(add(cluster, node, "k")? == "501", "the call failed after the pipe's reader exited");
         cluster.terminate(node)
@@ -83,7 +83,7 @@ fn cluster_survives_all_addresses_changing() {
         for node in 0..3 {
             cluster.terminate(node)?;
         }
-        let moved = |address: SocketAddr| match address.ip() {
+        let new_address = |address: SocketAddr| match address.ip() {
             IpAddr::V4(ip) => {
                 let [a, b, c, d] = ip.octets();
                 SocketAddr::new(Ipv4Addr::new(a, b, c, d + 100).into(), address.port())
@@ -92,9 +92,9 @@ fn cluster_survives_all_addresses_changing() {
         };
         for node in 0..3 {
             let addresses = &mut cluster.node_mut(node).addresses;
-            addresses.http = moved(addresses.http);
-            addresses.peer = moved(addresses.peer);
-            addresses.gossip = moved(addresses.gossip);
+            addresses.http = new_address(addresses.http);
+            addresses.peer = new_address(addresses.peer);
+            addresses.gossip = new_address(addresses.gossip);
         }
         let peers: Vec<String> = (0..3).map(|node| cluster.node(node).addresses.peer.to_string()).collect();
         for node in 0..3 {

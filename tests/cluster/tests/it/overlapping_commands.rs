@@ -93,8 +93,8 @@ impl GateState {
             let _ = io::copy(&mut replies, &mut to_client);
             let _ = to_client.shutdown(Shutdown::Both);
         });
-        let forwarded = self.forward_requests(client, &server);
-        server.shutdown(Shutdown::Both).and(forwarded)
+        let forward_result = self.forward_requests(client, &server);
+        server.shutdown(Shutdown::Both).and(forward_result)
     }
 
     fn forward_requests(&self, mut client: &TcpStream, mut server: &TcpStream) -> io::Result<()> {
@@ -160,12 +160,12 @@ fn backup_during_restore_is_complete_or_fails() {
         status.open();
         last_shard.wait(&mut backup)?;
         rows.open();
-        let (restored, stderr) = finish(restore)?;
-        ensure!(restored, "{stderr}");
+        let (is_restored, stderr) = finish(restore)?;
+        ensure!(is_restored, "{stderr}");
         last_shard.open();
 
-        let (saved, stderr) = finish(backup)?;
-        if saved {
+        let (is_saved, stderr) = finish(backup)?;
+        if is_saved {
             cluster.cli(&["restore", &nightly, "--workload", "shop"])?;
         } else {
             ensure!(stderr.contains("being restored"), "{stderr}");
@@ -185,8 +185,8 @@ fn slower_restore_reports_completion() {
         cluster.cli(&args)?;
         add(cluster, "100", "105")?;
         rows.open();
-        let (restored, stderr) = finish(slower)?;
-        ensure!(restored && stderr.contains("the restore is complete"), "{stderr}");
+        let (is_restored, stderr) = finish(slower)?;
+        ensure!(is_restored && stderr.contains("the restore is complete"), "{stderr}");
         add(cluster, "0", "105")
     });
 }
@@ -201,8 +201,8 @@ fn to_objects_keeps_concurrent_rollback() {
         scan.wait(&mut conversion)?;
         cluster.cli(&["rollback", "shop"])?;
         scan.open();
-        let (converted, stderr) = finish(conversion)?;
-        ensure!(!converted && stderr.contains("nothing was changed"), "{stderr}");
+        let (is_converted, stderr) = finish(conversion)?;
+        ensure!(!is_converted && stderr.contains("nothing was changed"), "{stderr}");
         let workloads: Value = cluster.admin(0, "GET", "/v1/workloads").send()?.ensure_ok()?.json()?;
         ensure!(workloads[0]["version"] == 1, "{workloads}");
         add(cluster, "0", "5")

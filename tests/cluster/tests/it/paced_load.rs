@@ -86,24 +86,24 @@ pub(crate) fn under_load<T>(
         |number, done| client(number, nodes, done, &progress),
         || action(&progress),
     )?;
-    let mut observed = PacedReport::default();
+    let mut report = PacedReport::default();
     for PacedReport { samples, shards } in reports {
-        observed.samples.extend(samples);
-        observed.shards.extend(shards);
+        report.samples.extend(samples);
+        report.shards.extend(shards);
     }
-    Ok((result, observed))
+    Ok((result, report))
 }
 
 fn client(
     number: usize,
     nodes: &[String],
-    done: &AtomicBool,
+    stop: &AtomicBool,
     progress: &PacedProgress,
 ) -> Result<PacedReport> {
     let http = HttpClient::with_connections(1);
-    let (mut observed, mut totals) = (PacedReport::default(), [0; KEYS]);
+    let (mut report, mut totals) = (PacedReport::default(), [0; KEYS]);
     for sequence in number.. {
-        if done.load(Ordering::Relaxed) {
+        if stop.load(Ordering::Relaxed) {
             break;
         }
         let key = format!("{number}-{}", sequence % KEYS);
@@ -114,7 +114,7 @@ fn client(
             call_path(WORKLOAD, &key, "add")
         );
         let request = http.request("POST", url).body(amount.to_string());
-        let sent = Instant::now();
+        let sent_at = Instant::now();
         let reply = request
             .header("shardloom-timeout-ms", &CALL_TIMEOUT.as_millis().to_string())
             .timeout(CALL_TIMEOUT + SLACK)
@@ -130,17 +130,21 @@ fn client(
             );
             totals[sequence % KEYS] = total;
             let stamp = reply.owner_stamp().context("the reply has no owner stamp")?;
-            observed.shards.insert(key.clone(), u64::from(stamp.shard));
+            report.shards.insert(key.clone(), u64::from(stamp.shard));
             progress.answered.fetch_add(1, Ordering::Relaxed);
             CallResult::Version(reply.header("shardloom-workload-version").parse()?)
         } else {
             progress.failed.fetch_add(1, Ordering::Relaxed);
             CallResult::Failed(reply.code())
         };
-        observed.samples.entry(key).or_default().push(CallSample { sent, answered: Instant::now(), result });
-        thread::sleep(CALL_INTERVAL.saturating_sub(sent.elapsed()));
+        report.samples.entry(key).or_default().push(CallSample {
+            sent: sent_at,
+            answered: Instant::now(),
+            result,
+        });
+        thread::sleep(CALL_INTERVAL.saturating_sub(sent_at.elapsed()));
     }
-    Ok(observed)
+    Ok(report)
 }
 
 impl PacedReport {
@@ -174,12 +178,12 @@ impl PacedReport {
     pub(crate) fn check_served_by(
         &self,
         versions: &[u64],
-        after: &CommandSpan,
-        before: &CommandSpan,
+        previous_command: &CommandSpan,
+        next_command: &CommandSpan,
     ) -> Result<()> {
         let mut count = 0;
         for sample in self.samples.values().flatten() {
-            if sample.sent < after.finished || sample.answered > before.started {
+            if sample.sent < previous_command.finished || sample.answered > next_command.started {
                 continue;
             }
             if let CallResult::Version(version) = sample.result {
@@ -203,15 +207,19 @@ impl PacedReport {
     pub(crate) fn format_pauses(&self) -> String {
         let mut longest: BTreeMap<u64, Duration> = BTreeMap::new();
         for (key, shard) in &self.shards {
-            let waits = self.samples[key].iter().map(|sample| sample.answered - sample.sent);
+            let latencies = self.samples[key].iter().map(|sample| sample.answered - sample.sent);
             let pause = longest.entry(*shard).or_default();
-            *pause = waits.fold(*pause, Duration::max);
+            *pause = latencies.fold(*pause, Duration::max);
         }
-        let mut sorted: Vec<Duration> = longest.into_values().collect();
-        sorted.sort();
-        let at = |index: usize| sorted.get(index).copied().unwrap_or_default();
-        let (median, worst) = (at(sorted.len() / 2), at(sorted.len().saturating_sub(1)));
-        format!("longest call of {} shards: median {median:.1?}, worst {worst:.1?}", sorted.len())
+        let mut sorted_pauses: Vec<Duration> = longest.into_values().collect();
+        sorted_pauses.sort();
+        let pause_at = |index: usize| sorted_pauses.get(index).copied().unwrap_or_default();
+        let (median, longest_pause) =
+            (pause_at(sorted_pauses.len() / 2), pause_at(sorted_pauses.len().saturating_sub(1)));
+        format!(
+            "longest call of {} shards: median {median:.1?}, worst {longest_pause:.1?}",
+            sorted_pauses.len()
+        )
     }
 }
 
@@ -219,7 +227,7 @@ impl PacedReport {
 pub(crate) fn run_timed(cluster: &Cluster, args: &[&str]) -> Result<CommandSpan> {
     let started = Instant::now();
     cluster.cli(args)?;
-    let finished = Instant::now();
-    println!("{}: {:?}", args.join(" "), finished - started);
-    Ok(CommandSpan { started, finished })
+    let finished_at = Instant::now();
+    println!("{}: {:?}", args.join(" "), finished_at - started);
+    Ok(CommandSpan { started, finished: finished_at })
 }

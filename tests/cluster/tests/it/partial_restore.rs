@@ -34,9 +34,9 @@ fn pay(cluster: &Cluster, from: &str, to: &str, amount: u32) -> Result<()> {
 
 fn wait_for_balances(cluster: &Cluster, workload: &str, expected_value: u32) -> Result<()> {
     cluster.wait(&format!("each key of {workload} to have {expected_value}"), WAIT_TIMEOUT, |cluster| {
-        let found =
+        let actual =
             KEYS.iter().map(|key| call(cluster, workload, key, "get", "")).collect::<Result<Vec<_>>>()?;
-        ensure!(found.iter().all(|found| *found == expected_value.to_string()), "{found:?}");
+        ensure!(actual.iter().all(|actual| *actual == expected_value.to_string()), "{actual:?}");
         Ok(())
     })
 }
@@ -80,8 +80,11 @@ fn workload_restore_delivers_messages_once() {
         check_cli_fails(cluster, &["restore", &monday], "--workload NAME")?;
         check_cli_fails(cluster, &["restore", &monday, "--workload", "cars"], "contains: carts, shop")?;
         start_abandoned_restore(cluster, &monday, "carts")?;
-        let blocked = cluster.call(1, "carts", "ada", "get", b"")?;
-        ensure!(blocked.status == 503 && blocked.text().contains("being restored"), "{blocked:?}");
+        let blocked_reply = cluster.call(1, "carts", "ada", "get", b"")?;
+        ensure!(
+            blocked_reply.status == 503 && blocked_reply.text().contains("being restored"),
+            "{blocked_reply:?}"
+        );
         pay(cluster, "shop", "carts", 2)?;
         cluster.deploy("counter", "new", &[])?;
         cluster.kill(0)?;
@@ -146,9 +149,9 @@ fn restores_one_object_completely() {
         }
         ensure!(call(cluster, "files", "ada", "get", "")? == large);
         for (key, total, session, timers) in [("ada", "5", "-", 1), ("adam", "6", "s", 2)] {
-            let found =
+            let actual =
                 (call(cluster, "rooms", key, "get", "")?, call(cluster, "rooms", key, "kept", "session")?);
-            ensure!(found == (total.into(), session.into()), "{key} has {found:?}");
+            ensure!(actual == (total.into(), session.into()), "{key} has {actual:?}");
             ensure!(call(cluster, "rooms", key, "timers", "")?.lines().count() == timers);
         }
         Ok(())
@@ -170,18 +173,18 @@ fn converts_shard_scope_to_object_scope() {
             &["deploy", &component, "--name", "w", "--state-scope", "object"],
             "to-objects",
         )?;
-        let before = cluster.directory().join("before").display().to_string();
-        let mut args = vec!["to-objects", "w", &before, "--row", "balance {key}"];
+        let old_backup = cluster.directory().join("before").display().to_string();
+        let mut args = vec!["to-objects", "w", &old_backup, "--row", "balance {key}"];
         check_cli_fails(cluster, &args, "maps row \"notes ")?;
         wait_for_balances(cluster, "w", 5)?;
 
         args.extend(["--row", "notes {key}"]);
         // The command's backup fails after the undeploy, because it cannot write a file.
         let limit_file_size = "trap '' XFSZ; ulimit -f 8; exec \"$0\" \"$@\"";
-        let plain = cluster.cli_command(&args)?;
+        let base_command = cluster.cli_command(&args)?;
         let mut first = Command::new("sh");
-        first.args(["-c", limit_file_size]).arg(plain.get_program()).args(plain.get_args());
-        first.env_clear().envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        first.args(["-c", limit_file_size]).arg(base_command.get_program()).args(base_command.get_args());
+        first.env_clear().envs(base_command.get_envs().filter_map(|(name, value)| Some((name, value?))));
         let first = String::from_utf8(first.output()?.stderr)?;
         ensure!(first.contains("stays offline until you run `shardloom operations resume"), "{first}");
         cluster.cli(&args)?;
@@ -191,7 +194,7 @@ fn converts_shard_scope_to_object_scope() {
         wait_for_balances(cluster, "w", 6)?;
         check_cli_fails(cluster, &args, "already uses object scope")?;
 
-        cluster.cli(&["restore", &before, "--workload", "w"])?;
+        cluster.cli(&["restore", &old_backup, "--workload", "w"])?;
         check_cli_fails(cluster, &["objects", "w"], "uses shard scope")?;
 
         let by_tenant = shardloom_harness::artefacts::guest("by-tenant")?.display().to_string();

@@ -28,13 +28,13 @@ fn shard_function_colocates_tenant() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         let function = artefacts::guest("by-tenant")?.display().to_string();
         cluster.deploy("word-count", "tenants", &["--shard-function", &function])?;
-        let mut seen = BTreeSet::new();
+        let mut used_shards = BTreeSet::new();
         for tenant in ["acme", "globex", "initech", "umbrella", "hooli"] {
             let shards = shards_of(cluster, tenant)?;
             ensure!(shards.len() == 1, "{tenant} is on {shards:?}");
-            seen.extend(shards);
+            used_shards.extend(shards);
         }
-        ensure!(seen.len() > 1, "all tenants are on one shard");
+        ensure!(used_shards.len() > 1, "all tenants are on one shard");
         Ok(())
     });
 }
@@ -99,8 +99,8 @@ fn failing_weigher_alarms_and_keeps_weights() {
             let before = weights(cluster, 0)?;
             ensure!(before.iter().all(|weight| *weight >= 10), "{before:?}");
             let weigher = artefacts::guest("faulty-weigher")?.display().to_string();
-            let rejected = cluster.cli_output(&["weigher", "set", &weigher])?;
-            ensure!(!rejected.status.success(), "a weigher that returns no weights was accepted");
+            let rejection = cluster.cli_output(&["weigher", "set", &weigher])?;
+            ensure!(!rejection.status.success(), "a weigher that returns no weights was accepted");
             for node in 0..2 {
                 ensure!(weights(cluster, node)? == before, "the weights have changed on node {node}");
                 let status = cluster.wait("the warning", REBALANCE_TIMEOUT, |cluster| {
@@ -158,8 +158,8 @@ fn weigher_survives_leader_failover() {
         let after = weights(cluster, next)?;
         ensure!(after.iter().max() > after.iter().min(), "before {before:?}, after {after:?}");
         cluster.wait_until_served(REBALANCE_TIMEOUT)?;
-        let ran: Value = serde_json::from_str(&cluster.cli(&["weigher", "run", "--json"])?)?;
-        ensure!(ran["built_in"] == "by-load", "{ran}");
+        let run_report: Value = serde_json::from_str(&cluster.cli(&["weigher", "run", "--json"])?)?;
+        ensure!(run_report["built_in"] == "by-load", "{run_report}");
         Ok(())
     });
 }
@@ -184,32 +184,37 @@ fn transfer_within_tenant_is_atomic() {
         let mut shards = BTreeSet::new();
         for round in 0..10 {
             let key = ["acme:ann", "acme:bob", "acme"][round % 3];
-            let moved = call(round % 3, key, "transfer", r#"{"from": "ann", "to": "bob", "amount": 10}"#)?
-                .ensure_ok()?;
-            shards.insert(moved.owner_stamp().context("no owner stamp")?.shard);
+            let transfer_reply =
+                call(round % 3, key, "transfer", r#"{"from": "ann", "to": "bob", "amount": 10}"#)?
+                    .ensure_ok()?;
+            shards.insert(transfer_reply.owner_stamp().context("no owner stamp")?.shard);
             let (ann, bob) = (90 - 10 * round, 10 + 10 * round);
-            ensure!(moved.text() == format!(r#"{{"ann":{ann},"bob":{bob}}}"#), "{}", moved.text());
+            ensure!(
+                transfer_reply.text() == format!(r#"{{"ann":{ann},"bob":{bob}}}"#),
+                "{}",
+                transfer_reply.text()
+            );
         }
         ensure!(shards.len() == 1, "the accounts are on {shards:?}");
         // A transfer that cannot complete has no partial effect.
-        let rejected = call(2, "acme:bob", "transfer", r#"{"from": "ann", "to": "bob", "amount": 1}"#)?;
-        ensure!(rejected.status == 409, "{}", rejected.text());
+        let rejection = call(2, "acme:bob", "transfer", r#"{"from": "ann", "to": "bob", "amount": 1}"#)?;
+        ensure!(rejection.status == 409, "{}", rejection.text());
         let balances = call(0, "acme:zoe", "balances", "")?.ensure_ok()?;
         ensure!(balances.text() == r#"{"ann":0,"bob":100}"#, "{}", balances.text());
 
         // After the owner dies, both accounts fail over together.
         let owner = cluster.index_of(&balances.owner_stamp().context("no owner stamp")?.node)?;
         cluster.kill(owner)?;
-        let other = (owner + 1) % 3;
+        let other_node = (owner + 1) % 3;
         let balances = cluster.wait("the next owner", REBALANCE_TIMEOUT, |cluster| {
-            cluster.call(other, "bank", "acme:ann", "balances", b"")?.ensure_ok()
+            cluster.call(other_node, "bank", "acme:ann", "balances", b"")?.ensure_ok()
         })?;
         ensure!(balances.text() == r#"{"ann":0,"bob":100}"#, "{}", balances.text());
 
         // Without the shard function, the two keys can be on different shards.
         cluster.deploy("bank", "apart", &[])?;
         let shard = |key: &str| {
-            let reply = cluster.call(other, "apart", key, "balances", b"")?.ensure_ok()?;
+            let reply = cluster.call(other_node, "apart", key, "balances", b"")?.ensure_ok()?;
             Ok::<u32, anyhow::Error>(reply.owner_stamp().context("no owner stamp")?.shard)
         };
         ensure!(
@@ -226,8 +231,8 @@ fn failing_shard_function_spares_other_keys() {
         let function = artefacts::guest("faulty-shard-function")?.display().to_string();
         cluster.deploy("word-count", "words", &["--shard-function", &function])?;
         for key in ["trap", "out-of-range", "loop", "alloc"] {
-            let failed = cluster.call(0, "words", key, "", b"")?;
-            ensure!(failed.code() == "shard-function-failed", "{key}: {}", failed.text());
+            let failed_reply = cluster.call(0, "words", key, "", b"")?;
+            ensure!(failed_reply.code() == "shard-function-failed", "{key}: {}", failed_reply.text());
             cluster.call(1, "words", "fine", "", b"")?.ensure_ok()?;
         }
         let status = cluster.cli(&["status"])?;
@@ -237,16 +242,16 @@ fn failing_shard_function_spares_other_keys() {
         // Changing the function of a workload with state is rejected. The suggested workarounds succeed.
         let by_tenant = artefacts::guest("by-tenant")?.display().to_string();
         let file = artefacts::guest("word-count")?;
-        let rejected = cluster.deploy_file(&file, "words", &["--shard-function", &by_tenant]);
-        let message = rejected.err().context("the deploy succeeded")?.to_string();
+        let deploy_result = cluster.deploy_file(&file, "words", &["--shard-function", &by_tenant]);
+        let message = deploy_result.err().context("the deploy succeeded")?.to_string();
         ensure!(message.contains("words has state") && message.contains("another name"), "{message}");
         cluster.deploy_file(&file, "other-words", &["--shard-function", &by_tenant])?;
         cluster.cli(&["undeploy", "words", "--delete-state"])?;
         cluster.deploy_file(&file, "words", &["--shard-function", &by_tenant])?;
-        let fresh = cluster.call(2, "words", "fine", "get", b"")?.ensure_ok()?;
-        ensure!(fresh.text() == "0", "{}", fresh.text());
-        let served = cluster.call(0, "words", "trap", "", b"")?.ensure_ok()?;
-        ensure!(served.text() == "1", "{}", served.text());
+        let fresh_reply = cluster.call(2, "words", "fine", "get", b"")?.ensure_ok()?;
+        ensure!(fresh_reply.text() == "0", "{}", fresh_reply.text());
+        let served_reply = cluster.call(0, "words", "trap", "", b"")?.ensure_ok()?;
+        ensure!(served_reply.text() == "1", "{}", served_reply.text());
         ensure!(
             !cluster.cli(&["status"])?.contains("the shard function of words"),
             "the warning remains after the function was removed"

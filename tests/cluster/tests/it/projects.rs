@@ -115,9 +115,9 @@ fn deploy_rebuilds_stale_source_or_fails() {
 
         edit(cluster, "greeter/handler.c", "SL_SERVE(answer)", "SL_SERVE(answer")?;
         ensure!(!run(cluster, &["build", "greeter"])?.status.success(), "the build succeeded");
-        let rejected = run(cluster, &["deploy", "greeter"])?;
-        let stderr = String::from_utf8_lossy(&rejected.stderr);
-        ensure!(!rejected.status.success() && stderr.contains("nothing was deployed"), "{stderr}");
+        let rejection = run(cluster, &["deploy", "greeter"])?;
+        let stderr = String::from_utf8_lossy(&rejection.stderr);
+        ensure!(!rejection.status.success() && stderr.contains("nothing was deployed"), "{stderr}");
         expect_greeting(cluster, "(welcomed 3 times)")?;
         let workloads: Value = cluster.admin(0, "GET", "/v1/workloads").send()?.ensure_ok()?.json()?;
         ensure!(workloads[0]["version"] == 2, "{workloads}");
@@ -162,14 +162,14 @@ fn deploy_reports_changes() {
     with_cluster(ClusterOptions::new(1), |cluster| {
         let component = artefacts::guest("word-count")?.display().to_string();
         let deploy = ["deploy", component.as_str(), "--name", "words"];
-        let with = |flags: &[&'static str]| [&deploy[..], flags].concat();
+        let with_flags = |flags: &[&'static str]| [&deploy[..], flags].concat();
         let first = ["--config", "tone=calm", "--config", "size=1", "--limit", "deadline_ms=200"];
         ensure!(
-            !run_ok(cluster, &with(&first))?.contains("changes from"),
+            !run_ok(cluster, &with_flags(&first))?.contains("changes from"),
             "the first deploy reported changes"
         );
 
-        let later = run(cluster, &with(&["--config", "size=2"]))?;
+        let later = run(cluster, &with_flags(&["--config", "size=2"]))?;
         let (out, stderr) = (String::from_utf8_lossy(&later.stdout), String::from_utf8_lossy(&later.stderr));
         ensure!(out == "words version 2 is deployed, confirmed by 1 node(s)\n", "unexpected stdout: {out}");
         for line in [
@@ -185,7 +185,7 @@ fn deploy_reports_changes() {
 
         // A canary is compared with the current version, and so is the first deploy after a rollback.
         let canary =
-            run(cluster, &with(&["--config", "size=2", "--config", "tone=loud", "--canary", "50%"]))?;
+            run(cluster, &with_flags(&["--config", "size=2", "--config", "tone=loud", "--canary", "50%"]))?;
         let stderr = String::from_utf8_lossy(&canary.stderr);
         ensure!(
             stderr.contains("changes from version 2") && stderr.contains("config tone added"),
@@ -193,7 +193,7 @@ fn deploy_reports_changes() {
         );
         run_ok(cluster, &["rollback", "words"])?;
         run_ok(cluster, &["rollback", "words"])?;
-        let reply: Value = serde_json::from_slice(&run(cluster, &with(&["--json"]))?.stdout)?;
+        let reply: Value = serde_json::from_slice(&run(cluster, &with_flags(&["--json"]))?.stdout)?;
         let differences = reply["differences"].as_array().context("no differences")?;
         let names: Vec<&Value> = differences.iter().map(|difference| &difference["setting"]).collect();
         ensure!(reply["against"] == 1, "{reply}");
@@ -247,9 +247,9 @@ fn test_host_follows_project_manifest() -> Result<()> {
     fs::write(project.join("scope.py"), SCOPE_SCRIPT)?;
     let run = |program: &str| {
         let mut python = Command::new("python3");
-        let ran =
+        let output =
             python.arg(project.join("scope.py")).env("SHARDLOOM_BIN", program).current_dir("/").output()?;
-        anyhow::Ok(String::from_utf8([ran.stdout, ran.stderr].concat())?)
+        anyhow::Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
     };
     ensure!(run("")? == "shop 1 1 2\n", "{}", run("")?);
     ensure!(run("nowhere")?.contains("Add shardloom to PATH"), "{}", run("nowhere")?);
@@ -270,12 +270,12 @@ fn go_project_works_in_both_styles() -> Result<()> {
     let path = std::env::join_paths([tool("go/go/bin")].into_iter().chain(std::env::split_paths(&path)))?;
     let variables = [("PATH", PathBuf::from(path))];
     for (name, more) in [("greeter", None), ("site", Some("--http"))] {
-        let new = ["new", name, "--lang", "go"].into_iter().chain(more).collect::<Vec<_>>();
-        run_offline_ok(root, &new, &variables)?;
+        let new_args = ["new", name, "--lang", "go"].into_iter().chain(more).collect::<Vec<_>>();
+        run_offline_ok(root, &new_args, &variables)?;
         let mut go = Command::new("go");
         clean_environment(&mut go, &root.join(name));
-        let tested = with_compilers(go.args(["test", "."]).envs(variables.clone()), &root.join(name))?;
-        ensure!(tested.status.success(), "{}", String::from_utf8_lossy(&tested.stdout));
+        let test_output = with_compilers(go.args(["test", "."]).envs(variables.clone()), &root.join(name))?;
+        ensure!(test_output.status.success(), "{}", String::from_utf8_lossy(&test_output.stdout));
         run_offline_ok(root, &["build", name], &variables)?;
     }
     with_cluster(crate::examples::slow_compile_options(1), |cluster| {
@@ -317,8 +317,8 @@ fn c_build_ignores_system_headers() -> Result<()> {
     fs::create_dir(&machine)?;
     fs::write(machine.join("word.h"), "")?;
     for variable in ["CPATH", "C_INCLUDE_PATH"] {
-        let rejected = run_offline(root, &["build", "greeter"], &[(variable, machine.clone())])?;
-        ensure!(!rejected.status.success(), "{variable} exposed a system header to the build");
+        let rejection = run_offline(root, &["build", "greeter"], &[(variable, machine.clone())])?;
+        ensure!(!rejection.status.success(), "{variable} exposed a system header to the build");
     }
     fs::rename(machine.join("word.h"), root.join("greeter/word.h"))?;
     run_offline_ok(root, &["build", "greeter"], &[])
@@ -420,8 +420,8 @@ fn python_build_uses_only_project_packages() -> Result<()> {
     let variables = [("VIRTUAL_ENV", root.join("machine")), ("PATH", path.into())];
     run_offline_ok(root, &["build", "greeter"], &variables)?;
     let component = fs::read(root.join("greeter/greeter.wasm"))?;
-    let holds = |word: &str| component.windows(word.len()).any(|part| part == word.as_bytes());
-    ensure!(holds("a word of the project"), "the project's package is missing");
-    ensure!(!holds("a word of the machine"), "a system package is in the component");
+    let contains = |word: &str| component.windows(word.len()).any(|part| part == word.as_bytes());
+    ensure!(contains("a word of the project"), "the project's package is missing");
+    ensure!(!contains("a word of the machine"), "a system package is in the component");
     Ok(())
 }

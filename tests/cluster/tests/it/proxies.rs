@@ -77,9 +77,9 @@ fn proxies_forward_requests_and_client_address() {
     if !Capability::all_available(&[Capability::Proxies]) {
         return;
     }
-    let trusting = ["--trusted-proxy", "127.0.0.0/8"].map(str::to_owned).to_vec();
+    let trust_flags = ["--trusted-proxy", "127.0.0.0/8"].map(str::to_owned).to_vec();
     with_cluster(
-        ClusterOptions::new(3).map(|options| ClusterOptions { flags: trusting, ..options }),
+        ClusterOptions::new(3).map(|options| ClusterOptions { flags: trust_flags, ..options }),
         |cluster| {
             cluster.deploy("counter", "counter", &[])?;
             cluster.deploy("web-faulty", "site", &["--key-from", "path:1"])?;
@@ -108,11 +108,11 @@ fn proxies_forward_requests_and_client_address() {
                 // The client's address, followed by the proxy's.
                 ensure!(headers.contains("x-forwarded-for: 127.") && headers.contains(", 127."), "{headers}");
                 let large = vec![b'x'; 10 << 20];
-                let counted = HttpClient::new()
+                let count_reply = HttpClient::new()
                     .request("POST", format!("http://{proxy}/w/stream/count"))
                     .body(large.clone())
                     .send()?;
-                ensure!(counted.ensure_ok()?.text() == large.len().to_string(), "not all bytes arrived");
+                ensure!(count_reply.ensure_ok()?.text() == large.len().to_string(), "not all bytes arrived");
             }
             Ok(())
         },

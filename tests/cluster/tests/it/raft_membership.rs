@@ -46,8 +46,8 @@ fn drained_leader_can_be_destroyed() {
             cluster.kill(leader)?;
             ensure!(output.contains("drained and can be stopped"), "{output}");
             std::fs::remove_dir_all(cluster.node(leader).data_directory())?;
-            let other = cluster.first_running()?;
-            wait_until_writable(cluster, other).with_context(|| format!("round {round}"))?;
+            let other_node = cluster.first_running()?;
+            wait_until_writable(cluster, other_node).with_context(|| format!("round {round}"))?;
             cluster.wait_until_served(HEAL_TIMEOUT)?;
             cluster.cli(&["node", "remove", &id])?;
             cluster.join()?;
@@ -102,11 +102,11 @@ fn stopped_cluster_restarts_without_old_leader() {
         for node in 0..3 {
             cluster.node_mut(node).wait_for_exit(HEAL_TIMEOUT)?;
         }
-        let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
-        for node in &others {
+        let other_nodes: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
+        for node in &other_nodes {
             cluster.restart(*node)?;
         }
-        wait_until_writable(cluster, others[0])?;
+        wait_until_writable(cluster, other_nodes[0])?;
         cluster.wait_until_served(HEAL_TIMEOUT)
     });
 }
@@ -181,9 +181,9 @@ fn dead_second_replica_blocks_no_shard() {
 fn last_live_voter_cannot_leave() {
     with_cluster(single_replica_options(2), |cluster| {
         let leader = cluster.leader()?;
-        let (other, id) = (1 - leader, cluster.id_of(leader)?);
-        let dead = cluster.id_of(other)?;
-        cluster.kill(other)?;
+        let (other_node, id) = (1 - leader, cluster.id_of(leader)?);
+        let dead = cluster.id_of(other_node)?;
+        cluster.kill(other_node)?;
         cluster.wait("the other node to be unreachable", HEAL_TIMEOUT, |cluster| {
             let nodes = cluster.status(leader)?.nodes;
             ensure!(nodes.iter().any(|node| node.id == dead && node.state == NodeState::Silent), "{nodes:?}");
@@ -287,8 +287,8 @@ fn cancelled_command_never_runs_later() {
     with_cluster(single_replica_options(3), |cluster| {
         cluster.deploy("echo", "echo", &[])?;
         let leader = cluster.leader()?;
-        let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
-        others.iter().try_for_each(|node| cluster.kill(*node))?;
+        let other_nodes: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
+        other_nodes.iter().try_for_each(|node| cluster.kill(*node))?;
         cluster.wait("the cluster to have no leader", HEAL_TIMEOUT, |cluster| {
             let status = cluster.status(leader)?;
             ensure!(status.leader.is_none(), "{:?}", status.leader);
@@ -298,7 +298,7 @@ fn cancelled_command_never_runs_later() {
         std::thread::sleep(CANCEL_AFTER);
         command.kill()?;
         command.wait()?;
-        others.iter().try_for_each(|node| cluster.restart(*node))?;
+        other_nodes.iter().try_for_each(|node| cluster.restart(*node))?;
         cluster.wait_until_served(HEAL_TIMEOUT)?;
         wait_until_writable(cluster, leader)?;
         let reply = cluster.admin(leader, "GET", "/v1/workloads/echo").send()?;
@@ -334,14 +334,14 @@ fn force_removed_leader_has_successor() {
 fn leader_steps_down_before_drain() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         let id = cluster.id_of(cluster.leader()?)?;
-        let (before, output) = (cluster.status(0)?.epoch, cluster.cli(&["node", "drain", &id])?);
+        let (epoch_before, output) = (cluster.status(0)?.epoch, cluster.cli(&["node", "drain", &id])?);
         ensure!(output.contains("drained and can be stopped"), "{output}");
         let events = cluster
-            .admin(0, "GET", &format!("/v1/events?since={before}&follow=false"))
+            .admin(0, "GET", &format!("/v1/events?since={epoch_before}&follow=false"))
             .send()?
             .ensure_ok()?
             .text();
-        let offset = |what: &str| events.find(what).with_context(|| format!("no {what} in {events}"));
+        let offset = |needle: &str| events.find(needle).with_context(|| format!("no {needle} in {events}"));
         ensure!(offset("leader-changed")? < offset("member-standing")?, "{events}");
         cluster.wait_until_served(HEAL_TIMEOUT)
     });

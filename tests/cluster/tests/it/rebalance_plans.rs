@@ -106,15 +106,15 @@ fn moves_and_bytes_match_plan() {
             Ok(plan)
         })?;
         ensure!(plan["levelling"] == "paused" && plan["unknown_sizes"] == 0, "{plan}");
-        let gains: Vec<String> = plan["moves"]
+        let gaining_nodes: Vec<String> = plan["moves"]
             .as_array()
             .context("no moves")?
             .iter()
             .flat_map(|shard_move| names(&shard_move["gains"]))
             .collect();
-        ensure!(!gains.is_empty() && gains.iter().all(|node| *node == new_id), "{plan}");
-        let copied = plan["copy_bytes"].as_f64().context("no bytes")?;
-        ensure!(copied >= (VALUES * VALUE_BYTES / 4) as f64, "the plan copies only {copied} bytes");
+        ensure!(!gaining_nodes.is_empty() && gaining_nodes.iter().all(|node| *node == new_id), "{plan}");
+        let copy_bytes = plan["copy_bytes"].as_f64().context("no bytes")?;
+        ensure!(copy_bytes >= (VALUES * VALUE_BYTES / 4) as f64, "the plan copies only {copy_bytes} bytes");
 
         let initial_bytes = received_bytes(cluster, new_node)?;
         let id = plan["plan"].as_str().context("no id")?.to_owned();
@@ -127,9 +127,9 @@ fn moves_and_bytes_match_plan() {
             Ok(())
         })?;
         let actual = received_bytes(cluster, new_node)? - initial_bytes;
-        println!("planned {copied} bytes, the newcomer received {actual}");
+        println!("planned {copy_bytes} bytes, the newcomer received {actual}");
         // On a busy machine, requests that are not answered within 200 ms are sent again.
-        ensure!((0.8..2.0).contains(&(actual / copied)), "planned {copied} bytes, received {actual}");
+        ensure!((0.8..2.0).contains(&(actual / copy_bytes)), "planned {copy_bytes} bytes, received {actual}");
         cluster.wait_until_settled(MOVE_TIMEOUT)?;
         ensure!(placement(&cluster.shards(0)?)? == expected, "the placement differs from the plan");
         let rest = cli_json(cluster, &["plan"])?;
@@ -148,42 +148,42 @@ fn failover_and_drain_work_while_paused() {
     let options = options(4).map(|options| ClusterOptions { replicas: 3, ..options });
     with_cluster(options, |cluster| {
         cluster.cli(&["rebalance", "pause"])?;
-        let owns = |cluster: &Cluster, id: &str| -> Result<usize> {
+        let count_owned = |cluster: &Cluster, id: &str| -> Result<usize> {
             let shards = cluster.shards(cluster.first_running()?)?;
             Ok(shards.iter().filter(|shard| shard.owner.as_deref() == Some(id)).count())
         };
         let victim = (cluster.leader()? + 1) % 4;
         let id = cluster.id_of(victim)?;
-        ensure!(owns(cluster, &id)? > 0, "the node owns no shards at the start");
+        ensure!(count_owned(cluster, &id)? > 0, "the node owns no shards at the start");
         cluster.kill(victim)?;
         cluster.wait("other nodes to take over the shards", MOVE_TIMEOUT, |cluster| {
-            ensure!(owns(cluster, &id)? == 0, "the node still owns shards");
+            ensure!(count_owned(cluster, &id)? == 0, "the node still owns shards");
             Ok(())
         })?;
         cluster.restart(victim)?;
         cluster.wait_for_members(4, MOVE_TIMEOUT)?;
         cluster.wait_until_settled(MOVE_TIMEOUT)?;
-        ensure!(owns(cluster, &id)? == 0, "the node got shards although rebalancing is paused");
+        ensure!(count_owned(cluster, &id)? == 0, "the node got shards although rebalancing is paused");
         // A restarted node counts as compiling for a few seconds, and plans give it no shards.
         cluster.wait("a rebalancing plan", MOVE_TIMEOUT, |cluster| {
             let plan = cli_json(cluster, &["plan"])?;
-            let why = &plan["moves"][0]["reason"];
-            ensure!(why == "levels-owners" || why == "levels-replicas", "{plan}");
+            let reason = &plan["moves"][0]["reason"];
+            ensure!(reason == "levels-owners" || reason == "levels-replicas", "{plan}");
             Ok(())
         })?;
 
-        let drained = cluster.id_of((victim + 1) % 4)?;
-        cluster.cli(&["node", "drain", &drained, "--wait", "120"])?;
-        let held = cluster.shards(cluster.first_running()?)?;
+        let drained_id = cluster.id_of((victim + 1) % 4)?;
+        cluster.cli(&["node", "drain", &drained_id, "--wait", "120"])?;
+        let current_shards = cluster.shards(cluster.first_running()?)?;
         ensure!(
-            held.iter().all(|shard| !shard.replicas.contains(&drained)),
-            "the drained node still holds replicas: {held:?}"
+            current_shards.iter().all(|shard| !shard.replicas.contains(&drained_id)),
+            "the drained node still holds replicas: {current_shards:?}"
         );
 
         cluster.cli(&["rebalance", "resume"])?;
         cluster.wait("the re-added node to own its share", MOVE_TIMEOUT, |cluster| {
-            let owned = owns(cluster, &id)?;
-            ensure!(owned >= SHARDS as usize / 3 - 1, "the node owns {owned} shards");
+            let owned_count = count_owned(cluster, &id)?;
+            ensure!(owned_count >= SHARDS as usize / 3 - 1, "the node owns {owned_count} shards");
             Ok(())
         })
     });

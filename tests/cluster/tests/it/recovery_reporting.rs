@@ -13,8 +13,8 @@ const WARNING_TIMEOUT: Duration = Duration::from_secs(90);
 /// Sums all metric series that start with `prefix`, over all running nodes.
 fn sum_metric(cluster: &Cluster, prefix: &str) -> Result<f64> {
     let mut sum = 0.0;
-    let running: Vec<usize> = cluster.running().map(|node| node.index).collect();
-    for index in running {
+    let running_nodes: Vec<usize> = cluster.running().map(|node| node.index).collect();
+    for index in running_nodes {
         let text = cluster.admin(index, "GET", "/metrics").send()?.ensure_ok()?.text();
         let values = text.lines().filter(|line| line.starts_with(prefix));
         sum += values.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>();
@@ -26,9 +26,10 @@ fn sum_metric(cluster: &Cluster, prefix: &str) -> Result<f64> {
 fn reports_stalled_replica_and_failovers() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
-        let lost = cluster.id_of(2)?;
-        let owned = cluster.shards(0)?.iter().filter(|shard| shard.owner.as_ref() == Some(&lost)).count();
-        ensure!(owned > 0, "the new node owns no shards");
+        let lost_id = cluster.id_of(2)?;
+        let owned_count =
+            cluster.shards(0)?.iter().filter(|shard| shard.owner.as_ref() == Some(&lost_id)).count();
+        ensure!(owned_count > 0, "the new node owns no shards");
         let (taken_over, served_by_others) = (
             "shardloom_moves_total{outcome=\"done\",reason=\"node-lost\"}",
             "shardloom_handover_seconds_count",
@@ -41,8 +42,8 @@ fn reports_stalled_replica_and_failovers() {
         let before = sum_metric(cluster, served_by_others)?;
         cluster.wait_until_served(READY_TIMEOUT)?;
         cluster.wait("the node's shards to be counted", READY_TIMEOUT, |cluster| {
-            let moved = sum_metric(cluster, taken_over)?;
-            ensure!(moved >= owned as f64, "{moved} of {owned} were taken over");
+            let takeovers = sum_metric(cluster, taken_over)?;
+            ensure!(takeovers >= owned_count as f64, "{takeovers} of {owned_count} were taken over");
             ensure!(sum_metric(cluster, served_by_others)? > before, "no handover duration was recorded");
             ensure!(sum_metric(cluster, "shardloom_shards_unowned")? == 0.0, "some shards are unowned");
             Ok(())
@@ -50,7 +51,7 @@ fn reports_stalled_replica_and_failovers() {
         for key in 0..64 {
             cluster.call(0, "counter", &key.to_string(), "add", b"1")?.ensure_ok()?;
         }
-        let is_stall_warning = |text: &String| text.contains(&lost) && text.contains("is stalled on");
+        let is_stall_warning = |text: &String| text.contains(&lost_id) && text.contains("is stalled on");
         let warning = cluster.wait("the warning", WARNING_TIMEOUT, |cluster| {
             let warnings = cluster.status(1)?.warnings;
             let warning = warnings.iter().find(|text| is_stall_warning(text)).cloned();

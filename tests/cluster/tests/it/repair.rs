@@ -21,9 +21,9 @@ fn options(replicas: u32) -> Result<ClusterOptions> {
 /// Returns two nodes other than the leader.
 fn victims(cluster: &Cluster) -> Result<[usize; 2]> {
     let leader = cluster.leader()?;
-    let mut others = (0..5).filter(|node| *node != leader);
-    let two = [others.next(), others.next()];
-    Ok([two[0].context("no follower")?, two[1].context("no follower")?])
+    let mut non_leaders = (0..5).filter(|node| *node != leader);
+    let pair = [non_leaders.next(), non_leaders.next()];
+    Ok([pair[0].context("no follower")?, pair[1].context("no follower")?])
 }
 
 /// Returns two nodes other than the leader that hold all replicas of some shard.
@@ -43,13 +43,14 @@ fn call_counter(cluster: &Cluster, node: usize, method: &str, key: usize) -> Res
     })
 }
 
-/// Returns the shards that have fewer than `needed` replicas outside the `lost` nodes.
-fn under_replicated(cluster: &Cluster, lost: &[String], needed: usize) -> Result<BTreeSet<u64>> {
-    let left = |replicas: &[String]| replicas.iter().filter(|node| !lost.contains(node)).count();
+/// Returns the shards that have fewer than `replicas_min` replicas outside the `lost_ids` nodes.
+fn under_replicated(cluster: &Cluster, lost_ids: &[String], replicas_min: usize) -> Result<BTreeSet<u64>> {
+    let count_surviving =
+        |replicas: &[String]| replicas.iter().filter(|node| !lost_ids.contains(node)).count();
     let shards = cluster.shards(cluster.first_running()?)?;
     Ok(shards
         .iter()
-        .filter(|shard| left(&shard.replicas) < needed)
+        .filter(|shard| count_surviving(&shard.replicas) < replicas_min)
         .map(|shard| u64::from(shard.shard))
         .collect())
 }
@@ -67,10 +68,13 @@ fn wait_for_damage(cluster: &Cluster, expected: &BTreeSet<u64>) -> Result<Value>
     })
 }
 
-fn expect_rejection(cluster: &Cluster, args: &[&str], why: &str) -> Result<()> {
+fn expect_rejection(cluster: &Cluster, args: &[&str], reason: &str) -> Result<()> {
     let output = cluster.cli_output(args)?;
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(!output.status.success() && text.contains(why), "{args:?} was not rejected with {why:?}: {text}");
+    ensure!(
+        !output.status.success() && text.contains(reason),
+        "{args:?} was not rejected with {reason:?}: {text}"
+    );
     Ok(())
 }
 
@@ -82,13 +86,13 @@ fn shard_recovers_from_last_replica() {
             call_counter(cluster, key % 5, "add", key)?;
         }
         cluster.wait_until_settled(HEAL_TIMEOUT)?;
-        let [returning, lost] = victims(cluster)?;
-        let ids = [cluster.id_of(returning)?, cluster.id_of(lost)?];
+        let [returning_node, lost_node] = victims(cluster)?;
+        let ids = [cluster.id_of(returning_node)?, cluster.id_of(lost_node)?];
         let expected = under_replicated(cluster, &ids, 2)?;
         ensure!(!expected.is_empty() && expected.len() < 24, "{expected:?} lose their quorum");
-        cluster.kill(returning)?;
-        cluster.kill(lost)?;
-        std::fs::remove_dir_all(cluster.node(lost).data_directory())?;
+        cluster.kill(returning_node)?;
+        cluster.kill(lost_node)?;
+        std::fs::remove_dir_all(cluster.node(lost_node).data_directory())?;
 
         let rows = wait_for_damage(cluster, &expected)?;
         let one_each = rows
@@ -98,9 +102,9 @@ fn shard_recovers_from_last_replica() {
             .all(|row| row["survivors"].as_array().is_some_and(|left| left.len() == 1));
         ensure!(one_each, "{rows}");
         let advice = cluster.cli(&["repair", "shards"])?;
-        let down =
+        let start_offset =
             advice.find("Start them first").context("the advice does not mention nodes that are down")?;
-        ensure!(advice.find("--accept-data-loss").is_some_and(|loss| down < loss), "{advice}");
+        ensure!(advice.find("--accept-data-loss").is_some_and(|loss| start_offset < loss), "{advice}");
         ensure!(ids.iter().all(|id| advice.contains(id.as_str())), "{ids:?}: {advice}");
         expect_rejection(cluster, &["repair", "shards", "--accept-data-loss"], "no shards selected")?;
         let healthy =
@@ -121,15 +125,15 @@ fn shard_recovers_from_last_replica() {
         wait_for_damage(cluster, &BTreeSet::new())?;
 
         // One of the two nodes comes back after all. Its data is from an old epoch.
-        cluster.restart(returning)?;
+        cluster.restart(returning_node)?;
         cluster.wait_for_members(4, HEAL_TIMEOUT)?;
         cluster.wait_until_settled(HEAL_TIMEOUT)?;
         for key in 0..KEYS {
-            let (shard, total) = call_counter(cluster, returning, "get", key)?;
+            let (shard, total) = call_counter(cluster, returning_node, "get", key)?;
             ensure!(total == "2", "k{key} on shard {shard} has {total}");
         }
-        let short = under_replicated(cluster, &ids[1..], 2)?;
-        ensure!(short.is_empty(), "{short:?} still have too few replicas");
+        let degraded_shards = under_replicated(cluster, &ids[1..], 2)?;
+        ensure!(degraded_shards.is_empty(), "{degraded_shards:?} still have too few replicas");
         Ok(())
     });
 }
@@ -142,13 +146,13 @@ fn recreating_lost_shard_requires_consent() {
             call_counter(cluster, key % 5, "add", key)?;
         }
         cluster.wait_until_settled(HEAL_TIMEOUT)?;
-        let gone = holders(cluster)?;
-        let ids = [cluster.id_of(gone[0])?, cluster.id_of(gone[1])?];
+        let lost_nodes = holders(cluster)?;
+        let ids = [cluster.id_of(lost_nodes[0])?, cluster.id_of(lost_nodes[1])?];
         let expected = under_replicated(cluster, &ids, 1)?;
         ensure!(!expected.is_empty(), "every shard has a replica left");
         // Shards with one of two replicas left recover automatically once the other is considered lost.
         cluster.cli(&["settings", "set", "replica_grace=3s"])?;
-        for node in gone {
+        for node in lost_nodes {
             cluster.kill(node)?;
             std::fs::remove_dir_all(cluster.node(node).data_directory())?;
         }
@@ -156,8 +160,8 @@ fn recreating_lost_shard_requires_consent() {
         ensure!(rows[0]["may_be_lost"].as_str().is_some_and(|text| text.contains("everything")), "{rows}");
         let args = ["repair", "shards", "--unavailable", "--accept-data-loss"];
         expect_rejection(cluster, &args, "--accept-empty")?;
-        let said = cluster.cli(&[&args[..], &["--accept-empty"]].concat())?;
-        ensure!(said.contains(&format!("Recreated {} shard(s) with no data", expected.len())), "{said}");
+        let output = cluster.cli(&[&args[..], &["--accept-empty"]].concat())?;
+        ensure!(output.contains(&format!("Recreated {} shard(s) with no data", expected.len())), "{output}");
         cluster.wait_until_served(HEAL_TIMEOUT)?;
         let survivor = cluster.first_running()?;
         for key in 0..KEYS {
@@ -177,7 +181,7 @@ fn raft_group_recovers_from_lost_majority() {
             call_counter(cluster, key % 5, "add", key)?;
         }
         cluster.wait_until_settled(HEAL_TIMEOUT)?;
-        let lost = [2, 3, 4].map(|node| cluster.id_of(node));
+        let lost_ids = [2, 3, 4].map(|node| cluster.id_of(node));
         let epoch = cluster.status(0)?.epoch;
         (0..5).try_for_each(|node| cluster.kill(node))?;
         for node in 2..5 {
@@ -197,14 +201,14 @@ fn raft_group_recovers_from_lost_majority() {
         cluster.wait("the node to be running", HEAL_TIMEOUT, |cluster| {
             cluster.request(first, "GET", "/healthz").send()?.ensure_ok()
         })?;
-        let running = cluster.cli_output(&[
+        let live_output = cluster.cli_output(&[
             "repair",
             "control",
             "--data",
             &cluster.node(first).data_directory().display().to_string(),
             "--accept-data-loss",
         ])?;
-        ensure!(!running.status.success(), "a running node was repaired");
+        ensure!(!live_output.status.success(), "a running node was repaired");
         cluster.restart(second)?;
         cluster.wait_for_members(2, HEAL_TIMEOUT)?;
         wait_for_damage(cluster, &(0..16).collect())?;
@@ -215,7 +219,7 @@ fn raft_group_recovers_from_lost_majority() {
             let (shard, total) = call_counter(cluster, key % 2, "add", key)?;
             ensure!(total == "2", "k{key} on shard {shard} has {total}");
         }
-        for id in lost {
+        for id in lost_ids {
             cluster.cli(&["node", "remove", &id?, "--force"])?;
         }
         cluster.join()?;

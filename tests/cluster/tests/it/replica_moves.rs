@@ -29,11 +29,15 @@ fn settings(cluster: &Cluster) -> Result<BTreeMap<String, String>> {
     Ok(list.iter().map(|row| (text(row, "name"), text(row, "text"))).collect())
 }
 
-/// Waits until every shard satisfies `fits` and no move is in progress.
-fn wait_for_replicas(cluster: &mut Cluster, what: &str, fits: impl Fn(&Shard) -> bool) -> Result<()> {
-    cluster.wait(what, MOVE_TIMEOUT, |cluster| {
+/// Waits until every shard satisfies `predicate` and no move is in progress.
+fn wait_for_replicas(
+    cluster: &mut Cluster,
+    description: &str,
+    predicate: impl Fn(&Shard) -> bool,
+) -> Result<()> {
+    cluster.wait(description, MOVE_TIMEOUT, |cluster| {
         let shards = cluster.shards(cluster.first_running()?)?;
-        let misfit = shards.iter().find(|shard| !fits(shard));
+        let misfit = shards.iter().find(|shard| !predicate(shard));
         ensure!(misfit.is_none(), "shard {misfit:?}");
         Ok(())
     })?;
@@ -44,15 +48,18 @@ fn under_load(
     cluster: &mut Cluster,
     name: &str,
     nodes: &[usize],
-    act: impl FnOnce(&mut Cluster) -> Result<()>,
+    action: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<LoadReport> {
     let nodes = nodes.iter().map(|node| cluster.url(*node, "")).collect();
     let load = CounterLoad::new("counter", nodes, CLIENTS, name);
-    let ((), tally) = load.run_during(|| act(cluster))?;
-    println!("{name}: {} calls, {} of them writes, slowest {:.3?}", tally.calls, tally.writes, tally.slowest);
-    ensure!(tally.writes > 0, "nothing was written");
-    tally.verify()?;
-    Ok(tally)
+    let ((), report) = load.run_during(|| action(cluster))?;
+    println!(
+        "{name}: {} calls, {} of them writes, slowest {:.3?}",
+        report.calls, report.writes, report.slowest
+    );
+    ensure!(report.writes > 0, "nothing was written");
+    report.verify()?;
+    Ok(report)
 }
 
 #[test]
@@ -71,9 +78,9 @@ fn replica_count_changes_without_losing_calls() {
             Ok(())
         })?;
         ensure!(settings(cluster)?["moves_in_flight"] == "4");
-        let rejected = cluster.cli(&["settings", "set", "replicas=4", "move_rate=fast"]);
-        let rejected = rejected.err().context("an unknown setting was accepted")?.to_string();
-        ensure!(rejected.contains("32MiB/s"), "{rejected}");
+        let rejection = cluster.cli(&["settings", "set", "replicas=4", "move_rate=fast"]);
+        let rejection = rejection.err().context("an unknown setting was accepted")?.to_string();
+        ensure!(rejection.contains("32MiB/s"), "{rejection}");
         ensure!(settings(cluster)?["replicas"] == "3", "the rejected change was partly applied");
         Ok(())
     });
@@ -81,17 +88,17 @@ fn replica_count_changes_without_losing_calls() {
 
 #[test]
 fn replicas_follow_zone_changes() {
-    let zoned = |zone: &str| ["--zone".to_owned(), zone.to_owned()];
+    let zone_flags = |zone: &str| ["--zone".to_owned(), zone.to_owned()];
     let first = ClusterOptions::new(1).map(|options| ClusterOptions {
         shards: SHARDS,
         replicas: 2,
-        bootstrap_flags: zoned("a").into(),
+        bootstrap_flags: zone_flags("a").into(),
         ..options
     });
     with_cluster(first, |cluster| {
         for zone in ["a", "b", "b"] {
             let token = cluster.create_token()?;
-            let flags = [cluster.join_flags(&token)?.as_slice(), &zoned(zone)].concat();
+            let flags = [cluster.join_flags(&token)?.as_slice(), &zone_flags(zone)].concat();
             cluster.add(&flags)?;
         }
         cluster.wait_for_members(4, REJOIN_TIMEOUT)?;
@@ -112,10 +119,10 @@ fn replicas_follow_zone_changes() {
         cluster.cli(&["settings", "set", "replicas=3"])?;
         wait_for_replicas(cluster, "three replicas", |shard| shard.replicas.len() == 3)?;
 
-        let moved = cluster.id_of(3)?;
+        let moved_id = cluster.id_of(3)?;
         cluster.terminate(3)?;
-        cluster.node_mut(3).start(&zoned("c"))?;
-        zones.insert(moved, "c");
+        cluster.node_mut(3).start(&zone_flags("c"))?;
+        zones.insert(moved_id, "c");
         cluster.wait_for_members(4, REJOIN_TIMEOUT)?;
         wait_for_replicas(cluster, "replicas in all three zones", |shard| spread(&zones, shard) == 3)
     });
@@ -127,18 +134,18 @@ fn lost_node_is_replaced_then_rejoins() {
     with_cluster(options, |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         cluster.cli(&["settings", "set", "replica_grace=3s"])?;
-        let lost = cluster.id_of(3)?;
-        let holds = |shard: &Shard| shard.replicas.contains(&lost);
-        ensure!(cluster.shards(0)?.iter().any(holds), "the node holds no replicas");
+        let lost_id = cluster.id_of(3)?;
+        let has_lost_replica = |shard: &Shard| shard.replicas.contains(&lost_id);
+        ensure!(cluster.shards(0)?.iter().any(has_lost_replica), "the node holds no replicas");
         under_load(cluster, "replaced", &[0, 1, 2], |cluster| {
             cluster.kill(3)?;
             wait_for_replicas(cluster, "three replicas on three nodes", |shard| {
-                !holds(shard) && shard.replicas.len() == 3
+                !has_lost_replica(shard) && shard.replicas.len() == 3
             })?;
             cluster.restart(3)?;
             cluster.wait_for_members(4, REJOIN_TIMEOUT)?;
             cluster.wait("replicas on the restarted node", MOVE_TIMEOUT, |cluster| {
-                ensure!(cluster.shards(0)?.iter().any(holds), "the node holds no replicas yet");
+                ensure!(cluster.shards(0)?.iter().any(has_lost_replica), "the node holds no replicas yet");
                 Ok(())
             })?;
             cluster.wait_until_settled(MOVE_TIMEOUT)
@@ -158,40 +165,40 @@ fn large_key(key: usize) -> String {
     format!("large:{key}")
 }
 
-fn fill(cluster: &Cluster, through: usize, round: usize) -> Result<u32> {
+fn fill(cluster: &Cluster, ingress: usize, round: usize) -> Result<u32> {
     let mut shard = None;
     for key in 0..LARGE_VALUES {
-        let reply = cluster.call(through, "kv", &large_key(key), "put", &value(key, round))?.ensure_ok()?;
+        let reply = cluster.call(ingress, "kv", &large_key(key), "put", &value(key, round))?.ensure_ok()?;
         shard = reply.owner_stamp().map(|stamp| stamp.shard);
     }
     shard.context("no reply has an owner stamp")
 }
 
-fn verify(cluster: &Cluster, through: usize, round: usize) -> Result<()> {
+fn verify(cluster: &Cluster, ingress: usize, round: usize) -> Result<()> {
     for key in 0..LARGE_VALUES {
-        let reply = cluster.call(through, "kv", &large_key(key), "get", b"")?.ensure_ok()?;
+        let reply = cluster.call(ingress, "kv", &large_key(key), "get", b"")?.ensure_ok()?;
         ensure!(reply.body == value(key, round), "key {key} has the wrong value");
     }
     Ok(())
 }
 
 /// Waits until the shard's move has sent some but less than half of its state, and returns the move.
-fn wait_for_partial_move(cluster: &Cluster, through: usize, shard: u32) -> Result<Value> {
+fn wait_for_partial_move(cluster: &Cluster, ingress: usize, shard: u32) -> Result<Value> {
     cluster.wait("a move to be partly done", MOVE_TIMEOUT, |cluster| {
-        let moves: Value = cluster.admin(through, "GET", "/v1/moves").send()?.ensure_ok()?.json()?;
+        let moves: Value = cluster.admin(ingress, "GET", "/v1/moves").send()?.ensure_ok()?.json()?;
         let list = moves["list"].as_array().context("no list")?;
         let entry = list.iter().find(|entry| entry["shard"] == shard).context("the shard is not moving")?;
         let bytes = |field: &str| entry[field].as_u64().unwrap_or_default();
-        let (sent, total) = (bytes("sent_bytes"), bytes("whole_bytes"));
-        ensure!(sent > 0 && sent < total / 2, "{sent} of {total} bytes");
+        let (sent_bytes, total) = (bytes("sent_bytes"), bytes("whole_bytes"));
+        ensure!(sent_bytes > 0 && sent_bytes < total / 2, "{sent_bytes} of {total} bytes");
         Ok(entry.clone())
     })
 }
 
 /// Waits until the shard's move is aborted because its target is unreachable.
-fn wait_for_aborted_move(cluster: &Cluster, through: usize, shard: u32) -> Result<()> {
+fn wait_for_aborted_move(cluster: &Cluster, ingress: usize, shard: u32) -> Result<()> {
     cluster.wait("the move to the dead node to end", MOVE_TIMEOUT, |cluster| {
-        let moves: Value = cluster.admin(through, "GET", "/v1/moves").send()?.ensure_ok()?.json()?;
+        let moves: Value = cluster.admin(ingress, "GET", "/v1/moves").send()?.ensure_ok()?.json()?;
         let list = moves["list"].as_array().context("no list")?;
         ensure!(list.iter().all(|entry| entry["shard"] != shard), "{moves}");
         Ok(())
@@ -208,16 +215,16 @@ fn large_move_survives_either_side_crashing() {
         let shard = fill(cluster, 0, 1)?;
         cluster.cli(&["settings", "set", "move_rate=2MiB/s"])?;
         let owner = cluster.shards(0)?[shard as usize].owner.clone().context("no owner")?;
-        let through: Vec<usize> =
+        let non_owners: Vec<usize> =
             (0..4).filter(|index| cluster.id_of(*index).is_ok_and(|id| id != owner)).collect();
         // The target of the move is the one node without a replica.
         let holders = cluster.shards(0)?[shard as usize].replicas.clone();
-        let target = through
+        let target = non_owners
             .iter()
             .copied()
             .find(|index| cluster.id_of(*index).is_ok_and(|id| !holders.contains(&id)));
         let (target, source) = (target.context("every node holds the shard")?, cluster.index_of(&owner)?);
-        let safe: Vec<usize> = through.iter().copied().filter(|index| *index != target).collect();
+        let safe: Vec<usize> = non_owners.iter().copied().filter(|index| *index != target).collect();
         under_load(cluster, "moved", &safe, |cluster| {
             cluster.cli(&["node", "drain", &owner, "--wait", "0"])?;
             let first = wait_for_partial_move(cluster, safe[0], shard)?;
@@ -243,8 +250,8 @@ fn large_move_survives_either_side_crashing() {
         // drain.
         let reasons = ["node-drains", "node-lost", "too-few-replicas"];
         let counts = reasons.map(|reason| {
-            let done = format!("shardloom_moves_total{{outcome=\"done\",reason=\"{reason}\"}} ");
-            metrics.lines().find_map(|line| line.strip_prefix(&done))
+            let done_metric = format!("shardloom_moves_total{{outcome=\"done\",reason=\"{reason}\"}} ");
+            metrics.lines().find_map(|line| line.strip_prefix(&done_metric))
         });
         ensure!(counts.iter().flatten().any(|count| *count != "0"), "no move was counted: {metrics}");
         verify(cluster, target, 1)?;

@@ -48,8 +48,8 @@ fn secret_is_encrypted_and_readable_everywhere() {
         fs::remove_file(&file)?;
         cluster.deploy("faulty", "vault", &[])?;
         check_readable(cluster)?;
-        let listed = cluster.cli(&["secrets", "list", "vault"])?;
-        ensure!(listed.contains("password") && !listed.contains(VALUE), "{listed}");
+        let listing = cluster.cli(&["secrets", "list", "vault"])?;
+        ensure!(listing.contains("password") && !listing.contains(VALUE), "{listing}");
         let backup = cluster.directory().join("backup");
         cluster.cli(&["backup", &backup.display().to_string()])?;
         ensure!(!cluster.logs().contains(VALUE), "a log contains the secret");
@@ -69,9 +69,9 @@ fn secret_is_encrypted_and_readable_everywhere() {
         check_readable(cluster)?;
 
         let new_node = cluster.join()?;
-        let lacking = [data[1].clone(), cluster.data_directories()[new_node].clone()];
+        let directories_to_check = [data[1].clone(), cluster.data_directories()[new_node].clone()];
         cluster.wait("the keys on every node", FETCH_TIMEOUT, |_| {
-            lacking.iter().try_for_each(|directory| {
+            directories_to_check.iter().try_for_each(|directory| {
                 let keys = fs::read_to_string(directory.join(KEYS))?;
                 ensure!(keys.lines().count() == 1, "{keys:?}");
                 Ok(())

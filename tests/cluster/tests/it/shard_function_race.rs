@@ -24,18 +24,24 @@ fn deploy(cluster: &Cluster, node: usize, name: &str, manifest: &Value) -> Resul
 
 /// Deploys a workload, then redeploys it with a shard function while one write is sent after `delay`. Returns
 /// the status of the second deploy.
-fn round(cluster: &Cluster, name: &str, plain: &Value, placed: &Value, delay: Duration) -> Result<u16> {
+fn round(
+    cluster: &Cluster,
+    name: &str,
+    plain_spec: &Value,
+    function_spec: &Value,
+    delay: Duration,
+) -> Result<u16> {
     let key = "acme:first";
-    ensure!(deploy(cluster, 0, name, plain)? == 200, "{name} is not deployed");
-    let (status, written) = thread::scope(|scope| {
+    ensure!(deploy(cluster, 0, name, plain_spec)? == 200, "{name} is not deployed");
+    let (status, write_reply) = thread::scope(|scope| {
         let call = scope.spawn(|| {
             thread::sleep(delay);
             cluster.call(1, name, key, "add", b"5")
         });
-        let status = deploy(cluster, 0, name, placed)?;
+        let status = deploy(cluster, 0, name, function_spec)?;
         Ok::<_, anyhow::Error>((status, join_client(call)??))
     })?;
-    written.ensure_ok()?;
+    write_reply.ensure_ok()?;
     for node in 0..cluster.size() {
         let sum = cluster.call(node, name, key, "get", b"")?.ensure_ok()?.text();
         ensure!(sum == "5", "{name}, {delay:?} later, deploy {status}: node {node} returned {sum}");
@@ -50,20 +56,23 @@ fn first_write_survives_shard_function_change() {
         let function = artefacts::guest("by-tenant")?.display().to_string();
         cluster.deploy("word-count", "timed", &["--shard-function", &function])?;
         let workload: Value = cluster.admin(0, "GET", "/v1/workloads/timed").send()?.ensure_ok()?.json()?;
-        let plain = json!({ "component": workload["component"] });
-        let placed =
+        let plain_spec = json!({ "component": workload["component"] });
+        let function_spec =
             json!({ "component": workload["component"], "shard_function": workload["shard_function"] });
-        ensure!(placed["shard_function"].is_string(), "{workload}");
+        ensure!(function_spec["shard_function"].is_string(), "{workload}");
         let rounds = std::env::var("SHARDLOOM_ROUNDS").map_or(Ok(ROUNDS), |rounds| rounds.parse())?;
         // Measure how long such a deploy takes on this machine.
-        ensure!(deploy(cluster, 0, "measured", &plain)? == 200, "no deploy");
+        ensure!(deploy(cluster, 0, "measured", &plain_spec)? == 200, "no deploy");
         let started = Instant::now();
-        ensure!(deploy(cluster, 0, "measured", &placed)? == 200, "the deploy with a shard function failed");
+        ensure!(
+            deploy(cluster, 0, "measured", &function_spec)? == 200,
+            "the deploy with a shard function failed"
+        );
         let deploy_time = started.elapsed();
         let mut statuses: BTreeMap<u16, u32> = BTreeMap::new();
         for number in 0..rounds {
             let delay = deploy_time * (number % DELAY_STEPS) / DELAY_STEPS;
-            let status = round(cluster, &format!("w{number}"), &plain, &placed, delay)
+            let status = round(cluster, &format!("w{number}"), &plain_spec, &function_spec, delay)
                 .with_context(|| format!("round {number} of deploys that take {deploy_time:?}"))?;
             *statuses.entry(status).or_default() += 1;
         }

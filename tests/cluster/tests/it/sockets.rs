@@ -49,8 +49,8 @@ fn socket_survives_failover_and_closes_once() {
         cluster.wait_until_settled(WAIT_TIMEOUT)?;
 
         cluster.kill(2)?;
-        let left = next_message(&mut survivor)?;
-        ensure!(left == second, "{left} left, expected {second}");
+        let departed_socket = next_message(&mut survivor)?;
+        ensure!(departed_socket == second, "{departed_socket} left, expected {second}");
         cluster.restart(2)?;
         cluster.wait_for_members(3, WAIT_TIMEOUT)?;
         survivor.close()?;

@@ -25,7 +25,7 @@ impl CurlResponse {
 }
 
 /// Sends a request with curl, which follows redirects.
-fn curl(cluster: &Cluster, via: usize, path: &str, args: &[&str]) -> Result<CurlResponse> {
+fn curl(cluster: &Cluster, ingress: usize, path: &str, args: &[&str]) -> Result<CurlResponse> {
     let out = cluster.directory().join("answer");
     let _ = fs::remove_file(&out);
     let mut curl = Command::new("curl");
@@ -40,12 +40,12 @@ fn curl(cluster: &Cluster, via: usize, path: &str, args: &[&str]) -> Result<Curl
         "%{http_code} %{num_redirects}",
         "-o",
     ]);
-    curl.arg(&out).args(args).arg(cluster.url(via, path));
+    curl.arg(&out).args(args).arg(cluster.url(ingress, path));
     let output = curl.output().context("cannot start `curl`")?;
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    ensure!(output.status.success(), "{curl:?}: {printed} {}", String::from_utf8_lossy(&output.stderr));
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    ensure!(output.status.success(), "{curl:?}: {stdout} {}", String::from_utf8_lossy(&output.stderr));
     let (status, redirects) =
-        printed.split_once(' ').context("curl did not print the status and the redirect count")?;
+        stdout.split_once(' ').context("curl did not print the status and the redirect count")?;
     let body = if out.exists() { fs::read(&out)? } else { Vec::new() };
     Ok(CurlResponse { status: status.parse()?, redirects: redirects.parse()?, body })
 }
@@ -92,8 +92,8 @@ fn large_bodies_stream_through_any_node() {
             let response = curl(cluster, via, "/w/whole/echo", &upload)?;
             ensure!(response.status == 413, "an oversized buffered body got status {}", response.status);
         }
-        let listed = cluster.cli(&["workloads"])?;
-        ensure!(listed.contains("header:x-key, stream"), "{listed}");
+        let listing = cluster.cli(&["workloads"])?;
+        ensure!(listing.contains("header:x-key, stream"), "{listing}");
         Ok(())
     });
 }

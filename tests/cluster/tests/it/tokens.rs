@@ -9,9 +9,9 @@ fn creates_admin_token_offline() {
     with_cluster(ClusterOptions::new(1), |cluster| {
         let data = cluster.data_directories()[0].display().to_string();
         let create = ["token", "create", "--role", "admin", "--name", "rescue", "--data", &data];
-        let running = cluster.cli_output(&create)?;
-        let stderr = String::from_utf8_lossy(&running.stderr).into_owned();
-        ensure!(!running.status.success() && stderr.contains("stop the node first"), "{stderr}");
+        let live_output = cluster.cli_output(&create)?;
+        let stderr = String::from_utf8_lossy(&live_output.stderr).into_owned();
+        ensure!(!live_output.status.success() && stderr.contains("stop the node first"), "{stderr}");
 
         cluster.terminate(0)?;
         let secret = cluster.cli(&create)?.trim().to_owned();
@@ -32,16 +32,18 @@ fn creates_admin_token_offline() {
 
 #[test]
 fn bootstrap_login_ignores_advertised_address() {
-    let named = ["--advertise-http", "founder.test:7080"].map(str::to_owned).to_vec();
-    let options = ClusterOptions::new(1).map(|options| ClusterOptions { bootstrap_flags: named, ..options });
+    let advertise_flags = ["--advertise-http", "founder.test:7080"].map(str::to_owned).to_vec();
+    let options =
+        ClusterOptions::new(1).map(|options| ClusterOptions { bootstrap_flags: advertise_flags, ..options });
     with_cluster(options, |cluster| {
         let data = cluster.data_directories().remove(0);
         let home = data.parent().context("the data directory has no parent")?.join("config");
         cluster.wait("the login to be saved", READY_TIMEOUT, |cluster| {
             let mut list = cluster.cli_command(&["token", "list"])?;
-            let listed = list.env("XDG_CONFIG_HOME", &home).env_remove("SHARDLOOM_ADMIN_TOKEN").output()?;
-            let stderr = String::from_utf8_lossy(&listed.stderr).into_owned();
-            ensure!(listed.status.success(), "{stderr}");
+            let list_output =
+                list.env("XDG_CONFIG_HOME", &home).env_remove("SHARDLOOM_ADMIN_TOKEN").output()?;
+            let stderr = String::from_utf8_lossy(&list_output.stderr).into_owned();
+            ensure!(list_output.status.success(), "{stderr}");
             Ok(())
         })
     });

@@ -35,15 +35,15 @@ fn join_zone(cluster: &mut Cluster, zone: &str) -> Result<usize> {
     Ok(index)
 }
 
-/// Waits until the status at node `via` satisfies `condition`.
+/// Waits until the status at node `ingress` satisfies `condition`.
 fn wait_for_status(
     cluster: &mut Cluster,
-    via: usize,
-    what: &str,
+    ingress: usize,
+    description: &str,
     condition: impl Fn(&Status, &FaultTolerance) -> bool,
 ) -> Result<Status> {
-    cluster.wait(what, WAIT_TIMEOUT, |cluster| {
-        let status = cluster.status(via)?;
+    cluster.wait(description, WAIT_TIMEOUT, |cluster| {
+        let status = cluster.status(ingress)?;
         let tolerance = status.fault_tolerance.as_ref().context("no fault tolerance is reported")?;
         ensure!(condition(&status, tolerance), "{status:?}");
         Ok(status)
@@ -58,10 +58,10 @@ fn member<'a>(status: &'a Status, id: &str) -> &'a Node {
     status.nodes.iter().find(|node| node.id == id).expect("the node is a member")
 }
 
-fn write_all_keys(cluster: &mut Cluster, via: usize) -> Result<()> {
+fn write_all_keys(cluster: &mut Cluster, ingress: usize) -> Result<()> {
     (0..KEYS).try_for_each(|key| {
         cluster.wait("a write", WAIT_TIMEOUT, |cluster| {
-            cluster.call(via, "counter", &key.to_string(), "add", b"1")?.ensure_ok().map(drop)
+            cluster.call(ingress, "counter", &key.to_string(), "add", b"1")?.ensure_ok().map(drop)
         })
     })
 }
@@ -94,13 +94,13 @@ fn hung_disk_fails_over() {
             })?;
             cluster.wait_until_settled(WAIT_TIMEOUT)?;
             let victim = (cluster.leader()? + offset) % 3;
-            let (id, via) = (cluster.id_of(victim)?, (victim + 1) % 3);
+            let (id, ingress) = (cluster.id_of(victim)?, (victim + 1) % 3);
             disks[victim].hang()?;
             // As after a deploy, leases require this entry. The request itself may time out.
             let token = format!(r#"{{"name": "token-{offset}", "role": "reader"}}"#);
-            let _ = cluster.admin(via, "POST", "/v1/admin/access").body(token.as_bytes()).send();
-            write_all_keys(cluster, via)?;
-            wait_for_status(cluster, via, "a failover", |status, tolerance| {
+            let _ = cluster.admin(ingress, "POST", "/v1/admin/access").body(token.as_bytes()).send();
+            write_all_keys(cluster, ingress)?;
+            wait_for_status(cluster, ingress, "a failover", |status, tolerance| {
                 let failed_over = status.shards.all_served() && member(status, &id).shards_owned == 0;
                 failed_over && status.health == Health::Degraded && tolerance.node_failures == 0
             })?;

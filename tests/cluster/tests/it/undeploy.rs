@@ -47,15 +47,19 @@ fn calls_count_once_across_redeploys() {
             pause: Duration::ZERO,
             disconnect_every: 0,
         };
-        let all = || KEYS.iter().map(|key| sums.read_sum(key)).sum::<Result<u64>>();
+        let read_total = || KEYS.iter().map(|key| sums.read_sum(key)).sum::<Result<u64>>();
         let ((), report) = sums.run_during(|| {
             for round in 0..rounds {
                 let node = round % cluster.size();
                 // The calls queued on the shards outlive both the undeploy and the deploy.
-                let before = all()?;
+                let total_before = read_total()?;
                 until("calls to be answered", WAIT_TIMEOUT, || {
-                    let now = all()?;
-                    ensure!(now >= before + CALLS_BETWEEN, "only {} calls have completed", now - before);
+                    let now = read_total()?;
+                    ensure!(
+                        now >= total_before + CALLS_BETWEEN,
+                        "only {} calls have completed",
+                        now - total_before
+                    );
                     Ok(())
                 })?;
                 cluster.admin(node, "DELETE", "/v1/workloads/scripted").send()?.ensure_ok()?;
@@ -97,8 +101,11 @@ fn many_rows(count: usize) -> String {
 /// Describes the rows that remain on the shards of `keys`.
 fn remaining_rows(cluster: &Cluster, keys: &[String]) -> Result<Vec<String>> {
     let describe = |key: &String| Ok(format!("{key}: {}", script(cluster, 1, key, "walk 100")?.trim()));
-    let found: Vec<String> = keys.iter().map(describe).collect::<Result<_>>()?;
-    Ok(found.into_iter().filter(|found| !found.ends_with(": 0 keys in 0 pages")).collect())
+    let descriptions: Vec<String> = keys.iter().map(describe).collect::<Result<_>>()?;
+    Ok(descriptions
+        .into_iter()
+        .filter(|descriptions| !descriptions.ends_with(": 0 keys in 0 pages"))
+        .collect())
 }
 
 #[test]
@@ -124,8 +131,8 @@ fn call_outliving_deletion_is_rolled_back() {
             let calls: Vec<_> =
                 keys[..2].iter().map(|key| scope.spawn(move || request(key).send())).collect();
             cluster.wait("the slow calls to be in flight", WAIT_TIMEOUT, |cluster| {
-                let found: u64 = cluster.metric(0, "shardloom_calls_in_flight")?;
-                ensure!(found == 2, "{found} calls are in flight");
+                let in_flight_calls: u64 = cluster.metric(0, "shardloom_calls_in_flight")?;
+                ensure!(in_flight_calls == 2, "{in_flight_calls} calls are in flight");
                 Ok(())
             })?;
             cluster.cli(&["undeploy", "scripted", "--delete-state"])?;
@@ -177,15 +184,15 @@ fn interrupted_deletion_leaves_no_visible_rows() {
         let _ = undeploy.kill();
         undeploy.wait()?;
         cluster.deploy("scripted", "scripted", &[])?;
-        let found = remaining_rows(cluster, &keys)?;
-        ensure!(found.is_empty(), "the new state holds {found:?}");
+        let rows = remaining_rows(cluster, &keys)?;
+        ensure!(rows.is_empty(), "the new state holds {rows:?}");
 
         // A second deletion removes the leftover rows along with the new ones.
         script(cluster, 0, &keys[0], "set new row")?;
         cluster.cli(&["undeploy", "scripted", "--delete-state"])?;
         cluster.deploy("scripted", "scripted", &[])?;
-        let found = remaining_rows(cluster, &keys)?;
-        ensure!(found.is_empty(), "the new state holds {found:?}");
+        let rows = remaining_rows(cluster, &keys)?;
+        ensure!(rows.is_empty(), "the new state holds {rows:?}");
         Ok(())
     });
 }

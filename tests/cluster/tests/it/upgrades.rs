@@ -62,9 +62,10 @@ fn formats(cluster: &Cluster, node: usize) -> Result<Value> {
     Ok(status["formats"].clone())
 }
 
-/// Waits until `node` reports the older format level, and that the upgrade is waiting for exactly `others`.
-fn wait_for_blockers(cluster: &Cluster, node: usize, others: &[usize]) -> Result<()> {
-    let mut names: Vec<String> = others.iter().map(|other| cluster.id_of(*other)).collect::<Result<_>>()?;
+/// Waits until `node` reports the older format level, and that the upgrade is waiting for exactly `other_nodes`.
+fn wait_for_blockers(cluster: &Cluster, node: usize, other_nodes: &[usize]) -> Result<()> {
+    let mut names: Vec<String> =
+        other_nodes.iter().map(|other| cluster.id_of(*other)).collect::<Result<_>>()?;
     names.sort();
     let message = |name: &String| format!("node {name} supports formats up to level {OLDER} (0.1.0)");
     let expected: Vec<String> = names.iter().map(message).collect();
@@ -231,9 +232,9 @@ fn mixed_builds_deliver_exactly_once() {
         wait_for_level(cluster, artefacts::RELEASED_LEVEL)?;
         DurableCallLoad::deploy(cluster)?;
         let load = DurableCallLoad { nodes: urls(cluster), clients: 2, name: "mixed".into() };
-        let released = cluster.node(0).binary.clone();
+        let released_binary = cluster.node(0).binary.clone();
         let ((), stats) = load.run_during(|| {
-            for (node, binary) in [(0, None), (1, None), (0, released), (2, None), (0, None)] {
+            for (node, binary) in [(0, None), (1, None), (0, released_binary), (2, None), (0, None)] {
                 cluster.terminate(node)?;
                 cluster.node_mut(node).binary = binary;
                 restart_and_wait(cluster, node)?;
@@ -260,9 +261,9 @@ fn down_node_blocks_upgrade_until_removed() {
             cluster.terminate(node)?;
             start_newer(cluster, node)?;
         }
-        let down = cluster.id_of(2)?;
+        let down_id = cluster.id_of(2)?;
         cluster.terminate(2)?;
-        let unreachable = format!("node {down} is unreachable");
+        let unreachable = format!("node {down_id} is unreachable");
         cluster.wait("the stopped node to be reported", WAIT_TIMEOUT, |cluster| {
             let formats = formats(cluster, 0)?;
             ensure!(formats["level"] == OLDER && formats["waits_for"] == json!([unreachable]), "{formats}");
@@ -270,7 +271,7 @@ fn down_node_blocks_upgrade_until_removed() {
         })?;
         let status = cluster.cli(&["status"])?;
         ensure!(status.contains(&format!("level {NEWEST} requires all nodes: {unreachable}")), "{status}");
-        cluster.cli(&["node", "remove", &down, "--force"])?;
+        cluster.cli(&["node", "remove", &down_id, "--force"])?;
         cluster.wait("the newest format level", WAIT_TIMEOUT, |cluster| {
             let formats = formats(cluster, 0)?;
             ensure!(formats["level"] == NEWEST, "{formats}");
@@ -285,18 +286,18 @@ fn builds_read_each_others_snapshots() {
         wait_for_level(cluster, OLDER)?;
         deploy(cluster, "one")?;
         write_entries(cluster, 0)?;
-        let [newer, older, other] = nodes_by_id(cluster)?[..] else { bail!("expected three nodes") };
+        let [newer, older, third] = nodes_by_id(cluster)?[..] else { bail!("expected three nodes") };
         let ((), report) = under_load(&urls(cluster), |progress| {
             progress.wait_for_calls(CALLS_BETWEEN)?;
             cluster.terminate(newer)?;
             start_newer(cluster, newer)?;
             // First the wiped node runs the older build and the leader the newer one, and then the reverse.
-            for (leader, wiped) in [(newer, other), (older, newer)] {
+            for (leader, wiped) in [(newer, third), (older, newer)] {
                 make_leader(cluster, leader)?;
                 wipe(cluster, wiped)?;
                 progress.wait_for_calls(CALLS_BETWEEN)?;
             }
-            for node in [older, other] {
+            for node in [older, third] {
                 cluster.terminate(node)?;
                 start_newer(cluster, node)?;
             }
@@ -305,7 +306,7 @@ fn builds_read_each_others_snapshots() {
         println!("{report:?}");
         // Also test a snapshot at the newest format level.
         write_entries(cluster, 0)?;
-        wipe(cluster, other)?;
+        wipe(cluster, third)?;
         wait_for_newest_level(cluster)
     });
 }

@@ -17,9 +17,9 @@ use crate::paced_load::{
 fn deploy(cluster: &Cluster, flags: &[&str]) -> Result<CommandSpan> {
     let started = Instant::now();
     cluster.deploy("counter", WORKLOAD, flags)?;
-    let finished = Instant::now();
-    println!("deploy {}: {:?}", flags.join(" "), finished - started);
-    Ok(CommandSpan { started, finished })
+    let finished_at = Instant::now();
+    println!("deploy {}: {:?}", flags.join(" "), finished_at - started);
+    Ok(CommandSpan { started, finished: finished_at })
 }
 
 fn workload_details(cluster: &Cluster) -> Result<Value> {
@@ -50,31 +50,32 @@ fn version_changes_fail_no_call() {
             progress.wait_for_calls(CALLS_BETWEEN)?;
             let canary = deploy(cluster, &["--config", "word=three", "--canary", "30%"])?;
             progress.wait_for_calls(CALLS_BETWEEN)?;
-            let both = workload_details(cluster)?;
+            let canary_details = workload_details(cluster)?;
             for (version, state) in [(2, "current"), (3, "canary")] {
-                let row = row(&both, version)?;
+                let row = row(&canary_details, version)?;
                 ensure!(row["state"] == state && row["errors"] == 0, "{row}");
                 ensure!(row["calls"].as_u64() > Some(0) && row["p99_ms"].as_f64() > Some(0.0), "{row}");
             }
-            let refused = cluster.cli_output(&["promote", "nothing"])?;
-            ensure!(!refused.status.success(), "promote succeeded without a canary");
-            let promoted = run_timed(cluster, &["promote", "w"])?;
+            let rejection = cluster.cli_output(&["promote", "nothing"])?;
+            ensure!(!rejection.status.success(), "promote succeeded without a canary");
+            let promotion = run_timed(cluster, &["promote", "w"])?;
             progress.wait_for_calls(CALLS_BETWEEN)?;
             let rollback = run_timed(cluster, &["rollback", "w"])?;
             progress.wait_for_calls(CALLS_BETWEEN)?;
             let end = CommandSpan { started: Instant::now(), finished: Instant::now() };
-            Ok(([second, canary, promoted, rollback, end], canary_shards(&both)?))
+            Ok(([second, canary, promotion, rollback, end], canary_shards(&canary_details)?))
         })?;
-        let ([second, canary, promoted, rollback, end], shards) = steps;
+        let ([second, canary, promotion, rollback, end], shards) = steps;
         report.check_all_answered()?;
         report.check_versions(&[(&rollback, 3, 2)])?;
         report.check_served_by(&[2], &second, &canary)?;
-        report.check_served_by(&[2, 3], &canary, &promoted)?;
-        report.check_served_by(&[3], &promoted, &rollback)?;
+        report.check_served_by(&[2, 3], &canary, &promotion)?;
+        report.check_served_by(&[3], &promotion, &rollback)?;
         report.check_served_by(&[2], &rollback, &end)?;
         for (key, samples) in &report.samples {
             let Some(shard) = report.shards.get(key) else { continue };
-            for sample in samples.iter().filter(|s| s.sent > canary.finished && s.answered < promoted.started)
+            for sample in
+                samples.iter().filter(|s| s.sent > canary.finished && s.answered < promotion.started)
             {
                 let on_canary = matches!(sample.result, CallResult::Version(3));
                 ensure!(on_canary == shards.contains(shard), "{key} on shard {shard}: {sample:?}");
@@ -93,22 +94,22 @@ fn bad_canary_fails_only_its_shards() {
         let (steps, report) = under_load(&nodes, |progress| {
             progress.wait_for_calls(CALLS_BETWEEN)?;
             // Its replies are limited to one digit, but the counters have two.
-            let bad = deploy(cluster, &["--limit", "reply_bytes=1", "--canary", "30%"])?;
+            let bad_deploy = deploy(cluster, &["--limit", "reply_bytes=1", "--canary", "30%"])?;
             until("the canary to fail", CALLS_TIMEOUT, || {
-                let failed = progress.failed.load(Ordering::Relaxed);
-                ensure!(failed >= 20, "{failed} calls have failed");
+                let failed_count = progress.failed.load(Ordering::Relaxed);
+                ensure!(failed_count >= 20, "{failed_count} calls have failed");
                 Ok(())
             })?;
-            let both = workload_details(cluster)?;
-            let (current, canary) = (row(&both, 1)?, row(&both, 2)?);
+            let canary_details = workload_details(cluster)?;
+            let (current, canary) = (row(&canary_details, 1)?, row(&canary_details, 2)?);
             ensure!(current["errors"] == 0 && current["calls"].as_u64() > Some(0), "{current}");
             ensure!(canary["error_rate"] == 1.0 && canary["errors"].as_u64() >= Some(20), "{canary}");
-            let ended = run_timed(cluster, &["rollback", "w"])?;
+            let rollback = run_timed(cluster, &["rollback", "w"])?;
             progress.wait_for_calls(CALLS_BETWEEN)?;
             ensure!(workload_details(cluster)?["canary"].is_null(), "the canary is still running");
-            Ok((bad, ended, canary_shards(&both)?))
+            Ok((bad_deploy, rollback, canary_shards(&canary_details)?))
         })?;
-        let (bad, ended, shards) = steps;
+        let (bad_deploy, rollback, shards) = steps;
         report.check_versions(&[])?;
         for (key, samples) in &report.samples {
             for sample in samples {
@@ -119,7 +120,7 @@ fn bad_canary_fails_only_its_shards() {
                     "{key} on shard {shard}: {sample:?}"
                 );
                 ensure!(
-                    sample.answered > bad.started && sample.sent < ended.finished,
+                    sample.answered > bad_deploy.started && sample.sent < rollback.finished,
                     "a call failed outside the canary period: {sample:?}"
                 );
             }
@@ -163,8 +164,11 @@ fn identical_deploy_creates_no_version() {
         deploy(&["--config", "build=good"])?;
         for (flags, version) in [(&["--config", "build=bad"][..], 2), (&["--canary", "50%"], 3)] {
             deploy(flags)?;
-            let again = deploy(flags)?;
-            ensure!(again.starts_with(&format!("w version {version} is already deployed")), "{again}");
+            let redeploy_output = deploy(flags)?;
+            ensure!(
+                redeploy_output.starts_with(&format!("w version {version} is already deployed")),
+                "{redeploy_output}"
+            );
         }
         for version in [2, 1] {
             cluster.cli(&["rollback", "w"])?;

@@ -24,13 +24,13 @@ fn owned(cluster: &Cluster, node: &str) -> Result<Vec<u32>> {
 /// changes right after it.
 fn wait_for_reason(cluster: &Cluster, shard: u32, reason: &str, node: &str) -> Result<Value> {
     cluster.wait(&format!("shard {shard} to have changed because of {reason}"), VISIBLE_TIMEOUT, |cluster| {
-        let why = why(cluster, shard)?;
-        let history = why["history"].as_array().context("no history")?;
+        let explanation = why(cluster, shard)?;
+        let history = explanation["history"].as_array().context("no history")?;
         let is_for = |change: &&Value| {
             let entry = change["reasons"].as_array().into_iter().flatten();
             entry.into_iter().any(|entry| entry["reason"] == reason && entry["node"] == node)
         };
-        history.iter().rev().find(is_for).cloned().with_context(|| format!("{why:#}"))
+        history.iter().rev().find(is_for).cloned().with_context(|| format!("{explanation:#}"))
     })
 }
 
@@ -47,8 +47,8 @@ fn reports_join_drain_shutdown_and_failure() {
         cluster.wait_for_members(4, READY_TIMEOUT)?;
         cluster.wait_until_settled(READY_TIMEOUT)?;
         let newcomer = cluster.id_of(index)?;
-        let gained = owned(cluster, &newcomer)?;
-        let shard = *gained.first().context("the newcomer owns nothing")?;
+        let gained_shards = owned(cluster, &newcomer)?;
+        let shard = *gained_shards.first().context("the newcomer owns nothing")?;
         let report = why(cluster, shard)?;
         let history = report["history"].as_array().context("no history")?;
         let came = |change: &&Value| {
@@ -58,11 +58,11 @@ fn reports_join_drain_shutdown_and_failure() {
         };
         ensure!(history.iter().any(|change| came(&change)), "{report:#}");
 
-        let drained = cluster.id_of(1)?;
-        let shard = *owned(cluster, &drained)?.first().context("node 2 owns nothing")?;
-        cluster.cli(&["node", "drain", &drained])?;
-        let change = wait_for_reason(cluster, shard, "draining", &drained)?;
-        ensure!(change["from"] == drained.as_str() && change["to"] != drained.as_str(), "{change:#}");
+        let drained_id = cluster.id_of(1)?;
+        let shard = *owned(cluster, &drained_id)?.first().context("node 2 owns nothing")?;
+        cluster.cli(&["node", "drain", &drained_id])?;
+        let change = wait_for_reason(cluster, shard, "draining", &drained_id)?;
+        ensure!(change["from"] == drained_id.as_str() && change["to"] != drained_id.as_str(), "{change:#}");
         cluster.wait_until_settled(READY_TIMEOUT)?;
 
         let leaver = cluster.id_of(index)?;

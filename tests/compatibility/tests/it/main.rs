@@ -97,10 +97,14 @@ fn released_data_and_replies_stay_compatible() -> Result<()> {
         };
         let result = cluster.wait().and_then(|()| collect_exchanges(&cluster.url(0), &cluster.token));
         let now = result.with_context(|| logs(&cluster))?;
-        let before: Vec<Exchange> = serde_json::from_slice(&fs::read(build.join("exchanges.json"))?)?;
-        ensure!(before.len() <= now.len(), "requests are no longer made");
-        let regressions: Vec<String> =
-            before.iter().zip(&now).flat_map(|(before, now)| find_regressions(before, now)).collect();
+        let recorded_exchanges: Vec<Exchange> =
+            serde_json::from_slice(&fs::read(build.join("exchanges.json"))?)?;
+        ensure!(recorded_exchanges.len() <= now.len(), "requests are no longer made");
+        let regressions: Vec<String> = recorded_exchanges
+            .iter()
+            .zip(&now)
+            .flat_map(|(recorded_exchanges, now)| find_regressions(recorded_exchanges, now))
+            .collect();
         ensure!(regressions.is_empty(), "{}", regressions.join("\n"));
         let (http, url) = (&cluster.http, cluster.url(1));
         check_all_keys(|key| {
@@ -122,10 +126,10 @@ fn released_backups_restore() {
 #[test]
 fn pending_work_runs_exactly_once() -> Result<()> {
     for recording in recorded(PENDING_WORK)? {
-        let mut upgraded = RecordedCluster::open(&recording)?;
-        upgraded.wait()?;
-        verify_pending_work(&upgraded.command_line())?;
-        drop(upgraded);
+        let mut upgraded_cluster = RecordedCluster::open(&recording)?;
+        upgraded_cluster.wait()?;
+        verify_pending_work(&upgraded_cluster.command_line())?;
+        drop(upgraded_cluster);
         with_cluster(
             ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }),
             |cluster| {
@@ -140,11 +144,11 @@ fn pending_work_runs_exactly_once() -> Result<()> {
 #[test]
 fn feeds_timers_and_values_survive_upgrade() -> Result<()> {
     for recording in recorded(FEATURES)? {
-        let mut upgraded = RecordedCluster::open(&recording)?;
-        upgraded.wait()?;
-        let node = upgraded.nodes[0].addresses.http;
+        let mut upgraded_cluster = RecordedCluster::open(&recording)?;
+        upgraded_cluster.wait()?;
+        let node = upgraded_cluster.nodes[0].addresses.http;
         verify_feed_resumes(node, &recording)?;
-        verify_features(node, &upgraded.command_line())?;
+        verify_features(node, &upgraded_cluster.command_line())?;
     }
     Ok(())
 }
@@ -187,12 +191,12 @@ fn restore(cluster: &Cluster, recording: &Path) -> Result<()> {
 fn restore_and_verify(cluster: &Cluster, build: &Path) -> Result<()> {
     restore(cluster, build)?;
     check_all_keys(|key| Ok(cluster.call(0, WORKLOAD, key, "get", b"")?.ensure_ok()?.text()))?;
-    let stored = cluster.call(0, "kv", "key-1", "get", b"")?.ensure_ok()?.text();
-    ensure!(stored == "a value", "kv has {stored:?}");
+    let stored_value = cluster.call(0, "kv", "key-1", "get", b"")?.ensure_ok()?.text();
+    ensure!(stored_value == "a value", "kv has {stored_value:?}");
     // Clean up for the next recording.
-    let deployed: Vec<Value> =
+    let workloads: Vec<Value> =
         cluster.request(0, "GET", "/v1/workloads").token(cluster.token()).send()?.ensure_ok()?.json()?;
-    for name in deployed.iter().filter_map(|workload| workload["name"].as_str()).chain(["gone"]) {
+    for name in workloads.iter().filter_map(|workload| workload["name"].as_str()).chain(["gone"]) {
         cluster.cli(&["undeploy", name, "--delete-state"])?;
     }
     Ok(())

@@ -74,25 +74,25 @@ impl ProbeClient {
     }
 
     /// Finds an unused key for start times whose shard belongs to the node with the id `owner`.
-    pub(super) fn start_key(&self, via: usize, owner: &str) -> Option<String> {
-        self.find_key(via, owner, STARTS, "get")
+    pub(super) fn start_key(&self, ingress: usize, owner: &str) -> Option<String> {
+        self.find_key(ingress, owner, STARTS, "get")
     }
 
     /// Finds an unused register whose shard belongs to the node with the id `owner`.
-    pub(super) fn register_key(&self, via: usize, owner: &str) -> Option<String> {
-        self.find_key(via, owner, REGISTERS, "delete")
+    pub(super) fn register_key(&self, ingress: usize, owner: &str) -> Option<String> {
+        self.find_key(ingress, owner, REGISTERS, "delete")
     }
 
-    fn find_key(&self, via: usize, owner: &str, workload: &str, method: &str) -> Option<String> {
+    fn find_key(&self, ingress: usize, owner: &str, workload: &str, method: &str) -> Option<String> {
         (0..KEY_TRIES_MAX).map(|_| format!("{}-{}", self.key_prefix, self.unique())).find(|key| {
-            let (end, _) = self.send(via, workload, method, key, b"", LONG_TIMEOUT);
+            let (end, _) = self.send(ingress, workload, method, key, b"", LONG_TIMEOUT);
             matches!(end, AttemptOutcome::Answered(reply) if reply.header("shardloom-node") == owner)
         })
     }
 
     fn send(
         &self,
-        via: usize,
+        ingress: usize,
         workload: &str,
         method: &str,
         key: &str,
@@ -100,30 +100,30 @@ impl ProbeClient {
         timeout: Duration,
     ) -> (AttemptOutcome, WriteOutcome) {
         let attempt = Attempt { workload, key, method, body, idempotency_key: None, timeout };
-        let (end, replied) = attempt.send_timed(&self.http, &self.nodes[via]);
+        let (end, replied_at) = attempt.send_timed(&self.http, &self.nodes[ingress]);
         let outcome = match &end {
             AttemptOutcome::Answered(reply) if reply.status == 200 => WriteOutcome::Acknowledged,
             AttemptOutcome::Answered(_) | AttemptOutcome::NotExecuted(_) => WriteOutcome::Rejected,
-            AttemptOutcome::Unknown(_) if replied.is_some() => WriteOutcome::Unknown,
+            AttemptOutcome::Unknown(_) if replied_at.is_some() => WriteOutcome::Unknown,
             AttemptOutcome::Unknown(_) => WriteOutcome::NoReply,
         };
         (end, outcome)
     }
 
     /// Sends a write that stores its own start time.
-    pub(super) fn store_start(&self, via: usize, key: &str, timeout: Duration) {
+    pub(super) fn store_start(&self, ingress: usize, key: &str, timeout: Duration) {
         let id = self.unique();
         let body = format!("{id} +{TIMER_DELAY_MS} get");
-        let sent = self.now();
-        let (_, outcome) = self.send(via, STARTS, "set", key, body.as_bytes(), timeout);
-        let write = ProbeWrite { id, stores_start: true, sent, timeout, ended: self.now(), outcome };
+        let sent_at = self.now();
+        let (_, outcome) = self.send(ingress, STARTS, "set", key, body.as_bytes(), timeout);
+        let write = ProbeWrite { id, stores_start: true, sent: sent_at, timeout, ended: self.now(), outcome };
         self.evidence().writes.push(write);
     }
 
     /// Records the start times that are stored under `key`.
-    pub(super) fn read_starts(&self, via: usize, key: &str) -> Result<()> {
+    pub(super) fn read_starts(&self, ingress: usize, key: &str) -> Result<()> {
         let reply: Reply = until("the stored start times", READY_TIMEOUT, || {
-            match self.send(via, STARTS, "timers", key, b"", LONG_TIMEOUT).0 {
+            match self.send(ingress, STARTS, "timers", key, b"", LONG_TIMEOUT).0 {
                 AttemptOutcome::Answered(reply) => reply.ensure_ok(),
                 AttemptOutcome::NotExecuted(error) | AttemptOutcome::Unknown(error) => bail!(error),
             }
@@ -142,22 +142,22 @@ impl ProbeClient {
     /// [`ProbeClient::unique`].
     pub(super) fn call(
         &self,
-        via: usize,
+        ingress: usize,
         key: &str,
         call: RegisterCall,
         timeout: Duration,
     ) -> Result<Option<RegisterAnswer>> {
         let (method, body) = Register::request(&call);
-        let sent = self.now();
-        let (end, outcome) = self.send(via, REGISTERS, method, key, &body, timeout);
-        let ended = self.now();
+        let sent_at = self.now();
+        let (end, outcome) = self.send(ingress, REGISTERS, method, key, &body, timeout);
+        let ended_at = self.now();
         if let RegisterCall::Put(id) | RegisterCall::Cas(_, id) = call {
             self.evidence().writes.push(ProbeWrite {
                 id,
                 stores_start: false,
-                sent,
+                sent: sent_at,
                 timeout,
-                ended,
+                ended: ended_at,
                 outcome,
             });
         }
@@ -166,17 +166,19 @@ impl ProbeClient {
             AttemptOutcome::Unknown(_) => None,
             AttemptOutcome::NotExecuted(_) => return Ok(None),
         };
-        let (invoked, ended) = (sent.as_nanos() as u64, ended.as_nanos() as u64);
-        let end = answer.clone().map(|answer| (ended, answer));
-        let cutoff = (outcome == WriteOutcome::Unknown).then_some(ended);
-        self.evidence().registers.record(key, Operation { client: via, invoked, call, end, cutoff });
+        let (invoked_at, ended_at) = (sent_at.as_nanos() as u64, ended_at.as_nanos() as u64);
+        let end = answer.clone().map(|answer| (ended_at, answer));
+        let cutoff = (outcome == WriteOutcome::Unknown).then_some(ended_at);
+        self.evidence()
+            .registers
+            .record(key, Operation { client: ingress, invoked: invoked_at, call, end, cutoff });
         Ok(answer)
     }
 
     /// Reads a register, and retries until it gets an answer.
-    pub(super) fn read_register(&self, via: usize, key: &str) -> Result<()> {
+    pub(super) fn read_register(&self, ingress: usize, key: &str) -> Result<()> {
         until("the value of a register", READY_TIMEOUT, || {
-            let answer = self.call(via, key, RegisterCall::Get, LONG_TIMEOUT);
+            let answer = self.call(ingress, key, RegisterCall::Get, LONG_TIMEOUT);
             answer.map_err(|error| FatalError(format!("{error:#}")))?.context("no answer").map(drop)
         })
     }

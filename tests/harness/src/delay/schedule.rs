@@ -100,8 +100,8 @@ fn run_phase(client: &ProbeClient, links: &Links, phase: Phase, targets: &ProbeT
     if phase != Phase::Replies {
         links.hold(forwarder, owner);
     }
-    let from = client.now();
-    let mut probe_until = from + HOLD;
+    let start_time = client.now();
+    let mut probe_until = start_time + HOLD;
     if phase == Phase::Retry {
         // Ensures that some packets are queued ahead of the probes.
         client.store_start(forwarder, start_key, SHORT_TIMEOUTS[0]);
@@ -131,14 +131,14 @@ fn run_phase(client: &ProbeClient, links: &Links, phase: Phase, targets: &ProbeT
             });
         }
         if phase == Phase::Retry {
-            thread::sleep((from + KEEP_ALIVE_AFTER).saturating_sub(client.now()));
+            thread::sleep((start_time + KEEP_ALIVE_AFTER).saturating_sub(client.now()));
             links.release_older(forwarder, owner, probes_began);
         }
         thread::sleep(HOLD);
         if phase != Phase::Replies {
-            let until = client.now();
+            let end_time = client.now();
             let packets = links.release(forwarder, owner);
-            client.evidence().holds.push(PacketHold { from, until, packets });
+            client.evidence().holds.push(PacketHold { from: start_time, until: end_time, packets });
         }
         links.release(owner, forwarder);
         registers

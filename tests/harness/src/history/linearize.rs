@@ -85,22 +85,22 @@ fn find_order<M: Model>(mut search: Search<'_, M>) -> Result<(), LinearizeError>
             let (count, state, first) = &deepest;
             return Err(LinearizeError::Impossible(search.explain(*count, state, *first)));
         };
-        let Some(chosen) = step.next.next() else {
+        let Some(candidate) = step.next.next() else {
             let operation = step.operation;
             steps.pop();
             operation.into_iter().for_each(|operation| search.set_applied(operation, false));
             continue;
         };
-        let state = search.apply(&step.state, chosen).filter(|state| search.is_viable(state, chosen));
+        let state = search.apply(&step.state, candidate).filter(|state| search.is_viable(state, candidate));
         let Some(state) = state else { continue };
-        if search.is_read(chosen) && !search.expires_pending(chosen) {
+        if search.is_read(candidate) && !search.expires_pending(candidate) {
             // If any valid order exists, one has this read here: it changes nothing, and nothing must precede
             // it.
             step.next = Vec::new().into_iter();
         }
-        search.set_applied(chosen, true);
+        search.set_applied(candidate, true);
         if !visited.insert(search.key(&state)) {
-            search.set_applied(chosen, false);
+            search.set_applied(candidate, false);
             continue;
         }
         if visited.len() >= VISITED_MAX {
@@ -109,15 +109,15 @@ fn find_order<M: Model>(mut search: Search<'_, M>) -> Result<(), LinearizeError>
         if search.count > deepest.0 {
             deepest = (search.count, state.clone(), search.first);
         }
-        steps.push(SearchFrame { state, next: search.candidates().into_iter(), operation: Some(chosen) });
+        steps.push(SearchFrame { state, next: search.candidates().into_iter(), operation: Some(candidate) });
     }
     Ok(())
 }
 
 impl<'a, M: Model> Search<'a, M> {
     fn new(operations: &'a [Operation<M>], is_strict: bool) -> Self {
-        let answered = |op: &'a Operation<M>| op.end.as_ref().map(|(at, answer)| (op, *at, answer));
-        let mut completed: Vec<_> = operations.iter().filter_map(answered).collect();
+        let with_answer = |op: &'a Operation<M>| op.end.as_ref().map(|(at, answer)| (op, *at, answer));
+        let mut completed: Vec<_> = operations.iter().filter_map(with_answer).collect();
         completed.sort_by_key(|(op, at, _)| (op.invoked, *at));
         let pending: Vec<_> = operations.iter().filter(|op| op.end.is_none()).collect();
         let (applied, pending_applied) =
@@ -128,20 +128,20 @@ impl<'a, M: Model> Search<'a, M> {
     /// Returns the operations that can come next, which were invoked before every remaining answer. They are
     /// sorted by answer time, with pending operations last.
     fn candidates(&self) -> Vec<usize> {
-        let (mut found, mut horizon) = (Vec::new(), u64::MAX);
+        let (mut candidates, mut horizon) = (Vec::new(), u64::MAX);
         for (index, (op, end, _)) in self.completed.iter().enumerate().skip(self.first) {
             if op.invoked > horizon {
                 break;
             }
             if !bit(&self.applied, index) {
                 horizon = horizon.min(*end);
-                found.push(index);
+                candidates.push(index);
             }
         }
-        found.sort_by_key(|index| self.completed[*index].1);
+        candidates.sort_by_key(|index| self.completed[*index].1);
         let open = self.open_pending().filter(|(_, op)| op.invoked <= horizon);
-        found.extend(open.map(|(index, _)| self.completed.len() + index));
-        found
+        candidates.extend(open.map(|(index, _)| self.completed.len() + index));
+        candidates
     }
 
     /// The pending operations that are not in the order yet and can still take effect.
@@ -154,57 +154,58 @@ impl<'a, M: Model> Search<'a, M> {
     /// The latest invocation time among the operations in the order so far.
     fn latest_invocation(&self) -> u64 {
         let word = self.applied.iter().rposition(|word| *word != 0);
-        let answered =
+        let latest_completed =
             word.map(|word| self.completed[word * WORD_BITS + self.applied[word].ilog2() as usize].0);
         let pending = self.pending.iter().enumerate().filter(|(index, _)| bit(&self.pending_applied, *index));
-        pending.map(|(_, op)| *op).chain(answered).map(|op| op.invoked).max().unwrap_or(0)
+        pending.map(|(_, op)| *op).chain(latest_completed).map(|op| op.invoked).max().unwrap_or(0)
     }
 
     /// Whether choosing this answered operation rules out a pending one. If so, even a read is a choice that
     /// the search may have to undo.
-    fn expires_pending(&self, chosen: usize) -> bool {
-        self.is_strict && self.open_pending().any(|(_, op)| is_expired(op, self.completed[chosen].0.invoked))
+    fn expires_pending(&self, candidate: usize) -> bool {
+        self.is_strict
+            && self.open_pending().any(|(_, op)| is_expired(op, self.completed[candidate].0.invoked))
     }
 
     /// Returns the state after an operation. Returns `None` if its answer differs from the model's, or if it
     /// is pending and would change nothing.
-    fn apply(&self, state: &M::State, chosen: usize) -> Option<M::State> {
-        let Some((op, _, answer)) = self.completed.get(chosen) else {
-            let (after, _) = M::apply(state, &self.pending[chosen - self.completed.len()].call);
-            return Some(after).filter(|after| after != state);
+    fn apply(&self, state: &M::State, candidate: usize) -> Option<M::State> {
+        let Some((op, _, answer)) = self.completed.get(candidate) else {
+            let (next_state, _) = M::apply(state, &self.pending[candidate - self.completed.len()].call);
+            return Some(next_state).filter(|next_state| next_state != state);
         };
-        let (after, expected) = M::apply(state, &op.call);
-        (expected == **answer).then_some(after)
+        let (next_state, expected) = M::apply(state, &op.call);
+        (expected == **answer).then_some(next_state)
     }
 
     /// Returns whether the upcoming answers are still reachable from `state`. Only pending operations are
     /// checked, because they are speculative.
-    fn is_viable(&self, state: &M::State, chosen: usize) -> bool {
-        let ahead = self
+    fn is_viable(&self, state: &M::State, candidate: usize) -> bool {
+        let unapplied_ops = self
             .completed
             .iter()
             .enumerate()
             .skip(self.first)
             .filter(|(index, _)| !bit(&self.applied, *index));
-        chosen < self.completed.len()
-            || ahead.take(LOOKAHEAD_MAX).all(|(_, (.., answer))| M::may_reach(state, answer))
+        candidate < self.completed.len()
+            || unapplied_ops.take(LOOKAHEAD_MAX).all(|(_, (.., answer))| M::may_reach(state, answer))
     }
 
-    fn is_read(&self, chosen: usize) -> bool {
-        self.completed.get(chosen).is_some_and(|(op, ..)| M::is_read(&op.call))
+    fn is_read(&self, candidate: usize) -> bool {
+        self.completed.get(candidate).is_some_and(|(op, ..)| M::is_read(&op.call))
     }
 
-    fn set_applied(&mut self, chosen: usize, to: bool) {
-        let Some(pending) = chosen.checked_sub(self.completed.len()) else {
-            self.applied[chosen / WORD_BITS] ^= 1 << (chosen % WORD_BITS);
-            if to {
+    fn set_applied(&mut self, candidate: usize, is_applied: bool) {
+        let Some(pending) = candidate.checked_sub(self.completed.len()) else {
+            self.applied[candidate / WORD_BITS] ^= 1 << (candidate % WORD_BITS);
+            if is_applied {
                 self.count += 1;
                 while self.first < self.completed.len() && bit(&self.applied, self.first) {
                     self.first += 1;
                 }
             } else {
                 self.count -= 1;
-                self.first = self.first.min(chosen);
+                self.first = self.first.min(candidate);
             }
             return;
         };
@@ -224,18 +225,18 @@ impl<'a, M: Model> Search<'a, M> {
         let state = format_truncated(state);
         let mut message =
             format!("no order explains more than {count} of {total} answers; at {state} it ends, near:");
-        let from = self.completed.get(first).map_or(0, |(op, ..)| op.invoked);
-        let near = self
+        let cutoff_time = self.completed.get(first).map_or(0, |(op, ..)| op.invoked);
+        let nearby_ops = self
             .completed
             .iter()
             .skip(first.saturating_sub(REPORTED_OPERATIONS_MAX / 3))
             .take(REPORTED_OPERATIONS_MAX);
-        for (op, end, answer) in near {
+        for (op, end, answer) in nearby_ops {
             let (client, call, answer) = (op.client, &op.call, format_truncated(answer));
             message +=
                 &format!("\n  {:>14} to {end:>14} ns, client {client}: {call:?} -> {answer}", op.invoked);
         }
-        for op in self.pending.iter().filter(|op| op.invoked <= from).take(REPORTED_OPERATIONS_MAX) {
+        for op in self.pending.iter().filter(|op| op.invoked <= cutoff_time).take(REPORTED_OPERATIONS_MAX) {
             let (client, call) = (op.client, &op.call);
             let cutoff = op.cutoff.filter(|_| self.is_strict);
             let end = cutoff.map_or("no answer".to_owned(), |at| format!("unknown at {at} ns"));
@@ -251,8 +252,12 @@ fn is_expired<M: Model>(pending: &Operation<M>, now: u64) -> bool {
 
 fn format_truncated(value: &impl fmt::Debug) -> String {
     let text = format!("{value:?}");
-    let skipped = text.chars().count().saturating_sub(REPORTED_CHARACTERS_MAX);
-    if skipped == 0 { text } else { format!("...{}", text.chars().skip(skipped).collect::<String>()) }
+    let skipped_chars = text.chars().count().saturating_sub(REPORTED_CHARACTERS_MAX);
+    if skipped_chars == 0 {
+        text
+    } else {
+        format!("...{}", text.chars().skip(skipped_chars).collect::<String>())
+    }
 }
 
 fn bit(words: &[u64], index: usize) -> bool {

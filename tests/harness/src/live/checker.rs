@@ -26,13 +26,13 @@ pub(super) fn verify(history: &RoomHistory) -> Result<()> {
 
 /// Checks that every socket that joined has later left, exactly once.
 pub(super) fn check_all_left(notes: &[String]) -> Result<()> {
-    let (mut joined, mut open) = (BTreeSet::new(), BTreeSet::new());
+    let (mut joined_names, mut open) = (BTreeSet::new(), BTreeSet::new());
     for note in notes {
         match note.split_once(' ') {
             Some(("joined", name)) => {
-                ensure!(joined.insert(name) && open.insert(name), "{name} joined twice")
+                ensure!(joined_names.insert(name) && open.insert(name), "{name} joined twice")
             }
-            Some(("left", name)) if joined.contains(name) => {
+            Some(("left", name)) if joined_names.contains(name) => {
                 ensure!(open.remove(name), "{name} left twice")
             }
             _ => bail!("{note} without a prior join"),
@@ -61,18 +61,19 @@ struct ClientView {
 }
 
 /// Checks that each event directly follows the previous event or state.
-fn check_order(observed: &[(Duration, Observation)], notes: &[String]) -> Result<()> {
+fn check_order(observations: &[(Duration, Observation)], notes: &[String]) -> Result<()> {
     let mut view = ClientView::default();
-    for (index, (_, observation)) in observed.iter().enumerate() {
-        let before = || format!("behind {:?}", &observed[index.saturating_sub(CONTEXT_OBSERVATIONS)..=index]);
-        view.observe(observation, notes).with_context(before)?;
+    for (index, (_, observation)) in observations.iter().enumerate() {
+        let describe_context =
+            || format!("behind {:?}", &observations[index.saturating_sub(CONTEXT_OBSERVATIONS)..=index]);
+        view.observe(observation, notes).with_context(describe_context)?;
     }
     Ok(())
 }
 
 impl ClientView {
-    fn observe(&mut self, observed: &Observation, notes: &[String]) -> Result<()> {
-        match (observed, self.count) {
+    fn observe(&mut self, observation: &Observation, notes: &[String]) -> Result<()> {
+        match (observation, self.count) {
             (Observation::Unexpected(text), _) => bail!("unexpected message {text:?}"),
             (Observation::State(count), known) => {
                 ensure!(Some(*count) >= known, "the state {count} is older than {known:?}");
@@ -96,7 +97,7 @@ impl ClientView {
                 (self.note, self.may_skip_notes) = (Some(line), false);
             }
         }
-        self.count = observed.cursor().or(self.count);
+        self.count = observation.cursor().or(self.count);
         Ok(())
     }
 }
@@ -119,21 +120,22 @@ fn counts(history: &RoomHistory) -> Result<BTreeMap<&str, u64>> {
         let outcome =
             outcomes.get(body).with_context(|| format!("no client sent {body}, which is event {count}"))?;
         ensure!(*outcome != RoomWriteOutcome::Failed, "{body} failed, but is event {count}");
-        let other = *bodies.entry(count).or_insert(body);
-        ensure!(other == body, "both {other} and {body} have the count {count}");
-        let other = *counts.entry(body).or_insert(count);
-        ensure!(other == count, "{body} was counted twice, as {other} and as {count}");
+        let existing = *bodies.entry(count).or_insert(body);
+        ensure!(existing == body, "both {existing} and {body} have the count {count}");
+        let existing = *counts.entry(body).or_insert(count);
+        ensure!(existing == count, "{body} was counted twice, as {existing} and as {count}");
     }
     Ok(counts)
 }
 
 fn check_final_state(history: &RoomHistory, counts: &BTreeMap<&str, u64>) -> Result<()> {
-    let seen =
+    let observed_counts =
         history.listeners().flat_map(|(_, observed)| observed).filter_map(|(_, observed)| match observed {
             Observation::QueryResult(count) => Some(*count),
             other => other.cursor(),
         });
-    let (highest, last) = (seen.chain(counts.values().copied()).max().unwrap_or_default(), history.count);
+    let (highest, last) =
+        (observed_counts.chain(counts.values().copied()).max().unwrap_or_default(), history.count);
     ensure!(highest <= last, "{highest} was observed, but the final count is {last}");
     let possible =
         history.all_writes().filter(|write| write.outcome != RoomWriteOutcome::Failed).count() as u64;
@@ -146,8 +148,9 @@ fn check_message_order(
     counts: &BTreeMap<&str, u64>,
     notes: &[String],
 ) -> Result<()> {
-    let known = session.messages.iter().filter_map(|write| Some((*counts.get(&*write.body)?, &write.body)));
-    for pair in known.collect::<Vec<_>>().windows(2) {
+    let counted_writes =
+        session.messages.iter().filter_map(|write| Some((*counts.get(&*write.body)?, &write.body)));
+    for pair in counted_writes.collect::<Vec<_>>().windows(2) {
         ensure!(pair[0].0 < pair[1].0, "messages were reordered: {pair:?}");
     }
     if let Some(name) = &session.name {
@@ -203,14 +206,16 @@ mod tests {
 
     #[track_caller]
     fn assert_violation(history: &RoomHistory, expected: &str) {
-        let found = format!("{:#}", verify(history).unwrap_err());
-        assert!(found.contains(expected), "{found}");
+        let message = format!("{:#}", verify(history).unwrap_err());
+        assert!(message.contains(expected), "{message}");
     }
 
     #[test]
     fn state_covers_missed_events() {
-        let all = "state 0, added 1 a, joined s, added 2 b, answer 3, added 3 m, joined t, added 4 n, left t";
-        verify(&with_subscribers(&[all, "state 1, joined s, state 3, added 4 n, left s, state 4"])).unwrap();
+        let full_history =
+            "state 0, added 1 a, joined s, added 2 b, answer 3, added 3 m, joined t, added 4 n, left t";
+        verify(&with_subscribers(&[full_history, "state 1, joined s, state 3, added 4 n, left s, state 4"]))
+            .unwrap();
     }
 
     #[test]
@@ -270,13 +275,13 @@ mod tests {
 
     #[test]
     fn detects_unbalanced_join_and_leave() {
-        let noted =
+        let with_notes =
             |notes: &str| RoomHistory { notes: notes.split(", ").map(str::to_owned).collect(), ..room() };
-        assert_violation(&noted("joined s"), "were not reported");
-        assert_violation(&noted("joined s, left s, left s"), "s left twice");
-        assert_violation(&noted("left s, joined s"), "without a prior join");
-        assert_violation(&noted("joined s, joined s, left s"), "s joined twice");
-        assert_violation(&noted("joined t, left t"), "joined, but is not in the notes");
+        assert_violation(&with_notes("joined s"), "were not reported");
+        assert_violation(&with_notes("joined s, left s, left s"), "s left twice");
+        assert_violation(&with_notes("left s, joined s"), "without a prior join");
+        assert_violation(&with_notes("joined s, joined s, left s"), "s joined twice");
+        assert_violation(&with_notes("joined t, left t"), "joined, but is not in the notes");
     }
 
     #[test]

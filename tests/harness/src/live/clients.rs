@@ -63,9 +63,12 @@ impl RoomClient<'_> {
         let (http, mut writes) = (HttpClient::with_connections(1), Vec::new());
         while !self.is_done() {
             let body = format!("{}-{}", self.name, writes.len());
-            let fails = self.random.percent(FAILING_PERCENT);
-            let outcome = self.call(&http, if fails { "fail" } else { "add" }, &body);
-            writes.push(RoomWrite { body, outcome: if fails { RoomWriteOutcome::Failed } else { outcome } });
+            let should_fail = self.random.percent(FAILING_PERCENT);
+            let outcome = self.call(&http, if should_fail { "fail" } else { "add" }, &body);
+            writes.push(RoomWrite {
+                body,
+                outcome: if should_fail { RoomWriteOutcome::Failed } else { outcome },
+            });
             thread::sleep(PAUSE);
         }
         writes

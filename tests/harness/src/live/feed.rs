@@ -34,13 +34,13 @@ pub struct EventBlock {
 }
 
 impl Feed {
-    /// Subscribes to a room, resuming after the event ID `after` if given.
-    pub fn open(node: SocketAddr, room: &str, after: Option<&str>) -> Result<Self> {
+    /// Subscribes to a room, resuming after the event ID `last_event_id` if given.
+    pub fn open(node: SocketAddr, room: &str, last_event_id: Option<&str>) -> Result<Self> {
         let mut stream = connect(node)?;
-        let after = after.map(|id| format!("last-event-id: {id}\r\n")).unwrap_or_default();
+        let last_event_id = last_event_id.map(|id| format!("last-event-id: {id}\r\n")).unwrap_or_default();
         let path = call_path(WORKLOAD, room, "view");
         // HTTP/1.0 avoids chunked encoding.
-        let request = format!("GET {path} HTTP/1.0\r\naccept: text/event-stream\r\n{after}\r\n");
+        let request = format!("GET {path} HTTP/1.0\r\naccept: text/event-stream\r\n{last_event_id}\r\n");
         stream.write_all(request.as_bytes())?;
         stream.set_read_timeout(Some(READ_TIMEOUT))?;
         Ok(Self { stream, buffer: String::new(), has_head: false })

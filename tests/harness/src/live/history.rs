@@ -70,7 +70,7 @@ pub(super) enum Observation {
 
 impl Observation {
     pub(super) fn decode(event: &str, data: &str) -> Self {
-        let known = match (event, data.split_once(' ')) {
+        let observation = match (event, data.split_once(' ')) {
             ("state", _) => data.parse().ok().map(Observation::State),
             ("added", Some((count, body))) => {
                 count.parse().ok().map(|count| Observation::Added(count, body.into()))
@@ -78,7 +78,7 @@ impl Observation {
             ("joined" | "left", _) => Some(Observation::Presence(format!("{event} {data}"))),
             _ => None,
         };
-        known.unwrap_or_else(|| Observation::Unexpected(format!("{event} {data}")))
+        observation.unwrap_or_else(|| Observation::Unexpected(format!("{event} {data}")))
     }
 
     /// Returns the count that this observation brings the client up to, if any.

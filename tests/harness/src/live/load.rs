@@ -91,7 +91,7 @@ impl LiveLoad {
 
     fn run_room(&self, room: usize, stop: &StopFlags) -> Result<LiveStats> {
         let (stop_subscribers, cursors) = (AtomicBool::new(false), SUBSCRIBERS.map(|_| AtomicU64::new(0)));
-        let (mut history, mut settled) = (RoomHistory::default(), Ok(()));
+        let (mut history, mut settle_result) = (RoomHistory::default(), Ok(()));
         thread::scope(|scope| {
             let writer = scope.spawn(|| self.client(room, "call", 0, &stop.writing).write());
             let mut subscribers = Vec::new();
@@ -107,7 +107,7 @@ impl LiveLoad {
             let (writes, sessions) =
                 (join_client(writer), socket_clients.into_iter().map(join_client).collect::<Vec<_>>());
             if !stop.is_aborted.load(Ordering::SeqCst) {
-                settled = self.settle(room, &cursors);
+                settle_result = self.settle(room, &cursors);
             }
             stop_subscribers.store(true, Ordering::Relaxed);
             history.writes = writes?;
@@ -120,7 +120,7 @@ impl LiveLoad {
         (history.count, history.notes) = until("the final state", READY_TIMEOUT, || self.state(room))?;
         // Check the history first, because an inconsistency is more informative than a timeout.
         checker::verify(&history)?;
-        settled?;
+        settle_result?;
         LiveStats::from_history(&history, self.healed.get().copied().unwrap_or_default())
     }
 
@@ -143,7 +143,7 @@ impl LiveLoad {
         Ok((run_query("get")?.parse()?, run_query("notes")?.lines().map(str::to_owned).collect()))
     }
 
-    fn client<'a>(&'a self, room: usize, role: &str, number: usize, done: &'a AtomicBool) -> RoomClient<'a> {
+    fn client<'a>(&'a self, room: usize, role: &str, number: usize, stop: &'a AtomicBool) -> RoomClient<'a> {
         let stream =
             FIRST_STREAM + (room * 256 + usize::from(role.as_bytes()[0])) * SUBSCRIBERS.len() + number;
         RoomClient {
@@ -153,7 +153,7 @@ impl LiveLoad {
             name: format!("{role}{number}"),
             random: Random::new(self.seed, stream as u64),
             started: self.started,
-            done,
+            done: stop,
         }
     }
 }

@@ -33,26 +33,27 @@ pub struct LiveStats {
 }
 
 impl LiveStats {
-    /// Computes the statistics of a room whose last fault ended at `healed`.
-    pub(super) fn from_history(history: &RoomHistory, healed: Duration) -> Result<Self> {
+    /// Computes the statistics of a room whose last fault ended at `healed_at`.
+    pub(super) fn from_history(history: &RoomHistory, healed_at: Duration) -> Result<Self> {
         let mut stats = Self::default();
         let counts = history.all_writes().filter_map(|write| match write.outcome {
-            RoomWriteOutcome::Acknowledged(count, at) if at <= healed => Some(count),
+            RoomWriteOutcome::Acknowledged(count, at) if at <= healed_at => Some(count),
             _ => None,
         });
         let newest = counts.max().unwrap_or_default();
-        history.subscribers.iter().for_each(|subscriber| stats.add(subscriber, newest, healed));
-        let all = history.listeners().flat_map(|(_, observed)| observed);
-        stats.events = all
+        history.subscribers.iter().for_each(|subscriber| stats.add(subscriber, newest, healed_at));
+        let observations = history.listeners().flat_map(|(_, observed)| observed);
+        stats.events = observations
             .filter(|(_, observation)| {
                 matches!(observation, Observation::Added(..) | Observation::Presence(_))
             })
             .count() as u64;
         for session in &history.sessions {
             let Some(name) = &session.name else { continue };
-            let left = Observation::Presence(format!("left {name}"));
-            let all = history.subscribers.iter().flat_map(|subscriber| &subscriber.observations);
-            let notified_at = all.filter(|(_, observed)| *observed == left).map(|(at, _)| *at).min();
+            let leave_event = Observation::Presence(format!("left {name}"));
+            let observations = history.subscribers.iter().flat_map(|subscriber| &subscriber.observations);
+            let notified_at =
+                observations.filter(|(_, observed)| *observed == leave_event).map(|(at, _)| *at).min();
             stats.close_delay =
                 stats.close_delay.max(notified_at.unwrap_or_default().saturating_sub(session.ended));
             stats.sockets += 1;
@@ -62,7 +63,7 @@ impl LiveStats {
         Ok(stats)
     }
 
-    fn add(&mut self, subscriber: &SubscriberHistory, newest: u64, healed: Duration) {
+    fn add(&mut self, subscriber: &SubscriberHistory, newest: u64, healed_at: Duration) {
         self.resumes += subscriber.resumes;
         let mut cursor = None;
         for (at, observed) in &subscriber.observations {
@@ -71,7 +72,7 @@ impl LiveStats {
                 self.states_near += u64::from(*count < cursor + NEAR);
             }
             if !subscriber.is_churning && cursor < Some(newest) {
-                self.caught_up = self.caught_up.max(at.saturating_sub(healed));
+                self.caught_up = self.caught_up.max(at.saturating_sub(healed_at));
             }
             cursor = observed.cursor().or(cursor);
         }

@@ -49,22 +49,22 @@ impl Attempt<'_> {
         }
         match request.timeout(self.timeout + SLACK).send() {
             Ok(reply) => {
-                let answered = reply.received;
-                (classify(reply), Some(answered))
+                let answered_at = reply.received;
+                (classify(reply), Some(answered_at))
             }
             Err(error) => {
                 // A refused connection means that the node never received the call.
-                let refused = |cause: &(dyn std::error::Error + 'static)| {
-                    let own = cause.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
+                let is_refused = |cause: &(dyn std::error::Error + 'static)| {
+                    let error_kind = cause.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
                     let inner = match cause.downcast_ref::<ureq::Error>() {
                         Some(ureq::Error::Io(inner)) => Some(inner.kind()),
                         _ => None,
                     };
-                    own.or(inner) == Some(ErrorKind::ConnectionRefused)
+                    error_kind.or(inner) == Some(ErrorKind::ConnectionRefused)
                 };
                 let error_text = format!("{} {} through {node}: {error:#}", self.method, self.key);
                 (
-                    if error.chain().any(refused) {
+                    if error.chain().any(is_refused) {
                         AttemptOutcome::NotExecuted(error_text)
                     } else {
                         AttemptOutcome::Unknown(error_text)

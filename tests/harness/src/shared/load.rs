@@ -71,11 +71,11 @@ impl SharedLoad {
     /// Runs the load during `action`, and then reads every object once more.
     pub fn run_during<T>(&self, action: impl FnOnce() -> Result<T>) -> Result<(T, SharedReport)> {
         ensure!((1..=CLIENTS_MAX).contains(&self.clients), "there must be 1 to {CLIENTS_MAX} clients");
-        let shared =
+        let state =
             LoadState { load: self, origin: Instant::now(), values: AtomicU64::new(0), lists: lists() };
-        let run_client = |number, done: &AtomicBool| {
-            let mut client = SharedClient::new(&shared, number);
-            while !done.load(Ordering::Relaxed) {
+        let run_client = |number, stop: &AtomicBool| {
+            let mut client = SharedClient::new(&state, number);
+            while !stop.load(Ordering::Relaxed) {
                 client.step();
             }
             Ok(client.record)
@@ -83,7 +83,7 @@ impl SharedLoad {
         let (result, records) = run_clients_during(0..self.clients, run_client, action)?;
         let mut record = SharedReport::default();
         records.into_iter().for_each(|client_record| record.merge(client_record));
-        let mut last = SharedClient::new(&shared, self.clients);
+        let mut last = SharedClient::new(&state, self.clients);
         last.must_answer = true;
         last.read_all(&record)?;
         record.merge(last.record);
@@ -134,8 +134,8 @@ struct SharedClient<'a> {
 }
 
 impl<'a> SharedClient<'a> {
-    fn new(shared: &'a LoadState<'a>, number: usize) -> Self {
-        let load = shared.load;
+    fn new(state: &'a LoadState<'a>, number: usize) -> Self {
+        let load = state.load;
         let is_faulty =
             !load.faulty.is_empty() && number < load.clients.div_ceil(4) || load.healthy.is_empty();
         let (nodes, retry_nodes) = if is_faulty {
@@ -144,7 +144,7 @@ impl<'a> SharedClient<'a> {
             (&load.healthy[..], &load.faulty[..0])
         };
         Self {
-            shared,
+            shared: state,
             number,
             http: HttpClient::with_connections(1),
             random: Random::new(load.seed, number as u64),
@@ -197,8 +197,8 @@ impl<'a> SharedClient<'a> {
         let call =
             if self.random.percent(50) { ListCall::Append(self.unique_value()) } else { ListCall::Get };
         // Occasionally read a full list, to check that its contents persist.
-        let old = call == ListCall::Get && self.random.percent(10);
-        let list = if old { self.random.below(newest as usize + 1) as u64 } else { newest };
+        let reads_old_list = call == ListCall::Get && self.random.percent(10);
+        let list = if reads_old_list { self.random.below(newest as usize + 1) as u64 } else { newest };
         let key = format!("{}-{slot}-{list}", self.shared.load.name);
         let answer = self.run_operation::<AppendList>(&key, call, |record| &mut record.lists);
         if let Some(ListAnswer::Length(LINES_MAX)) = answer {
@@ -221,7 +221,7 @@ impl<'a> SharedClient<'a> {
         call: S::Call,
         history: fn(&mut SharedReport) -> &mut History<S>,
     ) -> Option<S::Answer> {
-        let invoked = self.nanoseconds(Instant::now());
+        let invoked_at = self.nanoseconds(Instant::now());
         let (end, cutoff) = match self.send::<S>(key, &call) {
             CallOutcome::Answered(at, answer) => (Some((at, answer)), None),
             CallOutcome::Unknown => (None, None),
@@ -233,7 +233,7 @@ impl<'a> SharedClient<'a> {
             self.shared.load.completed.fetch_add(1, Ordering::Relaxed);
             self.record.writes += u64::from(!S::is_read(&call));
         }
-        let operation = Operation { client: self.number, invoked, call, end, cutoff };
+        let operation = Operation { client: self.number, invoked: invoked_at, call, end, cutoff };
         history(&mut self.record).record(key, operation);
         answer
     }
@@ -256,7 +256,7 @@ impl<'a> SharedClient<'a> {
         let mut nodes = self.nodes;
         loop {
             self.sequence += 1;
-            let (end, replied) = attempt.send_timed(&self.http, &nodes[self.sequence % nodes.len()]);
+            let (end, replied_at) = attempt.send_timed(&self.http, &nodes[self.sequence % nodes.len()]);
             match end {
                 AttemptOutcome::Answered(reply) => {
                     if self.must_answer {
@@ -266,7 +266,7 @@ impl<'a> SharedClient<'a> {
                 }
                 AttemptOutcome::NotExecuted(error_text) => self.handle_failure(error_text),
                 AttemptOutcome::Unknown(error_text) => {
-                    outcome = match (outcome, replied) {
+                    outcome = match (outcome, replied_at) {
                         (CallOutcome::Unknown, _) | (_, None) => CallOutcome::Unknown,
                         (_, Some(at)) => CallOutcome::UnknownAt(self.nanoseconds(at)),
                     };
@@ -306,8 +306,8 @@ impl<'a> SharedClient<'a> {
         thread::sleep(RETRY_DELAY);
     }
 
-    fn nanoseconds(&self, at: Instant) -> u64 {
-        at.saturating_duration_since(self.shared.origin).as_nanos() as u64
+    fn nanoseconds(&self, instant: Instant) -> u64 {
+        instant.saturating_duration_since(self.shared.origin).as_nanos() as u64
     }
 
     /// Reads every object once more, so that any lost write is detected.

@@ -85,8 +85,8 @@ impl SharedReport {
     /// answered.
     pub fn verify(&self) -> Result<()> {
         self.verify_safety()?;
-        let failed = self.failures.len();
-        ensure!(failed == 0, "{failed} calls failed, the first: {}", self.failures[0]);
+        let failure_count = self.failures.len();
+        ensure!(failure_count == 0, "{failure_count} calls failed, the first: {}", self.failures[0]);
         Ok(())
     }
 

@@ -22,12 +22,12 @@ fn brute_force<M: Model>(state: &M::State, remaining: &[Operation<M>]) -> bool {
         .min()
         .expect("an operation has an answer");
     (0..remaining.len()).filter(|at| remaining[*at].invoked <= horizon).any(|at| {
-        let (after, expected) = M::apply(state, &remaining[at].call);
-        let fits = remaining[at].end.as_ref().is_none_or(|(_, answer)| *answer == expected);
+        let (next_state, expected) = M::apply(state, &remaining[at].call);
+        let is_match = remaining[at].end.as_ref().is_none_or(|(_, answer)| *answer == expected);
         let is_open = |op: &Operation<M>| op.cutoff.is_none_or(|cutoff| cutoff >= remaining[at].invoked);
         let rest = remaining.iter().enumerate().filter(|(other, op)| *other != at && is_open(op));
         let rest: Vec<_> = rest.map(|(_, op)| op.clone()).collect();
-        fits && brute_force(&after, &rest)
+        is_match && brute_force(&next_state, &rest)
     })
 }
 
@@ -38,9 +38,9 @@ fn assert_searches_agree<M: Model>(mut draw: impl FnMut(&mut Random) -> (M::Call
         let mut operations: Vec<Operation<M>> = (0..OPERATIONS)
             .map(|client| {
                 let (call, answer) = draw(&mut random);
-                let invoked = random.below(30) as u64;
-                let end = (!random.percent(20)).then(|| (invoked + 1 + random.below(15) as u64, answer));
-                Operation { client, invoked, call, end, cutoff: None }
+                let invoked_at = random.below(30) as u64;
+                let end = (!random.percent(20)).then(|| (invoked_at + 1 + random.below(15) as u64, answer));
+                Operation { client, invoked: invoked_at, call, end, cutoff: None }
             })
             .collect();
         let expected = brute_force(&M::State::default(), &operations);
@@ -63,13 +63,13 @@ fn searches_agree_on_registers() {
     use register::{RegisterAnswer, RegisterCall};
     assert_searches_agree::<Register>(|random| {
         let value = |random: &mut Random| random.below(3) as u64;
-        let old = |random: &mut Random| random.percent(70).then_some(value(random));
+        let optional_value = |random: &mut Random| random.percent(70).then_some(value(random));
         match random.below(5) {
-            0 | 1 => (RegisterCall::Get, RegisterAnswer::Value(old(random))),
+            0 | 1 => (RegisterCall::Get, RegisterAnswer::Value(optional_value(random))),
             2 => (RegisterCall::Put(value(random)), RegisterAnswer::Done),
             3 => (RegisterCall::Delete, RegisterAnswer::Done),
             _ => (
-                RegisterCall::Cas(old(random), value(random)),
+                RegisterCall::Cas(optional_value(random), value(random)),
                 if random.percent(60) { RegisterAnswer::Done } else { RegisterAnswer::Conflict },
             ),
         }

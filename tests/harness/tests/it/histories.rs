@@ -19,8 +19,8 @@ pub(crate) fn op<M: Model>(
 }
 
 /// Returns an operation without an answer.
-pub(crate) fn pending<M: Model>(client: usize, from: u64, call: M::Call) -> Operation<M> {
-    Operation { client, invoked: from, call, end: None, cutoff: None }
+pub(crate) fn pending<M: Model>(client: usize, invoked_at: u64, call: M::Call) -> Operation<M> {
+    Operation { client, invoked: invoked_at, call, end: None, cutoff: None }
 }
 
 /// Returns an operation that a node answered with `executed: unknown`.
@@ -36,20 +36,20 @@ struct InFlightOperation<M: Model> {
 }
 
 /// Generates a history of a correct object, in which each operation takes effect between its invocation and
-/// its answer. `lost` percent of the operations get no answer, and half of those have no effect.
+/// its answer. `loss_percent` percent of the operations get no answer, and half of those have no effect.
 pub(crate) fn history<M: Model>(
     seed: u64,
     clients: usize,
     count: usize,
-    lost: usize,
+    loss_percent: usize,
     mut draw: impl FnMut(&mut Random, &M::State) -> M::Call,
 ) -> Vec<Operation<M>> {
     let mut random = Random::new(seed, 0);
     let mut state = M::State::default();
-    let mut done = Vec::new();
+    let mut operations = Vec::new();
     let mut in_flight: Vec<Option<InFlightOperation<M>>> = (0..clients).map(|_| None).collect();
     let mut now = 0;
-    while done.len() < count {
+    while operations.len() < count {
         now += 1;
         let client = random.below(clients);
         let Some(InFlightOperation { invoked, call, answer }) = in_flight[client].take() else {
@@ -57,25 +57,25 @@ pub(crate) fn history<M: Model>(
             in_flight[client] = Some(InFlightOperation { invoked: now, call, answer: None });
             continue;
         };
-        if random.percent(lost) {
+        if random.percent(loss_percent) {
             if answer.is_none() && random.percent(50) {
                 state = M::apply(&state, &call).0;
             }
-            done.push(Operation { client, invoked, call, end: None, cutoff: None });
+            operations.push(Operation { client, invoked, call, end: None, cutoff: None });
         } else if let Some(answer) = answer {
-            done.push(Operation { client, invoked, call, end: Some((now, answer)), cutoff: None });
+            operations.push(Operation { client, invoked, call, end: Some((now, answer)), cutoff: None });
         } else {
-            let (after, answer) = M::apply(&state, &call);
-            state = after;
+            let (next_state, answer) = M::apply(&state, &call);
+            state = next_state;
             in_flight[client] = Some(InFlightOperation { invoked, call, answer: Some(answer) });
         }
     }
     // Some of these have taken effect.
     let open = in_flight.into_iter().enumerate();
-    done.extend(
+    operations.extend(
         open.filter_map(|(client, entry)| entry.map(|entry| pending(client, entry.invoked, entry.call))),
     );
-    done
+    operations
 }
 
 /// Returns a random register call. Half of the compare-and-set calls expect the current value.

@@ -89,16 +89,16 @@ fn detects_pending_write_applied_twice() {
 #[test]
 fn detects_corrupted_list() {
     use append_list::{ListAnswer, ListCall};
-    let after = |lines: Vec<u64>| {
+    let history_reading = |lines: Vec<u64>| {
         [
             op(1, 0..10, ListCall::Append(1), ListAnswer::Length(1)),
             op(1, 20..30, ListCall::Append(2), ListAnswer::Length(2)),
             op(2, 40..50, ListCall::Get, ListAnswer::Lines(lines)),
         ]
     };
-    assert_eq!(linearize::<AppendList>(&after(vec![1, 2])), Ok(()));
+    assert_eq!(linearize::<AppendList>(&history_reading(vec![1, 2])), Ok(()));
     for lines in [vec![1], vec![2], vec![1, 2, 2], vec![1, 2, 3], vec![2, 1]] {
-        assert_not_linearizable::<AppendList>(&after(lines));
+        assert_not_linearizable::<AppendList>(&history_reading(lines));
     }
 }
 
@@ -136,9 +136,9 @@ fn assert_detects_removed_write<M: Model>(
 ) {
     // Pick from the first half, so that later operations depend on it.
     let candidates: Vec<usize> =
-        (0..operations.len() / 2).filter(|at| writes(&operations[*at].call)).collect();
-    let at = candidates[seed as usize % candidates.len()];
-    operations.remove(at);
+        (0..operations.len() / 2).filter(|index| writes(&operations[*index].call)).collect();
+    let index = candidates[seed as usize % candidates.len()];
+    operations.remove(index);
     assert_not_linearizable(&operations);
 }
 
@@ -151,7 +151,7 @@ fn assert_detects_stale_read<M: Model>(
     let is_read = |operation: &&mut Operation<M>| {
         operation.end.as_ref().is_some_and(|(_, answer)| reads(&operation.call, answer))
     };
-    let (_, old) = operations
+    let (_, stale_answer) = operations
         .iter_mut()
         .find(is_read)
         .and_then(|operation| operation.end.clone())
@@ -161,8 +161,8 @@ fn assert_detects_stale_read<M: Model>(
         .rfind(is_read)
         .and_then(|operation| operation.end.as_mut())
         .expect("the history has a read");
-    if *answer != old {
-        *answer = old;
+    if *answer != stale_answer {
+        *answer = stale_answer;
         assert_not_linearizable(&operations);
     }
 }

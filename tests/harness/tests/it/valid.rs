@@ -77,10 +77,10 @@ fn retried_addition_counts_once() {
 #[test]
 fn accepts_random_correct_histories() {
     for seed in 0..SEEDS {
-        let lost = [0, 1, 4][seed as usize % 3];
-        assert_linearizable::<Register>(&history(seed, 8, 150, lost, register_call));
-        assert_linearizable::<AppendList>(&history(seed, 8, 150, lost, list_call));
-        assert_linearizable::<Counter>(&history(seed, 8, 150, lost, counter_call));
+        let loss_percent = [0, 1, 4][seed as usize % 3];
+        assert_linearizable::<Register>(&history(seed, 8, 150, loss_percent, register_call));
+        assert_linearizable::<AppendList>(&history(seed, 8, 150, loss_percent, list_call));
+        assert_linearizable::<Counter>(&history(seed, 8, 150, loss_percent, counter_call));
     }
 }
 

@@ -45,8 +45,8 @@ struct Arguments {
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    let named = |rule: &Rule| Some(format!("{rule:?}")) == arguments.without;
-    let rules = RuleSet(Rule::ALL.into_iter().find(named));
+    let is_named = |rule: &Rule| Some(format!("{rule:?}")) == arguments.without;
+    let rules = RuleSet(Rule::ALL.into_iter().find(is_named));
     if arguments.without.is_some() && rules.0.is_none() {
         anyhow::bail!("no such rule; there are {:?}", Rule::ALL);
     }
@@ -89,8 +89,8 @@ fn main() -> Result<()> {
 }
 
 fn search_worlds(arguments: &Arguments, rules: RuleSet) -> Result<()> {
-    let wanted = |name: &str| arguments.world.as_ref().is_none_or(|world| world == name);
-    for shape in model::configs().into_iter().filter(|shape| wanted(shape.name)) {
+    let is_selected = |name: &str| arguments.world.as_ref().is_none_or(|world| world == name);
+    for shape in model::configs().into_iter().filter(|shape| is_selected(shape.name)) {
         let start = std::time::Instant::now();
         let finding = match arguments.walks {
             Some(walks) => model::walk(&shape, rules, arguments.start, walks, WALK_STEPS_MAX),

@@ -32,14 +32,14 @@ impl ClusterSimulation {
 
     /// Picks a node that accepts calls for a shard. Several may do so briefly.
     pub(super) fn pick_owner(&mut self, shard: ShardId) -> Option<NodeId> {
-        let serves = |id: &NodeId| {
+        let is_serving = |id: &NodeId| {
             let node = &self.nodes[id];
             let Some(process) = node.process.as_ref().filter(|_| node.paused.is_none()) else { return false };
             process.served.contains_key(&shard)
                 && !process.held.contains(&shard)
                 && self.reply_clock(*id) < process.lease_until
         };
-        let candidates: Vec<NodeId> = self.nodes.keys().copied().filter(serves).collect();
+        let candidates: Vec<NodeId> = self.nodes.keys().copied().filter(is_serving).collect();
         if candidates.is_empty() { None } else { Some(*self.random.pick(&candidates)) }
     }
 
@@ -61,56 +61,62 @@ impl ClusterSimulation {
     }
 
     /// Records the log position of the newest write's batch.
-    pub(super) fn handle_sequenced(&mut self, id: NodeId, at: ShardEpoch, position: Position) {
-        let write = PendingWrite { id: self.current_write, invoked: self.oracle.invoked(at.shard) };
+    pub(super) fn handle_sequenced(&mut self, id: NodeId, shard_epoch: ShardEpoch, position: Position) {
+        let write = PendingWrite { id: self.current_write, invoked: self.oracle.invoked(shard_epoch.shard) };
         let process = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut());
-        if let Some(served) = process.and_then(|process| process.served.get_mut(&at.shard)) {
+        if let Some(served) = process.and_then(|process| process.served.get_mut(&shard_epoch.shard)) {
             served.writes.insert(position, write);
         }
     }
 
     /// Simulates a guest that reads the whole state. The reply is held until that state is committed.
     pub(super) fn read(&mut self, id: NodeId, shard: ShardId) -> Result<(), Violation> {
-        let invoked: Invocation = self.oracle.invoked(shard);
+        let invocation: Invocation = self.oracle.invoked(shard);
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         let disk = &node.disk.shards[shard.index()];
-        let read = PendingRead { last: disk.last(), seen: disk.visible_values(), invoked };
-        let Some(served) = node.process.as_mut().and_then(|process| process.served.get_mut(&shard)) else {
+        let pending_read =
+            PendingRead { last: disk.last(), seen: disk.visible_values(), invoked: invocation };
+        let Some(served_shard) = node.process.as_mut().and_then(|process| process.served.get_mut(&shard))
+        else {
             return Ok(());
         };
-        served.reads.push(read);
-        let at = ShardEpoch { shard, epoch: served.epoch };
-        let committed = served.committed;
-        self.handle_committed(id, at, committed)
+        served_shard.reads.push(pending_read);
+        let shard_epoch = ShardEpoch { shard, epoch: served_shard.epoch };
+        let committed = served_shard.committed;
+        self.handle_committed(id, shard_epoch, committed)
     }
 
     /// Releases the replies that depend on the log up to `position`, if the node may still reply.
     pub(super) fn handle_committed(
         &mut self,
         id: NodeId,
-        at: ShardEpoch,
+        shard_epoch: ShardEpoch,
         position: Position,
     ) -> Result<(), Violation> {
         let now = self.reply_clock(id);
         let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) else {
             return Ok(());
         };
-        let may_reply = process.core.may_reply(now, at);
-        let served = process.served.get_mut(&at.shard).filter(|served| served.epoch == at.epoch);
-        let Some(served) = served else { return Ok(()) };
-        served.committed = served.committed.max(position);
-        let committed = served.committed;
-        let later = served.writes.split_off(&committed.next());
-        let writes = std::mem::replace(&mut served.writes, later);
-        let reads: Vec<PendingRead> = served.reads.extract_if(.., |read| read.last <= committed).collect();
+        let may_reply = process.core.may_reply(now, shard_epoch);
+        let served_shard = process
+            .served
+            .get_mut(&shard_epoch.shard)
+            .filter(|served_shard| served_shard.epoch == shard_epoch.epoch);
+        let Some(served_shard) = served_shard else { return Ok(()) };
+        served_shard.committed = served_shard.committed.max(position);
+        let committed = served_shard.committed;
+        let later = served_shard.writes.split_off(&committed.next());
+        let writes = std::mem::replace(&mut served_shard.writes, later);
+        let reads: Vec<PendingRead> =
+            served_shard.reads.extract_if(.., |read| read.last <= committed).collect();
         if !may_reply {
             return Ok(());
         }
         for (position, write) in writes {
-            self.oracle.check_write(at, id, position, write.id, write.invoked)?;
+            self.oracle.check_write(shard_epoch, id, position, write.id, write.invoked)?;
         }
         for read in reads {
-            self.oracle.check_read(at, id, &read.seen, read.invoked)?;
+            self.oracle.check_read(shard_epoch, id, &read.seen, read.invoked)?;
         }
         Ok(())
     }
@@ -136,12 +142,12 @@ impl ClusterSimulation {
         let Some(owner) = self.pick_owner(shard) else { return Ok(()) };
         let node = &self.nodes[&owner];
         let committed = node.process.as_ref().map(|process| process.served[&shard].committed);
-        let past = self
+        let request_status = self
             .retries
             .memory(&node.disk.shards[shard.index()])
             .status_with_rules(self.setup.rules, request);
-        self.log_trace(|| format!("{owner} is asked for {write} on shard {shard} again: {past:?}"));
-        match past {
+        self.log_trace(|| format!("{owner} is asked for {write} on shard {shard} again: {request_status:?}"));
+        match request_status {
             // The reply to this attempt may be lost as well.
             RequestStatus::New => self.execute_write(owner, shard, write),
             // Do not reply until the write is committed.

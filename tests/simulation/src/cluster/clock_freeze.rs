@@ -17,10 +17,10 @@ impl ClusterSimulation {
     /// Accounts for a pause that has ended. Depending on the fault mix, the node's clock has missed that
     /// time.
     pub(super) fn account_for_pause(&mut self, id: NodeId, paused_at: u64) {
-        let missed = if self.setup.mix == Mix::Standstills { self.now - paused_at } else { 0 };
+        let missed_ns = if self.setup.mix == Mix::Standstills { self.now - paused_at } else { 0 };
         if let Some(node) = self.nodes.get_mut(&id) {
-            node.stopped_ns += missed;
-            node.missed += missed;
+            node.stopped_ns += missed_ns;
+            node.missed += missed_ns;
         }
     }
 
@@ -28,8 +28,8 @@ impl ClusterSimulation {
     /// missed time that the wall clock reveals.
     pub(super) fn reply_clock(&self, id: NodeId) -> Time {
         let counts = self.setup.rules.holds(Rule::WallClockEndsLease);
-        let missed = self.nodes.get(&id).filter(|_| counts).map_or(0, |node| node.missed);
-        self.clock(id) + Duration::from_nanos(missed)
+        let missed_ns = self.nodes.get(&id).filter(|_| counts).map_or(0, |node| node.missed);
+        self.clock(id) + Duration::from_nanos(missed_ns)
     }
 
     /// Notifies the cores of time that the clock has missed. Runs before they handle any other event.

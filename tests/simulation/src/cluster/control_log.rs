@@ -93,28 +93,28 @@ impl AppliedState {
     /// Applies the next entry, and returns the changed shards and any other changes.
     pub(super) fn apply(
         &mut self,
-        written: Term,
+        entry_term: Term,
         decision: &LeaderDecision,
     ) -> (ChangedShards, NonShardChanges) {
         self.index += 1;
-        let changed = match decision {
+        let changed_shards = match decision {
             LeaderDecision::Blank => Vec::new(),
             LeaderDecision::Propose(changes) => self.control.apply_propose(self.index, changes),
             LeaderDecision::Commit(decided, epoch, shards) => {
-                self.control.apply_commit_with_rules(self.rules, written, *decided, *epoch, shards)
+                self.control.apply_commit_with_rules(self.rules, entry_term, *decided, *epoch, shards)
             }
             LeaderDecision::Members(members) => {
                 self.members.clone_from(members);
                 Vec::new()
             }
             LeaderDecision::BoundLeases(decided, ms) => {
-                self.leases.apply(written, *decided, *ms);
+                self.leases.apply(entry_term, *decided, *ms);
                 Vec::new()
             }
         };
         let members = matches!(decision, LeaderDecision::Members(_));
         let leases = matches!(decision, LeaderDecision::BoundLeases(..));
-        (ChangedShards::Shards(changed), NonShardChanges { members, leases })
+        (ChangedShards::Shards(changed_shards), NonShardChanges { members, leases })
     }
 }
 

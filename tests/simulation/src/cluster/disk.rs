@@ -52,9 +52,9 @@ impl DiskShard {
 
     /// Returns the entries after `previous`, up to and including `last`.
     pub(super) fn read(&self, previous: Position, last: Position) -> Vec<Entry> {
-        let from = (previous.0 - self.base.position.0) as usize;
-        let upto = (last.0 - self.base.position.0) as usize;
-        self.log[from..upto].to_vec()
+        let start = (previous.0 - self.base.position.0) as usize;
+        let end = (last.0 - self.base.position.0) as usize;
+        self.log[start..end].to_vec()
     }
 
     /// Returns the stamp and position of an entry in the log or at its base.
@@ -67,10 +67,10 @@ impl DiskShard {
 
     /// Returns everything that a guest would read: the state, followed by the unapplied log.
     pub(super) fn visible_values(&self) -> Vec<EntryValue> {
-        let mut seen: Vec<EntryValue> = self.state.to_vec();
-        let skip = (seen.len() as u64).saturating_sub(self.base.position.0) as usize;
-        seen.extend(self.log.iter().skip(skip).map(value));
-        seen
+        let mut values: Vec<EntryValue> = self.state.to_vec();
+        let skip = (values.len() as u64).saturating_sub(self.base.position.0) as usize;
+        values.extend(self.log.iter().skip(skip).map(value));
+        values
     }
 
     fn write(&mut self, record: &Record, snapshot: impl Fn(SnapshotId) -> Option<DiskSnapshot>) {
@@ -90,16 +90,16 @@ impl DiskShard {
             }
             Record::Restore { base, snapshot: id, .. } => {
                 if let Some(snapshot) = snapshot(*id) {
-                    let dropped = base.position.0.saturating_sub(self.base.position.0) as usize;
-                    self.log.drain(..dropped.min(self.log.len()));
+                    let dropped_count = base.position.0.saturating_sub(self.base.position.0) as usize;
+                    self.log.drain(..dropped_count.min(self.log.len()));
                     self.base = *base;
                     self.state = snapshot.state;
                     self.damaged = false;
                 }
             }
             Record::Truncate { base, .. } => {
-                let dropped = base.position.0.saturating_sub(self.base.position.0) as usize;
-                self.log.drain(..dropped.min(self.log.len()));
+                let dropped_count = base.position.0.saturating_sub(self.base.position.0) as usize;
+                self.log.drain(..dropped_count.min(self.log.len()));
                 self.base = *base;
             }
             Record::Drop { .. } => {
@@ -143,25 +143,25 @@ impl Disk {
         self.queue.back().map(|(seq, _)| *seq)
     }
 
-    /// Makes all writes up to `upto` durable.
-    pub(super) fn sync(&mut self, upto: WriteSeq) {
-        while let Some((_, record)) = self.queue.pop_front_if(|(seq, _)| *seq <= upto) {
+    /// Makes all writes up to `last_write` durable.
+    pub(super) fn sync(&mut self, last_write: WriteSeq) {
+        while let Some((_, record)) = self.queue.pop_front_if(|(seq, _)| *seq <= last_write) {
             apply(&mut self.durable, &self.snapshots, &record);
         }
     }
 
-    /// Applies a shard's log to its state, up to `upto`.
-    pub(super) fn apply(&mut self, shard: ShardId, upto: Position) {
+    /// Applies a shard's log to its state, up to `last_position`.
+    pub(super) fn apply(&mut self, shard: ShardId, last_position: Position) {
         let shard = &mut self.shards[shard.index()];
         let have = shard.state.len() as u64;
-        let entries = shard.read(Position(have), upto);
+        let entries = shard.read(Position(have), last_position);
         Arc::make_mut(&mut shard.state).extend(entries.iter().map(value));
     }
 
     /// Makes a shard's state durable, and returns the position up to which its log may be truncated. Returns
     /// 0 while records of the shard are queued.
     pub(super) fn checkpoint(&mut self, shard: ShardId) -> Position {
-        let queued = |record: &Record| match record {
+        let affects_shard = |record: &Record| match record {
             Record::Seal { .. } => false,
             Record::Append { shard: of, .. }
             | Record::Snapshot { shard: of, .. }
@@ -169,18 +169,18 @@ impl Disk {
             | Record::Truncate { shard: of, .. }
             | Record::Drop { shard: of } => *of == shard,
         };
-        if self.queue.iter().any(|(_, record)| queued(record)) {
+        if self.queue.iter().any(|(_, record)| affects_shard(record)) {
             return Position(0);
         }
         let state = self.shards[shard.index()].state.clone();
-        let upto = Position(state.len() as u64);
+        let last_position = Position(state.len() as u64);
         self.durable[shard.index()].state = state;
-        upto
+        last_position
     }
 
-    /// Simulates a power loss in which only the first `persisted` queued records reached the disk.
-    pub(super) fn crash(&mut self, persisted: usize) {
-        for (_, record) in self.queue.drain(..).take(persisted) {
+    /// Simulates a power loss in which only the first `persisted_count` queued records reached the disk.
+    pub(super) fn crash(&mut self, persisted_count: usize) {
+        for (_, record) in self.queue.drain(..).take(persisted_count) {
             apply(&mut self.durable, &self.snapshots, &record);
         }
         self.shards.clone_from(&self.durable);
@@ -193,7 +193,7 @@ impl Disk {
 
     /// Returns the shards that a node recovers at startup.
     pub(super) fn stored(&self) -> Vec<StoredShard> {
-        let stored = |(shard, disk): (usize, &DiskShard)| {
+        let to_stored_shard = |(shard, disk): (usize, &DiskShard)| {
             let mut log = LogIndex::starting_after(disk.base);
             disk.log.iter().for_each(|entry| {
                 log.push(entry.stamp);
@@ -202,7 +202,7 @@ impl Disk {
             let state = if disk.damaged { StoredState::Damaged } else { StoredState::Intact };
             StoredShard { shard: ShardId(shard as u32), seal: disk.seal, log, applied, state }
         };
-        self.durable.iter().enumerate().map(stored).collect()
+        self.durable.iter().enumerate().map(to_stored_shard).collect()
     }
 
     /// Corrupts a shard's state, but leaves its log and seal intact. A log that was never truncated rebuilds

@@ -109,9 +109,10 @@ impl ClusterSimulation {
         let voters = self.voters();
         let second = *self.random.pick(&voters);
         let is_here = |id: &NodeId| *id == leader || *id == second || !voters.contains(id);
-        let (here, there): (Vec<NodeId>, Vec<NodeId>) = ids.iter().copied().partition(is_here);
-        self.log_trace(|| format!("{here:?} and {there:?} do not hear each other"));
-        let links = here.iter().flat_map(|a| there.iter().flat_map(move |b| [(*a, *b), (*b, *a)])).collect();
+        let (first_side, there): (Vec<NodeId>, Vec<NodeId>) = ids.iter().copied().partition(is_here);
+        self.log_trace(|| format!("{first_side:?} and {there:?} do not hear each other"));
+        let links =
+            first_side.iter().flat_map(|a| there.iter().flat_map(move |b| [(*a, *b), (*b, *a)])).collect();
         self.cut_temporarily(links);
         let delay = self.random.range(100, 1500) * MS;
         self.queue.push(self.now + delay, ClusterEvent::ChangeVoters(leader, self.log.term));
@@ -161,9 +162,9 @@ impl ClusterSimulation {
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.process.is_some()) else { return };
         node.process = None;
         node.paused = None;
-        let persisted = self.random.range(0, node.disk.queued() as u64) as usize;
-        node.disk.crash(persisted);
-        self.log_trace(|| format!("{id} crashes; {persisted} queued records were on the disk"));
+        let persisted_count = self.random.range(0, node.disk.queued() as u64) as usize;
+        node.disk.crash(persisted_count);
+        self.log_trace(|| format!("{id} crashes; {persisted_count} queued records were on the disk"));
     }
 
     /// Crashes a node and corrupts the state of some of its shards. A shard is never corrupted on two disks
@@ -171,8 +172,8 @@ impl ClusterSimulation {
     fn damage(&mut self, id: NodeId) {
         self.crash(id);
         for shard in (0..self.setup.shards).map(ShardId) {
-            let elsewhere = self.nodes.values().any(|node| node.disk.is_damaged(shard));
-            if elsewhere || self.random.permille(500) {
+            let is_damaged_elsewhere = self.nodes.values().any(|node| node.disk.is_damaged(shard));
+            if is_damaged_elsewhere || self.random.permille(500) {
                 continue;
             }
             self.log_trace(|| format!("the state of shard {shard} on {id} is damaged"));
@@ -185,11 +186,11 @@ impl ClusterSimulation {
     /// Returns the replicas whose state is still corrupted.
     pub(super) fn damaged(&self) -> Vec<(NodeId, ShardId)> {
         let shards = || (0..self.setup.shards).map(ShardId);
-        let damaged = |id: NodeId| {
+        let damaged_shards = |id: NodeId| {
             let disk = &self.nodes[&id].disk;
             shards().filter(move |shard| disk.is_damaged(*shard)).map(move |shard| (id, shard))
         };
-        self.nodes.keys().flat_map(|id| damaged(*id)).collect()
+        self.nodes.keys().flat_map(|id| damaged_shards(*id)).collect()
     }
 
     fn pause(&mut self, id: NodeId) {

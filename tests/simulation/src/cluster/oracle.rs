@@ -66,11 +66,11 @@ impl Oracle {
         shard: ShardId,
         epoch: Epoch,
         node: NodeId,
-        invoked: Invocation,
+        invocation: Invocation,
     ) -> Result<(), Violation> {
         let history = &mut self.shards[shard.index()];
-        if epoch < invoked.epoch {
-            let newer = invoked.epoch;
+        if epoch < invocation.epoch {
+            let newer = invocation.epoch;
             return Err(Violation(format!(
                 "(b) shard {shard}: {node} answers under {epoch} what was sent after a reply under {newer}"
             )));
@@ -112,33 +112,33 @@ impl Oracle {
         node: NodeId,
         position: Position,
         id: u64,
-        invoked: Invocation,
+        invocation: Invocation,
     ) -> Result<(), Violation> {
         self.replies.0 += 1;
-        self.check_responder(shard, epoch, node, invoked)?;
+        self.check_responder(shard, epoch, node, invocation)?;
         self.require(shard, position, id, epoch)
     }
 
-    /// Records and checks a read that returned `seen`. Fails if a value that a client already knew of is
+    /// Records and checks a read that returned `visible_values`. Fails if a value that a client already knew of is
     /// missing.
     pub(super) fn check_read(
         &mut self,
         ShardEpoch { shard, epoch }: ShardEpoch,
         node: NodeId,
-        seen: &[EntryValue],
-        invoked: Invocation,
+        visible_values: &[EntryValue],
+        invocation: Invocation,
     ) -> Result<(), Violation> {
         self.replies.1 += 1;
-        self.check_responder(shard, epoch, node, invoked)?;
-        for (position, id, _) in &self.shards[shard.index()].required[..invoked.required] {
-            let found = seen.get(position.0 as usize - 1).copied().flatten();
-            if found != Some(*id) {
+        self.check_responder(shard, epoch, node, invocation)?;
+        for (position, id, _) in &self.shards[shard.index()].required[..invocation.required] {
+            let actual = visible_values.get(position.0 as usize - 1).copied().flatten();
+            if actual != Some(*id) {
                 return Err(Violation(format!(
-                    "(c) shard {shard}: a read at {node} under {epoch} finds {found:?} at {position}, not {id}"
+                    "(c) shard {shard}: a read at {node} under {epoch} finds {actual:?} at {position}, not {id}"
                 )));
             }
         }
-        for (i, id) in seen.iter().enumerate() {
+        for (i, id) in visible_values.iter().enumerate() {
             if let Some(id) = id {
                 self.require(shard, Position(i as u64 + 1), *id, epoch)?;
             }
@@ -146,41 +146,41 @@ impl Oracle {
         Ok(())
     }
 
-    /// Checks that a node that starts serving a shard with the log `seen` has every acknowledged write.
+    /// Checks that a node that starts serving a shard with the log `visible_values` has every acknowledged write.
     pub(super) fn check_serving(
         &self,
         ShardEpoch { shard, epoch }: ShardEpoch,
         node: NodeId,
-        seen: &[EntryValue],
+        visible_values: &[EntryValue],
     ) -> Result<(), Violation> {
         let history = &self.shards[shard.index()];
         for (position, id, since) in &history.required {
-            let found = seen.get(position.0 as usize - 1).copied().flatten();
-            if *since <= epoch && found != Some(*id) {
+            let actual = visible_values.get(position.0 as usize - 1).copied().flatten();
+            if *since <= epoch && actual != Some(*id) {
                 return Err(Violation(format!(
-                    "(a) shard {shard}: {node} serves under {epoch} with {found:?} at {position}, not {id}"
+                    "(a) shard {shard}: {node} serves under {epoch} with {actual:?} at {position}, not {id}"
                 )));
             }
         }
         Ok(())
     }
 
-    /// Records that a node applied `values`, starting at index `from`. Fails if another node applied a
+    /// Records that a node applied `values`, starting at index `start`. Fails if another node applied a
     /// different value at the same position, or if a write appears at two positions.
     pub(super) fn check_applied(
         &mut self,
         shard: ShardId,
         node: NodeId,
-        from: usize,
+        start: usize,
         values: &[EntryValue],
     ) -> Result<(), Violation> {
         let history = &mut self.shards[shard.index()];
         for (i, value) in values.iter().enumerate() {
-            match history.applied.get(from + i) {
+            match history.applied.get(start + i) {
                 Some(known) if known != value => {
-                    let at = from + i + 1;
+                    let position = start + i + 1;
                     return Err(Violation(format!(
-                        "(a) shard {shard}: {node} applies {value:?} at {at} where another applied {known:?}"
+                        "(a) shard {shard}: {node} applies {value:?} at {position} where another applied {known:?}"
                     )));
                 }
                 Some(_) => {}
@@ -189,9 +189,9 @@ impl Oracle {
                     if let Some(id) = value
                         && !history.executed.insert(*id)
                     {
-                        let at = from + i + 1;
+                        let position = start + i + 1;
                         return Err(Violation(format!(
-                            "(d) shard {shard}: {id} is carried out again at {at}"
+                            "(d) shard {shard}: {id} is carried out again at {position}"
                         )));
                     }
                 }

@@ -68,17 +68,17 @@ pub(super) struct EventQueue {
 }
 
 impl EventQueue {
-    pub(super) fn push(&mut self, at: u64, event: ClusterEvent) {
+    pub(super) fn push(&mut self, due_time: u64, event: ClusterEvent) {
         self.count += 1;
-        self.order.push(Reverse((at, self.count)));
+        self.order.push(Reverse((due_time, self.count)));
         self.events.insert(self.count, event);
     }
 
     pub(super) fn pop(&mut self) -> Option<(u64, ClusterEvent)> {
         loop {
-            let Reverse((at, number)) = self.order.pop()?;
+            let Reverse((due_time, number)) = self.order.pop()?;
             if let Some(event) = self.events.remove(&number) {
-                return Some((at, event));
+                return Some((due_time, event));
             }
         }
     }

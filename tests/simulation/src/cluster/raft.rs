@@ -36,19 +36,19 @@ impl ClusterSimulation {
         };
         // A former leader's write is either lost or forwarded to the current leader, which appends it in its
         // own term.
-        let lost =
+        let is_lost =
             !current && (self.log.leader.is_none() || self.is_partitioned(from) || self.random.permille(400));
-        let at = if lost { 0 } else { self.log.commit(self.log.term, decision) };
-        let is_notified = !lost || self.random.permille(500);
+        let commit_index = if is_lost { 0 } else { self.log.commit(self.log.term, decision) };
+        let is_notified = !is_lost || self.random.permille(500);
         let applied = match self.nodes.get_mut(&from).and_then(|node| node.process.as_mut()) {
             Some(process) => {
-                process.written.extend(ticket.filter(|_| is_notified).map(|ticket| (at, ticket)));
+                process.written.extend(ticket.filter(|_| is_notified).map(|ticket| (commit_index, ticket)));
                 process.applied.index
             }
             None => 0,
         };
         self.schedule_apply_all();
-        if applied >= at {
+        if applied >= commit_index {
             self.notify_written(from)?;
         }
         Ok(())
@@ -103,29 +103,29 @@ impl ClusterSimulation {
         let mut changes = Vec::new();
         if by_snapshot && log_len > process.applied.index {
             process.applied = self.log.newest.clone();
-            let all = NonShardChanges { members: true, leases: true };
-            changes.push((ChangedShards::All, process.applied.control.newest_proposal(), all));
+            let all_changes = NonShardChanges { members: true, leases: true };
+            changes.push((ChangedShards::All, process.applied.control.newest_proposal(), all_changes));
         }
         // The applied state may be ahead of the notifications that the cores have received.
         for _ in 0..batch_size {
             if let Some((term, decision)) = self.log.entry(process.applied.index) {
-                let (changed, others) = process.applied.apply(*term, decision);
-                changes.push((changed, process.applied.control.newest_proposal(), others));
+                let (changed_shards, other_changes) = process.applied.apply(*term, decision);
+                changes.push((changed_shards, process.applied.control.newest_proposal(), other_changes));
             }
         }
         if self.random.permille(100) {
             node.saved = process.applied.clone();
         }
         let (members, leases) = (process.applied.members.clone(), process.applied.leases);
-        for (changed, newest_proposal, others) in changes {
-            if others.members {
+        for (changed_shards, newest_proposal, other_changes) in changes {
+            if other_changes.members {
                 self.leader_step(id, LeaderEvent::Members(members.clone()))?;
             }
-            if others.leases {
+            if other_changes.leases {
                 self.leader_step(id, LeaderEvent::Leases(leases))?;
             }
-            self.leader_step(id, LeaderEvent::Applied { changed: changed.clone() })?;
-            self.node_step(id, NodeEvent::Applied { changed, newest_proposal })?;
+            self.leader_step(id, LeaderEvent::Applied { changed: changed_shards.clone() })?;
+            self.node_step(id, NodeEvent::Applied { changed: changed_shards, newest_proposal })?;
         }
         self.notify_written(id)?;
         self.notify_elected(id)?;
@@ -138,7 +138,7 @@ impl ClusterSimulation {
         let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) else {
             return Ok(());
         };
-        let Some((term, first, at)) =
+        let Some((term, first, elected_at)) =
             process.election_won.filter(|(_, first, _)| process.applied.index >= *first)
         else {
             return Ok(());
@@ -153,7 +153,7 @@ impl ClusterSimulation {
             self.queue.push(self.now + 50 * MS, ClusterEvent::ChangeVoters(id, term));
         }
         self.log_trace(|| format!("{id} leads in term {term}"));
-        self.leader_step(id, LeaderEvent::Elected { term, at })
+        self.leader_step(id, LeaderEvent::Elected { term, at: elected_at })
     }
 
     /// Returns whether a node is partitioned from the current leader's site, in both directions.
@@ -187,8 +187,8 @@ impl ClusterSimulation {
         let mut leaders = vec![(leader, self.log.term)];
         leaders.extend(ids.iter().copied().filter(is_cut_off).filter_map(term_of));
         for (leader, term) in leaders {
-            let sent = self.clock(leader);
-            ids.iter().for_each(|id| self.send(leader, *id, WireMessage::Heartbeat(term, sent)));
+            let sent_at = self.clock(leader);
+            ids.iter().for_each(|id| self.send(leader, *id, WireMessage::Heartbeat(term, sent_at)));
         }
         self.schedule_apply_all();
         Ok(())
@@ -199,7 +199,7 @@ impl ClusterSimulation {
         from: NodeId,
         to: NodeId,
         term: Term,
-        sent: Time,
+        sent_at: Time,
     ) -> Result<(), Violation> {
         let now = self.clock(to);
         let Some(node) = self.nodes.get_mut(&to).filter(|node| node.term <= term) else { return Ok(()) };
@@ -207,7 +207,7 @@ impl ClusterSimulation {
         let Some(process) = node.process.as_mut() else { return Ok(()) };
         process.last_heard.record(term, now);
         let earlier = process.last_heard.before(term).unwrap_or(now);
-        self.send(to, from, WireMessage::HeartbeatAck(term, sent, now.since(earlier)));
+        self.send(to, from, WireMessage::HeartbeatAck(term, sent_at, now.since(earlier)));
         self.node_step(to, NodeEvent::Leader(Some((from, term))))
     }
 
@@ -227,8 +227,8 @@ impl ClusterSimulation {
             return Ok(());
         }
         process.unheard.insert(from, time_from_remote_age(now, unheard));
-        let before = |voter| process.unheard.get(&voter).copied();
-        match earlier_leaders_last_contact(self.setup.rules, &process.electors, before) {
+        let last_contact_of = |voter| process.unheard.get(&voter).copied();
+        match earlier_leaders_last_contact(self.setup.rules, &process.electors, last_contact_of) {
             Some(since) => self.leader_step(to, LeaderEvent::EarlierLeadersLastContact { since }),
             None => Ok(()),
         }
@@ -239,19 +239,19 @@ impl ClusterSimulation {
         from: NodeId,
         to: NodeId,
         term: Term,
-        sent: Time,
+        sent_at: Time,
     ) -> Result<(), Violation> {
         let Some(process) = self.nodes.get_mut(&to).and_then(|node| node.process.as_mut()) else {
             return Ok(());
         };
-        if process.leader_term != Some(term) || sent < process.acks_valid_from {
+        if process.leader_term != Some(term) || sent_at < process.acks_valid_from {
             return Ok(());
         }
         let newest = process.acked.entry(from).or_default();
-        *newest = sent.max(*newest);
+        *newest = sent_at.max(*newest);
         let heard = |voter| process.acked.get(&voter).copied();
         match quorum_ack_time(self.setup.rules, &process.voters, heard) {
-            Some(sent) => self.leader_step(to, LeaderEvent::QuorumAcked { sent }),
+            Some(sent_at) => self.leader_step(to, LeaderEvent::QuorumAcked { sent: sent_at }),
             None => Ok(()),
         }
     }
@@ -260,18 +260,18 @@ impl ClusterSimulation {
     pub(super) fn election(&mut self) -> Result<(), Violation> {
         self.queue.push(self.now + 50 * MS, ClusterEvent::Election);
         // A leader that has restarted is no longer the leader.
-        let leads = |id: NodeId| {
+        let is_leader = |id: NodeId| {
             let process = self.nodes.get(&id).and_then(|node| node.process.as_ref());
             process.is_some_and(|process| {
                 process.leader_term == Some(self.log.term) || process.election_won.is_some()
             })
         };
-        if self.log.leader.is_some_and(|leader| self.has_majority(leader) && leads(leader)) {
+        if self.log.leader.is_some_and(|leader| self.has_majority(leader) && is_leader(leader)) {
             self.leaderless_since = None;
             return Ok(());
         }
-        let since = *self.leaderless_since.get_or_insert(self.now);
-        if self.log.term == Term(0) || self.now - since > self.random.range(300, 900) * MS {
+        let leaderless_since = *self.leaderless_since.get_or_insert(self.now);
+        if self.log.term == Term(0) || self.now - leaderless_since > self.random.range(300, 900) * MS {
             self.elect();
         }
         Ok(())
@@ -285,10 +285,10 @@ impl ClusterSimulation {
         }
         let winner = *self.random.pick(&candidates);
         self.leaderless_since = None;
-        let old = self.log.leader.replace(winner);
+        let old_leader = self.log.leader.replace(winner);
         // Some of the old leader's pending writes have reached the new leader's log.
-        let surviving = self.random.range(0, self.log.writes.len() as u64);
-        for _ in 0..surviving {
+        let surviving_count = self.random.range(0, self.log.writes.len() as u64);
+        for _ in 0..surviving_count {
             let is_current_term = self.log.writes.front().is_some_and(|write| write.term == self.log.term);
             if is_current_term && let Some(write) = self.log.writes.pop_front() {
                 self.log.commit(self.log.term, write.decision);
@@ -299,9 +299,9 @@ impl ClusterSimulation {
         let first = self.log.commit(term, LeaderDecision::Blank);
         let mut voters = self.reachable_voters(winner);
         while are_majority(&self.log.voters, &voters, 1) && self.random.permille(500) {
-            let other = self.random.range(0, voters.len() as u64 - 1) as usize;
-            if voters[other] != winner {
-                voters.remove(other);
+            let voter_index = self.random.range(0, voters.len() as u64 - 1) as usize;
+            if voters[voter_index] != winner {
+                voters.remove(voter_index);
             }
         }
         for voter in voters {
@@ -310,16 +310,16 @@ impl ClusterSimulation {
             }
         }
         self.log_trace(|| format!("{winner} wins the election of term {term}"));
-        let at = self.clock(winner);
+        let elected_at = self.clock(winner);
         if let Some(process) = self.nodes.get_mut(&winner).and_then(|node| node.process.as_mut()) {
-            process.election_won = Some((term, first, at));
+            process.election_won = Some((term, first, elected_at));
             process.leader_term = None;
             process.acked.clear();
         }
-        if let Some(old) = old {
-            let boot = self.nodes[&old].boot;
-            let delay = if old == winner { 0 } else { self.random.range(1, 1500) * MS };
-            self.queue.push(self.now + delay, ClusterEvent::Depose(old, boot, Term(term.0 - 1)));
+        if let Some(old_leader) = old_leader {
+            let boot = self.nodes[&old_leader].boot;
+            let delay = if old_leader == winner { 0 } else { self.random.range(1, 1500) * MS };
+            self.queue.push(self.now + delay, ClusterEvent::Depose(old_leader, boot, Term(term.0 - 1)));
         }
         self.schedule_apply_all();
     }

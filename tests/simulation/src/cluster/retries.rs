@@ -48,18 +48,18 @@ impl RetryState {
     /// Rebuilds an owner's request memory: first from its database, and then from its unapplied log.
     pub(super) fn memory(&self, disk: &DiskShard) -> RequestHistory {
         let mut memory = RequestHistory::default();
-        let record = |memory: &mut RequestHistory, at: usize, value: &EntryValue| {
+        let record = |memory: &mut RequestHistory, index: usize, value: &EntryValue| {
             if let Some(request) = value.and_then(|write| self.requests.get(&write)) {
-                memory.record(request.id, Position(at as u64 + 1), |_| ());
+                memory.record(request.id, Position(index as u64 + 1), |_| ());
                 memory.shrink(REMEMBERED_MAX, |_| ());
             }
         };
-        let (seen, stored) = (disk.visible_values(), disk.state.len());
-        for (at, value) in seen.iter().enumerate() {
-            if at == stored {
+        let (visible_values, stored_count) = (disk.visible_values(), disk.state.len());
+        for (index, value) in visible_values.iter().enumerate() {
+            if index == stored_count {
                 memory = RequestHistory::decode(&memory.encode()).unwrap_or_default();
             }
-            record(&mut memory, at, value);
+            record(&mut memory, index, value);
         }
         memory
     }

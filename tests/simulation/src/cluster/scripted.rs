@@ -118,10 +118,10 @@ impl ScriptedCluster {
         self.transcript.take()
     }
 
-    /// Runs events until none is left, or until one records a line that contains `until`. Returns whether it
+    /// Runs events until none is left, or until one records a line that contains `stop_text`. Returns whether it
     /// stopped at such a line.
-    fn settle(&mut self, until: Option<&str>) -> Result<bool, Violation> {
-        while !until.is_some_and(|text| self.transcript.contains(text)) {
+    fn settle(&mut self, stop_text: Option<&str>) -> Result<bool, Violation> {
+        while !stop_text.is_some_and(|text| self.transcript.contains(text)) {
             match self.events.pop_front() {
                 Some(ScriptEvent::Deliver { from, to, message }) => self.deliver(from, to, message)?,
                 Some(ScriptEvent::Sync(id, upto)) => self.sync(id, upto)?,
@@ -136,10 +136,10 @@ impl ScriptedCluster {
     }
 
     /// Runs all events and lets `span` pass, one tick at a time. Stops early, and returns true, once a line
-    /// contains `until`.
-    pub fn wait(&mut self, span: Duration, until: Option<&str>) -> Result<bool, Violation> {
+    /// contains `stop_text`.
+    pub fn wait(&mut self, span: Duration, stop_text: Option<&str>) -> Result<bool, Violation> {
         let end = self.now + span;
-        while !self.settle(until)? {
+        while !self.settle(stop_text)? {
             if self.now >= end {
                 return Ok(false);
             }
@@ -238,8 +238,11 @@ impl ScriptedCluster {
 
     /// Makes a node's state durable, and drops the log entries that the state contains.
     pub fn compact(&mut self, id: NodeId) -> Result<(), Violation> {
-        let upto = self.node(id).disk.checkpoint(SHARD);
-        self.node_step(id, NodeEvent::Compact { shard: SHARD, upto, retention: RetentionCutoff::default() })
+        let last_position = self.node(id).disk.checkpoint(SHARD);
+        self.node_step(
+            id,
+            NodeEvent::Compact { shard: SHARD, upto: last_position, retention: RetentionCutoff::default() },
+        )
     }
 
     /// Makes a node the leader in a new term. The previous leader must have crashed.
@@ -255,12 +258,12 @@ impl ScriptedCluster {
         self.leader_step(id, LeaderEvent::QuorumAcked { sent: self.now })
     }
 
-    /// Drops all messages between `id` and `others`, or between `id` and every node if `others` is empty.
-    pub fn partition(&mut self, id: NodeId, others: &[NodeId]) {
-        let mut others = if others.is_empty() { self.node_ids() } else { others.to_vec() };
-        others.retain(|other| *other != id);
-        self.cut_links.extend(others.iter().flat_map(|other| [(id, *other), (*other, id)]));
-        let names: Vec<String> = others.into_iter().map(name).collect();
+    /// Drops all messages between `id` and `other_nodes`, or between `id` and every node if `other_nodes` is empty.
+    pub fn partition(&mut self, id: NodeId, other_nodes: &[NodeId]) {
+        let mut other_nodes = if other_nodes.is_empty() { self.node_ids() } else { other_nodes.to_vec() };
+        other_nodes.retain(|other| *other != id);
+        self.cut_links.extend(other_nodes.iter().flat_map(|other| [(id, *other), (*other, id)]));
+        let names: Vec<String> = other_nodes.into_iter().map(name).collect();
         self.record(id, format!("is cut off from {}", names.join(" ")));
     }
 
@@ -284,8 +287,8 @@ impl ScriptedCluster {
                 Some(process) if process.served.is_some() => "serving",
                 Some(_) => "up",
             };
-            let stored = &node.disk.shards[SHARD.index()];
-            let line = format!("{} {role:<7} seal={} {}", name(*id), stored.seal, format_log(stored));
+            let disk_shard = &node.disk.shards[SHARD.index()];
+            let line = format!("{} {role:<7} seal={} {}", name(*id), disk_shard.seal, format_log(disk_shard));
             self.transcript.push(self.now, line);
         }
     }
@@ -356,31 +359,31 @@ impl ScriptedCluster {
         };
         while let Some((term, decision)) = self.log.entry(self.nodes[&id].applied.index).cloned() {
             let applied = &mut self.node(id).applied;
-            let (changed, others) = applied.apply(term, &decision);
+            let (changed_shards, other_changes) = applied.apply(term, &decision);
             let (members, leases) = (applied.members.clone(), applied.leases);
             let newest_proposal = applied.control.newest_proposal();
-            if others.members {
+            if other_changes.members {
                 self.leader_step(id, LeaderEvent::Members(members))?;
             }
-            if others.leases {
+            if other_changes.leases {
                 self.leader_step(id, LeaderEvent::Leases(leases))?;
             }
-            self.leader_step(id, LeaderEvent::Applied { changed: changed.clone() })?;
-            self.node_step(id, NodeEvent::Applied { changed, newest_proposal })?;
+            self.leader_step(id, LeaderEvent::Applied { changed: changed_shards.clone() })?;
+            self.node_step(id, NodeEvent::Applied { changed: changed_shards, newest_proposal })?;
         }
         self.node_step(id, NodeEvent::Leader(Some((leader, self.log.term))))
     }
 
     fn tick(&mut self) -> Result<(), Violation> {
-        let before = self.now;
-        self.now = before + TIMING.tick;
+        let previous_time = self.now;
+        self.now = previous_time + TIMING.tick;
         if let Some(leader) = self.log.leader.filter(|leader| self.has_majority(*leader)) {
             self.leader_step(leader, LeaderEvent::QuorumAcked { sent: self.now })?;
         }
         for id in self.node_ids() {
             let Some(process) = self.process(id) else { continue };
             let expiry = process.core.lease_until();
-            if process.served.is_some() && before < expiry && expiry <= self.now {
+            if process.served.is_some() && previous_time < expiry && expiry <= self.now {
                 self.record(id, "loses its lease");
             }
             self.leader_step(id, LeaderEvent::Tick)?;
@@ -411,9 +414,9 @@ impl ScriptedCluster {
         }
     }
 
-    fn sync(&mut self, id: NodeId, upto: WriteSeq) -> Result<(), Violation> {
-        self.node(id).disk.sync(upto);
-        self.node_step(id, NodeEvent::Durable { upto })
+    fn sync(&mut self, id: NodeId, last_write: WriteSeq) -> Result<(), Violation> {
+        self.node(id).disk.sync(last_write);
+        self.node_step(id, NodeEvent::Durable { upto: last_write })
     }
 
     fn node_step(&mut self, id: NodeId, event: NodeEvent) -> Result<(), Violation> {
@@ -464,8 +467,10 @@ impl ScriptedCluster {
             }
             NodeCommand::NotServing { shard } => {
                 self.record(id, format!("stops serving epoch {}", shard.epoch));
-                let served = self.process(id).and_then(|process| process.served.take());
-                for write in served.into_iter().flat_map(|served| served.writes.into_values()) {
+                let served_shard = self.process(id).and_then(|process| process.served.take());
+                for write in
+                    served_shard.into_iter().flat_map(|served_shard| served_shard.writes.into_values())
+                {
                     self.record(id, format!("abandons write {}", format_values(&[Some(write.id)])));
                 }
             }
@@ -475,17 +480,21 @@ impl ScriptedCluster {
             }
             NodeCommand::Resume { .. } => self.record(id, "resumes calls"),
             NodeCommand::Sequenced { position, .. } => {
-                let invoked = self.oracle.invoked(SHARD);
-                if let Some(ScriptedProcess { served: Some(served), current_write, .. }) = self.process(id) {
-                    served.writes.insert(position, PendingWrite { id: *current_write, invoked });
+                let invocation = self.oracle.invoked(SHARD);
+                if let Some(ScriptedProcess { served: Some(served_shard), current_write, .. }) =
+                    self.process(id)
+                {
+                    served_shard
+                        .writes
+                        .insert(position, PendingWrite { id: *current_write, invoked: invocation });
                 }
             }
             NodeCommand::Committed { shard, position } => self.acknowledge_writes(id, shard, position)?,
             NodeCommand::Apply { upto, .. } => {
-                let from = self.stored(id).state.len();
+                let start = self.stored(id).state.len();
                 self.node(id).disk.apply(SHARD, upto);
                 let state = self.stored(id).state.clone();
-                self.oracle.check_applied(SHARD, id, from, &state[from..])?;
+                self.oracle.check_applied(SHARD, id, start, &state[start..])?;
             }
             NodeCommand::DiscardSnapshot { .. }
             | NodeCommand::LeaseUntil(_)
@@ -502,9 +511,9 @@ impl ScriptedCluster {
         commit: Position,
     ) -> Result<(), Violation> {
         let may_reply = self.admit_call(id) == Ok(shard);
-        let Some(served) = self.served(id) else { return Ok(()) };
-        served.committed = commit;
-        let writes: Vec<_> = served.writes.extract_if(..=commit, |_, _| may_reply).collect();
+        let Some(served_shard) = self.served(id) else { return Ok(()) };
+        served_shard.committed = commit;
+        let writes: Vec<_> = served_shard.writes.extract_if(..=commit, |_, _| may_reply).collect();
         for (position, write) in writes {
             self.oracle.check_write(shard, id, position, write.id, write.invoked)?;
             self.record(id, format!("acknowledges write {}", format_values(&[Some(write.id)])));

@@ -171,17 +171,17 @@ impl ClusterSimulation {
         }
     }
 
-    pub(super) fn synced(&mut self, id: NodeId, boot: Boot, upto: WriteSeq) -> Result<(), Violation> {
+    pub(super) fn synced(&mut self, id: NodeId, boot: Boot, last_write: WriteSeq) -> Result<(), Violation> {
         if !self.is_running(id, boot) {
             return Ok(());
         }
         if let Some(node) = self.nodes.get_mut(&id) {
-            node.disk.sync(upto);
+            node.disk.sync(last_write);
             if let Some(process) = node.process.as_mut() {
                 process.syncing = false;
             }
         }
-        self.node_step(id, NodeEvent::Durable { upto })?;
+        self.node_step(id, NodeEvent::Durable { upto: last_write })?;
         self.sync(id);
         Ok(())
     }
@@ -189,45 +189,45 @@ impl ClusterSimulation {
     fn start_serving(&mut self, id: NodeId, shard: ShardEpoch) -> Result<(), Violation> {
         self.log_trace(|| format!("{id} serves shard {} under {}", shard.shard, shard.epoch));
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
-        let seen = node.disk.shards[shard.shard.index()].visible_values();
+        let visible_values = node.disk.shards[shard.shard.index()].visible_values();
         if let Some(process) = node.process.as_mut() {
             process.served.insert(shard.shard, ServedShard { epoch: shard.epoch, ..ServedShard::default() });
             process.held.remove(&shard.shard);
         }
-        self.oracle.check_serving(shard, id, &seen)
+        self.oracle.check_serving(shard, id, &visible_values)
     }
 
-    fn apply_state(&mut self, id: NodeId, shard: ShardId, upto: Position) -> Result<(), Violation> {
+    fn apply_state(&mut self, id: NodeId, shard: ShardId, last_position: Position) -> Result<(), Violation> {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         let disk = &node.disk.shards[shard.index()];
-        let from = disk.state.len();
-        if upto > disk.last() || (from as u64) < disk.base.position.0.min(upto.0) {
+        let start = disk.state.len();
+        if last_position > disk.last() || (start as u64) < disk.base.position.0.min(last_position.0) {
             return Err(Violation(format!(
-                "(a) shard {shard}: {id} is to apply up to {upto}, its state ends at {from}, and its log holds {} to {}",
+                "(a) shard {shard}: {id} is to apply up to {last_position}, its state ends at {start}, and its log holds {} to {}",
                 disk.base.position,
                 disk.last()
             )));
         }
-        node.disk.apply(shard, upto);
+        node.disk.apply(shard, last_position);
         let state = node.disk.shards[shard.index()].state.clone();
         if self.random.permille(if self.faults_disabled { 0 } else { 30 }) {
             self.queue.push(self.now + self.random.range(0, 200) * MS, ClusterEvent::Checkpoint(id));
         }
-        self.oracle.check_applied(shard, id, from, &state[from..])
+        self.oracle.check_applied(shard, id, start, &state[start..])
     }
 
     pub(super) fn checkpoint(&mut self, id: NodeId) -> Result<(), Violation> {
         let shard = ShardId(self.random.range(0, u64::from(self.setup.shards) - 1) as u32);
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.process.is_some()) else { return Ok(()) };
-        let upto = node.disk.checkpoint(shard);
-        let retained = self.random.range(0, 4);
-        let upto = Position(upto.0.saturating_sub(retained));
-        let before = |entries| Position(upto.0.saturating_sub(entries));
+        let last_position = node.disk.checkpoint(shard);
+        let retained_count = self.random.range(0, 4);
+        let last_position = Position(last_position.0.saturating_sub(retained_count));
+        let position_before = |entries| Position(last_position.0.saturating_sub(entries));
         let beyond = RetentionCutoff {
-            lagging: before(LOG_RETAINED_ENTRIES),
-            snapshot: before(2 * LOG_RETAINED_ENTRIES),
+            lagging: position_before(LOG_RETAINED_ENTRIES),
+            snapshot: position_before(2 * LOG_RETAINED_ENTRIES),
         };
-        self.node_step(id, NodeEvent::Compact { shard, upto, retention: beyond })
+        self.node_step(id, NodeEvent::Compact { shard, upto: last_position, retention: beyond })
     }
 
     /// Passes an event to a leader core and executes the resulting commands.
@@ -247,7 +247,7 @@ impl ClusterSimulation {
         id: NodeId,
         commands: Vec<LeaderCommand>,
     ) -> Result<(), Violation> {
-        let leads = self.nodes.get(&id).and_then(|node| node.process.as_ref()?.leader_term);
+        let leader_term = self.nodes.get(&id).and_then(|node| node.process.as_ref()?.leader_term);
         for command in commands {
             match command {
                 LeaderCommand::Send { to, message } => {
@@ -255,7 +255,7 @@ impl ClusterSimulation {
                 }
                 LeaderCommand::Propose { write_id: ticket, changes } => {
                     self.log_trace(|| format!("{id} proposes {changes:?}"));
-                    let term = leads.unwrap_or_default();
+                    let term = leader_term.unwrap_or_default();
                     self.start_write(ControlWrite {
                         from: id,
                         term,
@@ -266,14 +266,14 @@ impl ClusterSimulation {
                 LeaderCommand::Commit { write_id: ticket, epoch, term, shards } => {
                     self.log_trace(|| format!("{id} commits {epoch} for {shards:?} in term {term}"));
                     let decision = LeaderDecision::Commit(term, epoch, shards);
-                    let term = leads.unwrap_or_default();
+                    let term = leader_term.unwrap_or_default();
                     self.start_write(ControlWrite { from: id, term, decision, ticket: Some(ticket) });
                 }
                 LeaderCommand::SetLeaseBound { .. } if !self.log.at_level_4 => {}
                 LeaderCommand::SetLeaseBound { write_id: ticket, term, ms } => {
                     self.log_trace(|| format!("{id} lets leases run for {ms} ms, in term {term}"));
                     let decision = LeaderDecision::BoundLeases(term, ms);
-                    let term = leads.unwrap_or_default();
+                    let term = leader_term.unwrap_or_default();
                     self.start_write(ControlWrite { from: id, term, decision, ticket: Some(ticket) });
                 }
                 LeaderCommand::Quarantine { write_id: ticket, node, outages, .. } => {
@@ -286,7 +286,8 @@ impl ClusterSimulation {
                         .iter_mut()
                         .filter(live)
                         .for_each(|member| member.status = MemberStatus::Quarantined);
-                    let (decision, term) = (LeaderDecision::Members(members), leads.unwrap_or_default());
+                    let (decision, term) =
+                        (LeaderDecision::Members(members), leader_term.unwrap_or_default());
                     self.start_write(ControlWrite { from: id, term, decision, ticket: Some(ticket) });
                 }
                 LeaderCommand::Alarm(alarm) => self.log_trace(|| format!("{id}: {alarm:?}")),

@@ -73,7 +73,7 @@ impl ClusterSimulation {
             disk_lag: 0,
         };
         let nodes = ids.iter().map(|id| (*id, node(*id, &mut random))).collect();
-        let mut world = ClusterSimulation {
+        let mut sim = ClusterSimulation {
             random,
             now: 0,
             queue: EventQueue::default(),
@@ -92,13 +92,13 @@ impl ClusterSimulation {
             setup,
         };
         for id in ids {
-            world.queue.push(0, ClusterEvent::Start(id));
+            sim.queue.push(0, ClusterEvent::Start(id));
         }
         for event in [ClusterEvent::Heartbeat, ClusterEvent::Election, ClusterEvent::Client] {
-            world.queue.push(1, event);
+            sim.queue.push(1, event);
         }
-        world.queue.push(2500 * MS, ClusterEvent::Fault);
-        world
+        sim.queue.push(2500 * MS, ClusterEvent::Fault);
+        sim
     }
 
     /// Runs the fault phase, then continues until the cluster has recovered.
@@ -108,16 +108,16 @@ impl ClusterSimulation {
             self.run_next_event()?;
         }
         self.heal();
-        let healed = self.now;
-        let mut recovered = None;
-        while self.now < healed + self.setup.recovery_ms * MS {
+        let healed_at = self.now;
+        let mut recovered_at = None;
+        while self.now < healed_at + self.setup.recovery_ms * MS {
             self.run_next_event()?;
             if self.all_served() {
-                recovered = Some(self.now - healed);
+                recovered_at = Some(self.now - healed_at);
                 break;
             }
         }
-        let Some(recovered) = recovered else {
+        let Some(recovered_at) = recovered_at else {
             return Err(Violation(format!(
                 "(live) not all shards are served {} ms after the last fault: {}",
                 self.setup.recovery_ms,
@@ -136,14 +136,14 @@ impl ClusterSimulation {
             }
             self.run_next_event()?;
         }
-        Ok(RunStats { recovered_ms: recovered / MS, events: self.events, replies: self.oracle.replies })
+        Ok(RunStats { recovered_ms: recovered_at / MS, events: self.events, replies: self.oracle.replies })
     }
 
     pub(super) fn run_next_event(&mut self) -> Result<(), Violation> {
-        let Some((at, event)) = self.queue.pop() else {
+        let Some((due_time, event)) = self.queue.pop() else {
             return Err(Violation("nothing is to happen".into()));
         };
-        self.now = self.now.max(at);
+        self.now = self.now.max(due_time);
         self.events += 1;
         self.handle_event(event)
     }
@@ -243,11 +243,11 @@ impl ClusterSimulation {
 
     pub(super) fn resume(&mut self, id: NodeId) -> Result<(), Violation> {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
-        let Some(deferred) = node.paused.take() else { return Ok(()) };
+        let Some(deferred_events) = node.paused.take() else { return Ok(()) };
         let paused_at = node.paused_at;
         self.account_for_pause(id, paused_at);
         self.log_trace(|| format!("{id} goes on"));
-        for event in deferred {
+        for event in deferred_events {
             self.handle_event(event)?;
         }
         Ok(())

@@ -51,9 +51,9 @@ pub fn run_failures(rules: RuleSet, seed: u64, trace: bool) -> Result<Coverage, 
         call_every_ms: 40,
         ..SimulationConfig::from_seed(rules, seed)
     };
-    let mut world = ClusterSimulation::new(setup, seed, trace);
-    world.faults_disabled = true;
-    let mut scenario = Scenario { world, failed: BTreeSet::new(), coverage: Coverage::default() };
+    let mut sim = ClusterSimulation::new(setup, seed, trace);
+    sim.faults_disabled = true;
+    let mut scenario = Scenario { world: sim, failed: BTreeSet::new(), coverage: Coverage::default() };
     scenario.expect_recovery("the start")?;
     scenario.assign_zones()?;
     for _ in 0..ROUNDS {
@@ -176,10 +176,10 @@ impl Scenario {
         }
     }
 
-    fn expect_recovery(&mut self, after: &str) -> Result<(), Violation> {
+    fn expect_recovery(&mut self, failure: &str) -> Result<(), Violation> {
         match self.recovers()? {
             true => Ok(()),
-            false => Err(Violation(format!("(live) no recovery after {after}: {}", self.world.unserved()))),
+            false => Err(Violation(format!("(live) no recovery after {failure}: {}", self.world.unserved()))),
         }
     }
 
@@ -198,16 +198,17 @@ impl Scenario {
         let mut writes = Vec::new();
         for shard in (0..self.world.setup.shards).map(ShardId) {
             let Some(owner) = self.world.pick_owner(shard) else { continue };
-            let before = self.world.nodes[&owner].disk.shards[shard.index()].last();
+            let position_before = self.world.nodes[&owner].disk.shards[shard.index()].last();
             self.world.writes += 1;
             self.world.execute_write(owner, shard, self.world.writes)?;
-            writes.push((shard, owner, before));
+            writes.push((shard, owner, position_before));
         }
         self.advance(PROBE_MS)?;
-        let committed = writes.iter().filter(|(shard, owner, before)| {
+        let committed = writes.iter().filter(|(shard, owner, position_before)| {
             let process = self.world.nodes[owner].process.as_ref();
-            let served = process.and_then(|process| process.served.get(shard));
-            !self.failed.contains(owner) && served.is_some_and(|served| served.committed > *before)
+            let served_shard = process.and_then(|process| process.served.get(shard));
+            !self.failed.contains(owner)
+                && served_shard.is_some_and(|served_shard| served_shard.committed > *position_before)
         });
         Ok(committed.count() == self.world.setup.shards as usize && self.world.all_served())
     }

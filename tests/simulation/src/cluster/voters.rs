@@ -41,8 +41,8 @@ impl ClusterSimulation {
     /// which must both agree, and then the new set alone. Each step waits until the previous one is
     /// committed.
     pub(super) fn change_voters(&mut self, id: NodeId, term: Term) -> Result<(), Violation> {
-        let leads = |world: &ClusterSimulation| {
-            let process = world.nodes.get(&id).and_then(|node| node.process.as_ref());
+        let leads = |sim: &ClusterSimulation| {
+            let process = sim.nodes.get(&id).and_then(|node| node.process.as_ref());
             process.filter(|process| process.leader_term == Some(term)).map(|process| process.voters.clone())
         };
         let Some(mut voters) = leads(self) else { return Ok(()) };
@@ -58,11 +58,11 @@ impl ClusterSimulation {
             voters.push(self.new_voters(id, voters[0].len()));
             self.log_trace(|| format!("{id} writes down new voters, {:?}", voters[1]));
         }
-        let done = voters.len() == 1 && voters == self.log.voters;
+        let is_done = voters.len() == 1 && voters == self.log.voters;
         if let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) {
             process.voters = voters;
         }
-        if !done {
+        if !is_done {
             self.queue.push(self.now + self.random.range(50, 300) * MS, ClusterEvent::ChangeVoters(id, term));
         }
         Ok(())
@@ -83,10 +83,10 @@ impl ClusterSimulation {
     }
 }
 
-/// Returns whether `nodes` contains a majority of each set, plus `spare` more members.
-pub(super) fn are_majority(sets: &[BTreeSet<NodeId>], nodes: &[NodeId], spare: usize) -> bool {
+/// Returns whether `nodes` contains a majority of each set, plus `spare_count` more members.
+pub(super) fn are_majority(sets: &[BTreeSet<NodeId>], nodes: &[NodeId], spare_count: usize) -> bool {
     sets.iter().all(|set| {
         let present = nodes.iter().filter(|node| set.contains(node)).count();
-        present * 2 > set.len() + spare * 2
+        present * 2 > set.len() + spare_count * 2
     })
 }

@@ -79,19 +79,19 @@ impl FeedOwner {
         self.call.get_or_insert((call, None));
     }
 
-    pub(super) fn start_query(&mut self, client: usize, number: u64, after: Option<EventId>) {
-        self.queries.push(PendingQuery { client, number, after, read: None });
+    pub(super) fn start_query(&mut self, client: usize, number: u64, last_event_id: Option<EventId>) {
+        self.queries.push(PendingQuery { client, number, after: last_event_id, read: None });
     }
 
     /// Sends an ephemeral event from the running call, with the event count and the balance.
     pub(super) fn send_ephemeral_event(&mut self) -> Result<(), Violation> {
         let rows = self.log.rows();
-        let Some(after) = feed::head(rows, KEY)?.filter(|_| self.call.is_some()) else { return Ok(()) };
+        let Some(head) = feed::head(rows, KEY)?.filter(|_| self.call.is_some()) else { return Ok(()) };
         let balance = read_list(rows, BALANCE).last().map(u64::to_string).unwrap_or_default();
         let event = event(format!("{} {balance}", read_list(rows, NUMBERS).len()));
         self.notify(
             feed::ephemeral_event_gate(self.rules, self.log.last()),
-            FeedNotification::Hint(EphemeralEvent { after, event }),
+            FeedNotification::Hint(EphemeralEvent { after: head, event }),
         );
         Ok(())
     }
@@ -118,8 +118,8 @@ impl FeedOwner {
     fn prepare_batch(&mut self, call: FeedCall) -> Result<PreparedBatch, Violation> {
         let (rows, first) = (self.log.rows(), self.last_number + 1);
         self.last_number += if let FeedCall::Publish(count) = call { count } else { 1 };
-        let new: Vec<u64> = (first..=self.last_number).collect();
-        let (write, staged) = match call {
+        let new_numbers: Vec<u64> = (first..=self.last_number).collect();
+        let (write, staged_events) = match call {
             FeedCall::Pay => return Ok((vec![append_number(rows, BALANCE, first)], None)),
             FeedCall::EditState => (append_number(rows, NUMBERS, first), feed::staged_feed_removal()),
             FeedCall::Ban => {
@@ -128,26 +128,26 @@ impl FeedOwner {
             }
             FeedCall::Publish(_) => {
                 let events: Vec<FeedEntry> =
-                    new.iter().map(|number| FeedEntry::Event(event(number.to_string()))).collect();
-                (append_numbers(rows, NUMBERS, &new), feed::stage_entries(&events))
+                    new_numbers.iter().map(|number| FeedEntry::Event(event(number.to_string()))).collect();
+                (append_numbers(rows, NUMBERS, &new_numbers), feed::stage_entries(&events))
             }
         };
         let (mut batch, notification) =
-            feed::resolve_staged(self.rules, rows, KEY, staged, self.random.bits() as u32)?;
+            feed::resolve_staged(self.rules, rows, KEY, staged_events, self.random.bits() as u32)?;
         batch.push(write);
         Ok((batch, notification))
     }
 
     /// Advances one query, which either reads the state or obtains its cursor.
     pub(super) fn advance_query(&mut self, which: usize) -> Result<(), Violation> {
-        let Some(at) = which.checked_rem(self.queries.len()) else { return Ok(()) };
-        let PendingQuery { client, number, after, .. } = self.queries[at];
-        let Some(state) = self.queries[at].read.take() else {
+        let Some(index) = which.checked_rem(self.queries.len()) else { return Ok(()) };
+        let PendingQuery { client, number, after, .. } = self.queries[index];
+        let Some(state) = self.queries[index].read.take() else {
             let is_banned = client == 0 && !read_list(self.log.rows(), BANS).is_empty();
-            self.queries[at].read = Some((!is_banned).then(|| read_list(self.log.rows(), NUMBERS)));
+            self.queries[index].read = Some((!is_banned).then(|| read_list(self.log.rows(), NUMBERS)));
             return Ok(());
         };
-        self.queries.remove(at);
+        self.queries.remove(index);
         let head = match feed::head(self.log.rows(), KEY)? {
             Some(head) => head,
             None => {
@@ -171,11 +171,11 @@ impl FeedOwner {
         Ok(())
     }
 
-    fn notify(&mut self, upto: Position, notification: FeedNotification) {
+    fn notify(&mut self, last_position: Position, notification: FeedNotification) {
         self.gated.extend(
             self.subscribed_nodes
                 .iter()
-                .map(|node| (upto, FeedPacket::Notification(*node, notification.clone()), None)),
+                .map(|node| (last_position, FeedPacket::Notification(*node, notification.clone()), None)),
         );
     }
 

@@ -35,8 +35,8 @@ impl ControlState {
         self.shards[key.parse::<usize>().ok()?]
     }
 
-    pub(super) fn is_deleted_since(&self, origin: u64, known: u64) -> bool {
-        self.history.is_deleted_since(self.deleted_at, origin, known)
+    pub(super) fn is_deleted_since(&self, origin: u64, known_index: u64) -> bool {
+        self.history.is_deleted_since(self.deleted_at, origin, known_index)
     }
 }
 
@@ -81,16 +81,16 @@ impl MessageSimulation {
     /// Advances a backup by one step. The last step either ends the backup or restores it into a cluster with
     /// new logs.
     fn back_up(&mut self) {
-        let Some(copied) = &mut self.backup else { return self.backup = Some(Vec::new()) };
-        if let Some(next) = self.receivers.get(copied.len()) {
-            return copied.push(next.committed_state().clone());
+        let Some(copies) = &mut self.backup else { return self.backup = Some(Vec::new()) };
+        if let Some(next) = self.receivers.get(copies.len()) {
+            return copies.push(next.committed_state().clone());
         }
-        let copied = self.backup.take().unwrap_or_default();
+        let copies = self.backup.take().unwrap_or_default();
         if self.random.permille(300) {
             return;
         }
         self.sender = StateLog::new(self.sender.committed_state().clone());
-        self.receivers = copied.into_iter().map(StateLog::new).collect();
+        self.receivers = copies.into_iter().map(StateLog::new).collect();
         // A message addressed to a deleted state is restored with the others if it has not left its sender
         // yet.
         self.optional.extend(

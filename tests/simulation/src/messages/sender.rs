@@ -78,8 +78,8 @@ impl MessageSimulation {
 
     /// Advances a pending operation by one step, if it is ready. If `is_late` is set, an unanswered request
     /// times out.
-    pub(super) fn advance(&mut self, at: usize, is_late: bool) -> Result<()> {
-        let next = match self.pending.swap_remove(at) {
+    pub(super) fn advance(&mut self, index: usize, is_late: bool) -> Result<()> {
+        let next = match self.pending.swap_remove(index) {
             SenderOperation::Written(route) => {
                 self.channels.notify_write(route);
                 None
@@ -99,8 +99,8 @@ impl MessageSimulation {
                 Some(self.dispatch(route, batch, control)?)
             }
             SenderOperation::Sent(route, batch, request) if self.is_answered(request) => {
-                let confirmed = batch.confirm(self.control.history.origin, self.backup.is_some());
-                let outcome = confirmed.map(|(writes, progress)| {
+                let confirmation = batch.confirm(self.control.history.origin, self.backup.is_some());
+                let outcome = confirmation.map(|(writes, progress)| {
                     self.write(writes, Vec::new());
                     progress
                 });
@@ -152,9 +152,9 @@ impl MessageSimulation {
         let shard_of =
             |key: Result<&str, _>| Ok(control.shard_of(key.ok().context(OWN_ROWS)?).unwrap_or(UNROUTABLE));
         let shards: Vec<ShardId> = batch.keys().map(shard_of).collect::<Result<_>>()?;
-        let moved = batch.reroute(self.rules, &shards, self.naming(), control.index)?;
-        if !moved.is_empty() {
-            self.write(moved, Vec::new());
+        let reroute_writes = batch.reroute(self.rules, &shards, self.naming(), control.index)?;
+        if !reroute_writes.is_empty() {
+            self.write(reroute_writes, Vec::new());
             return Ok(SenderOperation::Finished(route, Ok(DeliveryProgress::Delivered)));
         }
         if route.shard != UNROUTABLE {
@@ -179,7 +179,7 @@ impl MessageSimulation {
         }
     }
 
-    fn write(&mut self, writes: Vec<Write>, sent: Vec<TrackedMessage>) {
+    fn write(&mut self, writes: Vec<Write>, sent_messages: Vec<TrackedMessage>) {
         let rows = writes.iter().filter(|write| write.value.is_some() && write.key[0] == OUTBOX);
         let routes = rows.filter_map(|write| {
             Some(outbox::channel_id(&sender_location(), Channel::from_row(&write.key)?.0))
@@ -187,7 +187,7 @@ impl MessageSimulation {
         self.pending.extend(routes.map(SenderOperation::Written));
         self.sender.write(|state| {
             state.rows.apply(writes);
-            state.messages.extend(sent);
+            state.messages.extend(sent_messages);
         });
     }
 }

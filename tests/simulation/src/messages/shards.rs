@@ -68,25 +68,25 @@ impl StateLog {
         has_uncommitted
     }
 
-    /// Fails over to a new owner, whose log ends at `until`.
-    pub(super) fn fail_over(&mut self, until: u64) {
-        self.states.truncate((until - self.first) as usize + 1);
-        self.committed = self.committed.min(until);
+    /// Fails over to a new owner, whose log ends at `last_kept`.
+    pub(super) fn fail_over(&mut self, last_kept: u64) {
+        self.states.truncate((last_kept - self.first) as usize + 1);
+        self.committed = self.committed.min(last_kept);
         self.epoch.0 += 1;
     }
 }
 
-/// Checks the `finished` messages. Each `required` message must appear exactly once, each `optional` one at
+/// Checks the `finished_messages` messages. Each `required_messages` message must appear exactly once, each `optional` one at
 /// most once, and no others. Messages that satisfy `in_order` must be in numerical order for each pair of
 /// sender and receiver.
 pub(super) fn find_violation(
-    finished: &[TrackedMessage],
-    required: &BTreeSet<TrackedMessage>,
+    finished_messages: &[TrackedMessage],
+    required_messages: &BTreeSet<TrackedMessage>,
     optional: &BTreeSet<TrackedMessage>,
     in_order: impl Fn(&TrackedMessage) -> bool,
 ) -> Option<String> {
     let mut seen = BTreeSet::new();
-    for message in finished {
+    for message in finished_messages {
         let is_later =
             |seen: &TrackedMessage| (seen.from, seen.to) == (message.from, message.to) && seen > message;
         if in_order(message) && seen.iter().any(is_later) {
@@ -95,9 +95,9 @@ pub(super) fn find_violation(
         if !seen.insert(*message) {
             return Some(format!("{message:?} is carried out twice"));
         }
-        if !required.contains(message) && !optional.contains(message) {
+        if !required_messages.contains(message) && !optional.contains(message) {
             return Some(format!("{message:?} is carried out, and was never sent to this state"));
         }
     }
-    required.difference(&seen).next().map(|message| format!("{message:?} is lost, or stands still"))
+    required_messages.difference(&seen).next().map(|message| format!("{message:?} is lost, or stands still"))
 }

@@ -27,13 +27,13 @@ impl Model {
             | ModelMessage::Fetch { to, epoch, .. }
             | ModelMessage::Snapshot { to, epoch, .. } => *epoch >= floor(*to),
             ModelMessage::Matched { to, epoch, position, .. } => {
-                let more = |other: &ModelMessage| {
+                let supersedes = |other: &ModelMessage| {
                     matches!((other, message), (
                         ModelMessage::Matched { to: a, from: b, epoch: c, position: d },
                         ModelMessage::Matched { to: e, from: f, epoch: g, .. },
                     ) if (a, b, c) == (e, f, g) && d > position)
                 };
-                self.may_own(state, *to, *epoch) && !state.net.iter().any(more)
+                self.may_own(state, *to, *epoch) && !state.net.iter().any(supersedes)
             }
             ModelMessage::Mismatch { to, epoch, .. } | ModelMessage::Fetched { to, epoch, .. } => {
                 self.may_own(state, *to, *epoch)
@@ -82,8 +82,9 @@ impl Model {
     /// Returns whether a node owns the shard in an epoch, or may still come to own it.
     fn may_own(&self, state: &ModelState, id: NodeNumber, epoch: Epoch) -> bool {
         let node = state.node(id);
-        let owns = node.core.owner().is_some_and(|owner| owner.epoch() == epoch);
-        owns || node.core.replica().seal() < epoch
+        let is_owner = node.core.owner().is_some_and(|owner| owner.epoch() == epoch);
+        is_owner
+            || node.core.replica().seal() < epoch
             || node.core.lost_epoch(&node.row, super::message::replica(id).node).is_none()
                 && node.core.replica().seal() == epoch
     }
@@ -108,8 +109,10 @@ impl Model {
             let Some(ControlEntry::Commit(_)) = state.log.get(usize::from(node.applied)) else { return };
             let mut next = state.clone();
             self.apply(&mut next, id);
-            let after = next.node(id);
-            if after.core != node.core || after.disk != node.disk || after.lease_expired != node.lease_expired
+            let next_node = next.node(id);
+            if next_node.core != node.core
+                || next_node.disk != node.disk
+                || next_node.lease_expired != node.lease_expired
             {
                 return;
             }

@@ -55,8 +55,8 @@ pub(super) enum QueuedWrite {
 }
 
 impl DiskContents {
-    fn apply(&mut self, queued: &QueuedWrite) {
-        match queued {
+    fn apply(&mut self, queued_write: &QueuedWrite) {
+        match queued_write {
             QueuedWrite::Seal(epoch) => self.seal = *epoch,
             QueuedWrite::Append(previous, cells) => {
                 self.cells.truncate(previous.0 as usize);
@@ -96,7 +96,7 @@ impl ModelDisk {
     }
 
     pub(super) fn write(&mut self, record: &Record, snapshot: impl Fn(SnapshotId) -> Vec<CompactEntry>) {
-        let queued = match record {
+        let queued_write = match record {
             Record::Seal { epoch, .. } => QueuedWrite::Seal(*epoch),
             Record::Append { previous, entries, .. } => {
                 QueuedWrite::Append(previous.position, entries.iter().map(CompactEntry::from_entry).collect())
@@ -106,8 +106,8 @@ impl ModelDisk {
             Record::Truncate { base, .. } => QueuedWrite::Truncate(*base),
             Record::Drop { .. } => QueuedWrite::Drop,
         };
-        self.newest.apply(&queued);
-        self.queue.push(queued);
+        self.newest.apply(&queued_write);
+        self.queue.push(queued_write);
     }
 
     /// Makes all writes durable and returns the sequence number of the newest.
@@ -118,9 +118,9 @@ impl ModelDisk {
         WriteSeq(std::mem::take(&mut self.seq))
     }
 
-    /// Simulates a power loss in which only the first `persisted` queued writes reach the disk.
-    pub(super) fn crash(&mut self, persisted: usize) {
-        for queued in self.queue.drain(..).take(persisted) {
+    /// Simulates a power loss in which only the first `persisted_count` queued writes reach the disk.
+    pub(super) fn crash(&mut self, persisted_count: usize) {
+        for queued in self.queue.drain(..).take(persisted_count) {
             self.durable.apply(&queued);
         }
         self.seq = 0;

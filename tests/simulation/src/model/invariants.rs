@@ -14,10 +14,10 @@ pub(super) fn acknowledge(state: &mut ModelState, id: NodeNumber, epoch: Epoch) 
     let node = state.node(id);
     let commit = node.core.owner().map_or(Position(0), |owner| owner.commit());
     let cells = &node.disk.newest.cells;
-    let seen: Vec<CompactEntry> = cells.iter().take(commit.0 as usize).copied().collect();
+    let committed_entries: Vec<CompactEntry> = cells.iter().take(commit.0 as usize).copied().collect();
     let observations = &mut state.observations;
     let mut has_new_ack = false;
-    for (index, cell) in seen.iter().enumerate().filter(|(_, cell)| cell.value > 0) {
+    for (index, cell) in committed_entries.iter().enumerate().filter(|(_, cell)| cell.value > 0) {
         let fact = &mut observations.acked_at[usize::from(cell.value) - 1];
         if fact.0 == 0 {
             *fact = (index as u8 + 1, epoch);
@@ -25,10 +25,12 @@ pub(super) fn acknowledge(state: &mut ModelState, id: NodeNumber, epoch: Epoch) 
         }
     }
     if has_new_ack {
-        let by = observations.acked_by.iter().find(|(of, _)| *of == epoch).map(|(_, by)| *by);
-        observations.out_of_order |= epoch < observations.newest_epoch || by.is_some_and(|by| by != id);
+        let acked_by =
+            observations.acked_by.iter().find(|(of, _)| *of == epoch).map(|(_, acked_by)| *acked_by);
+        observations.out_of_order |=
+            epoch < observations.newest_epoch || acked_by.is_some_and(|acked_by| acked_by != id);
         observations.newest_epoch = observations.newest_epoch.max(epoch);
-        if by.is_none() {
+        if acked_by.is_none() {
             observations.acked_by.push((epoch, id));
         }
     }
@@ -64,11 +66,11 @@ impl Model {
                 observations.acked_at.iter().enumerate().filter(|(_, (at, _))| *at > 0)
             {
                 let cell = node.disk.newest.cells.get(usize::from(*at) - 1);
-                let has = cell.is_some_and(|cell| usize::from(cell.value) == write + 1);
-                if !has && u64::from(*since) <= epoch.0 {
+                let has_write = cell.is_some_and(|cell| usize::from(cell.value) == write + 1);
+                if !has_write && u64::from(*since) <= epoch.0 {
                     return Some(format!("(a) node {id} serves under {epoch} without write {}", write + 1));
                 }
-                if !has && may_read {
+                if !has_write && may_read {
                     return Some(format!(
                         "(c) node {id} may answer a read under {epoch} without write {}",
                         write + 1

@@ -62,8 +62,8 @@ pub fn search_after(
             };
         }
     }
-    let mut seen = VisitedSet::new();
-    seen.add(first.fingerprint(), 0);
+    let mut visited = VisitedSet::new();
+    visited.add(first.fingerprint(), 0);
     let mut level = vec![first.clone()];
     let mut depth = 0;
     let mut steps: Vec<(Transition, ModelState)> = Vec::new();
@@ -75,13 +75,13 @@ pub fn search_after(
             for (_, mut next) in steps.drain(..) {
                 model.canonicalize(&mut next);
                 let next_key = next.fingerprint();
-                if !seen.add(next_key, key) {
+                if !visited.add(next_key, key) {
                     continue;
                 }
                 if let Some(violation) = model.find_violation(&next) {
-                    let path = retrace(&model, first, &seen.path_to(next_key));
+                    let path = retrace(&model, first, &visited.path_to(next_key));
                     return SearchResult {
-                        states: seen.len(),
+                        states: visited.len(),
                         depth: depth + 1,
                         is_exhaustive: false,
                         violation: Some((violation, path)),
@@ -89,14 +89,14 @@ pub fn search_after(
                 }
                 next_level.push(next);
             }
-            if seen.len() > states_max {
-                return SearchResult { states: seen.len(), depth, is_exhaustive: false, violation: None };
+            if visited.len() > states_max {
+                return SearchResult { states: visited.len(), depth, is_exhaustive: false, violation: None };
             }
         }
         level = next_level;
         depth += 1;
     }
-    SearchResult { states: seen.len(), depth, is_exhaustive: true, violation: None }
+    SearchResult { states: visited.len(), depth, is_exhaustive: true, violation: None }
 }
 
 /// Runs `walks` random walks of up to `steps_max` steps. They go deeper than a search, but are not
@@ -150,8 +150,8 @@ fn choose(random: &mut Random, steps: &[(Transition, ModelState)], by_kind: bool
     let kind = |(step, _): &(Transition, ModelState)| std::mem::discriminant(step);
     let mut kinds: Vec<_> = steps.iter().map(kind).collect();
     kinds.dedup();
-    let wanted = *random.pick(&kinds);
-    let indices: Vec<usize> = (0..steps.len()).filter(|index| kind(&steps[*index]) == wanted).collect();
+    let chosen_kind = *random.pick(&kinds);
+    let indices: Vec<usize> = (0..steps.len()).filter(|index| kind(&steps[*index]) == chosen_kind).collect();
     *random.pick(&indices)
 }
 

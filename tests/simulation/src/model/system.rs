@@ -84,10 +84,10 @@ impl Model {
         })
     }
 
-    /// Returns the shard's row after the first `upto` entries of the control log.
-    pub(super) fn row(&self, log: &[ControlEntry], upto: u8) -> ShardRow {
+    /// Returns the shard's row after the first `last_position` entries of the control log.
+    pub(super) fn row(&self, log: &[ControlEntry], last_position: u8) -> ShardRow {
         let mut row = ShardRow::default();
-        for index in 0..upto {
+        for index in 0..last_position {
             self.apply_entry(log, index, &mut row);
         }
         row
@@ -238,8 +238,9 @@ impl Model {
             ShardEffect::Apply(upto) => {
                 let node = state.node_mut(id);
                 let have = node.state.len();
-                let more = node.disk.newest.cells.get(have..upto.0 as usize).map(<[CompactEntry]>::to_vec);
-                node.state.extend(more.unwrap_or_default());
+                let new_cells =
+                    node.disk.newest.cells.get(have..upto.0 as usize).map(<[CompactEntry]>::to_vec);
+                node.state.extend(new_cells.unwrap_or_default());
             }
             ShardEffect::Discard(_)
             | ShardEffect::Serving(_)
@@ -264,9 +265,9 @@ impl Model {
 
     pub(super) fn sync_if_due(&self, state: &mut ModelState, id: NodeNumber) {
         let node = state.node(id);
-        let owns =
+        let is_owner =
             node.core.owner().is_some_and(|owner| !matches!(owner.stage(), OwnerStage::Copying { .. }));
-        if self.config.sync == SyncMode::AllButOwners && !owns && !node.disk.queue.is_empty() {
+        if self.config.sync == SyncMode::AllButOwners && !is_owner && !node.disk.queue.is_empty() {
             self.sync(state, id);
         }
     }
@@ -275,9 +276,9 @@ impl Model {
         if state.node(id).disk.queue.is_empty() {
             return;
         }
-        let upto = state.node_mut(id).disk.sync();
+        let last_write = state.node_mut(id).disk.sync();
         let mut due = None;
-        self.step(state, id, |core, cx, _, out| due = core.handle_durable(cx, upto, out));
+        self.step(state, id, |core, cx, _, out| due = core.handle_durable(cx, last_write, out));
         if let Some((epoch, source)) = due {
             self.step(state, id, |core, cx, row, out| core.recover(cx, epoch, source, row, out));
         }
@@ -294,13 +295,13 @@ impl Model {
 
     /// Delivers a message, or the first `part` of its entries.
     pub(super) fn deliver(&self, state: &mut ModelState, message: &ModelMessage, part: usize) {
-        let at = |epoch: &Epoch| ShardEpoch { shard: SHARD, epoch: *epoch };
+        let shard_at = |epoch: &Epoch| ShardEpoch { shard: SHARD, epoch: *epoch };
         let node = |id: &NodeNumber| NodeId(u64::from(*id));
         let entries = |cells: &[CompactEntry]| cells.iter().take(part).map(|cell| cell.to_entry()).collect();
         match message {
             ModelMessage::Append { to, from, epoch, previous, cells, commit } => {
                 let append = Append {
-                    shard: at(epoch),
+                    shard: shard_at(epoch),
                     previous: *previous,
                     entries: entries(cells),
                     commit: *commit,
@@ -308,24 +309,29 @@ impl Model {
                 self.step(state, *to, |core, cx, _, out| core.append(cx, node(from), append, out));
             }
             ModelMessage::Matched { to, from, epoch, position } => {
-                let answer = Appended { shard: at(epoch), outcome: AppendResult::Matched(*position) };
+                let answer = Appended { shard: shard_at(epoch), outcome: AppendResult::Matched(*position) };
                 self.step(state, *to, |core, cx, _, out| {
                     core.handle_append_reply(cx, replica(*from), answer, out)
                 });
             }
             ModelMessage::Mismatch { to, from, epoch, log } => {
-                let answer = Appended { shard: at(epoch), outcome: AppendResult::Mismatch(log.clone()) };
+                let answer =
+                    Appended { shard: shard_at(epoch), outcome: AppendResult::Mismatch(log.clone()) };
                 self.step(state, *to, |core, cx, _, out| {
                     core.handle_append_reply(cx, replica(*from), answer, out)
                 });
             }
             ModelMessage::Fetch { to, from, epoch, disk, log } => {
-                let fetch = Fetch { shard: at(epoch), disk: *disk, log: log.clone() };
+                let fetch = Fetch { shard: shard_at(epoch), disk: *disk, log: log.clone() };
                 self.step(state, *to, |core, cx, _, out| core.handle_fetch(cx, node(from), &fetch, out));
             }
             ModelMessage::Fetched { to, from, epoch, previous, cells, tail } => {
-                let fetched =
-                    Fetched { shard: at(epoch), previous: *previous, entries: entries(cells), tail: *tail };
+                let fetched = Fetched {
+                    shard: shard_at(epoch),
+                    previous: *previous,
+                    entries: entries(cells),
+                    tail: *tail,
+                };
                 self.step(state, *to, |core, cx, row, out| {
                     core.handle_fetched(cx, node(from), fetched, row, out)
                 });

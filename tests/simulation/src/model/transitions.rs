@@ -44,11 +44,11 @@ impl Model {
             self.node_transitions(state, id, out);
         }
         for message in state.net.iter().filter(|message| self.is_relevant(state, message)) {
-            let many = match message {
+            let has_many_cells = match message {
                 ModelMessage::Append { cells, .. } | ModelMessage::Fetched { cells, .. } => cells.len() > 1,
                 _ => false,
             };
-            for part in [usize::MAX, 1].into_iter().take(1 + usize::from(many)) {
+            for part in [usize::MAX, 1].into_iter().take(1 + usize::from(has_many_cells)) {
                 let mut next = state.clone();
                 self.deliver(&mut next, message, part);
                 out.push((Transition::Deliver(message.clone()), next));
@@ -60,28 +60,28 @@ impl Model {
         let row = self.row(&state.log, state.log.len() as u8);
         if state.proposals > 0 {
             let proposed = self.config.proposals - state.proposals;
-            let all = 1..=self.config.candidates.len() as u8;
-            for choice in all.filter(|choice| !self.config.in_order || *choice == proposed + 1) {
+            let choices = 1..=self.config.candidates.len() as u8;
+            for choice in choices.filter(|choice| !self.config.in_order || *choice == proposed + 1) {
                 let mut next = state.clone();
                 next.log.push(ControlEntry::Propose(choice, row.committed.epoch.0 as u8));
                 next.proposals -= 1;
                 out.push((Transition::Propose(choice), next));
             }
         }
-        let late = !self.rules.holds(Rule::CommitPendingOnly);
+        let allows_late_commit = !self.rules.holds(Rule::CommitPendingOnly);
         for message in state.net.iter() {
             let ModelMessage::Confirm { epoch } = message else { continue };
             let pending = row.pending.as_ref().is_some_and(|pending| pending.epoch == *epoch);
             let proposed = state.log.contains(&ControlEntry::Commit(epoch.0 as u8));
-            if proposed || !(pending || late) {
+            if proposed || !(pending || allows_late_commit) {
                 continue;
             }
             let mut next = state.clone();
             next.log.push(ControlEntry::Commit(epoch.0 as u8));
-            if let Some(old) = row.committed.owner {
-                let old = next.node_mut(old.0 as NodeNumber);
-                let sealed = old.disk.durable.seal >= *epoch;
-                old.lease_expired |= !sealed && self.rules.holds(Rule::WaitForLease);
+            if let Some(old_node) = row.committed.owner {
+                let old_node = next.node_mut(old_node.0 as NodeNumber);
+                let is_sealed = old_node.disk.durable.seal >= *epoch;
+                old_node.lease_expired |= !is_sealed && self.rules.holds(Rule::WaitForLease);
             }
             out.push((Transition::Commit(epoch.0 as u8), next));
         }
@@ -94,9 +94,9 @@ impl Model {
         out: &mut Vec<(Transition, ModelState)>,
     ) {
         let node = state.node(id);
-        let mut branch = |step: Transition, act: &mut dyn FnMut(&mut ModelState)| {
+        let mut branch = |step: Transition, action: &mut dyn FnMut(&mut ModelState)| {
             let mut next = state.clone();
-            act(&mut next);
+            action(&mut next);
             out.push((step, next));
         };
         if usize::from(node.applied) < state.log.len() {
@@ -138,15 +138,17 @@ impl Model {
             self.probe(state, id, epoch, out);
         }
         let node = state.node(id);
-        let mut branch = |step: Transition, act: &mut dyn FnMut(&mut ModelState)| {
+        let mut branch = |step: Transition, action: &mut dyn FnMut(&mut ModelState)| {
             let mut next = state.clone();
-            act(&mut next);
+            action(&mut next);
             out.push((step, next));
         };
         if self.config.truncate && node.core.replica().applied() > node.core.replica().log().base().position {
-            let upto = node.core.replica().applied();
+            let last_applied = node.core.replica().applied();
             branch(Transition::Truncate(id), &mut |next| {
-                self.step(next, id, |core, _, _, out| core.compact(upto, RetentionCutoff::default(), out));
+                self.step(next, id, |core, _, _, out| {
+                    core.compact(last_applied, RetentionCutoff::default(), out)
+                });
             });
         }
         for (choice, (owner, replicas)) in
@@ -201,18 +203,22 @@ impl Model {
             .collect();
         let mut sources = Vec::new();
         for subset in 1..1_u32 << seals.len() {
-            let received: Vec<Seal> = seals
+            let received_seals: Vec<Seal> = seals
                 .iter()
                 .enumerate()
                 .filter(|(index, _)| subset >> index & 1 == 1)
                 .map(|(_, seal)| *seal)
                 .collect();
-            let source =
-                match choose_source(self.rules, &node.row.committed.replicas, &received, replica(id).node) {
-                    RecoverySource::NotYet => continue,
-                    RecoverySource::Empty => None,
-                    RecoverySource::Copy(source) => Some(source),
-                };
+            let source = match choose_source(
+                self.rules,
+                &node.row.committed.replicas,
+                &received_seals,
+                replica(id).node,
+            ) {
+                RecoverySource::NotYet => continue,
+                RecoverySource::Empty => None,
+                RecoverySource::Copy(source) => Some(source),
+            };
             if !sources.contains(&source) {
                 sources.push(source);
                 branch(Transition::Recover(id), &mut |next| {
@@ -222,12 +228,18 @@ impl Model {
         }
     }
 
-    pub(super) fn crash(&self, state: &mut ModelState, id: NodeNumber, persisted: usize, old: bool) {
+    pub(super) fn crash(
+        &self,
+        state: &mut ModelState,
+        id: NodeNumber,
+        persisted_count: usize,
+        forgets_applied: bool,
+    ) {
         state.crashes -= 1;
         let log = state.log.clone();
         let node = state.node_mut(id);
-        node.disk.crash(persisted);
-        let applied = if old { 0 } else { node.applied };
+        node.disk.crash(persisted_count);
+        let applied = if forgets_applied { 0 } else { node.applied };
         let row = self.row(&log, applied);
         let base = node.disk.durable.base.position.0 as usize;
         node.state = node.disk.durable.cells.iter().take(base).copied().collect();

@@ -56,10 +56,10 @@ impl VisitedSet {
     /// Returns the path from the initial state to this one.
     pub(super) fn path_to(&self, key: u64) -> Vec<u64> {
         let mut path = vec![key];
-        let mut at = key;
-        while self.parents[self.find_slot(at)] != 0 {
-            at = self.parents[self.find_slot(at)];
-            path.push(at);
+        let mut current = key;
+        while self.parents[self.find_slot(current)] != 0 {
+            current = self.parents[self.find_slot(current)];
+            path.push(current);
         }
         path.reverse();
         path

@@ -80,32 +80,32 @@ impl PaxosSearch {
                 // A proposer promises its own ballot first, so that it never reuses a ballot.
                 let has_started =
                     state.promises.iter().any(|(of, from, _)| *of == ballot && *from == ballot.node);
-                let mut after = state.clone();
+                let mut next_state = state.clone();
                 if (has_started || ballot.node == node)
-                    && let Ok(earlier) = after.machines[index].promise(ballot)
+                    && let Ok(earlier) = next_state.machines[index].promise(ballot)
                 {
-                    after.promises.insert((ballot, node, earlier));
-                    next.push(after);
+                    next_state.promises.insert((ballot, node, earlier));
+                    next.push(next_state);
                 }
-                let mut after = state.clone();
+                let mut next_state = state.clone();
                 if let Some(value) = state.proposed.get(&ballot)
-                    && after.machines[index].accept(ballot, *value).is_ok()
+                    && next_state.machines[index].accept(ballot, *value).is_ok()
                 {
-                    after.accepted.insert((ballot, node));
-                    next.push(after);
+                    next_state.accepted.insert((ballot, node));
+                    next.push(next_state);
                 }
             }
             if self.omission == Omission::Durability {
-                let mut after = state.clone();
-                after.machines[index] = Acceptor::default();
-                next.push(after);
+                let mut next_state = state.clone();
+                next_state.machines[index] = Acceptor::default();
+                next.push(next_state);
             }
         }
         for ballot in self.ballots().filter(|ballot| !state.proposed.contains_key(ballot)) {
             for value in self.values(state, ballot) {
-                let mut after = state.clone();
-                after.proposed.insert(ballot, value);
-                next.push(after);
+                let mut next_state = state.clone();
+                next_state.proposed.insert(ballot, value);
+                next.push(next_state);
             }
         }
         next
@@ -113,8 +113,8 @@ impl PaxosSearch {
 
     fn clusters(&self, state: &PaxosState) -> BTreeSet<Value> {
         let count = |ballot: Ballot| state.accepted.iter().filter(|(of, _)| *of == ballot).count();
-        let chosen = state.proposed.iter().filter(|(ballot, _)| count(**ballot) >= self.needed());
-        chosen.map(|(_, value)| *value).collect()
+        let chosen_proposals = state.proposed.iter().filter(|(ballot, _)| count(**ballot) >= self.needed());
+        chosen_proposals.map(|(_, value)| *value).collect()
     }
 
     /// Returns the maximum number of clusters formed on any schedule, and the number of states.
@@ -140,8 +140,8 @@ impl PaxosSearch {
 
 #[test]
 fn simultaneous_bootstrap_forms_one_cluster() {
-    let all = [(1, 1, 3), (2, 2, 2), (3, 2, 1)];
-    for (machines, quorum, rounds) in all {
+    let cases = [(1, 1, 3), (2, 2, 2), (3, 2, 1)];
+    for (machines, quorum, rounds) in cases {
         let (clusters, states) = PaxosSearch { machines, quorum, rounds, omission: Omission::Nothing }.run();
         println!("{machines} machines, {quorum} of them needed, {rounds} attempts each: {states} states");
         assert_eq!(clusters, 1);

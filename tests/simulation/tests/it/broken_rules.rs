@@ -188,57 +188,58 @@ fn config_named(name: &str) -> ModelConfig {
 const KNOWN_SEEDS: [(Rule, u64); 2] = [(Rule::UnheardByQuorum, 518), (Rule::GrantWithQuorum, 349)];
 
 fn first_failing_seed<T>(rule: Rule, run: impl Fn(u64) -> Result<T, Violation>) -> Option<String> {
-    let known = KNOWN_SEEDS.iter().filter(|(known_rule, _)| *known_rule == rule).map(|(_, seed)| *seed);
+    let known_seeds = KNOWN_SEEDS.iter().filter(|(known_rule, _)| *known_rule == rule).map(|(_, seed)| *seed);
     let violation = |seed| run(seed).err().map(|violation| format!("seed {seed}: {}", violation.0));
-    known.chain(1..=SEEDS_MAX).find_map(violation)
+    known_seeds.chain(1..=SEEDS_MAX).find_map(violation)
 }
 
 #[test]
 fn every_disabled_rule_causes_violation() {
-    let mut undetected = Vec::new();
+    let mut undetected_rules = Vec::new();
     for (rule, detector) in TABLE {
-        let without = RuleSet(Some(*rule));
-        let found = match detector {
+        let rules = RuleSet(Some(*rule));
+        let detection = match detector {
             Search(name) => {
-                let result = search(&config_named(name), without, STATES_MAX);
+                let result = search(&config_named(name), rules, STATES_MAX);
                 result
                     .violation
                     .map(|(violation, _)| format!("{name}, {} states: {violation}", result.states))
             }
             Walk(name) => {
-                let result = walk(&config_named(name), without, 1, WALKS_MAX, 200);
+                let result = walk(&config_named(name), rules, 1, WALKS_MAX, 200);
                 result
                     .violation
                     .map(|(violation, _)| format!("{name}, {} states walked: {violation}", result.states))
             }
             After(name, script) => {
-                let result = search_after(&config_named(name), without, script, STATES_MAX);
+                let result = search_after(&config_named(name), rules, script, STATES_MAX);
                 let (steps, states) = (script.len(), result.states);
                 result
                     .violation
                     .map(|(violation, _)| format!("{name}, {steps} steps and {states} states: {violation}"))
             }
-            Seeds => first_failing_seed(*rule, |seed| run(without, seed, false)),
-            Cluster(mix) => first_failing_seed(*rule, |seed| run_mix(without, *mix, seed, false)),
-            Deadlines => first_failing_seed(*rule, |seed| deadlines::run(without, seed)),
-            Tasks => first_failing_seed(*rule, |seed| tasks::run(without, seed)),
-            Timers => first_failing_seed(*rule, |seed| timers::run(without, seed)),
-            Expiry => first_failing_seed(*rule, |seed| expiry::run(without, seed)),
-            Parts => first_failing_seed(*rule, |seed| parts::run(without, seed)),
-            Objects => first_failing_seed(*rule, |seed| objects::run(without, seed)),
-            Queries => first_failing_seed(*rule, |seed| queries::run(without, seed)),
-            Feeds => first_failing_seed(*rule, |seed| feeds::run(without, seed)),
-            Sockets => first_failing_seed(*rule, |seed| sockets::run(without, seed)),
-            Messages => first_failing_seed(*rule, |seed| messages::run(without, seed)),
+            Seeds => first_failing_seed(*rule, |seed| run(rules, seed, false)),
+            Cluster(mix) => first_failing_seed(*rule, |seed| run_mix(rules, *mix, seed, false)),
+            Deadlines => first_failing_seed(*rule, |seed| deadlines::run(rules, seed)),
+            Tasks => first_failing_seed(*rule, |seed| tasks::run(rules, seed)),
+            Timers => first_failing_seed(*rule, |seed| timers::run(rules, seed)),
+            Expiry => first_failing_seed(*rule, |seed| expiry::run(rules, seed)),
+            Parts => first_failing_seed(*rule, |seed| parts::run(rules, seed)),
+            Objects => first_failing_seed(*rule, |seed| objects::run(rules, seed)),
+            Queries => first_failing_seed(*rule, |seed| queries::run(rules, seed)),
+            Feeds => first_failing_seed(*rule, |seed| feeds::run(rules, seed)),
+            Sockets => first_failing_seed(*rule, |seed| sockets::run(rules, seed)),
+            Messages => first_failing_seed(*rule, |seed| messages::run(rules, seed)),
         };
-        match found {
-            Some(found) => println!("{rule:?}: {found}"),
-            None => undetected.push(*rule),
+        match detection {
+            Some(detection) => println!("{rule:?}: {detection}"),
+            None => undetected_rules.push(*rule),
         }
     }
-    assert_eq!(undetected, [], "left out, and nothing noticed");
-    let elsewhere = [Rule::CommitInItsTerm, Rule::RenewWithProgress];
-    let is_covered =
-        |rule: &Rule| TABLE.iter().any(|(is_covered, _)| is_covered == rule) || elsewhere.contains(rule);
+    assert_eq!(undetected_rules, [], "left out, and nothing noticed");
+    let tested_elsewhere = [Rule::CommitInItsTerm, Rule::RenewWithProgress];
+    let is_covered = |rule: &Rule| {
+        TABLE.iter().any(|(is_covered, _)| is_covered == rule) || tested_elsewhere.contains(rule)
+    };
     assert!(Rule::ALL.iter().all(is_covered), "every rule is shown somewhere");
 }

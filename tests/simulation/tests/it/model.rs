@@ -11,15 +11,15 @@ const WALKS: usize = 100;
 
 #[test]
 fn search_finds_no_violation() {
-    let (mut states, mut exhausted) = (0, 0);
+    let (mut states, mut exhausted_count) = (0, 0);
     for config in configs() {
         let result = search(&config, RuleSet(None), STATES_MAX);
         assert_eq!(result.violation, None, "{}", config.name);
         states += result.states;
-        exhausted += usize::from(result.is_exhaustive);
+        exhausted_count += usize::from(result.is_exhaustive);
     }
-    println!("{states} states of {} worlds, {exhausted} of them whole", configs().len());
-    assert!(exhausted >= 3, "worlds that are searched to their end");
+    println!("{states} states of {} worlds, {exhausted_count} of them whole", configs().len());
+    assert!(exhausted_count >= 3, "worlds that are searched to their end");
 }
 
 #[test]

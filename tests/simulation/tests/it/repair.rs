@@ -49,11 +49,11 @@ impl Fixture {
         let plan = PlanSettings { replicas: 3, threshold_percent: 10, moves_max: None };
         let settings = LeaderSettings { timing: Timing::DEFAULT, plan, moves_in_flight: 8 };
         let mut leader = LeaderCore::new(settings);
-        let standing = MemberStatus::Live;
-        let member = |id| Member { replica: replica(id), capacity: 1, zone: Zone(0), status: standing };
+        let status = MemberStatus::Live;
+        let member = |id| Member { replica: replica(id), capacity: 1, zone: Zone(0), status };
         leader.step(at(0), &control, LeaderEvent::Members((1..=4).map(member).collect()), &mut Vec::new());
-        let elected = LeaderEvent::Elected { term: Term(1), at: at(0) };
-        leader.step(at(0), &control, elected, &mut Vec::new());
+        let elected_event = LeaderEvent::Elected { term: Term(1), at: at(0) };
+        leader.step(at(0), &control, elected_event, &mut Vec::new());
         Fixture { control, leader }
     }
 
@@ -157,16 +157,16 @@ fn drops_log(node: u64, tail: Tail) -> bool {
     control.apply_commit(Term(1), Term(1), Epoch(5), &[SHARD]);
     let log = LogIndex::starting_after(tail);
     let (applied, state) = (tail.position, StoredState::Intact);
-    let stored = StoredShard { shard: SHARD, seal: Epoch(1), log, applied, state };
-    let mut shard = ShardCore::restore(stored);
+    let stored_shard = StoredShard { shard: SHARD, seal: Epoch(1), log, applied, state };
+    let mut shard = ShardCore::restore(stored_shard);
     let (me, timing) = (replica(node), Timing::DEFAULT);
     let cx = StepContext { me, rules: AllRules, now: at(0), seq: WriteSeq(1), timing };
     let mut effects = Vec::new();
     shard.handle_applied(&cx, &control.row(SHARD), &mut effects);
     assert_eq!(shard.replica().seal(), Epoch(5));
-    let gone = shard.replica().log().tail() == Tail::default();
-    assert_eq!(gone, effects.contains(&ShardEffect::Write(Record::Drop { shard: SHARD })));
-    gone
+    let is_dropped = shard.replica().log().tail() == Tail::default();
+    assert_eq!(is_dropped, effects.contains(&ShardEffect::Write(Record::Drop { shard: SHARD })));
+    is_dropped
 }
 
 #[test]

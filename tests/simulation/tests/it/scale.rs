@@ -54,7 +54,7 @@ impl Cluster {
         self.leader.step(NOW, &self.control, event, &mut commands);
         for command in commands {
             let index = self.index + 1;
-            let (changed, ticket) = match command {
+            let (changed_shards, ticket) = match command {
                 LeaderCommand::Propose { write_id: ticket, changes } => {
                     (self.control.apply_propose(index, &changes), ticket)
                 }
@@ -70,11 +70,14 @@ impl Cluster {
                 | LeaderCommand::Quarantine { .. } => continue,
             };
             self.index = index;
-            let changed = ChangedShards::Shards(changed);
+            let changed_shards = ChangedShards::Shards(changed_shards);
             let newest_proposal = self.control.newest_proposal();
-            self.leader_step(LeaderEvent::Applied { changed: changed.clone() });
+            self.leader_step(LeaderEvent::Applied { changed: changed_shards.clone() });
             for id in 1..=NODES {
-                self.node_step(NodeId(id), NodeEvent::Applied { changed: changed.clone(), newest_proposal });
+                self.node_step(
+                    NodeId(id),
+                    NodeEvent::Applied { changed: changed_shards.clone(), newest_proposal },
+                );
             }
             self.leader_step(LeaderEvent::Written { write_id: ticket });
         }
@@ -128,9 +131,9 @@ fn large_initial_map_is_served() {
         size_of::<shardloom_sharding::protocol::shard::ShardCore>()
     );
     assert_eq!(cluster.served, SHARDS);
-    let served = cluster.nodes.iter().map(|node| {
+    let served_counts = cluster.nodes.iter().map(|node| {
         cluster.control.committed().shards().filter(|shard| node.serving(*shard).is_some()).count()
     });
-    assert_eq!(served.sum::<usize>(), SHARDS as usize);
+    assert_eq!(served_counts.sum::<usize>(), SHARDS as usize);
     assert_eq!(cluster.control.newest_proposal(), Epoch(1));
 }

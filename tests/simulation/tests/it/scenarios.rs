@@ -86,9 +86,9 @@ impl ScenarioRunner {
     }
 }
 
-/// Runs the cluster for `span`. Fails if `until` is given and no line contains it.
-fn run(cluster: &mut ScriptedCluster, span: Duration, until: Option<&str>) -> Result<(), Violation> {
-    match (cluster.wait(span, until)?, until) {
+/// Runs the cluster for `span`. Fails if `stop_text` is given and no line contains it.
+fn run(cluster: &mut ScriptedCluster, span: Duration, stop_text: Option<&str>) -> Result<(), Violation> {
+    match (cluster.wait(span, stop_text)?, stop_text) {
         (false, Some(text)) => {
             Err(Violation(format!("no line contains {text:?}:\n{}", cluster.take_transcript())))
         }

@@ -22,13 +22,18 @@ fn replica(id: u64) -> Replica {
     Replica { node: NodeId(id), disk: DiskId(id) }
 }
 
-fn leader(control: &ShardControl, term: u64, elected: Time) -> LeaderCore {
+fn leader(control: &ShardControl, term: u64, elected_at: Time) -> LeaderCore {
     let plan = PlanSettings { replicas: 3, threshold_percent: 10, moves_max: None };
     let mut core = LeaderCore::new(LeaderSettings { timing: Timing::DEFAULT, plan, moves_in_flight: 8 });
-    let standing = MemberStatus::Live;
-    let member = |id| Member { replica: replica(id), capacity: 1, zone: Zone(0), status: standing };
-    core.step(elected, control, LeaderEvent::Members((1..=3).map(member).collect()), &mut Vec::new());
-    core.step(elected, control, LeaderEvent::Elected { term: Term(term), at: elected }, &mut Vec::new());
+    let status = MemberStatus::Live;
+    let member = |id| Member { replica: replica(id), capacity: 1, zone: Zone(0), status };
+    core.step(elected_at, control, LeaderEvent::Members((1..=3).map(member).collect()), &mut Vec::new());
+    core.step(
+        elected_at,
+        control,
+        LeaderEvent::Elected { term: Term(term), at: elected_at },
+        &mut Vec::new(),
+    );
     core
 }
 
@@ -64,8 +69,8 @@ fn is_taken_over_under_a_lease(rules: RuleSet) -> bool {
     // 1 applies late.
     control.apply_propose(3, &[change(1, 2)]);
     let mut commands = Vec::new();
-    let changed = ChangedShards::Shards(vec![SHARD]);
-    first.step(at(1400), &control, LeaderEvent::Applied { changed }, &mut commands);
+    let changed_shards = ChangedShards::Shards(vec![SHARD]);
+    first.step(at(1400), &control, LeaderEvent::Applied { changed: changed_shards }, &mut commands);
     let shard = ShardEpoch { shard: SHARD, epoch: Epoch(3) };
     for id in [2, 3] {
         let tails = vec![(shard, Tail { stamp: Epoch(1), position: Position(1) })];

@@ -90,15 +90,15 @@ impl Etcd {
             peers.iter().enumerate().map(|(number, peer)| format!("n{number}=http://{peer}")).collect();
         let mut servers = Vec::new();
         for (number, (client, peer)) in clients.iter().zip(&peers).enumerate() {
-            let home = directory.path().join(number.to_string());
+            let node_directory = directory.path().join(number.to_string());
             let (client, peer) = (format!("http://{client}"), format!("http://{peer}"));
             let mut command = Command::new("etcd");
             command.args(["--name", &format!("n{number}"), "--log-level", "error", "--data-dir"]);
-            command.arg(home.join("data"));
+            command.arg(node_directory.join("data"));
             command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
             command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
             command.args(["--initial-cluster", &members.join(","), "--initial-cluster-state", "new"]);
-            servers.push(ServerProcess::start(&mut command, &home)?);
+            servers.push(ServerProcess::start(&mut command, &node_directory)?);
         }
         clients.iter().try_for_each(|address| wait_for(*address))?;
         let etcd = Etcd { direct, clients, servers, _directory: directory };
@@ -215,8 +215,8 @@ impl BenchClient for EtcdClient {
         let message = self.messages[sequence % self.messages.len()].clone();
         let response = self.request(self.method, message)?;
         if self.reads {
-            let found = RangeResponse::decode(&response[FRAME_HEAD_BYTES..])?;
-            ensure!(found.count == 1, "{} values", found.count);
+            let range_response = RangeResponse::decode(&response[FRAME_HEAD_BYTES..])?;
+            ensure!(range_response.count == 1, "{} values", range_response.count);
         }
         Ok(())
     }

@@ -147,21 +147,21 @@ impl StateBench {
         clients: usize,
     ) -> Result<(Vec<Duration>, ResourceUsage)> {
         let seconds = Duration::from_secs(self.seconds);
-        let mut before = ResourceUsage::default();
+        let mut usage_before = ResourceUsage::default();
         let clients = (0..clients).map(|number| system.client(op, number)).collect::<Result<Vec<_>>>()?;
         let latencies = closed_loop::run(
             clients,
             |client, sequence| client.call(sequence),
             seconds,
             || {
-                before = system.usage()?;
+                usage_before = system.usage()?;
                 Ok(())
             },
         )?;
         let calls = latencies.len() as f64;
         // Usage is read after the clients stop. The work that they did after the measured period is
         // negligible.
-        Ok((latencies, system.usage()?.since(&before).per_call(calls)))
+        Ok((latencies, system.usage()?.since(&usage_before).per_call(calls)))
     }
 }
 

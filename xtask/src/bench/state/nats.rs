@@ -46,17 +46,20 @@ impl Nats {
         let routes: Vec<String> = peers.iter().map(|peer| format!("nats-route://{peer}")).collect();
         let mut servers = Vec::new();
         for (number, (client, peer)) in clients.iter().zip(&peers).enumerate() {
-            let home = directory.path().join(number.to_string());
-            std::fs::create_dir_all(&home)?;
+            let node_directory = directory.path().join(number.to_string());
+            std::fs::create_dir_all(&node_directory)?;
             let settings = json!({
                 "server_name": format!("n{number}"),
                 "listen": client.to_string(),
-                "jetstream": { "store_dir": home.join("data"), "sync_interval": "always" },
+                "jetstream": { "store_dir": node_directory.join("data"), "sync_interval": "always" },
                 "cluster": { "name": "bench", "listen": peer.to_string(), "routes": routes },
             });
-            let file = home.join("settings.json");
+            let file = node_directory.join("settings.json");
             std::fs::write(&file, settings.to_string())?;
-            servers.push(ServerProcess::start(Command::new("nats-server").arg("--config").arg(file), &home)?);
+            servers.push(ServerProcess::start(
+                Command::new("nats-server").arg("--config").arg(file),
+                &node_directory,
+            )?);
         }
         clients.iter().try_for_each(|address| wait_for(*address))?;
         let nats = Nats { clients, servers, _directory: directory };

@@ -99,11 +99,11 @@ impl BenchSystem for Redis {
             (0..KEYS).try_for_each(|key| connection.exchange(&request(Op::Put, key)).map(drop))?;
         }
         let mut requests: Vec<Vec<u8>> = (0..KEYS).map(|key| request(op, key)).collect();
-        let waits = op != Op::Get;
-        if waits {
+        let should_wait = op != Op::Get;
+        if should_wait {
             requests.iter_mut().for_each(|request| request.extend(encode(&["WAIT", "1", WAIT_MS])));
         }
-        Ok(Box::new(RedisClient { connection, requests, waits }))
+        Ok(Box::new(RedisClient { connection, requests, waits: should_wait }))
     }
 
     fn usage(&self) -> Result<ResourceUsage> {

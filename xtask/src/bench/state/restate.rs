@@ -90,13 +90,18 @@ impl Restate {
     }
 }
 
-fn start(program: &str, home: &Path, number: usize, nodes: &[RestateAddresses]) -> Result<ServerProcess> {
+fn start(
+    program: &str,
+    node_directory: &Path,
+    number: usize,
+    nodes: &[RestateAddresses],
+) -> Result<ServerProcess> {
     let RestateAddresses { peers, admin, clients } = &nodes[number];
-    let all: Vec<String> = nodes.iter().map(|node| format!("http://{}", node.peers)).collect();
+    let peer_urls: Vec<String> = nodes.iter().map(|node| format!("http://{}", node.peers)).collect();
     let settings = format!(
         r#"
         node-name = "n{number}"
-        base-dir = {home:?}
+        base-dir = {node_directory:?}
         listen-mode = "tcp"
         bind-address = "{peers}"
         advertised-address = "http://{peers}"
@@ -105,16 +110,16 @@ fn start(program: &str, home: &Path, number: usize, nodes: &[RestateAddresses]) 
         # The others keep nothing of a call that is over, either.
         default-journal-retention = "0s"
         disable-telemetry = true
-        metadata-client.addresses = {all:?}
+        metadata-client.addresses = {peer_urls:?}
         admin.bind-address = "{admin}"
         ingress.bind-address = "{clients}"
         "#,
         is_first = number == 0,
     );
-    let file = home.join("restate.toml");
-    fs::create_dir_all(home)?;
+    let file = node_directory.join("restate.toml");
+    fs::create_dir_all(node_directory)?;
     fs::write(&file, settings)?;
-    ServerProcess::start(Command::new(program).arg("--config-file").arg(file), home)
+    ServerProcess::start(Command::new(program).arg("--config-file").arg(file), node_directory)
 }
 
 fn post(path: &str, body: &str) -> Vec<u8> {

@@ -137,11 +137,11 @@ impl BenchClient for DirectClient {
         let (owner, request) = &mut self.calls[sequence % KEYS];
         let connection = self.connections.get_mut(owner).context("no connection to an owner")?;
         connection.exchange(request)?;
-        let reported = connection.header(OWNER).context("the reply does not name an owner")?.parse()?;
-        if reported == *owner {
+        let reported_owner = connection.header(OWNER).context("the reply does not name an owner")?.parse()?;
+        if reported_owner == *owner {
             return Ok(());
         }
-        *owner = reported;
-        self.connect(reported)
+        *owner = reported_owner;
+        self.connect(reported_owner)
     }
 }

@@ -60,19 +60,19 @@ impl ResourceUsage {
         self.records += sum("shardloom_wal_records_total");
     }
 
-    fn zip_with(&self, other: &ResourceUsage, with: impl Fn(f64, f64) -> f64) -> ResourceUsage {
+    fn zip_with(&self, other: &ResourceUsage, combine: impl Fn(f64, f64) -> f64) -> ResourceUsage {
         ResourceUsage {
-            cpu_s: with(self.cpu_s, other.cpu_s),
-            disk_bytes: with(self.disk_bytes, other.disk_bytes),
-            wire_bytes: with(self.wire_bytes, other.wire_bytes),
-            flushes: with(self.flushes, other.flushes),
-            records: with(self.records, other.records),
+            cpu_s: combine(self.cpu_s, other.cpu_s),
+            disk_bytes: combine(self.disk_bytes, other.disk_bytes),
+            wire_bytes: combine(self.wire_bytes, other.wire_bytes),
+            flushes: combine(self.flushes, other.flushes),
+            records: combine(self.records, other.records),
         }
     }
 
-    /// Returns the usage since `before`.
-    pub(crate) fn since(&self, before: &ResourceUsage) -> ResourceUsage {
-        self.zip_with(before, |now, before| now - before)
+    /// Returns the usage since `earlier`.
+    pub(crate) fn since(&self, earlier: &ResourceUsage) -> ResourceUsage {
+        self.zip_with(earlier, |now, earlier| now - earlier)
     }
 
     /// Returns the average usage per call.

@@ -102,13 +102,13 @@ fn wait_for_rotation(client: &Client, timeout: Duration) -> anyhow::Result<ApiRe
 pub(crate) fn format_rotation(rotation: &Rotation) -> String {
     let describe =
         |node: &WaitedFor| format!("{} ({})", node.id, node.state.map_or("new", terms::node_state));
-    let waits: Vec<String> = rotation.waits_for.iter().map(describe).collect();
-    let waits = match waits.is_empty() {
+    let blockers: Vec<String> = rotation.waits_for.iter().map(describe).collect();
+    let blockers = match blockers.is_empty() {
         true => "waiting for the leader".to_owned(),
-        false => format!("waiting for {}", waits.join(", ")),
+        false => format!("waiting for {}", blockers.join(", ")),
     };
     format!(
-        "to authority {}, phase {} (introduce -> switch -> retire): {} confirmed; {waits}",
+        "to authority {}, phase {} (introduce -> switch -> retire): {} confirmed; {blockers}",
         rotation.authority, rotation.phase, rotation.confirmed
     )
 }
@@ -183,7 +183,9 @@ mod tests {
         assert!(text.contains("phase introduce"), "{text}");
         assert!(text.contains("1 confirmed; waiting for a2 (unreachable)"), "{text}");
         assert!(text.contains("cccccccccccccccc  done"), "{text}");
-        let rotated = json!({ "authorities": [], "nodes": [], "rotation": null });
-        assert!(!super::format_certificates(serde_json::from_value(rotated).unwrap()).contains("rotation"));
+        let rotated_status = json!({ "authorities": [], "nodes": [], "rotation": null });
+        assert!(
+            !super::format_certificates(serde_json::from_value(rotated_status).unwrap()).contains("rotation")
+        );
     }
 }

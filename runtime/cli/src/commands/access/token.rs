@@ -117,13 +117,13 @@ impl Token {
                     workloads: workload.into_iter().collect(),
                     expires_in_s: expires_in.map(|life| life.seconds),
                 };
-                let created = client.request(&access::CREATE, "", &(), &request, SHORT_TIMEOUT)?;
-                (created.json, created.value.token)
+                let response = client.request(&access::CREATE, "", &(), &request, SHORT_TIMEOUT)?;
+                (response.json, response.value.token)
             }
             TokenAction::Create { expires_in, .. } => {
                 let request = NewJoinToken { expires_in_s: expires_in.map(|life| life.seconds) };
-                let created = client.request(&access::JOIN_TOKEN, "", &(), &request, SHORT_TIMEOUT)?;
-                (created.json, created.value.token)
+                let response = client.request(&access::JOIN_TOKEN, "", &(), &request, SHORT_TIMEOUT)?;
+                (response.json, response.value.token)
             }
             TokenAction::List => {
                 let tokens = client.read(&access::LIST)?;

@@ -68,13 +68,13 @@ impl SendMessage {
             format!("{path}?method={}", encode_segment(&self.method))
         };
         let body = read_body_arg(&self.body)?;
-        let sent = client.send(
+        let response = client.send(
             OutgoingRequest::new(Method::POST, path).body(&body).deadline(LONG_TIMEOUT).token_on_challenge(),
         )?;
-        let location = sent.header("location").to_owned();
+        let location = response.header("location").to_owned();
         if !self.wait {
-            let sent: Value = serde_json::from_slice(&sent.body)?;
-            return output.print(&sent, || format!("sent; its reply will be at {location}\n"));
+            let response: Value = serde_json::from_slice(&response.body)?;
+            return output.print(&response, || format!("sent; its reply will be at {location}\n"));
         }
         let mut wait_ms = FIRST_WAIT_MS;
         let RawResponse { status, body, .. } = await_reply(&location, RETRY_FOR, || {

@@ -109,22 +109,22 @@ impl MemberCommand {
         let client = global.client()?;
         let mut note = "";
         let node = &node_selector::resolve(&client, self.node())?;
-        let changed = match &self {
+        let response = match &self {
             Self::Add { .. } => send_change(&client, &nodes::ADD, node, &(), &())?,
             Self::Drain { wait, yes, .. } => {
-                let mut warned = None;
+                let mut last_warning = None;
                 confirm_loss(&client, *yes, |status| {
-                    warned = tolerance_warning(status, node);
-                    warned.clone()
+                    last_warning = tolerance_warning(status, node);
+                    last_warning.clone()
                 })?;
                 let bar = progress::spinner(format!(
                     "draining node {node}, after transferring leadership if needed"
                 ));
-                let changed = send_change(&client, &nodes::DRAIN, node, &(), &())?;
+                let response = send_change(&client, &nodes::DRAIN, node, &(), &())?;
                 bar.finish_and_clear();
                 let status = client.read(&STATUS).ok();
                 let loss = status.and_then(|status| warning_after_drain(status.value, node));
-                if let Some(loss) = loss.filter(|loss| Some(loss) != warned.as_ref()) {
+                if let Some(loss) = loss.filter(|loss| Some(loss) != last_warning.as_ref()) {
                     output::print_stderr(format!(
                         "shardloom: warning: {loss}. To undo the drain, run `shardloom node add {node}`"
                     ));
@@ -134,7 +134,7 @@ impl MemberCommand {
                     note = "; the node is drained and can be stopped and removed (`shardloom node add` \
                         returns it to service)";
                 }
-                changed
+                response
             }
             Self::Quarantine { reason, .. } => {
                 note = "; its shards will move to other owners. Run `shardloom node release` to end the \
@@ -152,12 +152,12 @@ impl MemberCommand {
                 let bar = progress::spinner(format!(
                     "removing node {node}, after transferring leadership if needed"
                 ));
-                let changed = send_change(&client, &nodes::REMOVE, node, &Removal { force: *force }, &())?;
+                let response = send_change(&client, &nodes::REMOVE, node, &Removal { force: *force }, &())?;
                 bar.finish_and_clear();
-                changed
+                response
             }
         };
-        let ApiResponse { json, value: ChangedNode { id, state } } = changed;
+        let ApiResponse { json, value: ChangedNode { id, state } } = response;
         global.output().print(&json, || format!("{id}: {state}{note}"))
     }
 }
@@ -185,10 +185,10 @@ fn warning_after_drain(mut status: Status, id: &str) -> Option<String> {
 
 /// Describes the possible data loss from removing a node that still holds replicas.
 fn data_loss_warning(status: &Status, id: &str) -> Option<String> {
-    let held = status.nodes.iter().find(|node| node.id == id)?.shards_held;
-    (held > 0).then(|| {
+    let shards_held = status.nodes.iter().find(|node| node.id == id)?.shards_held;
+    (shards_held > 0).then(|| {
         format!(
-            "node {id} holds replicas of {held} shard(s); any data that exists only on this node will \
+            "node {id} holds replicas of {shards_held} shard(s); any data that exists only on this node will \
             be permanently lost"
         )
     })
@@ -220,11 +220,12 @@ fn wait_for_drain(client: &Client, id: &str, timeout: Duration) -> anyhow::Resul
     loop {
         let nodes = client.read(&nodes::NODES)?.value;
         let target = nodes.iter().find(|node| node.id == id);
-        let (owned, held) = target.map_or((0, 0), |node| (node.shards_owned, node.shards_held));
+        let (shards_owned, shards_held) = target.map_or((0, 0), |node| (node.shards_owned, node.shards_held));
         let votes = target.is_some_and(|node| node.role != NodeRole::Learner);
-        let (bar, initial) =
-            bar.get_or_insert_with(|| (progress::count("shards moved off the node", held.into()), held));
-        bar.set_position(initial.saturating_sub(held).into());
+        let (bar, initial) = bar.get_or_insert_with(|| {
+            (progress::count("shards moved off the node", shards_held.into()), shards_held)
+        });
+        bar.set_position(initial.saturating_sub(shards_held).into());
         if target.is_none_or(Node::is_drained) {
             bar.finish_and_clear();
             return Ok(());
@@ -238,7 +239,7 @@ fn wait_for_drain(client: &Client, id: &str, timeout: Duration) -> anyhow::Resul
             bar.finish_and_clear();
             let vote = if votes { ", and is still a voter" } else { "" };
             bail!(
-                "after {timeout:?}, {id} still owns {owned} shard(s) and holds {held} replica(s){vote}; do \
+                "after {timeout:?}, {id} still owns {shards_owned} shard(s) and holds {shards_held} replica(s){vote}; do \
                  not stop it yet. The drain continues; check `shardloom status` and `shardloom nodes`"
             );
         }

@@ -59,17 +59,17 @@ impl RepairShards {
             {
                 bail!("shard {highest} does not exist");
             }
-            let ApiResponse { mut json, value: mut damaged } = client.read(&DAMAGED)?;
+            let ApiResponse { mut json, value: mut damaged_shards } = client.read(&DAMAGED)?;
             if let (Some(rows), false) = (json.as_array_mut(), self.shard.is_empty()) {
                 rows.retain(|row| self.shard.iter().any(|shard| row["shard"] == *shard));
-                damaged.retain(|damage| self.shard.contains(&damage.shard));
+                damaged_shards.retain(|damage| self.shard.contains(&damage.shard));
             }
             return global.output().print(&json, || {
-                if damaged.is_empty() {
+                if damaged_shards.is_empty() {
                     return format!("{scope} has enough replicas: there is nothing to repair");
                 }
-                let advice = advice(&damaged);
-                format!("{}\n{advice}", table(damaged))
+                let advice = advice(&damaged_shards);
+                format!("{}\n{advice}", table(damaged_shards))
             });
         }
         if self.shard.is_empty() && !self.unavailable {
@@ -79,26 +79,26 @@ impl RepairShards {
             );
         }
         let request = Repair { shards: self.shard, accept_data_loss: true, accept_empty: self.accept_empty };
-        let ApiResponse { json, value: damaged } =
+        let ApiResponse { json, value: damaged_shards } =
             client.request(&REPAIR, "", &(), &request, LONG_TIMEOUT)?;
-        wait_until_served(&client, &damaged)?;
-        global.output().print(&json, || match damaged.len() {
+        wait_until_served(&client, &damaged_shards)?;
+        global.output().print(&json, || match damaged_shards.len() {
             0 => format!("{scope} has enough replicas: nothing was done"),
             _ => {
-                let summary = summary(&damaged);
-                format!("{}\n{summary}", table(damaged))
+                let summary = summary(&damaged_shards);
+                format!("{}\n{summary}", table(damaged_shards))
             }
         })
     }
 }
 
 /// Reports recovered shards separately from those that lost all data.
-fn summary(repaired: &[Damage]) -> String {
-    let empty = repaired.iter().filter(|damage| damage.empty).count();
+fn summary(repaired_shards: &[Damage]) -> String {
+    let empty = repaired_shards.iter().filter(|damage| damage.empty).count();
     let mut text = String::new();
-    if empty < repaired.len() {
-        let recovered = repaired.len() - empty;
-        text.push_str(&format!("Recovered {recovered} shard(s) from the remaining replicas. "));
+    if empty < repaired_shards.len() {
+        let recovered_count = repaired_shards.len() - empty;
+        text.push_str(&format!("Recovered {recovered_count} shard(s) from the remaining replicas. "));
     }
     if empty > 0 {
         text.push_str(&format!("Recreated {empty} shard(s) with no data. "));
@@ -107,33 +107,34 @@ fn summary(repaired: &[Damage]) -> String {
 }
 
 /// Returns advice for the operator. No data is lost if the nodes that are down come back.
-fn advice(damaged: &[Damage]) -> String {
-    let few = format!("{} shard(s) have too few replicas left.", damaged.len());
-    let down: BTreeSet<&Place> = damaged.iter().flat_map(|damage| &damage.down).collect();
-    if down.is_empty() {
+fn advice(damaged_shards: &[Damage]) -> String {
+    let few = format!("{} shard(s) have too few replicas left.", damaged_shards.len());
+    let down_nodes: BTreeSet<&Place> = damaged_shards.iter().flat_map(|damage| &damage.down).collect();
+    if down_nodes.is_empty() {
         return format!(
             "{few} To recover them, add --accept-data-loss. Writes stored only on the lost replicas will \
              be lost."
         );
     }
-    let down: Vec<String> = down.iter().map(|damage| format!("{} ({})", damage.node, damage.http)).collect();
+    let down_nodes: Vec<String> =
+        down_nodes.iter().map(|damage| format!("{} ({})", damage.node, damage.http)).collect();
     format!(
         "{few} These nodes are unreachable: {}. Start them first, each with its own data directory. Once \
          enough of them are back, the shards recover automatically with no data loss. Use \
          --accept-data-loss only if their disks are permanently lost: it discards writes that no other node \
          has.",
-        down.join(", ")
+        down_nodes.join(", ")
     )
 }
 
-fn table(damaged: Vec<Damage>) -> Table {
+fn table(damaged_shards: Vec<Damage>) -> Table {
     let mut table = Table::new(&[
         ("SHARD", Align::Right),
         ("REPLICAS", Align::Right),
         ("REMAINING (NODE: EPOCH, ENTRY)", Align::Left),
         ("DATA AT RISK", Align::Left),
     ]);
-    for Damage { shard, replicas, survivors, may_be_lost, .. } in damaged {
+    for Damage { shard, replicas, survivors, may_be_lost, .. } in damaged_shards {
         let left =
             |survivor: &Survivor| format!("{}: {}, {}", survivor.node, survivor.epoch, survivor.position);
         let left: Vec<String> = survivors.iter().map(left).collect();
@@ -144,17 +145,17 @@ fn table(damaged: Vec<Damage>) -> Table {
 }
 
 /// Waits until the shards are served.
-fn wait_until_served(client: &Client, damaged: &[Damage]) -> anyhow::Result<()> {
+fn wait_until_served(client: &Client, damaged_shards: &[Damage]) -> anyhow::Result<()> {
     let end = Instant::now() + SERVED_TIMEOUT;
-    let bar = progress::count("shards served", damaged.len() as u64);
+    let bar = progress::count("shards served", damaged_shards.len() as u64);
     loop {
         let shards = client.request(&SHARDS, "", &ShardQuery::default(), &(), SHORT_TIMEOUT)?.value;
         let is_served = |damage: &&Damage| {
             shards.iter().any(|shard| shard.shard == damage.shard && shard.state == ShardState::Served)
         };
-        let count = damaged.iter().filter(is_served).count();
+        let count = damaged_shards.iter().filter(is_served).count();
         bar.set_position(count as u64);
-        if count == damaged.len() {
+        if count == damaged_shards.len() {
             bar.finish_and_clear();
             return Ok(());
         }
@@ -163,8 +164,8 @@ fn wait_until_served(client: &Client, damaged: &[Damage]) -> anyhow::Result<()> 
             bail!(
                 "{} of {} shard(s) are still unavailable after {SERVED_TIMEOUT:?}; check `shardloom shards`, \
                  then run this command again",
-                damaged.len() - count,
-                damaged.len()
+                damaged_shards.len() - count,
+                damaged_shards.len()
             );
         }
         thread::sleep(POLL_INTERVAL);
@@ -177,13 +178,17 @@ mod tests {
 
     #[test]
     fn advises_restart_before_data_loss() {
-        let down = |node: &str| Place { node: node.into(), http: "10.0.0.2:7080".into() };
-        let damage = |shard, down| Damage { shard, down, ..Damage::default() };
-        let output = advice(&[damage(1, vec![down("a2"), down("a3")]), damage(2, vec![down("a2")])]);
+        let down_node = |node: &str| Place { node: node.into(), http: "10.0.0.2:7080".into() };
+        let damage = |shard, down_node| Damage { shard, down: down_node, ..Damage::default() };
+        let output =
+            advice(&[damage(1, vec![down_node("a2"), down_node("a3")]), damage(2, vec![down_node("a2")])]);
         let (start, loss) =
             (output.find("Start them first").unwrap(), output.find("--accept-data-loss").unwrap());
         assert!(start < loss && output.contains("a2 (10.0.0.2:7080), a3 ("), "{output}");
-        let lost = advice(&[damage(1, Vec::new())]);
-        assert!(!lost.contains("Start") && lost.contains("add --accept-data-loss"), "{lost}");
+        let data_loss_advice = advice(&[damage(1, Vec::new())]);
+        assert!(
+            !data_loss_advice.contains("Start") && data_loss_advice.contains("add --accept-data-loss"),
+            "{data_loss_advice}"
+        );
     }
 }

@@ -47,40 +47,40 @@ impl Settings {
         let settings = match self.action {
             None => client.read(&settings::SHOW)?,
             Some(SettingsAction::Set { values, yes }) => {
-                let named = parse_assignments(&values)?;
+                let assignments = parse_assignments(&values)?;
                 if let (Some(Value::Text(wanted)), PromptMode::Interactive) =
-                    (named.get(REPLICAS), PromptMode::detect(yes))
+                    (assignments.get(REPLICAS), PromptMode::detect(yes))
                     && let Some(loss) = replica_loss_warning(&client.read(&settings::SHOW)?.value, wanted)
                 {
                     prompt::confirm(&loss)?;
                 }
-                client.request(&settings::SET, "", &(), &named, SHORT_TIMEOUT)?
+                client.request(&settings::SET, "", &(), &assignments, SHORT_TIMEOUT)?
             }
         };
         global.output().print(&settings.json, || table(settings.value))
     }
 }
 
-/// Returns a warning if `wanted` is lower than the current number of replicas.
-fn replica_loss_warning(settings: &[Setting], wanted: &str) -> Option<String> {
+/// Returns a warning if `new_replicas` is lower than the current number of replicas.
+fn replica_loss_warning(settings: &[Setting], new_replicas: &str) -> Option<String> {
     let now: u32 = settings.iter().find(|setting| setting.name == REPLICAS)?.text.trim().parse().ok()?;
-    let wanted: u32 = wanted.trim().parse().ok()?;
-    let lost = now.checked_sub(wanted).filter(|lost| *lost > 0)?;
-    Some(format!("This deletes {lost} of {now} replicas of every shard, leaving {wanted}."))
+    let new_replicas: u32 = new_replicas.trim().parse().ok()?;
+    let lost_replicas = now.checked_sub(new_replicas).filter(|lost_replicas| *lost_replicas > 0)?;
+    Some(format!("This deletes {lost_replicas} of {now} replicas of every shard, leaving {new_replicas}."))
 }
 
 fn parse_assignments(values: &[String]) -> anyhow::Result<BTreeMap<String, Value>> {
-    let mut named = BTreeMap::new();
+    let mut assignments = BTreeMap::new();
     for given in values {
         let (name, value) = given
             .split_once('=')
             .with_context(|| format!("invalid setting {given:?}: expected NAME=VALUE, such as replicas=3"))?;
         anyhow::ensure!(
-            named.insert(name.to_owned(), Value::Text(value.to_owned())).is_none(),
+            assignments.insert(name.to_owned(), Value::Text(value.to_owned())).is_none(),
             "{name} is specified more than once"
         );
     }
-    Ok(named)
+    Ok(assignments)
 }
 
 fn table(settings: Vec<Setting>) -> String {
@@ -105,18 +105,18 @@ mod tests {
     fn warns_when_reducing_replicas() {
         let text = |text: &str| text.to_owned();
         let now = Setting { name: text(REPLICAS), text: text("3"), ..Setting::default() };
-        let lost = |wanted| replica_loss_warning(std::slice::from_ref(&now), wanted);
-        assert!(lost("1").unwrap().contains("2 of 3 replicas"));
-        assert_eq!((lost("3"), lost("5"), lost("many")), (None, None, None));
+        let warning_for = |wanted| replica_loss_warning(std::slice::from_ref(&now), wanted);
+        assert!(warning_for("1").unwrap().contains("2 of 3 replicas"));
+        assert_eq!((warning_for("3"), warning_for("5"), warning_for("many")), (None, None, None));
     }
 
     #[test]
     fn rejects_malformed_and_duplicate_settings() {
-        let given =
+        let parse =
             |list: &[&str]| parse_assignments(&list.iter().map(ToString::to_string).collect::<Vec<_>>());
-        let set = given(&["replicas=5", "move_rate=32MiB/s"]).unwrap();
+        let set = parse(&["replicas=5", "move_rate=32MiB/s"]).unwrap();
         assert!(matches!(&set["move_rate"], Value::Text(text) if text == "32MiB/s"));
-        assert!(given(&["replicas"]).unwrap_err().to_string().contains("NAME=VALUE"));
-        assert!(given(&["replicas=5", "replicas=3"]).is_err());
+        assert!(parse(&["replicas"]).unwrap_err().to_string().contains("NAME=VALUE"));
+        assert!(parse(&["replicas=5", "replicas=3"]).is_err());
     }
 }

@@ -13,8 +13,8 @@ pub struct StepDown {}
 
 impl StepDown {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let stepped = global.client()?.read(&STEP_DOWN)?;
-        let leader = stepped.value.leader.unwrap_or_else(|| "not elected yet".into());
-        global.output().print(&stepped.json, || format!("the new leader is {leader}"))
+        let response = global.client()?.read(&STEP_DOWN)?;
+        let leader = response.value.leader.unwrap_or_else(|| "not elected yet".into());
+        global.output().print(&response.json, || format!("the new leader is {leader}"))
     }
 }

@@ -184,8 +184,8 @@ fn format_list(list: &OperationList) -> String {
     if list.operations.is_empty() {
         return "No operation is running.".to_owned();
     }
-    let left = ["TYPE", "STATE", "PHASE", "WORKLOADS", "DIRECTORY"].map(|name| (name, Align::Left));
-    let mut table = Table::new(&[&[("ID", Align::Right)], &left[..]].concat());
+    let left_columns = ["TYPE", "STATE", "PHASE", "WORKLOADS", "DIRECTORY"].map(|name| (name, Align::Left));
+    let mut table = Table::new(&[&[("ID", Align::Right)], &left_columns[..]].concat());
     for operation in &list.operations {
         table.row([
             operation.summary.id.to_string(),

@@ -107,32 +107,32 @@ impl Deploy {
             (name, self.file, flags)
         };
         let labels = self.require_label.into_iter().collect();
-        let deployed = deploy(&client, &name, &component, options, |mut manifest| {
+        let response = deploy(&client, &name, &component, options, |mut manifest| {
             let shard_function =
                 self.shard_function.map(|file| upload(&client, &file, &UploadQuery::default()));
             manifest.spec.shard_function = shard_function.transpose()?;
             Ok(Manifest { require_labels: labels, canary: self.canary, ..manifest })
         })?;
-        global.output().print(&deployed.json, || format_result(&deployed.value))?;
+        global.output().print(&response.json, || format_result(&response.value))?;
         // The JSON output already includes the differences.
         if !global.output().is_json() {
-            differences::print(&deployed.value);
+            differences::print(&response.value);
         }
         Ok(())
     }
 }
 
 /// Formats the result of a deploy.
-pub(crate) fn format_result(deployed: &Deployed) -> String {
-    let Deployed { name, version, canary, confirmed_by, .. } = deployed;
-    let confirmed = format!("confirmed by {} node(s)", confirmed_by.len());
+pub(crate) fn format_result(deployment: &Deployed) -> String {
+    let Deployed { name, version, canary, confirmed_by, .. } = deployment;
+    let confirmation = format!("confirmed by {} node(s)", confirmed_by.len());
     match canary {
-        _ if deployed.unchanged => {
-            format!("{name} version {version} is already deployed, {confirmed}; nothing was changed")
+        _ if deployment.unchanged => {
+            format!("{name} version {version} is already deployed, {confirmation}; nothing was changed")
         }
-        None => format!("{name} version {version} is deployed, {confirmed}"),
+        None => format!("{name} version {version} is deployed, {confirmation}"),
         Some(share) => format!(
-            "{name} version {version} is a canary on {share} of the shards, {confirmed}; monitor it with \
+            "{name} version {version} is a canary on {share} of the shards, {confirmation}; monitor it with \
              `shardloom workloads {name}`, then run `shardloom promote {name}` to deploy it to all shards \
              or `shardloom rollback {name}` to cancel it"
         ),
@@ -154,9 +154,9 @@ pub(crate) fn deploy(
     let spec = options.into_spec(upload(client, component, &query)?)?;
     let manifest = customize(Manifest { spec, ..Manifest::default() })?;
     let wait = progress::spinner(format!("compiling and validating {name} on every node"));
-    let deployed = client.request(&DEPLOY, name, &(), &manifest, LONG_TIMEOUT);
+    let deploy_result = client.request(&DEPLOY, name, &(), &manifest, LONG_TIMEOUT);
     wait.finish_and_clear();
-    Ok(deployed?)
+    Ok(deploy_result?)
 }
 
 /// Uploads a component and returns its digest.
@@ -188,9 +188,9 @@ pub(crate) fn upload_bytes(
         .body(bytes)
         .deadline(LONG_TIMEOUT)
         .progress(bar.clone());
-    let sent = client.send_json::<Uploaded>(outgoing);
+    let upload_result = client.send_json::<Uploaded>(outgoing);
     bar.finish_and_clear();
-    sent.map(drop)
+    upload_result.map(drop)
 }
 
 fn name_from_file(file: &Path) -> anyhow::Result<String> {

@@ -14,29 +14,29 @@ const COMPONENT: &str = "component";
 
 /// Prints a deploy's notes and changed settings, if any, to standard error, because scripts read standard
 /// output.
-pub(crate) fn print(deployed: &Deploy) {
-    deployed.notes.iter().for_each(output::print_stderr);
-    if let Some(message) = format_deploy(deployed) {
+pub(crate) fn print(deployment: &Deploy) {
+    deployment.notes.iter().for_each(output::print_stderr);
+    if let Some(message) = format_deploy(deployment) {
         output::print_stderr(message);
     }
 }
 
 /// Formats the settings that a rollback changed. Returns `None` if only the component changed.
-pub(crate) fn format_rollback(changed: &VersionChange) -> Option<String> {
-    let settings: Vec<String> = changed
+pub(crate) fn format_rollback(version_change: &VersionChange) -> Option<String> {
+    let settings: Vec<String> = version_change
         .differences
         .iter()
         .filter(|difference| difference.setting != COMPONENT)
         .map(format_difference)
         .collect();
-    let header = format!("changes from version {}:\n  ", changed.before);
+    let header = format!("changes from version {}:\n  ", version_change.before);
     (!settings.is_empty()).then(|| header + &settings.join("\n  "))
 }
 
-fn format_deploy(deployed: &Deploy) -> Option<String> {
-    let Deploy { name, version, .. } = deployed;
+fn format_deploy(deployment: &Deploy) -> Option<String> {
+    let Deploy { name, version, .. } = deployment;
     let (against, differences) =
-        (deployed.against.filter(|_| !deployed.unchanged)?, deployed.differences.as_ref()?);
+        (deployment.against.filter(|_| !deployment.unchanged)?, deployment.differences.as_ref()?);
     if differences.is_empty() {
         return Some(format!("version {version} has the same component and settings as version {against}"));
     }
@@ -110,11 +110,15 @@ Run `shardloom rollback shop` to return to version 2";
 
     #[test]
     fn silent_without_setting_changes() {
-        let other = json!([{ "setting": "component", "change": "changed", "before": "a", "after": "b" }]);
-        assert_eq!(format_reply(json!({ "version": 2, "against": 1, "differences": other })), None);
+        let component_change =
+            json!([{ "setting": "component", "change": "changed", "before": "a", "after": "b" }]);
+        assert_eq!(
+            format_reply(json!({ "version": 2, "against": 1, "differences": component_change })),
+            None
+        );
         assert_eq!(format_reply(json!({ "version": 1, "against": null, "differences": null })), None);
         assert_eq!(format_reply(json!({ "version": 2 })), None);
-        let same = format_reply(json!({ "version": 2, "against": 1, "differences": [] }));
-        assert!(same.unwrap().contains("the same component and settings as version 1"));
+        let unchanged_output = format_reply(json!({ "version": 2, "against": 1, "differences": [] }));
+        assert!(unchanged_output.unwrap().contains("the same component and settings as version 1"));
     }
 }

@@ -17,9 +17,9 @@ pub struct Promote {
 
 impl Promote {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let changed = global.client()?.request(&PROMOTE, &self.name, &(), &(), LONG_TIMEOUT)?;
-        let VersionChange { name, version, before, .. } = changed.value;
-        global.output().print(&changed.json, || {
+        let response = global.client()?.request(&PROMOTE, &self.name, &(), &(), LONG_TIMEOUT)?;
+        let VersionChange { name, version, before, .. } = response.value;
+        global.output().print(&response.json, || {
             format!(
                 "promoted {name} version {version} to all shards; run `shardloom rollback {name}` to \
                  return to version {before}"

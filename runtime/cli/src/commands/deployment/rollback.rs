@@ -40,15 +40,15 @@ impl Rollback {
             }
         }
         let query = RollBackQuery { to: self.to };
-        let changed = client.request(&ROLL_BACK, &self.name, &query, &(), LONG_TIMEOUT)?;
-        let VersionChange { name, version, before, canary, .. } = &changed.value;
-        global.output().print(&changed.json, || match canary {
+        let response = client.request(&ROLL_BACK, &self.name, &query, &(), LONG_TIMEOUT)?;
+        let VersionChange { name, version, before, canary, .. } = &response.value;
+        global.output().print(&response.json, || match canary {
             Some(canary) => {
                 format!("cancelled canary version {canary} of {name}; version {version} is on all shards")
             }
             None => format!("rolled back {name} to version {version} (was {before})"),
         })?;
-        if let Some(message) = differences::format_rollback(&changed.value) {
+        if let Some(message) = differences::format_rollback(&response.value) {
             output::print_stderr(message);
         }
         Ok(())
@@ -70,12 +70,12 @@ fn access_warning(details: &WorkloadDetails, to: Option<u64>) -> Option<String> 
             "Anyone can call version {to} of {name}, whereas version {from} requires a token."
         ));
     }
-    let opened: Vec<&str> =
+    let exposed_methods: Vec<&str> =
         current.spec.host_only.difference(&target.spec.host_only).map(String::as_str).collect();
-    (!opened.is_empty()).then(|| {
+    (!exposed_methods.is_empty()).then(|| {
         format!(
             "Clients can call {} in version {to} of {name}, but not in version {from} (--host-only).",
-            opened.join(", ")
+            exposed_methods.join(", ")
         )
     })
 }

@@ -76,8 +76,8 @@ impl Secrets {
                 let value = read_value(file.as_deref(), &name)?;
                 let set = BTreeMap::from([(name.clone(), value)]);
                 let change = SecretsChange { set, remove: BTreeSet::new() };
-                let changed = client.request(&CHANGE, &workload, &(), &change, LONG_TIMEOUT)?;
-                output.print(&changed.json, || format!("set secret {name} for {workload}\n"))
+                let response = client.request(&CHANGE, &workload, &(), &change, LONG_TIMEOUT)?;
+                output.print(&response.json, || format!("set secret {name} for {workload}\n"))
             }
             SecretsAction::List { workload } => {
                 let secrets = client.read_resource(&LIST, &workload)?;
@@ -88,8 +88,8 @@ impl Secrets {
             }
             SecretsAction::Remove { workload, names } => {
                 let change = SecretsChange { set: BTreeMap::new(), remove: names.iter().cloned().collect() };
-                let changed = client.request(&CHANGE, &workload, &(), &change, LONG_TIMEOUT)?;
-                output.print(&changed.json, || {
+                let response = client.request(&CHANGE, &workload, &(), &change, LONG_TIMEOUT)?;
+                output.print(&response.json, || {
                     format!("removed secret(s) {} from {workload}\n", names.join(", "))
                 })
             }

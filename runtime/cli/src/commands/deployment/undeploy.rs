@@ -46,8 +46,8 @@ impl Undeploy {
             prompt::confirm(&self.describe_deletion(&client)?)?;
         }
         let query = UndeployQuery { delete_state: self.delete_state, since };
-        let undeployed = client.request(&UNDEPLOY, &self.name, &query, &(), LONG_TIMEOUT)?;
-        global.output().print(&undeployed.json, || match undeployed.value.rows_deleted {
+        let response = client.request(&UNDEPLOY, &self.name, &query, &(), LONG_TIMEOUT)?;
+        global.output().print(&response.json, || match response.value.rows_deleted {
             Some(rows) => format!("undeployed {} and deleted {rows} row(s) of state", self.name),
             None => format!("undeployed {}; its state was kept", self.name),
         })
@@ -83,14 +83,15 @@ impl Undeploy {
             let page = client.request(&messages::LIST, &self.name, &query, &(), SHORT_TIMEOUT).ok();
             page.map_or((0, false), |page| (page.value.messages.len(), page.value.more))
         };
-        let ((waiting, more), (dead_letters, more_dead_letters)) = (messages(false), messages(true));
+        let ((pending_count, has_more), (dead_letters, more_dead_letters)) =
+            (messages(false), messages(true));
         let query = timers::TimerListQuery { limit: Some(LISTED_MAX), ..Default::default() };
         let timers = client.request(&timers::LIST, &self.name, &query, &(), SHORT_TIMEOUT).ok();
         let timers = timers.map_or((0, false), |page| (page.value.timers.len(), page.value.more));
-        let describe = |what, (count, more): (usize, bool)| {
-            (count > 0).then(|| format!("{count}{} {what}", if more { " or more" } else { "" }))
+        let describe = |what, (count, has_more): (usize, bool)| {
+            (count > 0).then(|| format!("{count}{} {what}", if has_more { " or more" } else { "" }))
         };
-        let messages = describe("message(s)", (waiting + dead_letters, more || more_dead_letters));
+        let messages = describe("message(s)", (pending_count + dead_letters, has_more || more_dead_letters));
         match (messages, describe("timer(s)", timers)) {
             (Some(messages), Some(timers)) => format!(", including {messages} and {timers}"),
             (Some(some), None) | (None, Some(some)) => format!(", including {some}"),

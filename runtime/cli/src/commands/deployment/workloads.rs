@@ -131,14 +131,15 @@ fn format_details(details: WorkloadDetails) -> String {
         ]);
     }
     let (name, current) = (&workload.name, workload.version);
-    let since = workload.since.display();
-    let mut text = format!("{name}: version {current}, current since {since}\n");
+    let since_text = workload.since.display();
+    let mut text = format!("{name}: version {current}, current since {since_text}\n");
     if let Some(canary) = &workload.canary {
         let shards = canary.shards.as_deref().unwrap_or_default();
-        let named = shards.iter().take(SHARDS_LISTED_MAX).map(u32::to_string).collect::<Vec<_>>().join(", ");
-        let more = if shards.len() > SHARDS_LISTED_MAX { ", ..." } else { "" };
+        let shard_list =
+            shards.iter().take(SHARDS_LISTED_MAX).map(u32::to_string).collect::<Vec<_>>().join(", ");
+        let ellipsis = if shards.len() > SHARDS_LISTED_MAX { ", ..." } else { "" };
         text.push_str(&format!(
-            "version {} is a canary on {}: {} of {} shards ({named}{more})\n",
+            "version {} is a canary on {}: {} of {} shards ({shard_list}{ellipsis})\n",
             canary.version,
             canary.share,
             shards.len(),

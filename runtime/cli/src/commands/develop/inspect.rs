@@ -29,8 +29,8 @@ impl Inspect {
     }
 }
 
-fn access_label(standing: ImportStatus) -> &'static str {
-    match standing {
+fn access_label(status: ImportStatus) -> &'static str {
+    match status {
         ImportStatus::Granted => "granted",
         ImportStatus::NeedsGrant => "needs --grant",
         ImportStatus::Unavailable => "not granted",

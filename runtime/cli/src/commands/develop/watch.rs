@@ -38,14 +38,15 @@ struct DeployRetry {
 }
 
 impl DeployRetry {
-    /// Schedules a retry, doubling the delay of `before`.
+    /// Schedules a retry, doubling the delay of `previous_retry`.
     fn schedule(
-        before: Option<&DeployRetry>,
+        previous_retry: Option<&DeployRetry>,
         now: Instant,
         component: &Path,
         message: String,
     ) -> DeployRetry {
-        let pause = before.map_or(BACKOFF_MIN, |before| (before.pause * 2).min(BACKOFF_MAX));
+        let pause =
+            previous_retry.map_or(BACKOFF_MIN, |previous_retry| (previous_retry.pause * 2).min(BACKOFF_MAX));
         DeployRetry { at: now + pause, pause, component: component.to_owned(), last_error: message }
     }
 }
@@ -86,25 +87,25 @@ impl ProjectWatcher {
         build(&self.directory, &Project::open(&self.directory)?)
     }
 
-    fn deploy(&mut self, client: &Client, component: &Path, before: Option<&DeployRetry>) {
+    fn deploy(&mut self, client: &Client, component: &Path, previous_retry: Option<&DeployRetry>) {
         let Err(error) = self.try_deploy(client, component) else { return };
         let message = format!("{error:#}");
-        let new = before.is_none_or(|before| before.last_error != message);
+        let is_new_error = previous_retry.is_none_or(|previous_retry| previous_retry.last_error != message);
         if is_transient(&error) {
-            if new {
+            if is_new_error {
                 self.print_error(&format!("{message}; retrying until the deploy succeeds"));
             }
-            self.retry = Some(DeployRetry::schedule(before, Instant::now(), component, message));
-        } else if new {
+            self.retry = Some(DeployRetry::schedule(previous_retry, Instant::now(), component, message));
+        } else if is_new_error {
             self.print_error(&message);
         }
     }
 
     fn try_deploy(&self, client: &Client, component: &Path) -> anyhow::Result<()> {
         let project = Project::open(&self.directory)?;
-        let deployed = deploy(client, &project.name, component, project.deploy, Ok)?.value;
-        output::print_stdout(format_result(&deployed));
-        differences::print(&deployed);
+        let deployment = deploy(client, &project.name, component, project.deploy, Ok)?.value;
+        output::print_stdout(format_result(&deployment));
+        differences::print(&deployment);
         Ok(())
     }
 
@@ -160,10 +161,10 @@ mod tests {
         write(".git/index", "other");
         assert_eq!(fingerprint(directory.path()), before);
         write("src/lib.rs", "other");
-        let changed = fingerprint(directory.path());
-        assert_ne!(changed, before);
+        let changed_fingerprint = fingerprint(directory.path());
+        assert_ne!(changed_fingerprint, before);
         write("src/more.rs", "");
-        assert_ne!(fingerprint(directory.path()), changed);
+        assert_ne!(fingerprint(directory.path()), changed_fingerprint);
     }
 
     #[test]
@@ -233,14 +234,14 @@ mod tests {
 
     #[test]
     fn component_rejection_is_permanent() {
-        let rejected = |status, code: &str| {
+        let rejection = |status, code: &str| {
             let problem = Problem { status, code: code.into(), ..Problem::default() };
             anyhow::Error::from(ClientError::Rejected { problem: Box::new(problem), hint: "" })
                 .context("file")
         };
-        assert!(is_transient(&rejected(503, "not-confirmed")));
-        assert!(is_transient(&rejected(409, "deploy-conflict")));
-        assert!(!is_transient(&rejected(400, "bad-request")));
+        assert!(is_transient(&rejection(503, "not-confirmed")));
+        assert!(is_transient(&rejection(409, "deploy-conflict")));
+        assert!(!is_transient(&rejection(400, "bad-request")));
         assert!(is_transient(&ClientError::Unreachable { tried: String::new(), hint: "" }.into()));
         assert!(!is_transient(&anyhow::anyhow!("no such file")));
     }

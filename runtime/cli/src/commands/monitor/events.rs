@@ -121,19 +121,19 @@ fn stream_events(
     printer: &mut EventPrinter<impl Write>,
     deadline: Option<Duration>,
 ) -> Result<(), ClientError> {
-    let (mut tried, mut hint) = (Vec::new(), "");
+    let (mut failed_attempts, mut hint) = (Vec::new(), "");
     for server in servers {
         let path = EVENTS.target("", &EventQuery { since: printer.last, follow: deadline.is_none() });
         let silence = if deadline.is_none() { Some(IDLE_TIMEOUT) } else { None };
         match client.follow(server, &path, StreamTimeouts { total: deadline, idle: silence }, printer) {
             Err(ClientError::Unreachable { tried: reason, hint: server_hint }) => {
-                tried.push(reason);
+                failed_attempts.push(reason);
                 hint = server_hint;
             }
             other => return other,
         }
     }
-    Err(ClientError::Unreachable { tried: tried.join("; "), hint })
+    Err(ClientError::Unreachable { tried: failed_attempts.join("; "), hint })
 }
 
 /// Parses the event stream, prints each event as it arrives, and remembers the last index.
@@ -195,7 +195,7 @@ fn tone(event: &Value) -> LineStyle {
 fn format_event(event: &Value) -> String {
     let kind = event["type"].as_str().unwrap_or_default();
     let entry: Entry = serde_json::from_value(event.clone()).unwrap_or_default();
-    let (index, at) = (entry.index, entry.display());
+    let (index, time) = (entry.index, entry.display());
     if kind == GAP {
         return format!("{:24}  {index:>8}  {kind:<17} events up to this index are no longer retained", "");
     }
@@ -211,7 +211,7 @@ fn format_event(event: &Value) -> String {
             parts.push(format!("{name} {}", format_value(value)));
         }
     }
-    format!("{at:24}  {index:>8}  {kind:<17} {}", parts.join("  "))
+    format!("{time:24}  {index:>8}  {kind:<17} {}", parts.join("  "))
 }
 
 fn format_value(value: &Value) -> String {
@@ -243,18 +243,19 @@ mod tests {
 
     #[test]
     fn filters_by_type_and_name() {
-        let moved = serde_json::json!({ "type": "shards-moved", "moves": [{ "from": null, "to": "a1" }] });
-        let deployed = serde_json::json!({ "type": "deployed", "name": "words", "version": 3 });
+        let moved_event =
+            serde_json::json!({ "type": "shards-moved", "moves": [{ "from": null, "to": "a1" }] });
+        let deployed_event = serde_json::json!({ "type": "deployed", "name": "words", "version": 3 });
         let gap = serde_json::json!({ "type": GAP });
-        let selected = |types: &[&str], about: Option<&str>| {
+        let select = |types: &[&str], subject: Option<&str>| {
             let types = types.iter().map(ToString::to_string).collect();
-            let filter = EventFilter { types, about: about.map(str::to_owned) };
-            [&moved, &deployed, &gap].map(|event| filter.matches(event))
+            let filter = EventFilter { types, about: subject.map(str::to_owned) };
+            [&moved_event, &deployed_event, &gap].map(|event| filter.matches(event))
         };
-        assert_eq!(selected(&[], None), [true, true, true]);
-        assert_eq!(selected(&["deployed", "promoted"], None), [false, true, true]);
-        assert_eq!(selected(&[], Some("a1")), [true, false, true]);
-        assert_eq!(selected(&["deployed"], Some("deployed")), [false, false, true]);
+        assert_eq!(select(&[], None), [true, true, true]);
+        assert_eq!(select(&["deployed", "promoted"], None), [false, true, true]);
+        assert_eq!(select(&[], Some("a1")), [true, false, true]);
+        assert_eq!(select(&["deployed"], Some("deployed")), [false, false, true]);
     }
 
     #[test]

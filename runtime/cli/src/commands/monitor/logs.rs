@@ -59,8 +59,8 @@ pub struct Logs {
 }
 
 fn parse_level(name: &str) -> Result<LogLevel, String> {
-    let known = || LogLevel::ALL.map(|(name, _)| name).join(", ");
-    LogLevel::from_name(&name.to_lowercase()).ok_or_else(|| format!("expected one of: {}", known()))
+    let level_names = || LogLevel::ALL.map(|(name, _)| name).join(", ");
+    LogLevel::from_name(&name.to_lowercase()).ok_or_else(|| format!("expected one of: {}", level_names()))
 }
 
 /// Returns the highlight for a line, based on its level, which is the fourth word.
@@ -99,7 +99,7 @@ impl Logs {
         }
         let json = global.output().is_json();
         let mut out = io::stdout().lock();
-        let (mut failed, node_count, mut recent) = (0, nodes.len(), RecentLines::default());
+        let (mut failed_count, node_count, mut recent) = (0, nodes.len(), RecentLines::default());
         thread::scope(|scope| -> anyhow::Result<()> {
             let (sender, incoming) = mpsc::sync_channel(LINES_MAX);
             for (node, id) in &nodes {
@@ -122,7 +122,7 @@ impl Logs {
                             writeln!(out, "{}", colorize(&format_line(&line, &mut recent), tone))?
                         }
                         ReaderMessage::Failed(message) => {
-                            failed += 1;
+                            failed_count += 1;
                             output::print_stderr(format!("shardloom: {message}"));
                         }
                     }
@@ -130,7 +130,7 @@ impl Logs {
             }
             Ok(())
         })?;
-        if failed == node_count {
+        if failed_count == node_count {
             bail!("cannot fetch logs from any node");
         }
         Ok(())
@@ -171,8 +171,8 @@ pub(crate) fn node_urls(client: &Client) -> anyhow::Result<BTreeMap<String, Stri
     let addresses = client.read(&ADDRESSES)?.value;
     let tls = client.servers().first().is_some_and(|server| server.starts_with("https:"));
     let scheme = if tls { "https" } else { "http" };
-    let offered = addresses.into_iter().filter(|address| address.name == "http");
-    Ok(offered.map(|endpoint| (format!("{scheme}://{}", endpoint.address), endpoint.node)).collect())
+    let http_addresses = addresses.into_iter().filter(|address| address.name == "http");
+    Ok(http_addresses.map(|endpoint| (format!("{scheme}://{}", endpoint.address), endpoint.node)).collect())
 }
 
 /// The guest lines printed since their shard's last failure.
@@ -189,12 +189,12 @@ impl RecentLines {
             self.0.drain(..self.0.len().saturating_sub(RECENT_MAX));
             return line;
         }
-        let (printed, others): (VecDeque<_>, _) = self
+        let (printed_lines, other_lines): (VecDeque<_>, _) = self
             .0
             .drain(..)
             .partition(|(workload, shard, _)| (workload, *shard) == (&line.workload, line.shard));
-        self.0 = others;
-        let is_new = |text: &&str| !printed.iter().any(|(_, _, printed)| printed == text);
+        self.0 = other_lines;
+        let is_new = |text: &&str| !printed_lines.iter().any(|(_, _, printed_lines)| printed_lines == text);
         line.message = line.message.lines().filter(is_new).collect::<Vec<_>>().join("\n");
         line
     }
@@ -211,7 +211,7 @@ fn format_line(line: &str, recent: &mut RecentLines) -> String {
         }
         Err(_) => return line.to_owned(),
     };
-    let dropped = match line.dropped {
+    let dropped_suffix = match line.dropped {
         0 => String::new(),
         count => format!(" ({count} earlier line(s) dropped)"),
     };
@@ -220,7 +220,7 @@ fn format_line(line: &str, recent: &mut RecentLines) -> String {
     let (first, rest) = line.message.split_once('\n').unwrap_or((&line.message, ""));
     let details = line.failure.as_ref().map(format_failure).unwrap_or_default();
     format!(
-        "{} {} {}/{} {:5} {context}{}{dropped}",
+        "{} {} {}/{} {:5} {context}{}{dropped_suffix}",
         format_utc(line.at_ms),
         line.node,
         line.workload,
@@ -232,15 +232,15 @@ fn format_line(line: &str, recent: &mut RecentLines) -> String {
 
 /// Formats the details of a failure that the user is allowed to see.
 fn format_failure(failure: &Failure) -> String {
-    let known = [
+    let details = [
         failure.key.as_ref().map(|key| format!("key {key:?}")),
         failure.method.as_ref().map(|method| format!("method {method:?}")),
         failure.version.map(|version| format!("version {version}")),
         failure.tries.map(|tries| format!("attempt {tries}")),
         failure.given_up.then(|| "dead-lettered".to_owned()),
     ];
-    let known: Vec<String> = known.into_iter().flatten().collect();
-    if known.is_empty() { String::new() } else { format!(" [{}]", known.join(", ")) }
+    let details: Vec<String> = details.into_iter().flatten().collect();
+    if details.is_empty() { String::new() } else { format!(" [{}]", details.join(", ")) }
 }
 
 /// Escapes multi-line text, such as an exception. Continuation lines are indented, so that they cannot be
@@ -282,10 +282,11 @@ mod tests {
     #[test]
     fn failure_omits_already_printed_exception() {
         let thrown = r#"{"workload":"w","shard":7,"message":"Error: a\n  at b"}"#;
-        let failed =
+        let failure_line =
             r#"{"workload":"w","shard":7,"message":"call 1: trapped\nError: a\n  at b","failure":{}}"#;
         let mut recent = RecentLines::default();
-        let has_it = [thrown, failed, failed].map(|line| format_line(line, &mut recent).contains("at b"));
+        let has_it =
+            [thrown, failure_line, failure_line].map(|line| format_line(line, &mut recent).contains("at b"));
         assert_eq!(has_it, [true, false, true]);
     }
 
@@ -320,12 +321,12 @@ mod tests {
             lines.write_all(part.as_bytes()).unwrap();
         }
         drop(sender);
-        let seen: Vec<String> = incoming
+        let received_lines: Vec<String> = incoming
             .iter()
             .map(|incoming| match incoming {
                 ReaderMessage::Line(line) | ReaderMessage::Failed(line) => line,
             })
             .collect();
-        assert_eq!(seen, ["ab", "c", ""]);
+        assert_eq!(received_lines, ["ab", "c", ""]);
     }
 }

@@ -80,8 +80,8 @@ mod tests {
             seconds_left: Some(5.6),
             ..Move::default()
         };
-        let many = Moves { in_flight: 12, list: vec![sample.clone(); 12], ..Moves::default() };
-        let table_of_many = table(&many);
+        let many_moves = Moves { in_flight: 12, list: vec![sample.clone(); 12], ..Moves::default() };
+        let table_of_many = table(&many_moves);
         assert!(
             table_of_many.lines().count() == 13 && table_of_many.contains("and 2 more"),
             "{table_of_many}"

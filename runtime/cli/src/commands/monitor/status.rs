@@ -83,21 +83,21 @@ impl Status {
 pub(crate) fn servers(client: &Client, status: &ClusterStatus) -> Vec<String> {
     let is_https = client.servers().iter().any(|server| server.starts_with("https:"));
     let scheme = if is_https { "https" } else { "http" };
-    let others = status.nodes.iter().filter(|node| !node.http.is_empty());
-    let others = others.map(|node| format!("{scheme}://{}", node.http));
-    client.servers().iter().cloned().chain(others).collect()
+    let other_servers = status.nodes.iter().filter(|node| !node.http.is_empty());
+    let other_servers = other_servers.map(|node| format!("{scheme}://{}", node.http));
+    client.servers().iter().cloned().chain(other_servers).collect()
 }
 
 /// Returns the nodes that respond but are not ready, for example because they are still compiling workloads.
 fn not_ready(global: &Global, client: &Client, status: &ClusterStatus) -> Result<Vec<String>, ClientError> {
-    let mut waiting = Vec::new();
+    let mut blockers = Vec::new();
     for server in servers(client, status) {
         // Ignore nodes that cannot be reached from here. The status reports the ones that are down.
-        if !waiting.contains(&server) && global.client_for_server(&server)?.fails_check(&READYZ) {
-            waiting.push(server);
+        if !blockers.contains(&server) && global.client_for_server(&server)?.fails_check(&READYZ) {
+            blockers.push(server);
         }
     }
-    Ok(waiting)
+    Ok(blockers)
 }
 
 /// Waits until every shard is served and every node is ready, and returns the last status.
@@ -105,19 +105,19 @@ fn not_ready(global: &Global, client: &Client, status: &ClusterStatus) -> Result
 /// A node that is down is ignored, unless `all_nodes` is set.
 fn wait_until_served(
     global: &Global,
-    within: Duration,
+    timeout: Duration,
     all_nodes: bool,
 ) -> anyhow::Result<(Client, ApiResponse<ClusterStatus>)> {
-    let end = Instant::now() + within;
+    let end = Instant::now() + timeout;
     let mut bar = None;
     let first = progress::spinner("requesting cluster status");
     loop {
         // A cluster that is still starting may not have saved the user's credentials yet.
         let client = global.client()?;
         let result = client.read(&STATUS);
-        let late = Instant::now() >= end;
+        let is_past_deadline = Instant::now() >= end;
         match result {
-            Err(error) if late => return Err(error.into()),
+            Err(error) if is_past_deadline => return Err(error.into()),
             Err(error) => first.set_message(format!("requesting cluster status: {error}")),
             Ok(status) => {
                 first.finish_and_clear();
@@ -125,11 +125,11 @@ fn wait_until_served(
                 let bar = bar.get_or_insert_with(|| progress::count("shards served", shards.total.into()));
                 bar.set_position(shards.served.into());
                 if shards.all_served() {
-                    let waiting = not_ready(global, &client, &status.value)?;
-                    let message = if !waiting.is_empty() {
+                    let blockers = not_ready(global, &client, &status.value)?;
+                    let message = if !blockers.is_empty() {
                         format!(
                             "{} is not ready; it may still be compiling the deployed workloads",
-                            waiting.join(", ")
+                            blockers.join(", ")
                         )
                     } else if let Some(absence) = absent_node(&status.value).filter(|_| all_nodes) {
                         absence
@@ -137,15 +137,15 @@ fn wait_until_served(
                         bar.finish_and_clear();
                         return Ok((client, status));
                     };
-                    if late {
+                    if is_past_deadline {
                         bar.finish_and_clear();
                         bail!("all shards are served, but {message}");
                     }
                     bar.set_message(message);
                 }
-                if late {
+                if is_past_deadline {
                     bar.finish_and_clear();
-                    bail!("only {} of {} shards are served after {within:?}", shards.served, shards.total);
+                    bail!("only {} of {} shards are served after {timeout:?}", shards.served, shards.total);
                 }
             }
         }
@@ -249,11 +249,13 @@ fn format_last_election(seconds_ago: Option<u64>) -> String {
 }
 
 fn format_replicas(status: &ClusterStatus) -> String {
-    let (wanted, fewer) = (status.replicas, status.shards.under_replicated);
-    match status.replicas_possible.filter(|possible| *possible < wanted) {
-        Some(possible) => format!("{wanted} replicas configured, {possible} possible"),
-        None if fewer > 0 => format!("{wanted} replicas configured, {fewer} shard(s) have fewer"),
-        None => format!("{wanted} replica(s) each"),
+    let (replicas_wanted, under_replicated_shards) = (status.replicas, status.shards.under_replicated);
+    match status.replicas_possible.filter(|possible| *possible < replicas_wanted) {
+        Some(possible) => format!("{replicas_wanted} replicas configured, {possible} possible"),
+        None if under_replicated_shards > 0 => {
+            format!("{replicas_wanted} replicas configured, {under_replicated_shards} shard(s) have fewer")
+        }
+        None => format!("{replicas_wanted} replica(s) each"),
     }
 }
 
@@ -300,10 +302,10 @@ mod tests {
 
     #[test]
     fn formats_election_age() {
-        let formatted = [0, 119, 120, 7_199, 7_200].map(|seconds| format_last_election(Some(seconds)));
+        let labels = [0, 119, 120, 7_199, 7_200].map(|seconds| format_last_election(Some(seconds)));
         let ago =
             ["0 s", "119 s", "2 min", "119 min", "2 h"].map(|ago| format!(" (last election {ago} ago)"));
-        assert_eq!(formatted, ago);
+        assert_eq!(labels, ago);
         assert_eq!(format_last_election(None), "");
     }
 }

@@ -19,17 +19,17 @@ pub(crate) struct Page<T> {
 pub(crate) fn list_all<T>(
     fetch_after: impl Fn(Option<&T>) -> Result<Page<T>, ClientError>,
 ) -> anyhow::Result<Vec<T>> {
-    let mut all = Vec::new();
+    let mut all_items = Vec::new();
     loop {
-        let Page { items, more, unknown_shards } = fetch_after(all.last())?;
+        let Page { items, more, unknown_shards } = fetch_after(all_items.last())?;
         ensure!(
             unknown_shards == 0,
             "{unknown_shards} shard(s) are unavailable, so nothing was changed; try again"
         );
         let is_last = !more || items.is_empty();
-        all.extend(items);
+        all_items.extend(items);
         if is_last {
-            return Ok(all);
+            return Ok(all_items);
         }
     }
 }
@@ -38,21 +38,21 @@ pub(crate) fn list_all<T>(
 pub(crate) fn change_all<C>(
     client: &Client,
     workload: &str,
-    act: Act,
+    action: Act,
     changes: &[C],
     send: impl Fn(&[C]) -> Result<usize, ClientError>,
 ) -> Result<usize, ClientError> {
-    let changed = changes.chunks(CHANGES_MAX).map(send).sum::<Result<usize, _>>()?;
-    if act == Act::Run && changed > 0 {
+    let changed_count = changes.chunks(CHANGES_MAX).map(send).sum::<Result<usize, _>>()?;
+    if action == Act::Run && changed_count > 0 {
         warn_if_paused(client, workload);
     }
-    Ok(changed)
+    Ok(changed_count)
 }
 
 /// Warns that a timer or message that was just queued will not run yet.
 pub(crate) fn warn_if_paused(client: &Client, name: &str) {
-    let deployed = client.read(&workloads::LIST).map(|list| list.value).unwrap_or_default();
-    if deployed.iter().any(|workload| workload.name == name && workload.paused) {
+    let deployed_workloads = client.read(&workloads::LIST).map(|list| list.value).unwrap_or_default();
+    if deployed_workloads.iter().any(|workload| workload.name == name && workload.paused) {
         output::print_stderr(format!(
             "shardloom: warning: {name} is paused, so no timer or message runs until `shardloom resume {name}`"
         ));

@@ -35,9 +35,9 @@ impl Erase {
                 "This permanently erases the state, timers and pending messages of {key:?} in {workload}."
             ))?;
         }
-        let erased =
+        let response =
             client.request(&ERASE, &workload, &(), &objects::Erase { key: key.clone() }, LONG_TIMEOUT)?;
-        global.output().print(&erased.json, || match erased.value.kept_anything {
+        global.output().print(&response.json, || match response.value.kept_anything {
             true => format!("erased {key} from {workload}"),
             false => {
                 format!("{key} has no data in {workload}; run `shardloom objects {workload}` to list objects")

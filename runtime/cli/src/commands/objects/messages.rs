@@ -95,12 +95,12 @@ impl Messages {
             }
             return global.output().print(&changed.json, || format!("message {number} for {key} {done}\n"));
         }
-        let mut after = self.after.into_iter();
+        let mut cursor_parts = self.after.into_iter();
         let query = MessageListQuery {
             key: self.key,
             given_up: self.given_up,
-            after_key: after.next(),
-            after_number: after.next().map(|number| number.parse()).transpose()?,
+            after_key: cursor_parts.next(),
+            after_number: cursor_parts.next().map(|number| number.parse()).transpose()?,
             limit: Some(self.limit),
         };
         let client = global.client()?;
@@ -144,24 +144,30 @@ impl Messages {
     }
 
     fn change_all(&self, global: &Global) -> anyhow::Result<()> {
-        let (act, done) = if self.run_all { (Act::Run, "queued for retry") } else { (Act::Drop, "deleted") };
+        let (action, outcome_label) =
+            if self.run_all { (Act::Run, "queued for retry") } else { (Act::Drop, "deleted") };
         let (client, workload) = (global.client()?, &self.workload);
         // List all of them first, because a message that is rejected again comes back with a new number.
-        let all = self.list_dead_letters(&client)?;
-        if self.drop_all && !all.is_empty() && PromptMode::detect(self.yes) == PromptMode::Interactive {
+        let all_messages = self.list_dead_letters(&client)?;
+        if self.drop_all
+            && !all_messages.is_empty()
+            && PromptMode::detect(self.yes) == PromptMode::Interactive
+        {
             prompt::confirm(&format!(
                 "This permanently deletes {} dead-lettered message(s) for {workload}.",
-                all.len()
+                all_messages.len()
             ))?;
         }
-        let changes: Vec<MessageChange> =
-            all.into_iter().map(|Message { key, number, .. }| MessageChange { key, number, act }).collect();
-        let changed = dead_letters::change_all(&client, workload, act, &changes, |changes| {
-            let many = ManyMessages { changes: changes.to_vec() };
-            Ok(client.request(&CHANGE_MANY, workload, &(), &many, LONG_TIMEOUT)?.value.changed)
+        let changes: Vec<MessageChange> = all_messages
+            .into_iter()
+            .map(|Message { key, number, .. }| MessageChange { key, number, act: action })
+            .collect();
+        let changed_count = dead_letters::change_all(&client, workload, action, &changes, |changes| {
+            let request = ManyMessages { changes: changes.to_vec() };
+            Ok(client.request(&CHANGE_MANY, workload, &(), &request, LONG_TIMEOUT)?.value.changed)
         })?;
-        global.output().print(&json!({ "changed": changed }), || {
-            format!("{changed} dead-lettered message(s) for {workload} {done}\n")
+        global.output().print(&json!({ "changed": changed_count }), || {
+            format!("{changed_count} dead-lettered message(s) for {workload} {outcome_label}\n")
         })
     }
 
@@ -192,11 +198,11 @@ fn table(messages: &[Message]) -> String {
         ("LAST ERROR", Align::Left),
     ]);
     for message in messages {
-        let from = message.from_workload.as_ref().zip(message.from_key.as_ref());
+        let sender = message.from_workload.as_ref().zip(message.from_key.as_ref());
         table.row([
             message.key.clone(),
             message.number.to_string(),
-            from.map_or_else(|| "a client".to_owned(), |(workload, key)| format!("{workload} {key}")),
+            sender.map_or_else(|| "a client".to_owned(), |(workload, key)| format!("{workload} {key}")),
             message.method.clone(),
             message.body.chars().take(BODY_PREVIEW_CHARS).collect(),
             terms::waits_for(&message.waits_for.to_string()).to_owned(),

@@ -74,10 +74,10 @@ impl State {
     fn edit(self, global: &Global) -> anyhow::Result<()> {
         let row = |key, value| RowChange { bucket: self.bucket.clone(), key, value };
         let set = self.set.iter().map(|(key, value)| row(key.clone(), Some(value.clone())));
-        let deleted = self.delete.iter().map(|key| row(key.clone(), None));
-        let request = RowPatch { key: self.key.clone(), changes: set.chain(deleted).collect() };
-        let done = global.client()?.request(&EDIT_ROWS, &self.workload, &(), &request, LONG_TIMEOUT)?;
-        global.output().print(&done.json, || format!("changed {} row(s)\n", done.value.changes))
+        let deletions = self.delete.iter().map(|key| row(key.clone(), None));
+        let request = RowPatch { key: self.key.clone(), changes: set.chain(deletions).collect() };
+        let response = global.client()?.request(&EDIT_ROWS, &self.workload, &(), &request, LONG_TIMEOUT)?;
+        global.output().print(&response.json, || format!("changed {} row(s)\n", response.value.changes))
     }
 }
 

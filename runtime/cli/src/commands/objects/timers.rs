@@ -127,12 +127,12 @@ impl Timers {
             }
             return global.output().print(&changed.json, || format!("{done} timer {name} of {key}\n"));
         }
-        let mut after = self.after.into_iter();
+        let mut cursor_parts = self.after.into_iter();
         let query = TimerListQuery {
             key: self.key,
             given_up: self.given_up,
-            after_key: after.next(),
-            after_name: after.next(),
+            after_key: cursor_parts.next(),
+            after_name: cursor_parts.next(),
             limit: Some(self.limit),
         };
         let response = global.client()?.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
@@ -161,24 +161,26 @@ impl Timers {
     }
 
     fn change_all(&self, global: &Global) -> anyhow::Result<()> {
-        let (act, done) = if self.run_all { (Act::Run, "retrying") } else { (Act::Drop, "deleted") };
+        let (action, outcome_label) =
+            if self.run_all { (Act::Run, "retrying") } else { (Act::Drop, "deleted") };
         let (client, workload) = (global.client()?, &self.workload);
-        let mut all = self.list_dead_letters(&client)?;
-        all.retain(|timer| self.run_all || timer.due_unix_ms.is_none());
-        if self.drop_all && !all.is_empty() && PromptMode::detect(self.yes) == PromptMode::Interactive {
+        let mut all_timers = self.list_dead_letters(&client)?;
+        all_timers.retain(|timer| self.run_all || timer.due_unix_ms.is_none());
+        if self.drop_all && !all_timers.is_empty() && PromptMode::detect(self.yes) == PromptMode::Interactive
+        {
             prompt::confirm(&format!(
                 "{} dead-lettered timer(s) of {workload} will be deleted and will never run.",
-                all.len()
+                all_timers.len()
             ))?;
         }
-        let changes: Vec<TimerChange> = all
+        let changes: Vec<TimerChange> = all_timers
             .into_iter()
-            .map(|Timer { key, name, .. }| TimerChange { key, name, act, given_up: true })
+            .map(|Timer { key, name, .. }| TimerChange { key, name, act: action, given_up: true })
             .collect();
         let send = |changes: &[TimerChange]| change_many(&client, workload, changes);
-        let changed = dead_letters::change_all(&client, workload, act, &changes, send)?;
-        global.output().print(&json!({ "changed": changed }), || {
-            format!("{done} {changed} dead-lettered timer(s) of {workload}\n")
+        let changed_count = dead_letters::change_all(&client, workload, action, &changes, send)?;
+        global.output().print(&json!({ "changed": changed_count }), || {
+            format!("{outcome_label} {changed_count} dead-lettered timer(s) of {workload}\n")
         })
     }
 
@@ -235,10 +237,10 @@ fn table(timers: &[Timer]) -> String {
 
 impl Pause {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let done = global.client()?.request(&PAUSE, &self.workload, &(), &(), LONG_TIMEOUT)?;
+        let response = global.client()?.request(&PAUSE, &self.workload, &(), &(), LONG_TIMEOUT)?;
         global
             .output()
-            .print(&done.json, || format!("paused timers and message delivery for {0}\n", self.workload))
+            .print(&response.json, || format!("paused timers and message delivery for {0}\n", self.workload))
     }
 }
 
@@ -246,25 +248,25 @@ impl Resume {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
         let Some(name) = &self.workload else {
-            let resumed = resume_all(&client)?;
-            return global.output().print(&json!({ "resumed": resumed }), || {
-                format!("resumed timers and message delivery for {} workload(s)\n", resumed.len())
+            let resumed_workloads = resume_all(&client)?;
+            return global.output().print(&json!({ "resumed": resumed_workloads }), || {
+                format!("resumed timers and message delivery for {} workload(s)\n", resumed_workloads.len())
             });
         };
-        let done = client.request(&RESUME, name, &(), &(), LONG_TIMEOUT)?;
-        global.output().print(&done.json, || format!("resumed timers and message delivery for {name}\n"))
+        let response = client.request(&RESUME, name, &(), &(), LONG_TIMEOUT)?;
+        global.output().print(&response.json, || format!("resumed timers and message delivery for {name}\n"))
     }
 }
 
 /// Returns the names of the resumed workloads. A workload that cannot be resumed does not block the others.
 fn resume_all(client: &Client) -> anyhow::Result<Vec<String>> {
-    let mut paused = client.read(&workloads::LIST)?.value;
-    paused.retain(|workload| workload.paused);
-    let bar = progress::count("workloads resumed", paused.len() as u64);
-    let (total, mut resumed) = (paused.len(), Vec::new());
-    for workload in paused {
+    let mut paused_workloads = client.read(&workloads::LIST)?.value;
+    paused_workloads.retain(|workload| workload.paused);
+    let bar = progress::count("workloads resumed", paused_workloads.len() as u64);
+    let (total, mut resumed_workloads) = (paused_workloads.len(), Vec::new());
+    for workload in paused_workloads {
         match client.request(&RESUME, &workload.name, &(), &(), LONG_TIMEOUT) {
-            Ok(_) => resumed.push(workload.name),
+            Ok(_) => resumed_workloads.push(workload.name),
             Err(ClientError::Rejected { problem, .. })
                 if problem.is(Code::Refused) || problem.is(Code::UnknownWorkload) =>
             {
@@ -273,13 +275,17 @@ fn resume_all(client: &Client) -> anyhow::Result<Vec<String>> {
                 });
             }
             Err(error) => {
-                let context = format!("resumed {} of {total} workload(s)", resumed.len());
+                let context = format!("resumed {} of {total} workload(s)", resumed_workloads.len());
                 return Err(anyhow::Error::from(error).context(context));
             }
         }
         bar.inc(1);
     }
     bar.finish_and_clear();
-    ensure!(resumed.len() == total, "resumed only {} of {total} workload(s)", resumed.len());
-    Ok(resumed)
+    ensure!(
+        resumed_workloads.len() == total,
+        "resumed only {} of {total} workload(s)",
+        resumed_workloads.len()
+    );
+    Ok(resumed_workloads)
 }

@@ -50,9 +50,9 @@ impl Plan {
     }
 
     fn query(&self, client: &Client) -> anyhow::Result<PlanQuery> {
-        let without = self.without.iter().map(|node| node_selector::resolve(client, node));
+        let excluded_nodes = self.without.iter().map(|node| node_selector::resolve(client, node));
         Ok(PlanQuery {
-            without: without.collect::<anyhow::Result<Vec<_>>>()?.join(","),
+            without: excluded_nodes.collect::<anyhow::Result<Vec<_>>>()?.join(","),
             with_nodes: self.with_nodes,
             component: self
                 .weigher
@@ -123,9 +123,9 @@ fn limiting_threshold(plan: &Planned) -> Option<u32> {
     }
     let loads =
         || plan.nodes.iter().filter_map(|node| Some((node.after.owned_weight as f64, node.after.load?)));
-    let within = loads().all(|(_, load)| (load - 1.0).abs() * 100.0 <= f64::from(threshold));
-    let off = loads().any(|(weight, load)| load > 0.0 && (weight - weight / load).abs() >= 1.0);
-    (within && off).then_some(threshold)
+    let is_within_threshold = loads().all(|(_, load)| (load - 1.0).abs() * 100.0 <= f64::from(threshold));
+    let is_unbalanced = loads().any(|(weight, load)| load > 0.0 && (weight - weight / load).abs() >= 1.0);
+    (is_within_threshold && is_unbalanced).then_some(threshold)
 }
 
 fn format_moves(moves: &[PlannedMove]) -> String {
@@ -152,9 +152,10 @@ fn format_moves(moves: &[PlannedMove]) -> String {
             planned.why.clone(),
         ]);
     }
-    let more = moves.len().saturating_sub(LISTED_MAX);
-    let more = if more > 0 { format!("and {more} more; use --json to list all\n") } else { String::new() };
-    format!("\n{table}{more}")
+    let overflow = moves.len().saturating_sub(LISTED_MAX);
+    let overflow =
+        if overflow > 0 { format!("and {overflow} more; use --json to list all\n") } else { String::new() };
+    format!("\n{table}{overflow}")
 }
 
 fn format_nodes(nodes: &[NodeOutlook]) -> String {
@@ -196,14 +197,14 @@ mod tests {
 
     #[test]
     fn plan_shows_moves_and_apply_command() {
-        let carried =
+        let node_load =
             |owned, load| json!({ "owned": owned, "owned_weight": owned, "held": owned, "load": load });
         let mut reply = json!({
             "plan": "00000000000000aa", "levelling": "paused", "copies": 1, "copy_bytes": 4096,
             "busiest_before": 1.5, "busiest_after": 1.0,
             "moves": [{ "shard": 7, "from": "aa", "to": "new-1", "gains": ["new-1"], "loses": ["aa"], "why": "node new-1 has no shards yet",
                         "copy_bytes": 4096 }],
-            "nodes": [{ "node": "aa", "capacity": 100, "before": carried(3, 1.5), "after": carried(2, 1.0) }],
+            "nodes": [{ "node": "aa", "capacity": 100, "before": node_load(3, 1.5), "after": node_load(2, 1.0) }],
         });
         let output = format_plan(&serde_json::from_value(reply.clone()).unwrap());
         for part in [
@@ -216,13 +217,14 @@ mod tests {
             assert!(output.contains(part), "{part:?} is not in {output}");
         }
         let no_moves = json!({ "balance_threshold": 10, "nodes": [
-            { "node": "aa", "before": carried(107, 1.07), "after": carried(107, 1.07) },
-            { "node": "bb", "before": carried(93, 0.93), "after": carried(93, 0.93) },
+            { "node": "aa", "before": node_load(107, 1.07), "after": node_load(107, 1.07) },
+            { "node": "bb", "before": node_load(93, 0.93), "after": node_load(93, 0.93) },
         ]});
-        let balanced = format_plan(&serde_json::from_value(no_moves).unwrap());
+        let balanced_output = format_plan(&serde_json::from_value(no_moves).unwrap());
         assert!(
-            balanced.contains("within 10% of its fair share") && balanced.contains("rebalance now"),
-            "{balanced}"
+            balanced_output.contains("within 10% of its fair share")
+                && balanced_output.contains("rebalance now"),
+            "{balanced_output}"
         );
         assert!(!output.contains("balance_threshold"), "{output}");
         reply["why_not"] = json!("the plan assumes nodes that have not joined");

@@ -53,8 +53,8 @@ impl Rebalance {
         let (json, text) = match self.action {
             RebalanceAction::Now { plan } => {
                 let plan = plan.map(|plan| plan.parse()).transpose()?;
-                let ordered = client.request(&REBALANCE, "", &(), &Order { plan }, SHORT_TIMEOUT)?;
-                (ordered.json, format_moves(ordered.value.moves))
+                let response = client.request(&REBALANCE, "", &(), &Order { plan }, SHORT_TIMEOUT)?;
+                (response.json, format_moves(response.value.moves))
             }
             RebalanceAction::Pause => (set("off")?.json, "paused rebalancing".into()),
             RebalanceAction::Resume => (set("on")?.json, "resumed rebalancing".into()),

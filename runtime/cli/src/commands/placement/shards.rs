@@ -70,9 +70,9 @@ impl Shards {
             self.state.is_none_or(|state| shard.state == state.to_api())
                 && node.as_ref().is_none_or(|id| is_on_node(shard, id))
         };
-        let mut wanted = shards.iter().map(is_wanted);
+        let mut filter_results = shards.iter().map(is_wanted);
         if let Some(rows) = json.as_array_mut() {
-            rows.retain(|_| wanted.next().unwrap_or_default());
+            rows.retain(|_| filter_results.next().unwrap_or_default());
         }
         global.output().print(&json, || table(shards.iter().filter(|shard| is_wanted(shard))))
     }

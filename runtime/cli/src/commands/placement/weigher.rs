@@ -96,8 +96,8 @@ impl Weigher {
                 output.print(&run.json, || format_weights(&run.value.weights))
             }
             WeigherAction::Unset => {
-                let done = client.request(&weigher::UNSET, "", &(), &(), LONG_TIMEOUT)?;
-                output.print(&done.json, || "removed the weigher; all shards have equal weight".into())
+                let response = client.request(&weigher::UNSET, "", &(), &(), LONG_TIMEOUT)?;
+                output.print(&response.json, || "removed the weigher; all shards have equal weight".into())
             }
             WeigherAction::Show => {
                 let weigher = client.read(&weigher::SHOW)?;
@@ -157,7 +157,7 @@ fn format_dry_run(run: Run) -> String {
             ("STATE BYTES", Align::Right),
             ("QUEUED", Align::Right),
         ]);
-        let more = changes.len().saturating_sub(LISTED_MAX);
+        let omitted_count = changes.len().saturating_sub(LISTED_MAX);
         for change in changes.into_iter().take(LISTED_MAX) {
             table.row([
                 change.shard.to_string(),
@@ -171,8 +171,8 @@ fn format_dry_run(run: Run) -> String {
             ]);
         }
         text.push_str(&format!("\n{table}"));
-        if more > 0 {
-            text.push_str(&format!("and {more} more; use --json to list all\n"));
+        if omitted_count > 0 {
+            text.push_str(&format!("and {omitted_count} more; use --json to list all\n"));
         }
     }
     let mut table =

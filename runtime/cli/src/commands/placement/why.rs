@@ -22,27 +22,27 @@ pub struct Why {
 
 impl Why {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let why = global.client()?.read_resource(&WHY, &self.shard.to_string())?;
-        global.output().print(&why.json, || format_placement(&why.value))
+        let response = global.client()?.read_resource(&WHY, &self.shard.to_string())?;
+        global.output().print(&response.json, || format_placement(&response.value))
     }
 }
 
-fn format_placement(why: &Reasons) -> String {
+fn format_placement(reasons: &Reasons) -> String {
     let mut text = format!(
         "shard      {}, {}\nowner      {} since epoch {}\nweight     {}\nreplicas   {} of {} configured{}\n",
-        why.shard,
-        why.state,
-        node_or_none(&why.owner),
-        why.epoch,
-        why.weight,
-        why.replicas.len(),
-        why.replicas_wanted,
-        format_unreachable(why),
+        reasons.shard,
+        reasons.state,
+        node_or_none(&reasons.owner),
+        reasons.epoch,
+        reasons.weight,
+        reasons.replicas.len(),
+        reasons.replicas_wanted,
+        format_unreachable(reasons),
     );
-    if let Some(reason) = &why.not_served {
+    if let Some(reason) = &reasons.not_served {
         text.push_str(&format!("not served {reason}\n"));
     }
-    if let Some(pending) = &why.pending {
+    if let Some(pending) = &reasons.pending {
         text.push_str(&format!(
             "pending    epoch {}: owner {}, replicas {}; {}\n",
             pending.epoch,
@@ -59,7 +59,7 @@ fn format_placement(why: &Reasons) -> String {
         ("CAPACITY", Align::Right),
         ("WEIGHT OWNED", Align::Right),
     ]);
-    for replica in &why.replicas {
+    for replica in &reasons.replicas {
         replicas.row([
             replica.node.clone(),
             if replica.owner { "owner" } else { "replica" }.to_owned(),
@@ -78,7 +78,7 @@ fn format_placement(why: &Reasons) -> String {
         ("REMOVED", Align::Left),
         ("REASON", Align::Left),
     ]);
-    for change in &why.history {
+    for change in &reasons.history {
         history.row([
             change.entry.display(),
             change.epoch.to_string(),
@@ -93,8 +93,8 @@ fn format_placement(why: &Reasons) -> String {
 }
 
 /// Formats the number of unreachable replicas, if there are any.
-fn format_unreachable(why: &Reasons) -> String {
-    let count = why.replicas.iter().filter(|replica| !why.live_nodes.contains(&replica.node)).count();
+fn format_unreachable(reasons: &Reasons) -> String {
+    let count = reasons.replicas.iter().filter(|replica| !reasons.live_nodes.contains(&replica.node)).count();
     if count == 0 { String::new() } else { format!(", {count} of them unreachable") }
 }
 
@@ -114,14 +114,14 @@ mod tests {
 
     #[test]
     fn shows_placement_and_history() {
-        let why = json!({
+        let reasons = json!({
             "shard": 3, "state": "resharding", "owner": "a1", "epoch": 7, "weight": 2, "replicas_wanted": 3, "live_nodes": ["b2"],
             "not_served": "it is being handed over",
             "pending": { "epoch": 9, "owner": "b2", "replicas": ["b2"], "reasons": [{ "text": "node a1 is drained" }] },
             "replicas": [{ "node": "a1", "owner": true, "state": "draining", "zone": "z", "capacity": 100, "weight_owned": 5 }],
             "history": [{ "index": 8, "at": "2024-02-29T00:00:00.000Z", "epoch": 7, "from": null, "to": "a1", "gained": ["a1"], "lost": [], "reasons": [{ "text": "it had no owner before" }] }],
         });
-        let text = format_placement(&serde_json::from_value(why).unwrap());
+        let text = format_placement(&serde_json::from_value(reasons).unwrap());
         for line in [
             "owner      a1 since epoch 7",
             "replicas   1 of 3 configured, 1 of them unreachable",

@@ -17,9 +17,9 @@ use crate::raft::AppliedState;
 const LIMITS: ControlLimits = ControlLimits { state_bytes_max: 64 << 10, workloads_max: 4, members_max: 1 };
 
 fn bootstrapped() -> ControlState {
-    let (mut state, founding) = (None, BootstrapConfig::example());
-    let raise = RaiseLevel { level: LEVEL, proven: vec![founding.founder.node] };
-    ControlState::apply(&mut state, 1, Term(1), ControlCommand::Found(Box::new(founding))).0.unwrap();
+    let (mut state, bootstrap_config) = (None, BootstrapConfig::example());
+    let raise = RaiseLevel { level: LEVEL, proven: vec![bootstrap_config.founder.node] };
+    ControlState::apply(&mut state, 1, Term(1), ControlCommand::Found(Box::new(bootstrap_config))).0.unwrap();
     ControlState::apply(&mut state, 2, Term(1), ControlCommand::RaiseLevel(raise)).0.unwrap();
     state.unwrap()
 }
@@ -66,7 +66,7 @@ impl TestOp {
             })),
             TestOp::BeginRestore => {
                 let versions = vec![SavedVersion { version: 1, before: None, spec: spec(bytes) }];
-                let saved = SavedWorkload {
+                let saved_workload = SavedWorkload {
                     current: 1,
                     newest: 1,
                     versions,
@@ -75,7 +75,7 @@ impl TestOp {
                 };
                 ControlCommand::Restore(Box::new(RestoreChange::BeginPartial {
                     backup: Digest([2; 32]),
-                    names: BTreeMap::from([(name, SavedWorkloadState::Deployed(saved))]),
+                    names: BTreeMap::from([(name, SavedWorkloadState::Deployed(saved_workload))]),
                     undeployed_after: None,
                 }))
             }
@@ -93,8 +93,9 @@ impl TestOp {
 
 fn steps() -> impl Strategy<Value = Vec<(TestOp, u8, usize)>> {
     use TestOp::*;
-    let others = vec![Canary, SetSecret, BeginRestore, EndRestore, Promote, RollBack, Undeploy, DeleteState];
-    let step = prop_oneof![Just(Deploy), proptest::sample::select(others)];
+    let other_steps =
+        vec![Canary, SetSecret, BeginRestore, EndRestore, Promote, RollBack, Undeploy, DeleteState];
+    let step = prop_oneof![Just(Deploy), proptest::sample::select(other_steps)];
     proptest::collection::vec((step, 0..6_u8, 0..20_000_usize), 0..120)
 }
 
@@ -124,8 +125,8 @@ proptest! {
 #[test]
 fn oversized_entry_becomes_rejection() {
     let deploy = |bytes| ControlCommand::deploy("w".into(), spec(bytes), 0, Labels::new());
-    let fitting = deploy(ENTRY_BYTES_MAX as usize - 1024);
-    assert!(reject_if_oversized(fitting.clone()) == fitting);
+    let fitting_deploy = deploy(ENTRY_BYTES_MAX as usize - 1024);
+    assert!(reject_if_oversized(fitting_deploy.clone()) == fitting_deploy);
     let entry = reject_if_oversized(deploy(ENTRY_BYTES_MAX as usize));
     assert!(encoded_bytes(&entry) < 1024);
     let (outcome, _) = ControlState::apply(&mut Some(bootstrapped()), 3, Term(1), entry);

@@ -22,10 +22,10 @@ impl ServingFailpoints {
     }
 
     /// Applies a new lease, unless leases are withheld.
-    pub(super) fn update_lease(&self, until: Time, apply: impl FnOnce(Time)) {
+    pub(super) fn update_lease(&self, deadline: Time, apply: impl FnOnce(Time)) {
         match &mut *self.lease.lock() {
-            Some(withheld) => *withheld = until,
-            None => apply(until),
+            Some(withheld) => *withheld = deadline,
+            None => apply(deadline),
         }
     }
 }
@@ -41,12 +41,12 @@ impl ServingTable {
     /// For tests: makes the lease appear expired on this node while the leader keeps renewing it, or restores
     /// it.
     pub fn withhold_lease(&self, withheld: bool) {
-        let mut saved = self.failpoints.lease.lock();
-        let until = saved.take().unwrap_or_else(|| self.lease_until());
-        *saved = withheld.then_some(until);
+        let mut withheld_lease = self.failpoints.lease.lock();
+        let deadline = withheld_lease.take().unwrap_or_else(|| self.lease_until());
+        *withheld_lease = withheld.then_some(deadline);
         // Time 0 would mean that the node has never had a lease.
-        self.lease_until.store(if withheld { 1 } else { until.0 }, Ordering::SeqCst);
-        drop(saved);
+        self.lease_until.store(if withheld { 1 } else { deadline.0 }, Ordering::SeqCst);
+        drop(withheld_lease);
         self.notify_lease_change();
     }
 

@@ -80,8 +80,9 @@ impl Shell {
 
     /// Reports held shards that have become idle to the core.
     pub(super) fn report_idle_shards(&mut self) {
-        let serving = &self.parts.serving;
-        let idle: Vec<ShardId> = self.draining.iter().copied().filter(|s| serving.is_idle(*s)).collect();
+        let serving_table = &self.parts.serving;
+        let idle: Vec<ShardId> =
+            self.draining.iter().copied().filter(|s| serving_table.is_idle(*s)).collect();
         idle.iter().for_each(|shard| {
             self.draining.remove(shard);
         });
@@ -90,8 +91,8 @@ impl Shell {
         }
     }
 
-    pub(super) fn send(&mut self, to: NodeId, message: PeerMessage) {
-        if to == self.parts.me {
+    pub(super) fn send(&mut self, recipient: NodeId, message: PeerMessage) {
+        if recipient == self.parts.me {
             self.loopback.push_back(message);
             return;
         }
@@ -101,7 +102,7 @@ impl Shell {
         };
         match envelope::encode(MessageKind::Shard, &message) {
             Ok(body) => {
-                self.parts.outbox.post(to, class, body);
+                self.parts.outbox.post(recipient, class, body);
             }
             Err(error) => tracing::error!(target: LOG_TARGET, %error, "cannot encode protocol message"),
         }
@@ -109,7 +110,7 @@ impl Shell {
 
     /// Sends log ranges in size-limited messages. A range that does not fit is split into self-contained
     /// parts.
-    fn send_appends(&mut self, to: NodeId, ranges: Vec<AppendRange>) -> Result<(), ClusterError> {
+    fn send_appends(&mut self, recipient: NodeId, ranges: Vec<AppendRange>) -> Result<(), ClusterError> {
         let (mut appends, mut bytes) = (Vec::with_capacity(ranges.len()), 0);
         for AppendRange { shard, mut previous, last, commit } in ranges {
             loop {
@@ -118,42 +119,42 @@ impl Shell {
                 let entries = self.parts.logs.read_some(shard.shard, first, last, remaining)?;
                 bytes += entries_bytes(&entries);
                 let end = entries.last().map_or(previous, |entry| entry.at);
-                let done = entries.is_empty() || end.position >= last;
+                let is_done = entries.is_empty() || end.position >= last;
                 let entries = entries.into_iter().map(Entry::from).collect();
                 appends.push(Append { shard, previous, entries, commit });
-                if bytes >= MESSAGE_BYTES_MAX || !done {
-                    self.send(to, PeerMessage::Append(std::mem::take(&mut appends)));
+                if bytes >= MESSAGE_BYTES_MAX || !is_done {
+                    self.send(recipient, PeerMessage::Append(std::mem::take(&mut appends)));
                     bytes = 0;
                 }
-                if done {
+                if is_done {
                     break;
                 }
                 previous = end;
             }
         }
         if !appends.is_empty() {
-            self.send(to, PeerMessage::Append(appends));
+            self.send(recipient, PeerMessage::Append(appends));
         }
         Ok(())
     }
 
     /// Sends log ranges in size-limited messages. If a range does not fit, the receiver fetches the rest
     /// again.
-    fn send_fetched(&mut self, to: NodeId, ranges: Vec<FetchedRange>) -> Result<(), ClusterError> {
-        let (mut fetched, mut bytes) = (Vec::with_capacity(ranges.len()), 0);
+    fn send_fetched(&mut self, recipient: NodeId, ranges: Vec<FetchedRange>) -> Result<(), ClusterError> {
+        let (mut fetched_ranges, mut bytes) = (Vec::with_capacity(ranges.len()), 0);
         for FetchedRange { shard: ShardEpoch { shard, epoch }, previous, last, tail } in ranges {
             let first = previous.position.next();
             let entries = self.parts.logs.read_some(shard, first, last, MESSAGE_BYTES_MAX)?;
             bytes += entries_bytes(&entries);
             let entries = entries.into_iter().map(Entry::from).collect();
-            fetched.push(Fetched { shard: ShardEpoch { shard, epoch }, previous, entries, tail });
+            fetched_ranges.push(Fetched { shard: ShardEpoch { shard, epoch }, previous, entries, tail });
             if bytes >= MESSAGE_BYTES_MAX {
-                self.send(to, PeerMessage::Fetched(std::mem::take(&mut fetched)));
+                self.send(recipient, PeerMessage::Fetched(std::mem::take(&mut fetched_ranges)));
                 bytes = 0;
             }
         }
-        if !fetched.is_empty() {
-            self.send(to, PeerMessage::Fetched(fetched));
+        if !fetched_ranges.is_empty() {
+            self.send(recipient, PeerMessage::Fetched(fetched_ranges));
         }
         Ok(())
     }

@@ -70,12 +70,12 @@ impl Shell {
     }
 
     /// Queues a shard to be served once its state is open.
-    pub(super) fn begin_serving(&mut self, at: ShardEpoch) {
+    pub(super) fn begin_serving(&mut self, shard_epoch: ShardEpoch) {
         // The core may have moved on, in which case it has issued or will issue `NotServing` for the shard.
-        if self.parts.node.serving(at.shard) == Some(at.epoch)
-            && let Some(core) = self.parts.node.shard_core(at.shard)
+        if self.parts.node.serving(shard_epoch.shard) == Some(shard_epoch.epoch)
+            && let Some(core) = self.parts.node.shard_core(shard_epoch.shard)
         {
-            self.to_open.push((at, core.replica().log().tail().position));
+            self.to_open.push((shard_epoch, core.replica().log().tail().position));
         }
     }
 
@@ -91,9 +91,12 @@ impl Shell {
     }
 
     /// Starts serving the opened states whose shards are still in the same epoch.
-    pub(super) fn on_opened(&mut self, opened: Result<OpenResults, JoinError>) -> Result<(), ClusterError> {
-        let opened = opened.map_err(|error| ClusterError::Raft { reason: error.to_string() })?;
-        for (at, state) in opened {
+    pub(super) fn on_opened(
+        &mut self,
+        open_results: Result<OpenResults, JoinError>,
+    ) -> Result<(), ClusterError> {
+        let open_results = open_results.map_err(|error| ClusterError::Raft { reason: error.to_string() })?;
+        for (at, state) in open_results {
             if self.parts.node.serving(at.shard) != Some(at.epoch) {
                 continue;
             }

@@ -19,19 +19,19 @@ impl Shell {
     pub(super) fn publish_status(&mut self, now: Time) {
         let leader = &self.parts.leader;
         let members = leader.members().iter().map(|member| member.replica.node);
-        let (mut unreachable, mut full) = (Vec::new(), Vec::new());
+        let (mut unreachable, mut full_nodes) = (Vec::new(), Vec::new());
         for node in members {
             if !leader.is_live(now, node) {
                 unreachable.push(node);
             } else if leader.is_full(node) {
-                full.push(node);
+                full_nodes.push(node);
             }
         }
         let moves = || {
-            let (in_flight, waiting, ended) = leader.moves(now);
-            MovesSummary::new(in_flight, waiting, ended)
+            let (in_flight, waiting_count, move_totals) = leader.moves(now);
+            MovesSummary::new(in_flight, waiting_count, move_totals)
         };
-        if let Some(update) = self.parts.driver.poll_update(unreachable, full, moves, now) {
+        if let Some(update) = self.parts.driver.poll_update(unreachable, full_nodes, moves, now) {
             self.broadcast_update(update);
         }
         if let Some((term, counters)) = self.parts.leader.move_counters()

@@ -42,13 +42,13 @@ impl WriterQueue {
     pub(super) async fn wait(&self, wait: Duration, reserve: impl Fn() -> bool) -> bool {
         self.delayed.fetch_add(1, Ordering::Relaxed);
         self.warn();
-        let reserved = tokio::time::timeout(wait, async {
+        let reserve_result = tokio::time::timeout(wait, async {
             let _head = self.head.lock().await;
             while !reserve() {
                 self.progress.notified().await;
             }
         });
-        let is_reserved = reserved.await.is_ok();
+        let is_reserved = reserve_result.await.is_ok();
         self.rejected.fetch_add(u64::from(!is_reserved), Ordering::Relaxed);
         is_reserved
     }

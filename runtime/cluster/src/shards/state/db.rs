@@ -73,12 +73,13 @@ impl StateDb {
         checkpoints: u64,
     ) -> Result<(StateDb, BTreeSet<StateCopy>), StateError> {
         let care = RecoveryOptions { table: TABLE, group_bytes: PREFIX_BYTES, checkpoints, space };
-        let opened = Db::open_with_recovery(dir, "state", &care)?;
-        let damaged = opened.damaged.iter().filter_map(|group| Some(keys::split(group)?.0)).collect();
-        let (db, table) = (opened.db.clone(), opened.db.table(TABLE)?);
+        let opened_db = Db::open_with_recovery(dir, "state", &care)?;
+        let damaged_shards =
+            opened_db.damaged.iter().filter_map(|group| Some(keys::split(group)?.0)).collect();
+        let (db, table) = (opened_db.db.clone(), opened_db.db.table(TABLE)?);
         let db =
             StateDb { db, table, space: space.clone(), catalog: Mutex::default(), broken: Notify::new() };
-        Ok((db, damaged))
+        Ok((db, damaged_shards))
     }
 
     /// Deletes the retained files of a damaged database, once no state is missing. Blocks on disk I/O.
@@ -121,11 +122,11 @@ impl StateDb {
     }
 
     /// Passes a read result through, and signals `broken` if it reports damage.
-    fn check_damage<T>(&self, read: Result<T, DbError>) -> Result<T, StateError> {
-        if read.as_ref().is_err_and(DbError::is_damaged) {
+    fn check_damage<T>(&self, read_result: Result<T, DbError>) -> Result<T, StateError> {
+        if read_result.as_ref().is_err_and(DbError::is_damaged) {
             self.broken.notify_one();
         }
-        Ok(read?)
+        Ok(read_result?)
     }
 
     /// Returns the number of checkpoints so far.
@@ -149,18 +150,18 @@ impl StateDb {
 
     /// Returns every copy that has a row. Reads one row per copy.
     pub(crate) fn copies(&self) -> Result<Vec<StateCopy>, StateError> {
-        let (mut found, mut start) = (Vec::new(), Bytes::new());
+        let (mut state_copies, mut start) = (Vec::new(), Bytes::new());
         while let Some(key) = self.table.keys(&start..AFTER_ALL, 1)?.pop() {
             let Some((copy, _)) = keys::split(&key) else {
                 return Err(StateError::Unreadable { what: "row key", shard: ShardId(0) });
             };
-            found.push(copy);
+            state_copies.push(copy);
             match copy.end() {
                 Some(end) => start = end,
                 None => break,
             }
         }
-        Ok(found)
+        Ok(state_copies)
     }
 
     /// Returns the meta record of a copy, if it has one.
@@ -288,20 +289,20 @@ impl StateDb {
         end: &Bytes,
         rows: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let found = self.check_damage(self.table.scan(&copy.state(start)..&copy.state(end), rows))?;
-        Ok(found.into_iter().map(|(key, value)| (key.slice(STATE_KEY_OFFSET..), value)).collect())
+        let scanned_rows = self.check_damage(self.table.scan(&copy.state(start)..&copy.state(end), rows))?;
+        Ok(scanned_rows.into_iter().map(|(key, value)| (key.slice(STATE_KEY_OFFSET..), value)).collect())
     }
 
     /// Returns the requests that may still be retried, as of the last applied entry or later.
     pub(crate) fn requests(&self, current: &CurrentCopy) -> Result<RequestHistory, StateError> {
         let copy = current.copy;
-        let stored = match self.check_damage(self.table.get(&copy.requests()))? {
+        let stored_requests = match self.check_damage(self.table.get(&copy.requests()))? {
             Some(bytes) => meta::decode_requests(&bytes)
                 .ok_or(StateError::Unreadable { what: "idempotency record", shard: copy.shard })?,
             None => Default::default(),
         };
-        let (upto, mut requests) = stored;
-        if upto < current.meta.applied.position {
+        let (last_position, mut requests) = stored_requests;
+        if last_position < current.meta.applied.position {
             // A level 2 build has advanced the state, and recorded only the newest replies.
             for StoredReply { request, position, .. } in self.replies(copy)? {
                 requests.record(RequestId(request), position, |_| ());
@@ -357,12 +358,12 @@ impl StateDb {
         rows: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         let start = copy.row(start);
-        let found = match copy.end() {
+        let scanned_rows = match copy.end() {
             Some(end) => self.table.scan(&start..&end, rows),
             None => self.table.scan_from(&start, rows),
         };
-        let found = self.check_damage(found)?;
-        Ok(found.into_iter().filter_map(|(key, value)| Some((keys::split(&key)?.1, value))).collect())
+        let scanned_rows = self.check_damage(scanned_rows)?;
+        Ok(scanned_rows.into_iter().filter_map(|(key, value)| Some((keys::split(&key)?.1, value))).collect())
     }
 
     /// Allocates a new copy for an incoming snapshot.
@@ -424,14 +425,14 @@ impl StateDb {
         self.reserve_space_for_cleanup()?;
         let start = copy.row(&[]);
         let rows = self.table.keys(&start..&copy.row(&[u8::MAX]), DELETE_ROWS_MAX)?;
-        let done = rows.len() < DELETE_ROWS_MAX;
+        let is_done = rows.len() < DELETE_ROWS_MAX;
         let mut batch = Batch::default();
         rows.into_iter().for_each(|key| batch.remove(key));
-        if done {
+        if is_done {
             batch.mark_group_empty(start);
         }
         self.table.apply(batch)?;
-        Ok(done)
+        Ok(is_done)
     }
 }
 
@@ -456,8 +457,8 @@ impl Catalog {
 
     fn replace(&mut self, copy: StateCopy, meta: ShardMeta) -> StateCopy {
         self.damaged.remove(&copy.shard);
-        let old = self.current(copy.shard).copy;
+        let old_copy = self.current(copy.shard).copy;
         self.current.insert(copy.shard, CurrentCopy { copy, meta });
-        old
+        old_copy
     }
 }

@@ -31,7 +31,7 @@ impl FlushCounts {
     }
 
     pub(crate) fn stats(&self) -> FlushStats {
-        let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        FlushStats { rounds: read(&self.rounds), shards: read(&self.shards), micros: read(&self.micros) }
+        let load = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        FlushStats { rounds: load(&self.rounds), shards: load(&self.shards), micros: load(&self.micros) }
     }
 }

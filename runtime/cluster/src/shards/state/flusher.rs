@@ -110,12 +110,12 @@ impl Flusher {
                     }
                 }
                 FlushAction::Delete(copies) => self.delete(copies).await?,
-                FlushAction::Wait(until) => {
+                FlushAction::Wait(deadline) => {
                     let db = self.db.clone();
                     blocking(move || db.reclaim_space()).await?;
-                    let until = until.unwrap_or_else(|| Instant::now() + IDLE_SLEEP);
+                    let deadline = deadline.unwrap_or_else(|| Instant::now() + IDLE_SLEEP);
                     // Check again after either a wakeup or a timeout.
-                    let _ = tokio::time::timeout_at(until.into(), self.unflushed.woken()).await;
+                    let _ = tokio::time::timeout_at(deadline.into(), self.unflushed.woken()).await;
                 }
             }
         }
@@ -153,17 +153,17 @@ impl Flusher {
     ) -> Result<(), StateError> {
         let (db, log, shards) = (self.db.clone(), ShardLogReader::new(self.wal.clone()), part.clone());
         let (unflushed, started) = (self.unflushed.clone(), Instant::now());
-        let done = blocking(move || flush_round(&db, &log, &unflushed, &shards)).await;
-        if remaining.is_empty() || done.is_err() {
+        let round_result = blocking(move || flush_round(&db, &log, &unflushed, &shards)).await;
+        if remaining.is_empty() || round_result.is_err() {
             self.unflushed.finish_round();
         }
-        let (flushed, checkpoints) = match done {
-            Ok(done) => done,
+        let (flush_results, checkpoints) = match round_result {
+            Ok(round_result) => round_result,
             Err(error) if error.is_retryable() => {
                 tracing::warn!(%error, "cannot flush state, so its writes remain in the log; retrying");
-                let all = part.into_iter().chain(remaining.drain(..));
-                let same = all.filter(|(shard, _)| !self.unflushed.was_replaced(*shard));
-                same.for_each(|(shard, upto)| self.unflushed.record_applied(shard, upto));
+                let all_shards = part.into_iter().chain(remaining.drain(..));
+                let unreplaced_shards = all_shards.filter(|(shard, _)| !self.unflushed.was_replaced(*shard));
+                unreplaced_shards.for_each(|(shard, upto)| self.unflushed.record_applied(shard, upto));
                 tokio::time::sleep(FLUSH_RETRY).await;
                 return Ok(());
             }
@@ -173,35 +173,40 @@ impl Flusher {
         // Record the checkpoint count before the logs purge anything, because the database must never be
         // older than the log assumes.
         let count = Bytes::copy_from_slice(&checkpoints.to_le_bytes());
-        let counted =
+        let checkpoint_write =
             self.wal.submit(vec![Record::Set { slot: slots::STATE_CHECKPOINTS, value: count }]).await?;
         // A reported flush must survive a crash.
-        counted.durable().await?;
-        self.states.flushes().add(flushed.len(), elapsed);
-        for FlushResult { copy, upto, .. } in &flushed {
+        checkpoint_write.durable().await?;
+        self.states.flushes().add(flush_results.len(), elapsed);
+        for FlushResult { copy, upto, .. } in &flush_results {
             self.states.record_flushed(*copy, *upto);
         }
-        let compactions = flushed.iter().map(|flushed| self.compaction_for(flushed));
+        let compactions = flush_results.iter().map(|flush_results| self.compaction_for(flush_results));
         let compactions = compactions.filter(|compactions| compactions.upto > Position(0)).collect();
         // The shell is gone only when the node is shutting down.
         let _ = self.events.send(StateEvent::Compact(compactions)).await;
         Ok(())
     }
 
-    fn compaction_for(&self, flushed: &FlushResult) -> Compaction {
-        let FlushResult { copy, upto, purgeable: compactions } = *flushed;
+    fn compaction_for(&self, flush_result: &FlushResult) -> Compaction {
+        let FlushResult { copy, upto: compact_position, purgeable: compactions } = *flush_result;
         let log = LogId::shard(copy.shard);
         // If enough entries are still unflushed, they are the retained tail.
-        let unflushed_entries = self.wal.last_index(log).unwrap_or(0).saturating_sub(upto.0);
-        let upto = if unflushed_entries >= RETAINED_ENTRIES as u64 { upto } else { compactions };
+        let unflushed_entries = self.wal.last_index(log).unwrap_or(0).saturating_sub(compact_position.0);
+        let compact_position =
+            if unflushed_entries >= RETAINED_ENTRIES as u64 { compact_position } else { compactions };
         let state: u64 = self.db.current(copy.shard).meta.bytes.values().sum();
         let options = self.unflushed.options();
-        let retained = state.max(options.log_retained_bytes);
+        let retained_bytes = state.max(options.log_retained_bytes);
         let disk_budget = self.db.space().report().free_bytes / COPY_LOG_DISK_DIVISOR;
-        let retained_for_copy = retained.max(options.log_retained_for_copy_bytes.min(disk_budget));
-        let [behind, copied] = [retained, retained_for_copy]
-            .map(|bytes| Position(self.wal.purge_index_to_fit(log, bytes)).min(upto));
-        Compaction { copy, upto, beyond: RetentionCutoff { lagging: behind, snapshot: copied } }
+        let retained_for_copy = retained_bytes.max(options.log_retained_for_copy_bytes.min(disk_budget));
+        let [lagging_cutoff, snapshot_cutoff] = [retained_bytes, retained_for_copy]
+            .map(|bytes| Position(self.wal.purge_index_to_fit(log, bytes)).min(compact_position));
+        Compaction {
+            copy,
+            upto: compact_position,
+            beyond: RetentionCutoff { lagging: lagging_cutoff, snapshot: snapshot_cutoff },
+        }
     }
 
     async fn delete(&self, copies: Vec<StateCopy>) -> Result<(), StateError> {
@@ -232,13 +237,17 @@ pub(super) fn flush_round(
     round: &[(ShardId, Position)],
 ) -> Result<(Vec<FlushResult>, u64), StateError> {
     let started = Instant::now();
-    let mut flushed = Vec::with_capacity(round.len());
+    let mut flush_results = Vec::with_capacity(round.len());
     for (shard, upto) in round {
-        flushed.extend(flush_shard(db, log, unflushed, *shard, *upto)?);
+        flush_results.extend(flush_shard(db, log, unflushed, *shard, *upto)?);
     }
     let checkpoints = db.checkpoint()?;
-    tracing::debug!(shards = flushed.len(), millis = started.elapsed().as_millis() as u64, "state flushed");
-    Ok((flushed, checkpoints))
+    tracing::debug!(
+        shards = flush_results.len(),
+        millis = started.elapsed().as_millis() as u64,
+        "state flushed"
+    );
+    Ok((flush_results, checkpoints))
 }
 
 /// Applies one shard's log to its state. Returns `None` if the state is damaged or was replaced in the
@@ -248,9 +257,9 @@ pub(super) fn flush_shard(
     log: &ShardLogReader,
     unflushed: &Unflushed,
     shard: ShardId,
-    upto: Position,
+    last_position: Position,
 ) -> Result<Option<FlushResult>, StateError> {
-    let mut stored = RetainedTail::default();
+    let mut retained_tail = RetainedTail::default();
     loop {
         let current = db.current(shard);
         if db.is_damaged(shard) {
@@ -261,11 +270,11 @@ pub(super) fn flush_shard(
             return Ok(None);
         }
         let applied = current.meta.applied.position;
-        if applied >= upto {
-            let compactions = Position(applied.0.saturating_sub(stored.entries()));
+        if applied >= last_position {
+            let compactions = Position(applied.0.saturating_sub(retained_tail.entries()));
             return Ok(Some(FlushResult { copy: current.copy, upto: applied, purgeable: compactions }));
         }
-        let entries = log.read(shard, applied.next(), upto, FOLD_BYTES_MAX)?;
+        let entries = log.read(shard, applied.next(), last_position, FOLD_BYTES_MAX)?;
         if entries.first().is_none_or(|entry| entry.at.position != applied.next()) {
             if db.current(shard).copy != current.copy {
                 return Ok(None);
@@ -277,7 +286,7 @@ pub(super) fn flush_shard(
         let bytes =
             entries.iter().filter_map(|entry| entry.batch.as_ref()).map(|batch| batch.len() as u64).sum();
         for entry in entries {
-            stored.push(&entry);
+            retained_tail.push(&entry);
             fold.apply(entry)?;
         }
         if !db.store(current.copy, fold)? {
@@ -303,12 +312,12 @@ impl RetainedTail {
 
     fn entries(&self) -> u64 {
         let mut sum = 0;
-        let fitting = self.bytes.iter().rev().take_while(|bytes| {
+        let fitting_entries = self.bytes.iter().rev().take_while(|bytes| {
             sum += **bytes;
             sum <= RETAINED_BYTES
         });
-        let fitting = fitting.count();
+        let fitting_entries = fitting_entries.count();
         // If all fit, assume that the entries from before this flush are small too.
-        if fitting == self.bytes.len() { RETAINED_ENTRIES as u64 } else { fitting as u64 }
+        if fitting_entries == self.bytes.len() { RETAINED_ENTRIES as u64 } else { fitting_entries as u64 }
     }
 }

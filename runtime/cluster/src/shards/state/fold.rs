@@ -51,8 +51,8 @@ impl Fold {
             self.requests.record(RequestId(batch.request), position, |_| ());
             let ordinal = self.meta.replies;
             self.meta.replies += 1;
-            let stored = StoredReply { ordinal, position, request: batch.request, reply };
-            self.replies.insert(ordinal, stored);
+            let stored_reply = StoredReply { ordinal, position, request: batch.request, reply };
+            self.replies.insert(ordinal, stored_reply);
             if self.replies.len() > REPLIES_MAX {
                 self.replies.pop_first();
             }

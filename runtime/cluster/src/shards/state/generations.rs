@@ -40,11 +40,11 @@ impl Generation {
 
     /// Decodes a register. Returns `None` if the format is invalid.
     pub(crate) fn decode(value: &Bytes) -> Option<Generation> {
-        let mut from = value.strip_prefix(&[MAGIC, VERSION])?;
-        let number = from.try_get_u32_le().ok()?;
-        let stamp = Epoch(from.try_get_u64_le().ok()?);
-        let position = Position(from.try_get_u64_le().ok()?);
-        from.is_empty().then_some(Generation { number, base: Tail { stamp, position } })
+        let mut input = value.strip_prefix(&[MAGIC, VERSION])?;
+        let number = input.try_get_u32_le().ok()?;
+        let stamp = Epoch(input.try_get_u64_le().ok()?);
+        let position = Position(input.try_get_u64_le().ok()?);
+        input.is_empty().then_some(Generation { number, base: Tail { stamp, position } })
     }
 }
 

@@ -47,9 +47,9 @@ pub(crate) struct StateWorkers {
     pub(crate) requests: mpsc::Receiver<SnapshotRequest>,
 }
 
-/// Creates the shell's handles and the workers for `opened`.
-pub(crate) fn link(wal: &Wal, opened: OpenedStateDb, options: StateOptions) -> (StateLinks, StateWorkers) {
-    let OpenedStateDb { db, garbage, .. } = opened;
+/// Creates the shell's handles and the workers for `opened_db`.
+pub(crate) fn link(wal: &Wal, opened_db: OpenedStateDb, options: StateOptions) -> (StateLinks, StateWorkers) {
+    let OpenedStateDb { db, garbage, .. } = opened_db;
     let unflushed = Arc::new(Unflushed::new(options));
     let (db, states) = (Arc::new(db), Arc::new(ServedStates::new(unflushed.clone())));
     unflushed.delete(garbage);

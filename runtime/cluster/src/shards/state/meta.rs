@@ -82,19 +82,19 @@ impl ShardMeta {
     }
 
     /// Returns `None` if the format is invalid.
-    pub(crate) fn decode(mut from: &[u8]) -> Option<ShardMeta> {
-        from = from.strip_prefix(&[META_MAGIC, VERSION])?;
-        let stamp = Epoch(from.try_get_u64_le().ok()?);
-        let position = Position(from.try_get_u64_le().ok()?);
-        let replies = from.try_get_u64_le().ok()?;
+    pub(crate) fn decode(mut input: &[u8]) -> Option<ShardMeta> {
+        input = input.strip_prefix(&[META_MAGIC, VERSION])?;
+        let stamp = Epoch(input.try_get_u64_le().ok()?);
+        let position = Position(input.try_get_u64_le().ok()?);
+        let replies = input.try_get_u64_le().ok()?;
         let mut bytes = BTreeMap::new();
-        for _ in 0..from.try_get_u32_le().ok()? {
-            let length = usize::from(from.try_get_u8().ok()?);
-            let (workload, rest) = from.split_at_checked(length)?;
-            from = rest;
-            bytes.insert(std::str::from_utf8(workload).ok()?.to_owned(), from.try_get_u64_le().ok()?);
+        for _ in 0..input.try_get_u32_le().ok()? {
+            let length = usize::from(input.try_get_u8().ok()?);
+            let (workload, rest) = input.split_at_checked(length)?;
+            input = rest;
+            bytes.insert(std::str::from_utf8(workload).ok()?.to_owned(), input.try_get_u64_le().ok()?);
         }
-        from.is_empty().then_some(ShardMeta { applied: Tail { stamp, position }, replies, bytes })
+        input.is_empty().then_some(ShardMeta { applied: Tail { stamp, position }, replies, bytes })
     }
 }
 
@@ -156,14 +156,14 @@ pub(crate) fn decode_page(bytes: &Bytes) -> Option<Vec<StoredReply>> {
     Some(replies)
 }
 
-pub(crate) fn encode_requests(upto: Position, requests: &RequestHistory) -> Bytes {
-    [&upto.0.to_le_bytes(), &requests.encode()[..]].concat().into()
+pub(crate) fn encode_requests(last_position: Position, requests: &RequestHistory) -> Bytes {
+    [&last_position.0.to_le_bytes(), &requests.encode()[..]].concat().into()
 }
 
 /// Returns `None` if the format is invalid.
 pub(crate) fn decode_requests(bytes: &[u8]) -> Option<(Position, RequestHistory)> {
-    let (upto, requests) = bytes.split_first_chunk()?;
-    Some((Position(u64::from_le_bytes(*upto)), RequestHistory::decode(requests)?))
+    let (position_bytes, requests) = bytes.split_first_chunk()?;
+    Some((Position(u64::from_le_bytes(*position_bytes)), RequestHistory::decode(requests)?))
 }
 
 #[cfg(test)]
@@ -188,13 +188,13 @@ mod tests {
         for cut in 0..bytes.len() {
             assert_eq!(ShardMeta::decode(&bytes[..cut]), None);
         }
-        let stored = |ordinal, reply: &'static str| StoredReply {
+        let stored_reply = |ordinal, reply: &'static str| StoredReply {
             ordinal,
             position: Position(4),
             request: 1,
             reply: Bytes::from(reply),
         };
-        let replies = [stored(136, "ok"), stored(137, "")];
+        let replies = [stored_reply(136, "ok"), stored_reply(137, "")];
         let bytes = encode_page(&replies);
         let expected = [
             &b"P\x01\x88\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x02\0\0\0ok"[..],

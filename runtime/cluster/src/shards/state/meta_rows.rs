@@ -25,9 +25,9 @@ pub(super) fn write(
     batch: &mut Batch,
 ) -> Result<(), StateError> {
     let mut stale: BTreeMap<Bytes, Bytes> = size_rows(table, copy)?.into_iter().collect();
-    let whole = meta.encode();
-    if whole.len() <= VALUE_BYTES_MAX {
-        batch.put(copy.meta(), whole);
+    let meta_bytes = meta.encode();
+    if meta_bytes.len() <= VALUE_BYTES_MAX {
+        batch.put(copy.meta(), meta_bytes);
     } else {
         let head = ShardMeta { applied: meta.applied, replies: meta.replies, bytes: BTreeMap::new() };
         batch.put(copy.meta(), [SPLIT, &head.encode()].concat());

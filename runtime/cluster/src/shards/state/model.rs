@@ -71,20 +71,20 @@ impl TestDisk {
             WalOptions { segment_bytes: 256 << 10, queue_bytes_max: 64 << 10, cache_bytes_max: 1 << 10 };
         let (wal, recovery) = Wal::open(&path.join("wal"), options).unwrap();
         let space = DiskSpace::open(path, SpaceWatermarks { low_bytes: 0, high_bytes: 0 }).unwrap();
-        let opened = open(&dir, &wal, recovery.disk, &space, PeerAvailability::Known).unwrap();
-        assert_eq!((opened.disk, opened.db.damaged()), (recovery.disk, Vec::new()));
-        let db = Arc::new(opened.db);
+        let opened_db = open(&dir, &wal, recovery.disk, &space, PeerAvailability::Known).unwrap();
+        assert_eq!((opened_db.disk, opened_db.db.damaged()), (recovery.disk, Vec::new()));
+        let db = Arc::new(opened_db.db);
         let last = Position(wal.last_index(LogId::shard(SHARD)).unwrap_or(0));
-        let (submit, submitted) = mpsc::channel(8);
+        let (submit, submissions) = mpsc::channel(8);
         let replay = Replayer {
             db: db.clone(),
             log: ShardLogReader::new(wal.clone()),
             unflushed: Arc::default(),
             submit,
         };
-        let at = ShardEpoch { shard: SHARD, epoch: EPOCH };
-        let (served, _) = replay.open(at, last).unwrap();
-        TestDisk { _dir: dir, wal, db, served, submitted, last }
+        let shard_epoch = ShardEpoch { shard: SHARD, epoch: EPOCH };
+        let (served_state, _) = replay.open(shard_epoch, last).unwrap();
+        TestDisk { _dir: dir, wal, db, served: served_state, submitted: submissions, last }
     }
 
     async fn write(&mut self, batch: &WriteBatch) {
@@ -106,16 +106,17 @@ impl TestDisk {
         self.wal.submit(vec![append]).await.unwrap().durable().await.unwrap();
     }
 
-    async fn flush(&self, behind: u64) -> Position {
-        let upto = Position(self.last.0.saturating_sub(behind));
+    async fn flush(&self, lag: u64) -> Position {
+        let flush_position = Position(self.last.0.saturating_sub(lag));
         let log = ShardLogReader::new(self.wal.clone());
         let unflushed = Unflushed::default();
-        let purgeable = flush_shard(&self.db, &log, &unflushed, SHARD, upto).unwrap().unwrap().purgeable;
+        let purgeable =
+            flush_shard(&self.db, &log, &unflushed, SHARD, flush_position).unwrap().unwrap().purgeable;
         let (_, checkpoints) = flush_round(&self.db, &log, &unflushed, &[]).unwrap();
         let value = Bytes::copy_from_slice(&checkpoints.to_le_bytes());
         let count = Record::Set { slot: slots::STATE_CHECKPOINTS, value };
         self.wal.submit(vec![count]).await.unwrap();
-        self.served.flushed(self.db.current(SHARD).copy, upto);
+        self.served.flushed(self.db.current(SHARD).copy, flush_position);
         purgeable
     }
 }
@@ -146,7 +147,7 @@ impl Model {
         workload: usize,
         changes: &[(u8, Option<u8>)],
         with_reply: bool,
-        at: Position,
+        position: Position,
     ) -> WriteBatch {
         self.requests += 1;
         for (key, value) in changes {
@@ -156,11 +157,14 @@ impl Model {
             };
         }
         if with_reply {
-            self.replies.push((self.requests, at));
+            self.replies.push((self.requests, position));
         }
         // The length depends on the value, so that sizes differ.
         let value = |value: u8| Bytes::from(vec![value; usize::from(value) + 1]);
-        let change = |(key, to): &(u8, Option<u8>)| Change { key: vec![*key].into(), value: to.map(value) };
+        let change = |(key, new_value): &(u8, Option<u8>)| Change {
+            key: vec![*key].into(),
+            value: new_value.map(value),
+        };
         WriteBatch {
             request: self.requests,
             workload: WORKLOADS[workload].to_owned(),
@@ -170,26 +174,26 @@ impl Model {
         }
     }
 
-    fn check(&self, served: &ServedState) {
+    fn check(&self, served_state: &ServedState) {
         for (workload, rows) in WORKLOADS.iter().zip(&self.rows) {
             let limit = ScanLimit { rows: 1000, bytes: usize::MAX };
-            let found = served.scan(workload, &[], None, limit).unwrap();
-            let found: Vec<(u8, u8, usize)> =
-                found.iter().map(|(key, value)| (key[0], value[0], value.len())).collect();
+            let scanned_rows = served_state.scan(workload, &[], None, limit).unwrap();
+            let scanned_rows: Vec<(u8, u8, usize)> =
+                scanned_rows.iter().map(|(key, value)| (key[0], value[0], value.len())).collect();
             let expected: Vec<(u8, u8, usize)> =
                 rows.iter().map(|(key, value)| (*key, *value, usize::from(*value) + 1)).collect();
-            assert_eq!(found, expected);
+            assert_eq!(scanned_rows, expected);
             let bytes: usize = expected.iter().map(|(_, _, bytes)| 1 + bytes).sum();
-            assert_eq!(served.bytes(workload), bytes as u64);
+            assert_eq!(served_state.bytes(workload), bytes as u64);
         }
         for (age, (request, position)) in self.replies.iter().rev().enumerate() {
             let expected_reply = PriorOutcome::Replied(*position, Bytes::from(request.to_string()));
-            match served.prior_outcome(*request).unwrap() {
+            match served_state.prior_outcome(*request).unwrap() {
                 PriorOutcome::Executed(_) => assert!(age >= REPLIES_MAX, "the reply {age} back is forgotten"),
-                found => assert_eq!(found, expected_reply, "the reply {age} back"),
+                scanned_rows => assert_eq!(scanned_rows, expected_reply, "the reply {age} back"),
             }
         }
-        assert_eq!(served.prior_outcome(self.requests + 1).unwrap(), PriorOutcome::NotExecuted);
+        assert_eq!(served_state.prior_outcome(self.requests + 1).unwrap(), PriorOutcome::NotExecuted);
     }
 }
 
@@ -281,9 +285,9 @@ fn reopen(
     (open(&dir, &wal, recovery.disk, &space, peers), wal, recovery.disk)
 }
 
-/// Creates a disk with 200 flushed entries, and copies the database to `old` after the first 100. Returns the
+/// Creates a disk with 200 flushed entries, and copies the database to `old_dir` after the first 100. Returns the
 /// position up to which the log is purged.
-fn flushed_twice(runtime: &Runtime, path: &Path, old: &Path) -> Position {
+fn flushed_twice(runtime: &Runtime, path: &Path, old_dir: &Path) -> Position {
     let mut disk = TestDisk::open(path);
     let (mut model, mut purgeable) = (Model::default(), Position(0));
     for round in 0..2_u8 {
@@ -297,7 +301,7 @@ fn flushed_twice(runtime: &Runtime, path: &Path, old: &Path) -> Position {
             disk.wal.submit(vec![purge]).await.unwrap().durable().await.unwrap();
         });
         if round == 0 {
-            copy_dir(&path.join("state.db"), old);
+            copy_dir(&path.join("state.db"), old_dir);
         }
     }
     purgeable
@@ -306,15 +310,15 @@ fn flushed_twice(runtime: &Runtime, path: &Path, old: &Path) -> Position {
 #[test]
 fn stale_database_marks_shard_damaged() {
     let runtime = Runtime::new().unwrap();
-    let (path, old) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (path, old_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let state = path.path().join("state.db");
-    let purgeable = flushed_twice(&runtime, path.path(), old.path());
+    let purgeable = flushed_twice(&runtime, path.path(), old_dir.path());
     std::fs::remove_dir_all(&state).unwrap();
-    copy_dir(old.path(), &state);
+    copy_dir(old_dir.path(), &state);
     for start in 0..2 {
-        let (opened, wal, disk) = reopen(&runtime, path.path(), PeerAvailability::Known);
-        let opened = opened.unwrap();
-        assert_eq!((opened.disk, opened.db.damaged()), (disk, vec![SHARD]), "start {start}");
+        let (opened_db, wal, disk) = reopen(&runtime, path.path(), PeerAvailability::Known);
+        let opened_db = opened_db.unwrap();
+        assert_eq!((opened_db.disk, opened_db.db.damaged()), (disk, vec![SHARD]), "start {start}");
         assert_eq!(wal.first_index(LogId::shard(SHARD)), Some(purgeable.0 + 1));
         assert_eq!(wal.last_index(LogId::shard(SHARD)), Some(200));
     }
@@ -323,17 +327,17 @@ fn stale_database_marks_shard_damaged() {
 #[test]
 fn missing_database_fails_without_peers() {
     let runtime = Runtime::new().unwrap();
-    let (path, old) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (state, away) = (path.path().join("state.db"), path.path().join("away"));
-    flushed_twice(&runtime, path.path(), old.path());
-    std::fs::rename(&state, &away).unwrap();
+    let (path, old_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (state, moved_path) = (path.path().join("state.db"), path.path().join("away"));
+    flushed_twice(&runtime, path.path(), old_dir.path());
+    std::fs::rename(&state, &moved_path).unwrap();
     let (result, ..) = reopen(&runtime, path.path(), PeerAvailability::None);
     let result = result.unwrap_err();
     assert!(result.to_string().contains("put it back"), "{result}");
     assert_eq!(result.exit_code(), EXIT_DAMAGED);
-    std::fs::rename(&away, &state).unwrap();
-    let (restored, ..) = reopen(&runtime, path.path(), PeerAvailability::None);
-    assert!(restored.unwrap().db.damaged().is_empty());
+    std::fs::rename(&moved_path, &state).unwrap();
+    let (reopen_result, ..) = reopen(&runtime, path.path(), PeerAvailability::None);
+    assert!(reopen_result.unwrap().db.damaged().is_empty());
 }
 
 #[test]
@@ -397,7 +401,7 @@ fn late_flush_spares_replacement_state() {
     let batch = model.write(0, &[(2, Some(2))], true, disk.last.next());
     runtime.block_on(disk.write(&batch));
     let log = ShardLogReader::new(disk.wal.clone());
-    let flushed = flush_shard(&disk.db, &log, &Unflushed::default(), SHARD, disk.last).unwrap().unwrap();
+    let flush_result = flush_shard(&disk.db, &log, &Unflushed::default(), SHARD, disk.last).unwrap().unwrap();
     // Before the round ends, this replica is dropped, rebuilt from the snapshot, and starts serving.
     let snapshot = disk.db.allocate_copy(SHARD);
     disk.db.write_snapshot_rows(snapshot, rows).unwrap();
@@ -405,11 +409,12 @@ fn late_flush_spares_replacement_state() {
     disk.db.install(snapshot).unwrap();
     let (submit, _batches) = mpsc::channel(8);
     let replay = Replayer { db: disk.db.clone(), log, unflushed: Arc::default(), submit };
-    let (served, committed) = replay.open(ShardEpoch { shard: SHARD, epoch: EPOCH }, disk.last).unwrap();
+    let (served_state, committed) =
+        replay.open(ShardEpoch { shard: SHARD, epoch: EPOCH }, disk.last).unwrap();
     let states = ServedStates::default();
-    states.start(served, committed);
+    states.start(served_state, committed);
     model.check(&states.open(SHARD, EPOCH).unwrap());
-    states.record_flushed(flushed.copy, flushed.upto);
+    states.record_flushed(flush_result.copy, flush_result.upto);
     model.check(&states.open(SHARD, EPOCH).unwrap());
 }
 

@@ -68,7 +68,7 @@ pub(crate) fn open(
     if peers == PeerAvailability::None && !Db::exists(&dir.join(NAME)) && wal.logs().iter().any(is_purged) {
         return Err(StateError::Missing { path: dir.join(NAME) });
     }
-    let (db, damaged) = StateDb::open(&dir.join(NAME), space, counted)?;
+    let (db, damaged_shards) = StateDb::open(&dir.join(NAME), space, counted)?;
     if db.checkpoints() < counted {
         let found = db.checkpoints();
         tracing::warn!(
@@ -77,7 +77,8 @@ pub(crate) fn open(
             "state database is missing recent checkpoints; recovering from the log where possible"
         );
     }
-    let mut verifier = DbVerifier { db: &db, wal, damaged, garbage: Vec::new(), rebuilt: Vec::new() };
+    let mut verifier =
+        DbVerifier { db: &db, wal, damaged: damaged_shards, garbage: Vec::new(), rebuilt: Vec::new() };
     if let Some(ahead) = verifier.check()? {
         if peers == PeerAvailability::None {
             return Err(StateError::LogLost { shard: ahead });
@@ -85,10 +86,10 @@ pub(crate) fn open(
         drop(db);
         return reset_disk(dir, wal, disk, space, ahead);
     }
-    let DbVerifier { garbage, rebuilt, damaged, .. } = verifier;
+    let DbVerifier { garbage, rebuilt, damaged: damaged_shards, .. } = verifier;
     log_damage(&db, peers, rebuilt.len());
     write(wal, rebuilt)?;
-    if damaged.is_empty() && db.damaged().is_empty() {
+    if damaged_shards.is_empty() && db.damaged().is_empty() {
         db.delete_damaged_files()?;
     }
     Ok(OpenedStateDb { db, disk, garbage })
@@ -155,7 +156,7 @@ impl DbVerifier<'_> {
         let Generation { number, base } = generation(self.wal, shard)?;
         let copy = StateCopy { shard, generation: number };
         let log = LogId::shard(shard);
-        let purged = self.wal.purged_index(log).unwrap_or(0);
+        let purged_index = self.wal.purged_index(log).unwrap_or(0);
         let last = self.wal.last_index(log).unwrap_or(0);
         let (meta, intact) = match self.db.meta(copy) {
             Ok(Some(meta)) => (meta, !self.damaged.contains(&copy)),
@@ -168,21 +169,22 @@ impl DbVerifier<'_> {
         if intact && applied > last {
             return Ok(true);
         }
-        if intact && applied >= purged && meta.applied >= base {
+        if intact && applied >= purged_index && meta.applied >= base {
             self.db.adopt(copy, meta);
             return Ok(false);
         }
-        if purged == 0 {
+        if purged_index == 0 {
             // The log is complete, so rebuild from it.
             self.db.adopt(copy, ShardMeta::default());
-            let (generation, old) = self.db.reset(shard);
+            let (generation, old_copy) = self.db.reset(shard);
             self.rebuilt.push(generation.record(shard));
-            self.garbage.push(old);
+            self.garbage.push(old_copy);
             return Ok(false);
         }
         // Entries are plain puts and deletes, so reapplying them is safe.
-        let applied = Some(meta.applied).filter(|applied| (purged..=last).contains(&applied.position.0));
-        let unknown = Tail { stamp: Epoch(0), position: Position(purged) };
+        let applied =
+            Some(meta.applied).filter(|applied| (purged_index..=last).contains(&applied.position.0));
+        let unknown = Tail { stamp: Epoch(0), position: Position(purged_index) };
         self.db.adopt_damaged(copy, ShardMeta { applied: applied.unwrap_or(unknown), ..meta });
         Ok(false)
     }

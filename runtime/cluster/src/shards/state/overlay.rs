@@ -78,12 +78,13 @@ impl Overlay {
         self.written.get(workload).copied().unwrap_or_default()
     }
 
-    /// Returns whether any row that `batch` changes may have been written after `since`.
-    pub(crate) fn has_changed(&self, batch: &WriteBatch, since: Position) -> bool {
+    /// Returns whether any row that `batch` changes may have been written after `base_position`.
+    pub(crate) fn has_changed(&self, batch: &WriteBatch, base_position: Position) -> bool {
         let is_newer = |change: &Change| {
-            self.rows.get(&state_key(&batch.workload, &change.key)).is_some_and(|(at, _)| *at > since)
+            self.rows.get(&state_key(&batch.workload, &change.key)).is_some_and(|(at, _)| *at > base_position)
         };
-        self.written(&batch.workload) > since && (self.evicted > since || batch.changes.iter().any(is_newer))
+        self.written(&batch.workload) > base_position
+            && (self.evicted > base_position || batch.changes.iter().any(is_newer))
     }
 
     /// Returns the value of a key. An outer `None` means that the database must be consulted.
@@ -117,8 +118,8 @@ impl Overlay {
 
     /// Returns the workloads with a nonzero recorded size.
     pub(crate) fn workloads(&self) -> Vec<String> {
-        let stored = self.sizes.iter().filter(|(_, bytes)| **bytes > 0);
-        stored.map(|(workload, _)| workload.clone()).collect()
+        let nonempty_workloads = self.sizes.iter().filter(|(_, bytes)| **bytes > 0);
+        nonempty_workloads.map(|(workload, _)| workload.clone()).collect()
     }
 
     /// Returns whether the overlay has any row of a workload.
@@ -128,10 +129,12 @@ impl Overlay {
         self.rows.range(start..end).next().is_some()
     }
 
-    /// Evicts at most `writes` flushed writes, up to position `upto`. Returns true if none remain.
-    pub(crate) fn evict_flushed(&mut self, upto: Position, writes: usize) -> bool {
+    /// Evicts at most `writes` flushed writes, up to position `flushed_position`. Returns true if none remain.
+    pub(crate) fn evict_flushed(&mut self, flushed_position: Position, writes: usize) -> bool {
         for _ in 0..writes {
-            let Some((position, key)) = self.order.pop_front_if(|(position, _)| *position <= upto) else {
+            let Some((position, key)) =
+                self.order.pop_front_if(|(position, _)| *position <= flushed_position)
+            else {
                 // Release the capacity left over from a burst.
                 self.order.shrink_to(ORDER_RETAINED_CAPACITY);
                 return true;
@@ -207,11 +210,11 @@ mod tests {
     #[test]
     fn conflicts_only_on_own_rows() {
         let mut overlay = Overlay::new(ShardMeta::default(), RequestHistory::default());
-        let own = batch("w", "a", Some("1"));
-        overlay.write(Position(1), &own, 2);
+        let own_batch = batch("w", "a", Some("1"));
+        overlay.write(Position(1), &own_batch, 2);
         overlay.write(Position(2), &batch("w", "b", Some("1")), 2);
-        assert_eq!([0, 1].map(|since| overlay.has_changed(&own, Position(since))), [true, false]);
+        assert_eq!([0, 1].map(|since| overlay.has_changed(&own_batch, Position(since))), [true, false]);
         overlay.evict_flushed(Position(1), 10);
-        assert_eq!([0, 1].map(|since| overlay.has_changed(&own, Position(since))), [true, false]);
+        assert_eq!([0, 1].map(|since| overlay.has_changed(&own_batch, Position(since))), [true, false]);
     }
 }

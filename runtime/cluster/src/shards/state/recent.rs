@@ -34,12 +34,12 @@ impl RecentCalls {
     }
 
     /// Adds the newest call.
-    pub(crate) fn push(&mut self, request: u128, at: Position, reply: Bytes) {
-        if !self.record(request, at) {
+    pub(crate) fn push(&mut self, request: u128, position: Position, reply: Bytes) {
+        if !self.record(request, position) {
             return;
         }
         self.bytes += reply.len();
-        self.replies.insert(at, reply);
+        self.replies.insert(position, reply);
         while self.replies.len() > RECENT_MAX || self.bytes > RECENT_BYTES_MAX {
             let Some((_, oldest)) = self.replies.pop_first() else { return };
             self.bytes -= oldest.len();
@@ -47,10 +47,10 @@ impl RecentCalls {
     }
 
     /// Adds a call that an earlier owner executed.
-    pub(crate) fn inherit(&mut self, request: u128, at: Position, reply: &[u8]) {
-        if self.record(request, at) {
+    pub(crate) fn inherit(&mut self, request: u128, position: Position, reply: &[u8]) {
+        if self.record(request, position) {
             // Copy the bytes, because a slice would keep the whole batch alive.
-            self.inherited.insert(at, Bytes::copy_from_slice(reply));
+            self.inherited.insert(position, Bytes::copy_from_slice(reply));
         }
         if self.inherited.len() > RECENT_MAX {
             self.inherited.pop_first();
@@ -58,13 +58,13 @@ impl RecentCalls {
     }
 
     /// Records that a call was executed. Returns whether it may still be retried.
-    fn record(&mut self, request: u128, at: Position) -> bool {
+    fn record(&mut self, request: u128, position: Position) -> bool {
         let RecentCalls { requests, replies, bytes, inherited } = self;
-        let mut forget = |at: Position| {
-            *bytes -= replies.remove(&at).map_or(0, |reply| reply.len());
-            inherited.remove(&at);
+        let mut forget = |position: Position| {
+            *bytes -= replies.remove(&position).map_or(0, |reply| reply.len());
+            inherited.remove(&position);
         };
-        let open = requests.record(RequestId(request), at, &mut forget);
+        let open = requests.record(RequestId(request), position, &mut forget);
         requests.shrink(REQUESTS_MAX, &mut forget);
         open
     }
@@ -74,9 +74,9 @@ impl RecentCalls {
         self.requests.status(RequestId(request))
     }
 
-    /// Returns the reply to the call whose batch is at position `at`, if it is in memory.
-    pub(crate) fn reply(&self, at: Position) -> Option<&Bytes> {
-        self.replies.get(&at).or_else(|| self.inherited.get(&at))
+    /// Returns the reply to the call whose batch is at position `position`, if it is in memory.
+    pub(crate) fn reply(&self, position: Position) -> Option<&Bytes> {
+        self.replies.get(&position).or_else(|| self.inherited.get(&position))
     }
 }
 
@@ -94,14 +94,14 @@ mod tests {
     fn open_call_keeps_its_reply() {
         let mut recent = RecentCalls::default();
         let (mut first, mut second) = (OpenRequests::new(1), OpenRequests::new(2));
-        let waiting = first.begin(1);
-        recent.push(waiting.0, Position(1), reply(1));
+        let open_request = first.begin(1);
+        recent.push(open_request.0, Position(1), reply(1));
         for at in 2..20_000 {
             let id = second.begin(at);
             recent.push(id.0, Position(at), Bytes::from(vec![0; 1000]));
             second.end(id);
         }
-        assert_eq!(recent.lookup(waiting.0), RequestStatus::Executed(Position(1)));
+        assert_eq!(recent.lookup(open_request.0), RequestStatus::Executed(Position(1)));
         assert_eq!(recent.reply(Position(1)), Some(&reply(1)));
         assert!(recent.replies.len() <= 2 && recent.bytes <= 1001, "others are over");
     }
@@ -110,18 +110,18 @@ mod tests {
     fn evicts_replies_but_remembers_calls() {
         let mut recent = RecentCalls::default();
         let mut open = OpenRequests::new(1);
-        let many = RECENT_MAX as u64 + 100;
-        let ids: Vec<u128> = (1..=many).map(|now| open.begin(now).0).collect();
+        let call_count = RECENT_MAX as u64 + 100;
+        let ids: Vec<u128> = (1..=call_count).map(|now| open.begin(now).0).collect();
         for (at, id) in (1..).zip(&ids) {
             recent.push(*id, Position(at), reply(at));
         }
         assert_eq!((recent.reply(Position(100)), recent.reply(Position(101))), (None, Some(&reply(101))));
         let large = Bytes::from(vec![0; RECENT_BYTES_MAX / 2]);
         for number in 1..=3 {
-            recent.push(open.begin(many + number).0, Position(many + number), large.clone());
+            recent.push(open.begin(call_count + number).0, Position(call_count + number), large.clone());
         }
-        assert_eq!(recent.reply(Position(many + 1)), None);
-        assert_eq!(recent.reply(Position(many + 3)), Some(&large));
+        assert_eq!(recent.reply(Position(call_count + 1)), None);
+        assert_eq!(recent.reply(Position(call_count + 3)), Some(&large));
         assert!(recent.bytes <= RECENT_BYTES_MAX);
         assert!((1..).zip(&ids).all(|(at, id)| recent.lookup(*id) == RequestStatus::Executed(Position(at))));
     }

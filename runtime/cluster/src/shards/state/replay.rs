@@ -30,8 +30,8 @@ pub(crate) type ReplayedState = (ServedState, watch::Sender<Position>);
 
 impl Replayer {
     /// Builds the state of a shard whose log ends at `last`. Blocks on disk I/O.
-    pub(crate) fn open(&self, at: ShardEpoch, last: Position) -> Result<ReplayedState, StateError> {
-        let shard = at.shard;
+    pub(crate) fn open(&self, shard_epoch: ShardEpoch, last: Position) -> Result<ReplayedState, StateError> {
+        let shard = shard_epoch.shard;
         if self.db.is_damaged(shard) {
             // The protocol serves a damaged shard only after an operator's repair.
             self.db.accept(shard)?;
@@ -54,18 +54,24 @@ impl Replayer {
             for entry in entries {
                 let position = entry.at.position;
                 if let Some(batch) = entry.batch {
-                    let logged = LoggedBatch::decode(batch).map_err(|source| StateError::Entry {
+                    let logged_batch = LoggedBatch::decode(batch).map_err(|source| StateError::Entry {
                         shard,
                         position,
                         source,
                     })?;
-                    overlay.replay(position, &logged.batch, logged.growth);
+                    overlay.replay(position, &logged_batch.batch, logged_batch.growth);
                 }
                 next = position.next();
             }
         }
         let (db, unflushed, submit) = (self.db.clone(), self.unflushed.clone(), self.submit.clone());
-        Ok(ServedState::new(at, (db, current.copy, unflushed), (submit, self.log.clone()), overlay, last))
+        Ok(ServedState::new(
+            shard_epoch,
+            (db, current.copy, unflushed),
+            (submit, self.log.clone()),
+            overlay,
+            last,
+        ))
     }
 
     /// Returns the database's current copy and an empty overlay.

@@ -17,27 +17,27 @@ pub struct ScanLimit {
 type OverlayRows = Vec<(Bytes, Option<Bytes>)>;
 type DbRows = Vec<(Bytes, Bytes)>;
 
-/// Merges the pages of two readers. `above` is read first, so that a row that is flushed during the scan is
+/// Merges the pages of two readers. `scan_overlay` is read first, so that a row that is flushed during the scan is
 /// seen at least once.
 pub(crate) fn merge<E>(
     mut start: Bytes,
     end: Bytes,
     limit: ScanLimit,
-    mut above: impl FnMut(&Bytes, &Bytes, usize) -> Result<OverlayRows, E>,
-    mut below: impl FnMut(&Bytes, &Bytes, usize) -> Result<DbRows, E>,
+    mut scan_overlay: impl FnMut(&Bytes, &Bytes, usize) -> Result<OverlayRows, E>,
+    mut scan_db: impl FnMut(&Bytes, &Bytes, usize) -> Result<DbRows, E>,
 ) -> Result<DbRows, E> {
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let (mut merged_rows, mut bytes) = (Vec::new(), 0);
     let page_rows = SCAN_PAGE_ROWS.min(limit.rows.saturating_add(1));
-    while start < end && found.len() < limit.rows {
-        let top = above(&start, &end, page_rows)?;
-        let under = below(&start, &end, page_rows)?;
+    while start < end && merged_rows.len() < limit.rows {
+        let top = scan_overlay(&start, &end, page_rows)?;
+        let under = scan_db(&start, &end, page_rows)?;
         // A full page says nothing about the keys after its last row.
         let last_top = (top.len() == page_rows).then(|| top[page_rows - 1].0.clone());
         let last_under = (under.len() == page_rows).then(|| under[page_rows - 1].0.clone());
         let horizon = [last_top, last_under].into_iter().flatten().min();
-        let within = |key: &Bytes| horizon.as_ref().is_none_or(|horizon| key <= horizon);
-        let mut top = top.into_iter().take_while(|(key, _)| within(key)).peekable();
-        let mut under = under.into_iter().take_while(|(key, _)| within(key)).peekable();
+        let is_within_horizon = |key: &Bytes| horizon.as_ref().is_none_or(|horizon| key <= horizon);
+        let mut top = top.into_iter().take_while(|(key, _)| is_within_horizon(key)).peekable();
+        let mut under = under.into_iter().take_while(|(key, _)| is_within_horizon(key)).peekable();
         loop {
             let key_under = under.peek().map(|(key, _)| key.clone());
             let row = match (top.peek(), key_under) {
@@ -53,9 +53,9 @@ pub(crate) fn merge<E>(
             };
             let Some((key, value)) = row else { continue };
             bytes += key.len() + value.len();
-            found.push((key, value));
-            if found.len() == limit.rows || bytes >= limit.bytes {
-                return Ok(found);
+            merged_rows.push((key, value));
+            if merged_rows.len() == limit.rows || bytes >= limit.bytes {
+                return Ok(merged_rows);
             }
         }
         match horizon {
@@ -63,7 +63,7 @@ pub(crate) fn merge<E>(
             None => break,
         }
     }
-    Ok(found)
+    Ok(merged_rows)
 }
 
 /// Returns the smallest key greater than `key`.
@@ -131,8 +131,8 @@ mod tests {
         let rows = vec![(key(1), Bytes::from_static(b"12345")), (key(2), Bytes::from_static(b"1"))];
         let scan = |bytes| {
             let limit = ScanLimit { rows: 9, bytes };
-            let below = |_: &Bytes, _: &Bytes, _| Ok(rows.clone());
-            merge::<()>(key(0), key(9), limit, |_, _, _| Ok(Vec::new()), below).unwrap().len()
+            let scan_db = |_: &Bytes, _: &Bytes, _| Ok(rows.clone());
+            merge::<()>(key(0), key(9), limit, |_, _, _| Ok(Vec::new()), scan_db).unwrap().len()
         };
         assert_eq!(scan(0), 1);
         assert_eq!(scan(7), 1);

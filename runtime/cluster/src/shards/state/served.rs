@@ -77,7 +77,7 @@ impl ServedState {
     /// Creates the state from the database and an overlay of the log entries beyond it. `last` is the end of
     /// the log.
     pub(crate) fn new(
-        at: ShardEpoch,
+        shard_epoch: ShardEpoch,
         (db, copy, unflushed): (Arc<StateDb>, StateCopy, Arc<Unflushed>),
         (submit, log): (mpsc::Sender<Submission>, ShardLogReader),
         overlay: Overlay,
@@ -93,7 +93,7 @@ impl ServedState {
             #[cfg(feature = "failpoints")]
             delay: None,
         });
-        (ServedState { at, copy, db, unflushed, submit, log, committed, inner }, sender)
+        (ServedState { at: shard_epoch, copy, db, unflushed, submit, log, committed, inner }, sender)
     }
 
     fn inner(&self) -> MutexGuard<'_, ServedInner> {
@@ -173,26 +173,26 @@ impl ServedState {
 
     /// Returns the outcome of earlier attempts to execute a call. May block on disk I/O.
     pub fn prior_outcome(&self, request: u128) -> Result<PriorOutcome, StateError> {
-        let (at, reply) = {
+        let (position, reply) = {
             let recent = &self.served_inner()?.overlay.recent;
             match recent.lookup(request) {
                 RequestStatus::New => return Ok(PriorOutcome::NotExecuted),
                 RequestStatus::Forgotten => return Ok(PriorOutcome::Unknown),
-                RequestStatus::Executed(at) => (at, recent.reply(at).cloned()),
+                RequestStatus::Executed(position) => (position, recent.reply(position).cloned()),
             }
         };
-        if let Some(reply) = reply.or_else(|| self.logged_reply(request, at)) {
-            return Ok(PriorOutcome::from_reply(at, reply));
+        if let Some(reply) = reply.or_else(|| self.logged_reply(request, position)) {
+            return Ok(PriorOutcome::from_reply(position, reply));
         }
-        let stored = self.db.replies(self.copy)?.into_iter().find(|record| record.request == request);
-        Ok(stored.map_or(PriorOutcome::Executed(at), |record| {
+        let stored_reply = self.db.replies(self.copy)?.into_iter().find(|record| record.request == request);
+        Ok(stored_reply.map_or(PriorOutcome::Executed(position), |record| {
             PriorOutcome::from_reply(record.position, record.reply)
         }))
     }
 
-    /// Returns the reply to a call, if the log still has the call's batch at position `at`.
-    fn logged_reply(&self, request: u128, at: Position) -> Option<Bytes> {
-        let entry = self.log.read(self.at.shard, at, at, BATCH_BYTES_MAX).ok()?.pop()?;
+    /// Returns the reply to a call, if the log still has the call's batch at position `position`.
+    fn logged_reply(&self, request: u128, position: Position) -> Option<Bytes> {
+        let entry = self.log.read(self.at.shard, position, position, BATCH_BYTES_MAX).ok()?.pop()?;
         let LoggedBatch { batch, .. } = LoggedBatch::decode(entry.batch?).ok()?;
         batch.reply.filter(|_| batch.request == request)
     }
@@ -245,7 +245,7 @@ impl ServedState {
         self.wait_if_delayed().await;
         let permit = self.submit.reserve().await.map_err(|_| BatchWriteError::NotServed)?;
         loop {
-            let seen = self.last();
+            let last_position = self.last();
             let growth = self.growth(batch)?;
             let submission = self.submission(batch, growth)?;
             let mut inner = self.served_inner().map_err(|_| BatchWriteError::NotServed)?;
@@ -255,7 +255,7 @@ impl ServedState {
                 return Err(BatchWriteError::Conflict);
             }
             // If the rows have changed, the growth is stale, so compute it again.
-            if !inner.overlay.has_changed(batch, seen) {
+            if !inner.overlay.has_changed(batch, last_position) {
                 let position = inner.add(batch, growth);
                 // Send under the lock, so that the log receives batches in position order.
                 permit.send(submission);
@@ -265,13 +265,13 @@ impl ServedState {
     }
 
     fn submission(&self, batch: &WriteBatch, growth: i64) -> Result<Submission, BatchWriteError> {
-        let encoded = batch.encode(growth).map_err(|error| match error {
+        let encoded_batch = batch.encode(growth).map_err(|error| match error {
             BatchError::TooLong { what, bytes } => {
                 BatchWriteError::TooLarge { what, bytes, bytes_max: WORKLOAD_BYTES_MAX }
             }
             _ => BatchWriteError::NotServed,
         })?;
-        Ok(Submission { at: self.at, batch: Arc::from(&encoded[..]) })
+        Ok(Submission { at: self.at, batch: Arc::from(&encoded_batch[..]) })
     }
 
     /// Recomputes the size of a workload's state, and logs a correction if the recorded size differs. Builds
@@ -283,13 +283,13 @@ impl ServedState {
     /// Same as [`ServedState::write`].
     pub async fn recount(&self, workload: &str) -> Result<(), BatchWriteError> {
         let written = self.inner().overlay.written(workload);
-        let counted = self.count(workload).await?;
+        let counted_size = self.count(workload).await?;
         let permit = self.submit.reserve().await.map_err(|_| BatchWriteError::NotServed)?;
         let mut inner = self.served_inner().map_err(|_| BatchWriteError::NotServed)?;
         if inner.overlay.written(workload) != written {
             return Err(BatchWriteError::Conflict);
         }
-        let growth = counted as i64 - inner.overlay.bytes(workload) as i64;
+        let growth = counted_size as i64 - inner.overlay.bytes(workload) as i64;
         if growth != 0 {
             permit.send(self.record_growth(&mut inner, workload, growth)?);
         }
@@ -329,17 +329,17 @@ impl ServedState {
     /// Returns the number of bytes by which the batch grows the workload's state.
     fn growth(&self, batch: &WriteBatch) -> Result<i64, StateError> {
         let mut growth = 0_i64;
-        let mut before: BTreeMap<&[u8], Option<usize>> = BTreeMap::new();
+        let mut previous_sizes: BTreeMap<&[u8], Option<usize>> = BTreeMap::new();
         for change in &batch.changes {
-            let old = match before.get(&change.key[..]) {
-                Some(old) => *old,
+            let old_len = match previous_sizes.get(&change.key[..]) {
+                Some(old_len) => *old_len,
                 None => self.old_bytes(&batch.workload, &change.key)?,
             };
-            let new = change.value.as_ref().map(Bytes::len);
+            let new_len = change.value.as_ref().map(Bytes::len);
             let row = |value: Option<usize>| value.map_or(0, |value| (change.key.len() + value) as i64);
-            growth += row(new) - row(old);
+            growth += row(new_len) - row(old_len);
             if batch.changes.len() > 1 {
-                before.insert(&change.key, new);
+                previous_sizes.insert(&change.key, new_len);
             }
         }
         Ok(growth)
@@ -367,13 +367,13 @@ impl ServedState {
         Ok(FrozenState::new(tail, self.db.clone(), self.copy, rows, hold))
     }
 
-    /// Drops the overlay's writes up to `upto`, which `copy` in the database now contains.
-    pub(crate) fn flushed(&self, copy: StateCopy, upto: Position) {
+    /// Drops the overlay's writes up to `flushed_position`, which `copy` in the database now contains.
+    pub(crate) fn flushed(&self, copy: StateCopy, flushed_position: Position) {
         if copy != self.copy {
             return;
         }
         // Drop them in chunks, so that no call waits long for the lock.
-        while !self.inner().overlay.evict_flushed(upto, OVERLAY_TRIM_CHUNK) {}
+        while !self.inner().overlay.evict_flushed(flushed_position, OVERLAY_TRIM_CHUNK) {}
     }
 
     /// Stops serving, and discards the overlay, whose writes may never commit.
@@ -403,8 +403,12 @@ pub enum PriorOutcome {
 
 impl PriorOutcome {
     /// An oversized reply is stored as an empty one, which shows only that the call was executed.
-    fn from_reply(at: Position, reply: Bytes) -> PriorOutcome {
-        if reply.is_empty() { PriorOutcome::Executed(at) } else { PriorOutcome::Replied(at, reply) }
+    fn from_reply(position: Position, reply: Bytes) -> PriorOutcome {
+        if reply.is_empty() {
+            PriorOutcome::Executed(position)
+        } else {
+            PriorOutcome::Replied(position, reply)
+        }
     }
 }
 
@@ -412,15 +416,15 @@ impl PriorOutcome {
 const OVERLAY_TRIM_CHUNK: usize = 256;
 
 fn check_limits(batch: &WriteBatch) -> Result<(), BatchWriteError> {
-    let within = |what, bytes, bytes_max| {
+    let check_size = |what, bytes, bytes_max| {
         if bytes > bytes_max { Err(BatchWriteError::TooLarge { what, bytes, bytes_max }) } else { Ok(()) }
     };
     for change in &batch.changes {
-        within("a key", change.key.len(), KEY_BYTES_MAX)?;
-        within("a value", change.value.as_ref().map_or(0, Bytes::len), VALUE_BYTES_MAX)?;
+        check_size("a key", change.key.len(), KEY_BYTES_MAX)?;
+        check_size("a value", change.value.as_ref().map_or(0, Bytes::len), VALUE_BYTES_MAX)?;
     }
     let reply = batch.reply.as_ref().map_or(0, Bytes::len);
     // A reply that is too large is not logged, so it does not count.
     let bytes = batch.encoded_bytes() - if reply > REPLY_STORED_BYTES_MAX { reply } else { 0 };
-    within("a batch of writes", bytes, BATCH_BYTES_MAX)
+    check_size("a batch of writes", bytes, BATCH_BYTES_MAX)
 }

@@ -34,9 +34,9 @@ impl ServedEntry {
             return;
         }
         self.committed.send_if_modified(|known| {
-            let more = position > *known;
+            let has_advanced = position > *known;
             *known = position.max(*known);
-            more
+            has_advanced
         });
     }
 }
@@ -81,11 +81,11 @@ impl ServedStates {
     }
 
     pub(crate) fn start(&self, state: ServedState, committed: watch::Sender<Position>) {
-        let (shard, sequenced) = (state.at().shard, state.last());
+        let (shard, sequenced_position) = (state.at().shard, state.last());
         let row = ServedEntry {
             state: Arc::new(state),
             committed,
-            sequenced,
+            sequenced: sequenced_position,
             #[cfg(feature = "failpoints")]
             withheld: None,
         };
@@ -103,20 +103,27 @@ impl ServedStates {
 
     /// Records the position that the log assigned to a batch. Fails if it differs from the position that the
     /// state assigned.
-    pub(crate) fn record_sequenced(&self, at: ShardEpoch, found: Position) -> Result<(), StateError> {
+    pub(crate) fn record_sequenced(
+        &self,
+        shard_epoch: ShardEpoch,
+        position: Position,
+    ) -> Result<(), StateError> {
         let mut rows = self.rows();
-        let Some(row) = rows.get_mut(&at.shard).filter(|row| row.state.at() == at) else { return Ok(()) };
+        let Some(row) = rows.get_mut(&shard_epoch.shard).filter(|row| row.state.at() == shard_epoch) else {
+            return Ok(());
+        };
         let expected = row.sequenced.next();
-        if found != expected {
-            return Err(StateError::Diverged { shard: at.shard, expected, found });
+        if position != expected {
+            return Err(StateError::Diverged { shard: shard_epoch.shard, expected, found: position });
         }
-        row.sequenced = found;
+        row.sequenced = position;
         Ok(())
     }
 
     /// Records that a write quorum holds the log up to `position`.
-    pub(crate) fn record_committed(&self, at: ShardEpoch, position: Position) {
-        if let Some(row) = self.rows().get_mut(&at.shard).filter(|row| row.state.at() == at) {
+    pub(crate) fn record_committed(&self, shard_epoch: ShardEpoch, position: Position) {
+        if let Some(row) = self.rows().get_mut(&shard_epoch.shard).filter(|row| row.state.at() == shard_epoch)
+        {
             row.commit(position);
         }
     }
@@ -126,17 +133,17 @@ impl ServedStates {
     #[cfg(feature = "failpoints")]
     pub fn withhold_commits(&self, shard: ShardId, withheld: bool) {
         if let Some(row) = self.rows().get_mut(&shard) {
-            let upto = row.withheld.take().unwrap_or_default();
-            row.withheld = withheld.then_some(upto);
-            row.commit(upto);
+            let withheld_position = row.withheld.take().unwrap_or_default();
+            row.withheld = withheld.then_some(withheld_position);
+            row.commit(withheld_position);
         }
     }
 
-    /// Records that the database has flushed `copy` up to `upto`.
-    pub(crate) fn record_flushed(&self, copy: StateCopy, upto: Position) {
+    /// Records that the database has flushed `copy` up to `flushed_position`.
+    pub(crate) fn record_flushed(&self, copy: StateCopy, flushed_position: Position) {
         let state = self.rows().get(&copy.shard).map(|row| row.state.clone());
         if let Some(state) = state {
-            state.flushed(copy, upto);
+            state.flushed(copy, flushed_position);
         }
     }
 }

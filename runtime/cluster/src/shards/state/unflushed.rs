@@ -138,30 +138,30 @@ impl Unflushed {
         let lag = inner.shards.entry(shard).or_default();
         lag.bytes += bytes;
         let large = lag.bytes >= self.options.flush_bytes && lag.bytes - bytes < self.options.flush_bytes;
-        let full = inner.bytes >= self.options.flush_total_bytes
+        let has_crossed_limit = inner.bytes >= self.options.flush_total_bytes
             && inner.bytes - bytes < self.options.flush_total_bytes;
         let first = inner.start_timer();
         drop(inner);
-        if first || large || full {
+        if first || large || has_crossed_limit {
             self.wake.notify_one();
         }
     }
 
-    /// Records that the log entry at position `at` removes `bytes` of the shard's state.
-    pub(crate) fn record_freed(&self, shard: ShardId, at: Position, bytes: u64) {
+    /// Records that the log entry at position `position` removes `bytes` of the shard's state.
+    pub(crate) fn record_freed(&self, shard: ShardId, position: Position, bytes: u64) {
         let mut inner = self.inner();
         let lag = inner.shards.entry(shard).or_default();
         lag.freed_bytes += bytes;
         if lag.freed_bytes >= self.options.flush_bytes {
-            lag.frees_upto = at;
+            lag.frees_upto = position;
         }
     }
 
-    /// Records that a shard's log may be flushed up to `upto`.
-    pub(crate) fn record_applied(&self, shard: ShardId, upto: Position) {
+    /// Records that a shard's log may be flushed up to `applied_position`.
+    pub(crate) fn record_applied(&self, shard: ShardId, applied_position: Position) {
         let mut inner = self.inner();
         let lag = inner.shards.entry(shard).or_default();
-        lag.upto = upto.max(lag.upto);
+        lag.upto = applied_position.max(lag.upto);
         let frees = lag.frees_upto > Position(0);
         let first = inner.start_timer();
         drop(inner);
@@ -202,20 +202,23 @@ impl Unflushed {
     /// Returns the flusher's next action.
     pub(crate) fn next_action(&self, now: Instant) -> FlushAction {
         let mut inner = self.inner();
-        let late = inner.since.is_some_and(|since| now >= since + self.options.flush_every);
-        let all = late || inner.bytes >= self.options.flush_total_bytes || inner.is_backlogged(&self.options);
-        let UnflushedInner { shards, held, .. } = &*inner;
+        let is_overdue = inner.since.is_some_and(|since| now >= since + self.options.flush_every);
+        let should_flush_all =
+            is_overdue || inner.bytes >= self.options.flush_total_bytes || inner.is_backlogged(&self.options);
+        let UnflushedInner { shards, held: held_shards, .. } = &*inner;
         let is_due = |(shard, lag): &(&ShardId, &ShardLag)| {
-            (all || lag.is_large(&self.options)) && lag.upto > Position(0) && !held.contains_key(shard)
+            (should_flush_all || lag.is_large(&self.options))
+                && lag.upto > Position(0)
+                && !held_shards.contains_key(shard)
         };
         let due: Vec<(ShardId, ShardLag)> =
             shards.iter().filter(is_due).map(|(shard, lag)| (*shard, *lag)).collect();
-        if late {
+        if is_overdue {
             inner.since = Some(now);
         }
         if due.is_empty() {
-            let held = &inner.held;
-            let garbage = inner.garbage.iter().filter(|copy| !held.contains_key(&copy.shard));
+            let held_shards = &inner.held;
+            let garbage = inner.garbage.iter().filter(|copy| !held_shards.contains_key(&copy.shard));
             let garbage: Vec<StateCopy> = garbage.copied().collect();
             return match garbage.is_empty() {
                 true => FlushAction::Wait(inner.since.map(|since| since + self.options.flush_every)),
@@ -240,8 +243,8 @@ impl Unflushed {
     /// Ends the current round.
     pub(crate) fn finish_round(&self) {
         let mut inner = self.inner();
-        let left: u64 = std::mem::take(&mut inner.flushing).into_values().sum();
-        inner.owned_bytes -= left;
+        let remaining_bytes: u64 = std::mem::take(&mut inner.flushing).into_values().sum();
+        inner.owned_bytes -= remaining_bytes;
         drop(inner);
         self.writers.wake();
         self.rounds.send_modify(|rounds| *rounds += 1);
@@ -376,11 +379,11 @@ mod tests {
         unflushed.record_deleted(copy);
         assert_eq!(unflushed.next_action(later), FlushAction::Wait(None));
         // A hold waits for a flush in progress.
-        let held = unflushed.hold(SHARD);
-        tokio::pin!(held);
-        assert!(futures::poll!(&mut held).is_pending());
+        let hold_guard = unflushed.hold(SHARD);
+        tokio::pin!(hold_guard);
+        assert!(futures::poll!(&mut hold_guard).is_pending());
         unflushed.finish_round();
-        held.await;
+        hold_guard.await;
     }
 
     fn backlogged(backlog_wait: Duration) -> Arc<Unflushed> {

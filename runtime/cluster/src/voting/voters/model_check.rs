@@ -66,7 +66,7 @@ struct ModelCluster {
 impl ModelCluster {
     /// Creates a cluster of one bootstrapped node, and others that may join.
     fn new(count: usize) -> ModelCluster {
-        let unjoined = ModelNode {
+        let unjoined_node = ModelNode {
             member: ModelMembership::Unknown,
             process: ProcessState::Down,
             votes: [false; 2],
@@ -80,7 +80,7 @@ impl ModelCluster {
             follows: true,
             leads: true,
         };
-        let mut nodes = vec![unjoined; count - 1];
+        let mut nodes = vec![unjoined_node; count - 1];
         nodes.push(founder);
         ModelCluster { nodes, joint: false, fully_stopped: false }.normalized()
     }
@@ -102,8 +102,8 @@ impl ModelCluster {
 
     fn voters(&self) -> Vec<BTreeSet<NodeId>> {
         let set = |which: usize| {
-            let voting = self.nodes.iter().enumerate().filter(|(_, node)| node.votes[which]);
-            voting.map(|(index, _)| NodeId(index as u64)).collect()
+            let voting_nodes = self.nodes.iter().enumerate().filter(|(_, node)| node.votes[which]);
+            voting_nodes.map(|(index, _)| NodeId(index as u64)).collect()
         };
         if self.joint { vec![set(0), set(1)] } else { vec![set(1)] }
     }
@@ -144,12 +144,12 @@ impl ModelCluster {
             },
             behind: 0,
         };
-        let following = self.nodes.iter().enumerate().filter(|(_, node)| node.follows);
+        let followers = self.nodes.iter().enumerate().filter(|(_, node)| node.follows);
         GroupView {
             leader: NodeId(leader as u64),
             peers: self.nodes.iter().enumerate().map(peer).collect(),
             voters: self.voters(),
-            nodes: following.map(|(index, _)| NodeId(index as u64)).collect(),
+            nodes: followers.map(|(index, _)| NodeId(index as u64)).collect(),
             committed: true,
             replicas: 3,
         }
@@ -174,8 +174,8 @@ impl ModelCluster {
                 let is = |set: usize| self.voters().get(set) == Some(&wanted);
                 next.joint = !(is(0) || is(1));
                 for (index, node) in next.nodes.iter_mut().enumerate() {
-                    let before = next.joint && node.votes[1];
-                    node.votes = [before, wanted.contains(&NodeId(index as u64))];
+                    let was_voter = next.joint && node.votes[1];
+                    node.votes = [was_voter, wanted.contains(&NodeId(index as u64))];
                 }
                 assert!(next.has_quorum(), "{self:?} cannot commit {wanted:?}");
             }
@@ -188,13 +188,14 @@ impl ModelCluster {
         let mut transitions: Vec<(String, ModelCluster)> =
             self.leader_step().map(|next| ("keep".into(), next)).into_iter().collect();
         let leader = self.leader();
-        let only =
+        let is_sole_voter =
             |index: usize| self.nodes.iter().enumerate().all(|(at, node)| node.votes[1] == (at == index));
         for (index, node) in self.nodes.iter().enumerate() {
-            let mut add =
-                |what: &str, next: ModelCluster| transitions.push((format!("{what} {index}"), next));
-            let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != index);
-            let another = others
+            let mut add = |description: &str, next: ModelCluster| {
+                transitions.push((format!("{description} {index}"), next))
+            };
+            let other_nodes = self.nodes.iter().enumerate().filter(|(other, _)| *other != index);
+            let has_other_active = other_nodes
                 .clone()
                 .any(|(_, other)| other.member == ModelMembership::Active && other.is_running());
             match node.process {
@@ -213,7 +214,7 @@ impl ModelCluster {
                         (node.member, node.process) = (ModelMembership::Active, ProcessState::Fresh)
                     }),
                 ),
-                ModelMembership::Active if leader.is_some() && another => {
+                ModelMembership::Active if leader.is_some() && has_other_active => {
                     add("drain", self.with(index, |node| node.member = ModelMembership::Draining));
                 }
                 ModelMembership::Draining if leader.is_some() => {
@@ -222,7 +223,7 @@ impl ModelCluster {
                 _ => {}
             }
             if matches!(node.member, ModelMembership::Active | ModelMembership::Draining) {
-                if leader.is_some() && another {
+                if leader.is_some() && has_other_active {
                     add("remove", self.with(index, |node| node.member = ModelMembership::Removed));
                 }
                 if !node.is_running() {
@@ -238,7 +239,7 @@ impl ModelCluster {
             }
             if node.is_running() && node.votes[1] && Some(index) != leader && self.has_quorum() {
                 // Without a leader, any voter can be elected. A sole voter needs no other vote.
-                if leader.is_none() || only(index) && !self.joint {
+                if leader.is_none() || is_sole_voter(index) && !self.joint {
                     add("elect", self.with_leader(index));
                 }
             }
@@ -263,7 +264,7 @@ impl ModelCluster {
             };
             if can_stop && node.is_running() {
                 let mut next = self.with(index, |node| node.process = ProcessState::Away);
-                next.fully_stopped |= !others.clone().any(|(_, other)| other.is_staying());
+                next.fully_stopped |= !other_nodes.clone().any(|(_, other)| other.is_staying());
                 add("end", next);
             }
         }
@@ -277,10 +278,10 @@ impl ModelCluster {
     /// all of which can be restarted.
     fn is_majority_stopped(&self) -> bool {
         let voters = self.voters();
-        let off =
+        let stopped_voters =
             voters.iter().flatten().map(|node| self.nodes[node.0 as usize]).filter(|node| !node.is_running());
         voters.iter().all(|voters| voters.len() >= 3)
-            && off.clone().all(|node| node.member == ModelMembership::Active)
+            && stopped_voters.clone().all(|node| node.member == ModelMembership::Active)
     }
 
     fn check(&self) {
@@ -292,8 +293,8 @@ impl ModelCluster {
 
     /// Checks that the leader converges if it is left alone, and that no node waits forever.
     fn check_convergence(&self) {
-        let mut at = self.clone();
-        for node in &mut at.nodes {
+        let mut state = self.clone();
+        for node in &mut state.nodes {
             match node.process {
                 ProcessState::Fresh => node.process = ProcessState::Steady,
                 ProcessState::Away => node.process = ProcessState::Down,
@@ -301,26 +302,30 @@ impl ModelCluster {
             }
         }
         let mut steps = 0;
-        while let Some(next) = at.leader_step() {
-            at = next;
+        while let Some(next) = state.leader_step() {
+            state = next;
             steps += 1;
             assert!(steps < 30, "the leader never rests");
         }
-        let Some(leader) = at.leader() else { return };
-        let group = at.group(leader);
-        let able = at.nodes.iter().filter(|node| node.is_staying()).count();
-        let voting = at.nodes.iter().filter(|node| node.votes[1]);
+        let Some(leader) = state.leader() else { return };
+        let group = state.group(leader);
+        let able = state.nodes.iter().filter(|node| node.is_staying()).count();
+        let voting_nodes = state.nodes.iter().filter(|node| node.votes[1]);
         if able > 0 {
-            assert!(!at.joint, "the voters change for ever");
+            assert!(!state.joint, "the voters change for ever");
             let free = |node: &&ModelNode| {
                 matches!(node.member, ModelMembership::Draining | ModelMembership::Removed)
             };
-            assert!(!voting.clone().any(|node| free(&node)), "who is drained has a vote still");
-            let spare = voting.clone().filter(|node| node.is_running()).count() - voting.count() / 2 - 1;
-            assert!(spare >= [0, 0, 0, 1, 1, 2][able], "{able} nodes could bear more than {spare} losses");
+            assert!(!voting_nodes.clone().any(|node| free(&node)), "who is drained has a vote still");
+            let spare_voters =
+                voting_nodes.clone().filter(|node| node.is_running()).count() - voting_nodes.count() / 2 - 1;
+            assert!(
+                spare_voters >= [0, 0, 0, 1, 1, 2][able],
+                "{able} nodes could bear more than {spare_voters} losses"
+            );
         }
         for (index, node) in
-            at.nodes.iter().enumerate().filter(|(_, node)| node.process == ProcessState::Stopping)
+            state.nodes.iter().enumerate().filter(|(_, node)| node.process == ProcessState::Stopping)
         {
             assert!(group.may_stop(NodeId(index as u64)), "{node:?} waits for ever");
         }
@@ -334,11 +339,11 @@ fn explore(count: usize) -> usize {
         HashMap::from([(first.clone(), None)]);
     let mut queue = VecDeque::from([first]);
     while let Some(state) = queue.pop_front() {
-        let checked = std::panic::catch_unwind(|| {
+        let check_result = std::panic::catch_unwind(|| {
             state.check();
             state.transitions()
         });
-        let Ok(transitions) = checked else { panic!("{}", trace(&parents, &state)) };
+        let Ok(transitions) = check_result else { panic!("{}", trace(&parents, &state)) };
         for (what, next) in transitions {
             let next = next.normalized();
             if !parents.contains_key(&next) {
@@ -352,10 +357,10 @@ fn explore(count: usize) -> usize {
 
 /// Formats the sequence of actions that led to `end`.
 fn trace(parents: &HashMap<ModelCluster, Option<(ModelCluster, String)>>, end: &ModelCluster) -> String {
-    let (mut lines, mut at) = (vec![format!("{end:#?}")], end);
-    while let Some(Some((before, what))) = parents.get(at) {
+    let (mut lines, mut current) = (vec![format!("{end:#?}")], end);
+    while let Some(Some((before, what))) = parents.get(current) {
         lines.push(format!("{what}, in {:?}", before.nodes));
-        at = before;
+        current = before;
     }
     lines.reverse();
     lines.join("\n")

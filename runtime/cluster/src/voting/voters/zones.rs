@@ -84,8 +84,8 @@ impl ZoneTestCluster {
         }
     }
 
-    fn set_state(&mut self, node: &Index, standing: MemberStatus, lifecycle: NodeLifecycle) {
-        node.get_mut(&mut self.members).status = standing;
+    fn set_state(&mut self, node: &Index, status: MemberStatus, lifecycle: NodeLifecycle) {
+        node.get_mut(&mut self.members).status = status;
         node.get_mut(&mut self.group.peers).lifecycle = lifecycle;
     }
 
@@ -117,8 +117,8 @@ impl ZoneTestCluster {
     }
 
     fn settle(&mut self) {
-        let settled = (0..STEPS_MAX).any(|_| !self.step_voters() && !self.finish_moves(usize::MAX));
-        assert!(settled, "voters or replicas keep changing");
+        let is_settled = (0..STEPS_MAX).any(|_| !self.step_voters() && !self.finish_moves(usize::MAX));
+        assert!(is_settled, "voters or replicas keep changing");
     }
 
     fn topology(&self) -> Topology {

@@ -38,9 +38,13 @@ impl OperationLog {
     }
 
     fn deploy(&self) -> ControlCommand {
-        let replaces = self.state.workloads.get(NAME).map_or(0, |workload| workload.activation);
+        let replaced_activation = self.state.workloads.get(NAME).map_or(0, |workload| workload.activation);
         let spec = WorkloadSpec::new(Digest([self.index as u8; 32]));
-        ControlCommand::DeployWorkload(DeployWorkload { name: NAME.into(), spec, replaces })
+        ControlCommand::DeployWorkload(DeployWorkload {
+            name: NAME.into(),
+            spec,
+            replaces: replaced_activation,
+        })
     }
 
     /// Returns the parts of the state that a lock on `shop` protects.
@@ -87,8 +91,8 @@ impl OperationLog {
     }
 }
 
-fn begin(since: u64, first: FirstStep) -> ControlCommand {
-    AdminStep::Begin { since, invocation: Invocation::default(), first }.into()
+fn begin(since_index: u64, first: FirstStep) -> ControlCommand {
+    AdminStep::Begin { since: since_index, invocation: Invocation::default(), first }.into()
 }
 
 fn retain(token: u64) -> RetainForBackup {
@@ -116,20 +120,27 @@ fn explore(before: &OperationLog, first_index: u64, depth: usize) -> usize {
         let context = format!("{command:?} after {table:?}");
         let is_unchanged = after.protected() == before.protected() && operations == table;
         assert!(outcome.is_ok() || is_unchanged, "a rejected entry has an effect: {context}");
-        let owns = |operation: &AdminOperation| {
+        let owns_step = |operation: &AdminOperation| {
             step_of.is_some_and(|id| id == operation.id || Some(id) == operation.restore())
         };
-        assert!(step_of.is_none() || table.running().any(owns) || is_unchanged, "a stale step: {context}");
-        assert!(holder.is_none_or(owns) || after.protected() == before.protected(), "a lock: {context}");
-
-        let (backups, locking): (Vec<_>, Vec<_>) =
-            operations.running().partition(|running| running.kind.is_backup());
-        assert!(locking.len() <= 1, "two locks: {context}");
-        let restoring = after.state.restores.under_way.as_ref().map(|restore| restore.number);
-        assert_eq!(locking.first().and_then(|operation| operation.restore()), restoring, "{context}");
-        let replaced = after.state.erasures.last(NAME);
         assert!(
-            backups.iter().all(|backup| backup.id > replaced && restoring.is_none()),
+            step_of.is_none() || table.running().any(owns_step) || is_unchanged,
+            "a stale step: {context}"
+        );
+        assert!(holder.is_none_or(owns_step) || after.protected() == before.protected(), "a lock: {context}");
+
+        let (backups, locking_operations): (Vec<_>, Vec<_>) =
+            operations.running().partition(|running| running.kind.is_backup());
+        assert!(locking_operations.len() <= 1, "two locks: {context}");
+        let running_restore = after.state.restores.under_way.as_ref().map(|restore| restore.number);
+        assert_eq!(
+            locking_operations.first().and_then(|operation| operation.restore()),
+            running_restore,
+            "{context}"
+        );
+        let last_erasure = after.state.erasures.last(NAME);
+        assert!(
+            backups.iter().all(|backup| backup.id > last_erasure && running_restore.is_none()),
             "a backup: {context}"
         );
         for EndedOperation { operation, ending, .. } in operations.ended() {
@@ -157,16 +168,17 @@ fn invariants_hold_on_all_short_sequences() {
 fn outdated_client_starts_nothing() {
     let convert = || FirstStep::ToObjects(StartConversion { name: NAME.into(), token: 1 });
     let deletion = DeleteState { name: NAME.into() };
-    let entries: [&dyn Fn(u64) -> ControlCommand; 3] =
-        [&|since| begin(since, convert()), &|since| begin(since, FirstStep::Restore(partial())), &|since| {
-            AdminStep::DeleteState { since, deletion: deletion.clone() }.into()
-        }];
+    let entries: [&dyn Fn(u64) -> ControlCommand; 3] = [
+        &|since_index| begin(since_index, convert()),
+        &|since_index| begin(since_index, FirstStep::Restore(partial())),
+        &|since_index| AdminStep::DeleteState { since: since_index, deletion: deletion.clone() }.into(),
+    ];
     for entry in entries {
         let mut log = OperationLog::new(features::OPERATIONS);
-        let since = log.index;
+        let since_index = log.index;
         log.apply(log.deploy()).unwrap();
-        let outdated = OperationError::Outdated { subject: NAME.into() };
-        assert_eq!(log.apply(entry(since)), Err(outdated.into()));
+        let outdated_error = OperationError::Outdated { subject: NAME.into() };
+        assert_eq!(log.apply(entry(since_index)), Err(outdated_error.into()));
         log.apply(entry(log.index)).unwrap();
     }
 }
@@ -176,9 +188,9 @@ fn deletion_predating_restore_end_is_rejected() {
     let mut log = OperationLog::new(features::OPERATIONS);
     log.apply(ControlCommand::RemoveWorkload(RemoveWorkload { name: NAME.into() })).unwrap();
     log.apply(restore(partial())).unwrap();
-    let since = log.index;
-    log.apply(restore(RestoreChange::End { restore: since })).unwrap();
-    let deletion = AdminStep::DeleteState { since, deletion: DeleteState { name: NAME.into() } };
+    let since_index = log.index;
+    log.apply(restore(RestoreChange::End { restore: since_index })).unwrap();
+    let deletion = AdminStep::DeleteState { since: since_index, deletion: DeleteState { name: NAME.into() } };
     assert_eq!(log.apply(deletion.into()), Err(OperationError::Outdated { subject: NAME.into() }.into()));
 }
 
@@ -195,8 +207,8 @@ fn conversion_keeps_host_and_versions() {
     log.apply(begin(log.index, FirstStep::ToObjects(StartConversion { name: NAME.into(), token: 1 })))
         .unwrap();
     assert_eq!(log.state.saved_names(), names);
-    let rejected = log.apply(with_host("other", 0)).unwrap_err().to_string();
-    assert!(rejected.contains("is in use by shop"), "{rejected}");
+    let rejection = log.apply(with_host("other", 0)).unwrap_err().to_string();
+    assert!(rejection.contains("is in use by shop"), "{rejection}");
 }
 
 #[test]
@@ -205,8 +217,9 @@ fn level_raise_adopts_running_restore() {
     log.apply(restore(partial())).unwrap();
     let id = log.index;
     assert_eq!(*log.state.admin_operations, AdminOperations::default());
-    let proven = log.state.members.keys().copied().collect();
-    log.apply(ControlCommand::RaiseLevel(RaiseLevel { level: features::OPERATIONS, proven })).unwrap();
+    let proven_nodes = log.state.members.keys().copied().collect();
+    log.apply(ControlCommand::RaiseLevel(RaiseLevel { level: features::OPERATIONS, proven: proven_nodes }))
+        .unwrap();
     assert!(log.state.admin_operations.check_unlocked(NAME).is_err());
     log.apply(restore(RestoreChange::End { restore: id })).unwrap();
     assert_eq!(log.state.admin_operations.end_reason(id), Some(EndReason::Completed));
@@ -220,8 +233,8 @@ fn interrupted_backups_do_not_accumulate() {
         log.apply(ControlCommand::RetainForBackup(retain(token))).unwrap();
     }
     assert_eq!(log.state.admin_operations.running().count(), BACKUPS_MAX);
-    let expired = OperationError::Stale { id: first, ending: Some(EndReason::Expired) };
-    assert_eq!(log.apply(AdminStep::Complete { operation: first }.into()), Err(expired.into()));
+    let expired_error = OperationError::Stale { id: first, ending: Some(EndReason::Expired) };
+    assert_eq!(log.apply(AdminStep::Complete { operation: first }.into()), Err(expired_error.into()));
 }
 
 #[test]

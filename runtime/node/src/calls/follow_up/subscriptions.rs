@@ -52,9 +52,9 @@ pub struct PendingNotification {
 
 impl Default for Subscriptions {
     fn default() -> Subscriptions {
-        let (sender, waiting) = mpsc::channel(WAITING_BYTES_MAX / NOTIFICATION_OVERHEAD_BYTES);
+        let (sender, receiver) = mpsc::channel(WAITING_BYTES_MAX / NOTIFICATION_OVERHEAD_BYTES);
         let capacity = Arc::new(Semaphore::new(WAITING_BYTES_MAX));
-        Subscriptions { nodes: Mutex::default(), capacity, sender, waiting: waiting.into() }
+        Subscriptions { nodes: Mutex::default(), capacity, sender, waiting: receiver.into() }
     }
 }
 

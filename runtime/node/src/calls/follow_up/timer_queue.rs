@@ -47,9 +47,9 @@ impl TimerQueue {
             return;
         };
         let mut scheduler = self.scheduler();
-        let before = scheduler.next_wakeup();
+        let previous_wakeup = scheduler.next_wakeup();
         scheduler.notify_write(&location(), due);
-        if scheduler.next_wakeup() != before {
+        if scheduler.next_wakeup() != previous_wakeup {
             self.due_changed.notify_one();
         }
     }

@@ -36,8 +36,8 @@ impl FailedFunctions {
     /// Records that the shard function failed for a call.
     pub fn record(&self, workload: &Workload, key: &str, reason: &str) {
         let function = workload.spec.shard_function;
-        let mut all = self.0.lock();
-        let calls = all
+        let mut failures = self.0.lock();
+        let calls = failures
             .get(&workload.name)
             .filter(|failure| failure.function == function && failure.at.elapsed() < ALARM_TTL)
             .map_or(0, |failure| failure.calls);
@@ -56,15 +56,15 @@ impl FailedFunctions {
             reason: reason.to_owned(),
             at: Instant::now(),
         };
-        all.insert(workload.name.clone(), failure);
+        failures.insert(workload.name.clone(), failure);
     }
 
     /// Returns alarms for recent failures of functions that are still deployed, and drops the other entries.
     pub fn alarms(&self, view: &View) -> Vec<FunctionAlarm> {
-        let mut all = self.0.lock();
-        all.retain(|workload, failure| {
-            let deployed = view.workloads.get(workload).map(|workload| workload.spec.shard_function);
-            failure.at.elapsed() < ALARM_TTL && deployed == Some(failure.function)
+        let mut failures = self.0.lock();
+        failures.retain(|workload, failure| {
+            let deployed_function = view.workloads.get(workload).map(|workload| workload.spec.shard_function);
+            failure.at.elapsed() < ALARM_TTL && deployed_function == Some(failure.function)
         });
         let alarm = |(workload, failure): (&String, &FunctionFailure)| FunctionAlarm {
             workload: workload.clone(),
@@ -73,7 +73,7 @@ impl FailedFunctions {
             reason: failure.reason.clone(),
             seconds_ago: u32::try_from(failure.at.elapsed().as_secs()).unwrap_or(u32::MAX),
         };
-        all.iter().map(alarm).collect()
+        failures.iter().map(alarm).collect()
     }
 }
 

@@ -89,7 +89,7 @@ impl FailureLog {
         let FailureReport { workload, shard, failure, reason, diagnostics, is_referenced } = report;
         self.metrics.workloads.count_failure(workload, failure.cause);
         let at_ms = now_unix_ms();
-        let Some(dropped) = (if *is_referenced { Some(0) } else { self.admit(workload, at_ms) }) else {
+        let Some(dropped_count) = (if *is_referenced { Some(0) } else { self.admit(workload, at_ms) }) else {
             return;
         };
         let Failure { id, cause, outcome, key, method, tries, given_up, .. } = failure;
@@ -112,7 +112,7 @@ impl FailureLog {
             level: "error".to_owned(),
             context: context.to_owned(),
             message: format!("{cause} {id}: {reason}\n{diagnostics}").trim_end().to_owned(),
-            dropped,
+            dropped: dropped_count,
             failure: Some(failure.clone()),
         });
     }
@@ -184,8 +184,8 @@ mod tests {
     #[test]
     fn rate_limit_reports_dropped_lines() {
         let failures = FailureLog::new(Arc::default(), Arc::default());
-        let written = (0..100).filter_map(|_| failures.admit("w", 1_000)).count();
-        assert_eq!(written, UNREFERENCED_PER_S_MAX as usize);
+        let written_count = (0..100).filter_map(|_| failures.admit("w", 1_000)).count();
+        assert_eq!(written_count, UNREFERENCED_PER_S_MAX as usize);
         assert_eq!([failures.admit("other", 1_001), failures.admit("w", 2_000)], [Some(0), Some(80)]);
     }
 }

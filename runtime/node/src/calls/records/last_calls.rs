@@ -39,8 +39,8 @@ pub struct CallInfo {
 
 impl CallInfo {
     pub fn new(workload: &str, key: &str, cause: CallCause, method: &str) -> CallInfo {
-        let cut = method.floor_char_boundary(METHOD_BYTES_MAX);
-        CallInfo { object: object_hash(workload, key), cause, method: method[..cut].into() }
+        let cut_offset = method.floor_char_boundary(METHOD_BYTES_MAX);
+        CallInfo { object: object_hash(workload, key), cause, method: method[..cut_offset].into() }
     }
 }
 

@@ -146,7 +146,7 @@ impl CallRecorder {
     }
 
     /// Records the call's outcome, if it is final.
-    pub fn record_outcome(&self, outcome: &CallOutcome, failed: Option<&FailureReport>, took: Duration) {
+    pub fn record_outcome(&self, outcome: &CallOutcome, failure: Option<&FailureReport>, duration: Duration) {
         if let Some(phases) = self.trace.as_deref() {
             let record_span =
                 |name, times| self.records.traces.record_span(&phases.context, name, times, Vec::new());
@@ -156,19 +156,24 @@ impl CallRecorder {
             record_span("log", guest_finished_at..phases.logged_at);
             record_span("quorum", phases.logged_at..Instant::now());
         }
-        failed.inspect(|failed| self.records.failures.record(failed));
+        failure.inspect(|failure| self.records.failures.record(failure));
         if let Some(key) = &self.erased {
             return self.records.forget(&self.workload.name, key);
         }
         let outcome =
-            failed.map(|failed| intern_outcome(&failed.failure.outcome)).or_else(|| outcome_name(outcome));
+            failure.map(|failure| intern_outcome(&failure.failure.outcome)).or_else(|| outcome_name(outcome));
         let (Some(info), Some(outcome)) = (&self.info, outcome) else { return };
-        self.records.last.add(info, outcome, self.workload.version, now_unix_ms(), micros(took));
+        self.records.last.add(info, outcome, self.workload.version, now_unix_ms(), micros(duration));
     }
 
     /// Adds the call to the traffic statistics.
-    pub fn record_traffic(&self, failed: bool, took: Duration) {
-        self.records.traffic.record(current_interval(), &self.workload.name, failed, bucket_of(micros(took)));
+    pub fn record_traffic(&self, is_failure: bool, duration: Duration) {
+        self.records.traffic.record(
+            current_interval(),
+            &self.workload.name,
+            is_failure,
+            bucket_of(micros(duration)),
+        );
     }
 }
 
@@ -188,6 +193,6 @@ fn intern_outcome(outcome: &str) -> &'static str {
     status_name.unwrap_or_else(|| Code::from_name(outcome).name())
 }
 
-fn micros(took: Duration) -> u64 {
-    u64::try_from(took.as_micros()).unwrap_or(u64::MAX)
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

@@ -48,14 +48,14 @@ pub struct Traffic(Mutex<VecDeque<TrafficInterval>>);
 
 impl Traffic {
     /// Counts a call that ended in `interval`, in the given latency bucket.
-    pub fn record(&self, interval: u64, workload: &str, failed: bool, bucket: usize) {
+    pub fn record(&self, interval: u64, workload: &str, is_failure: bool, bucket: usize) {
         self.with_interval(interval, |interval| {
             if !interval.workloads.contains_key(workload) {
                 interval.workloads.insert(workload.to_owned(), CallStats::default());
             }
             let Some(count) = interval.workloads.get_mut(workload) else { return };
             count.calls += 1;
-            count.errors += u64::from(failed);
+            count.errors += u64::from(is_failure);
             *count.latencies.entry(upper_bound(bucket)).or_default() += 1;
         });
     }
@@ -67,24 +67,24 @@ impl Traffic {
 
     /// Returns all intervals before `interval`, oldest first and without gaps.
     pub fn before(&self, interval: u64) -> Vec<TrafficInterval> {
-        let retained = self.0.lock();
+        let intervals = self.0.lock();
         let first = interval.saturating_sub(INTERVALS_MAX as u64 - 1);
-        let find = |number| retained.iter().find(|interval| interval.number == number).cloned();
+        let find = |number| intervals.iter().find(|interval| interval.number == number).cloned();
         (first..interval)
             .map(|number| find(number).unwrap_or(TrafficInterval { number, ..TrafficInterval::default() }))
             .collect()
     }
 
     fn with_interval(&self, number: u64, count: impl FnOnce(&mut TrafficInterval)) {
-        let mut retained = self.0.lock();
+        let mut intervals = self.0.lock();
         // If the wall clock is set back, calls are added to the last interval.
-        if retained.back().is_none_or(|last| last.number < number) {
-            retained.push_back(TrafficInterval { number, ..TrafficInterval::default() });
+        if intervals.back().is_none_or(|last| last.number < number) {
+            intervals.push_back(TrafficInterval { number, ..TrafficInterval::default() });
         }
-        while retained.len() > INTERVALS_MAX {
-            retained.pop_front();
+        while intervals.len() > INTERVALS_MAX {
+            intervals.pop_front();
         }
-        if let Some(last) = retained.back_mut() {
+        if let Some(last) = intervals.back_mut() {
             count(last);
         }
     }
@@ -104,11 +104,11 @@ mod tests {
         traffic.record(103, "w", false, bucket_of(5));
         let intervals = traffic.before(103);
         assert_eq!(intervals.len(), INTERVALS_MAX - 1);
-        let [.., first, none, rejected] = &*intervals else { panic!("{intervals:?}") };
+        let [.., first, empty_interval, rejected_interval] = &*intervals else { panic!("{intervals:?}") };
         let count = &first.workloads["w"];
         assert_eq!((first.number, count.calls, count.errors, count.latencies[&6]), (100, 2, 1, 1));
-        assert_eq!((none.number, none.workloads.len()), (101, 0));
-        assert_eq!((rejected.number, rejected.rejected), (102, 1));
+        assert_eq!((empty_interval.number, empty_interval.workloads.len()), (101, 0));
+        assert_eq!((rejected_interval.number, rejected_interval.rejected), (102, 1));
     }
 
     #[test]

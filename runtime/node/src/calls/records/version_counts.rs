@@ -114,16 +114,16 @@ impl VersionCounters {
 impl CallTracker {
     /// Counts the call when its reply may be sent to the caller.
     pub fn record(&self, outcome: &CallOutcome) {
-        let took = self.started_at.elapsed();
-        self.recorder.record_outcome(outcome, self.failure.as_deref(), took);
+        let duration = self.started_at.elapsed();
+        self.recorder.record_outcome(outcome, self.failure.as_deref(), duration);
         if is_version_error(outcome).is_none() {
             return;
         }
-        let failed = self.failure.is_some();
-        self.recorder.record_traffic(failed, took);
+        let is_failure = self.failure.is_some();
+        self.recorder.record_traffic(is_failure, duration);
         self.counts.calls.fetch_add(1, Ordering::Relaxed);
-        self.counts.errors.fetch_add(u64::from(failed), Ordering::Relaxed);
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        self.counts.errors.fetch_add(u64::from(is_failure), Ordering::Relaxed);
+        let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         self.counts.latencies[bucket_of(micros)].fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -166,7 +166,7 @@ mod tests {
 
     fn workload(version: u64, activation: u64) -> Workload {
         let spec = WorkloadSpec::new(Digest([1; 32]));
-        let (name, retained) = ("w".to_owned(), Vec::new());
+        let (name, retained_versions) = ("w".to_owned(), Vec::new());
         Workload {
             name,
             version,
@@ -175,7 +175,7 @@ mod tests {
             canary: None,
             deployed_index: 0,
             active_since_index: activation,
-            retained,
+            retained: retained_versions,
             secrets: Arc::default(),
         }
     }
@@ -188,34 +188,34 @@ mod tests {
         assert!(Arc::ptr_eq(&canary, &counts.for_version(&workload(2, 9))));
         current.calls.fetch_add(1, Ordering::Relaxed);
         counts.for_version(&workload(1, 5)).calls.fetch_add(1, Ordering::Relaxed);
-        let read: Vec<(u64, u64, u64)> =
+        let rows: Vec<(u64, u64, u64)> =
             counts.read("w").iter().map(|count| (count.version, count.activation, count.calls)).collect();
-        assert_eq!(read, [(1, 9, 1), (2, 9, 0)]);
+        assert_eq!(rows, [(1, 9, 1), (2, 9, 0)]);
     }
 
     #[test]
     fn only_version_faults_are_errors() {
-        let ran = |status, given, failure: Option<GuestFailure>| {
+        let ran_outcome = |status, given, failure: Option<GuestFailure>| {
             let reply = GuestReply { status, headers: Vec::new(), body: Bytes::new() };
             CallOutcome::Ran { epoch: Epoch(1), version: 1, given, answer: failure.map_or(Ok(reply), Err) }
         };
-        let with = |name: &str, value: &str| {
+        let with_header = |name: &str, value: &str| {
             let headers = vec![(name.to_owned(), value.to_owned())];
-            let answer = Ok(GuestReply { status: 200, headers, body: Bytes::new() });
-            CallOutcome::Ran { epoch: Epoch(1), version: 1, given: ReplySource::Now, answer }
+            let result = Ok(GuestReply { status: 200, headers, body: Bytes::new() });
+            CallOutcome::Ran { epoch: Epoch(1), version: 1, given: ReplySource::Now, answer: result }
         };
-        let failed = |code| CallOutcome::Failed(Problem::new(code, "x"));
+        let failed_outcome = |code| CallOutcome::Failed(Problem::new(code, "x"));
         for (outcome, expected) in [
-            (ran(200, ReplySource::Now, None), Some(false)),
-            (ran(503, ReplySource::Now, None), Some(true)),
-            (ran(503, ReplySource::Before, None), None),
-            (with("trailer:grpc-status", "13"), Some(true)),
-            (with("grpc-status", "5"), Some(false)),
-            (ran(200, ReplySource::Now, Some(GuestFailure::NotFound("x".into()))), Some(false)),
-            (ran(200, ReplySource::Now, Some(GuestFailure::Failed("x".into()))), Some(true)),
-            (failed(Code::GuestTrap), Some(true)),
-            (failed(Code::NoResponse), Some(true)),
-            (failed(Code::DiskFull), None),
+            (ran_outcome(200, ReplySource::Now, None), Some(false)),
+            (ran_outcome(503, ReplySource::Now, None), Some(true)),
+            (ran_outcome(503, ReplySource::Before, None), None),
+            (with_header("trailer:grpc-status", "13"), Some(true)),
+            (with_header("grpc-status", "5"), Some(false)),
+            (ran_outcome(200, ReplySource::Now, Some(GuestFailure::NotFound("x".into()))), Some(false)),
+            (ran_outcome(200, ReplySource::Now, Some(GuestFailure::Failed("x".into()))), Some(true)),
+            (failed_outcome(Code::GuestTrap), Some(true)),
+            (failed_outcome(Code::NoResponse), Some(true)),
+            (failed_outcome(Code::DiskFull), None),
             (CallOutcome::NotRun, None),
         ] {
             assert_eq!(is_version_error(&outcome), expected, "{outcome:?}");

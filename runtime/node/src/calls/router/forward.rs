@@ -52,23 +52,23 @@ impl CallRouter {
         owner: ShardOwner,
         format_level: FormatLevel,
         workload: &Arc<Workload>,
-        routing: &mut RouteState,
+        route_state: &mut RouteState,
     ) -> RouteStep {
         let large = replies_are_large(workload, owner.shard, format_level);
-        let _permit = self.bulk_limiter.acquire(owner.node, &routing.call, large).await;
+        let _permit = self.bulk_limiter.acquire(owner.node, &route_state.call, large).await;
         let (trace, started_at) =
-            (self.records.traces.context_from_headers(&routing.call.request.headers), Instant::now());
+            (self.records.traces.context_from_headers(&route_state.call.request.headers), Instant::now());
         let Some(forward) =
-            ForwardAttempt::prepare(&self.cluster, &self.relays, owner, format_level, routing).await
+            ForwardAttempt::prepare(&self.cluster, &self.relays, owner, format_level, route_state).await
         else {
             return RouteStep::RetryLater;
         };
         self.metrics.calls_forwarded.inc();
-        let step = match routing.call.bodies.clone() {
+        let step = match route_state.call.bodies.clone() {
             Some(bodies) => {
-                Box::pin(forward_stream(&forward, workload, routing, &bodies, &self.stream_tasks)).await
+                Box::pin(forward_stream(&forward, workload, route_state, &bodies, &self.stream_tasks)).await
             }
-            None => forward.send(workload, routing).await,
+            None => forward.send(workload, route_state).await,
         };
         if let Some(trace) = trace {
             let ShardOwner { shard, node, epoch } = owner;
@@ -100,13 +100,13 @@ impl<'a> ForwardAttempt<'a> {
         relays: &'a Relays,
         owner: ShardOwner,
         format_level: FormatLevel,
-        routing: &RouteState,
+        route_state: &RouteState,
     ) -> Option<ForwardAttempt<'a>> {
         // In this order, a delay between the two clocks makes the deadline earlier.
         let now = clock::now();
-        let time_left = routing.call.deadline.saturating_duration_since(Instant::now());
+        let time_left = route_state.call.deadline.saturating_duration_since(Instant::now());
         // A streamed body cannot be resent, so its limit must not be based on an earlier process's clock.
-        let min_epoch = if routing.call.bodies.is_some() { owner.epoch } else { Epoch(0) };
+        let min_epoch = if route_state.call.bodies.is_some() { owner.epoch } else { Epoch(0) };
         let (path, cached_clock) = {
             let peers = relays.peers();
             (peers.path(owner.node), peers.clocks.usable(owner.node, min_epoch, time_left))
@@ -118,9 +118,9 @@ impl<'a> ForwardAttempt<'a> {
         }
         let owner_clock = match cached_clock {
             Some(cached_clock) => cached_clock,
-            None => Box::pin(forward.read_clock(routing.call.deadline)).await?,
+            None => Box::pin(forward.read_clock(route_state.call.deadline)).await?,
         };
-        let limit = Some(routing.attempts.limit(&owner_clock, owner.epoch, now + time_left));
+        let limit = Some(route_state.attempts.limit(&owner_clock, owner.epoch, now + time_left));
         Some(ForwardAttempt { limit, wants_reading: owner_clock.age(now) >= UPDATE_AGE, ..forward })
     }
 
@@ -132,23 +132,23 @@ impl<'a> ForwardAttempt<'a> {
     }
 
     /// Sends the call and waits for the reply: until the deadline, or until the owner has lost the shard.
-    async fn send(&self, workload: &Arc<Workload>, routing: &mut RouteState) -> RouteStep {
-        let bytes = match self.encode(workload, routing) {
+    async fn send(&self, workload: &Arc<Workload>, route_state: &mut RouteState) -> RouteStep {
+        let bytes = match self.encode(workload, route_state) {
             Ok(bytes) => bytes,
             Err(problem) => return RouteStep::Done(Err(problem)),
         };
-        let class = match &routing.call.kind {
+        let class = match &route_state.call.kind {
             CallKind::Deliver(delivery) if delivery.bytes() > SMALL_BODY_BYTES_MAX => TrafficClass::Bulk,
             CallKind::Replace(_) => TrafficClass::Bulk,
             _ => traffic_class(
-                &routing.call.request,
+                &route_state.call.request,
                 replies_are_large(workload, self.owner.shard, self.format_level),
             ),
         };
         let (deadline, retry_copy) =
-            (routing.call.deadline, routing.call.kind.is_internal_query().then(|| bytes.clone()));
+            (route_state.call.deadline, route_state.call.kind.is_internal_query().then(|| bytes.clone()));
         let send = |class, bytes| self.relays.send(self.cluster, self.path, class, bytes, deadline);
-        let sent = async {
+        let send_future = async {
             match (send(class, bytes).await, retry_copy) {
                 // The calls that fill the normal class may be waiting for this query (rule 39). They never
                 // fill the bulk class.
@@ -160,40 +160,47 @@ impl<'a> ForwardAttempt<'a> {
         };
         tokio::select! {
             biased;
-            reply = sent => self.handle_reply(reply, routing),
+            reply = send_future => self.handle_reply(reply, route_state),
             () = owner_changed(self.cluster, self.owner) => RouteStep::RetryInDoubt,
         }
     }
 
     /// Encodes the request to the owner. Fails if the call's deadline has passed.
-    pub(super) fn encode(&self, workload: &Workload, routing: &RouteState) -> Result<Bytes, Problem> {
-        let left =
-            routing.call.deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
-        let time_left = left.ok_or_else(|| deadline_exceeded(Executed::No).with_epoch(self.owner.epoch))?;
+    pub(super) fn encode(&self, workload: &Workload, route_state: &RouteState) -> Result<Bytes, Problem> {
+        let remaining_time = route_state
+            .call
+            .deadline
+            .checked_duration_since(Instant::now())
+            .filter(|remaining_time| !remaining_time.is_zero());
+        let time_left =
+            remaining_time.ok_or_else(|| deadline_exceeded(Executed::No).with_epoch(self.owner.epoch))?;
         let call = Call {
-            id: routing.call.id,
+            id: route_state.call.id,
             workload: workload.name.clone(),
             activation: workload.activation,
             shard: self.owner.shard,
             epoch: self.owner.epoch,
-            hops: routing.hop_state.hops + 1,
+            hops: route_state.hop_state.hops + 1,
             time_left_ms: u32::try_from(time_left.as_millis()).unwrap_or(u32::MAX).max(1),
-            request: Arc::clone(&routing.call.request),
+            request: Arc::clone(&route_state.call.request),
             limit: self.limit,
         };
-        routing.call.kind.to_peer_request(call, &routing.call.identity, self.format_level).encode().map_err(
-            |error| {
+        route_state
+            .call
+            .kind
+            .to_peer_request(call, &route_state.call.identity, self.format_level)
+            .encode()
+            .map_err(|error| {
                 Problem::new(Code::Internal, format!("cannot forward the call: {error}"))
                     .executed(Executed::No)
-            },
-        )
+            })
     }
 
     /// Decides the call's next step from the owner's reply.
     pub(super) fn handle_reply(
         &self,
         reply: Result<Bytes, PeerRequestError>,
-        routing: &mut RouteState,
+        route_state: &mut RouteState,
     ) -> RouteStep {
         let owner = self.owner;
         let bytes = match reply {
@@ -204,17 +211,19 @@ impl<'a> ForwardAttempt<'a> {
                     Problem::new(Code::Overloaded, error.to_string()).with_epoch(owner.epoch)
                 ));
             }
-            Err(PeerRequestError::Unknown(detail)) => return self.handle_no_reply(routing, &detail),
+            Err(PeerRequestError::Unknown(detail)) => return self.handle_no_reply(route_state, &detail),
         };
-        let (reading, reply) = match PeerReply::decode_with_clock(&bytes) {
-            Ok((reading, PeerReply::Call(reply))) => (reading, reply),
-            Ok((_, other)) => return self.handle_no_reply(routing, &format!("unexpected reply: {other:?}")),
-            Err(error) => return self.handle_no_reply(routing, &error.to_string()),
+        let (clock_reading, reply) = match PeerReply::decode_with_clock(&bytes) {
+            Ok((clock_reading, PeerReply::Call(reply))) => (clock_reading, reply),
+            Ok((_, other)) => {
+                return self.handle_no_reply(route_state, &format!("unexpected reply: {other:?}"));
+            }
+            Err(error) => return self.handle_no_reply(route_state, &error.to_string()),
         };
-        if let Some(reading) = reading {
-            routing.attempts.replied(owner.node);
+        if let Some(clock_reading) = clock_reading {
+            route_state.attempts.replied(owner.node);
             if self.wants_reading || matches!(reply, CallReply::Stale { .. }) {
-                self.relays.peers().clocks.update(owner.node, owner.epoch, reading, clock::now());
+                self.relays.peers().clocks.update(owner.node, owner.epoch, clock_reading, clock::now());
             }
         }
         match reply {
@@ -229,19 +238,19 @@ impl<'a> ForwardAttempt<'a> {
             CallReply::Moved { epoch } if epoch > owner.epoch => {
                 // The call was routed by an outdated epoch, which counts as a hop. The next attempt waits
                 // until this node knows the newer epoch.
-                routing.hop_state.hops += 1;
-                routing.hop_state.epoch = routing.hop_state.epoch.max(epoch);
+                route_state.hop_state.hops += 1;
+                route_state.hop_state.epoch = route_state.hop_state.epoch.max(epoch);
                 RouteStep::Retry
             }
             CallReply::Moved { .. } => RouteStep::RetryLater,
             CallReply::Stale { epoch } => {
-                routing.reported_owner = Some(ShardOwner { epoch, ..owner });
+                route_state.reported_owner = Some(ShardOwner { epoch, ..owner });
                 RouteStep::RetryLater
             }
             CallReply::InDoubt { .. } => {
                 // Without a reading it may come from a relay that got no reply itself.
-                if reading.is_none() {
-                    self.record_unanswered(routing);
+                if clock_reading.is_none() {
+                    self.record_unanswered(route_state);
                 }
                 RouteStep::RetryInDoubt
             }
@@ -253,20 +262,20 @@ impl<'a> ForwardAttempt<'a> {
         }
     }
 
-    fn handle_no_reply(&self, routing: &mut RouteState, detail: &str) -> RouteStep {
+    fn handle_no_reply(&self, route_state: &mut RouteState, detail: &str) -> RouteStep {
         let ShardOwner { shard, node, epoch } = self.owner;
-        if Instant::now() >= routing.call.deadline {
+        if Instant::now() >= route_state.call.deadline {
             return RouteStep::Done(Err(deadline_exceeded(Executed::Unknown).with_epoch(epoch)));
         }
         tracing::debug!(%node, %shard, detail, "outcome of forwarded call is not known yet");
-        self.record_unanswered(routing);
+        self.record_unanswered(route_state);
         RouteStep::RetryInDoubt
     }
 
     /// Records that this attempt may still start. That is harmless for a query, which writes nothing.
-    fn record_unanswered(&self, routing: &mut RouteState) {
-        if self.limit.is_some() && routing.call.next_attempt() == Attempt::Repeated {
-            routing.attempts.no_reply(self.owner.node, self.owner.epoch);
+    fn record_unanswered(&self, route_state: &mut RouteState) {
+        if self.limit.is_some() && route_state.call.next_attempt() == Attempt::Repeated {
+            route_state.attempts.no_reply(self.owner.node, self.owner.epoch);
         }
     }
 }
@@ -291,21 +300,21 @@ impl BulkCallLimiter {
     /// Waits for a permit. Returns `None` for a small call, or if the deadline passes first.
     async fn acquire(
         &self,
-        to: NodeId,
+        peer: NodeId,
         call: &CallRequest,
         replies_are_large: bool,
     ) -> Option<OwnedSemaphorePermit> {
         if traffic_class(&call.request, replies_are_large) != TrafficClass::Bulk {
             return None;
         }
-        timeout_at(call.deadline, self.semaphore(to).acquire_owned()).await.ok()?.ok()
+        timeout_at(call.deadline, self.semaphore(peer).acquire_owned()).await.ok()?.ok()
     }
 
-    fn semaphore(&self, to: NodeId) -> Arc<Semaphore> {
+    fn semaphore(&self, peer: NodeId) -> Arc<Semaphore> {
         let mut semaphores = self.0.lock();
         // An unused semaphore is referenced only by this map.
         semaphores.retain(|_, semaphore| Arc::strong_count(semaphore) > 1);
-        Arc::clone(semaphores.entry(to).or_insert_with(|| Arc::new(Semaphore::new(LARGE_IN_FLIGHT_MAX))))
+        Arc::clone(semaphores.entry(peer).or_insert_with(|| Arc::new(Semaphore::new(LARGE_IN_FLIGHT_MAX))))
     }
 }
 
@@ -335,14 +344,14 @@ pub(super) fn limit_reply_size(
 
 /// Returns once another node owns the shard in a newer epoch, and the grace period has passed.
 pub(super) async fn owner_changed(cluster: &Arc<ClusterClient>, owner: ShardOwner) {
-    let mut changed = cluster.changed();
+    let mut view_changes = cluster.changed();
     loop {
         let view = cluster.view();
         if view.map.epoch(owner.shard) > owner.epoch && view.map.owner(owner.shard) != Some(owner.node) {
             sleep(FORMER_OWNER_GRACE).await;
             return;
         }
-        if changed.changed().await.is_err() {
+        if view_changes.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
     }

@@ -40,11 +40,11 @@ impl CallRouter {
         };
         let deadline = Instant::now() + Duration::from_millis(call.time_left_ms.into());
         let view = self.catch_up(&call, deadline).await;
-        let moved = CallReply::Moved { epoch: view.map.epoch(call.shard) };
+        let moved_reply = CallReply::Moved { epoch: view.map.epoch(call.shard) };
         if matches!(identity, Identity::PreAuthorized(_)) && view.format_level >= features::OWNER_AUTH {
             // At this format level the owner must authorize clients itself. The sender has not seen the new
             // level yet, and will resend the call.
-            return moved;
+            return moved_reply;
         }
         let hop_state = HopState { epoch: call.epoch, hops: call.hops };
         let workload = match lookup_workload(&view, &call.workload) {
@@ -54,11 +54,11 @@ impl CallRouter {
         };
         if workload.activation < call.activation {
             // This node is behind, so the state that it would read may have been deleted.
-            return moved;
+            return moved_reply;
         }
         if call.request.http.is_some() && workload.activation != call.activation {
             // The key may now come from another part of the request. The receiving node will detect that.
-            return moved;
+            return moved_reply;
         }
         // If a component picks the shard, or the workload changed in transit, check that both nodes compute
         // the same shard.
@@ -66,7 +66,7 @@ impl CallRouter {
             match self.shard_for_key(&view, &workload, &call.request.key).await {
                 Ok(shard) if shard == call.shard => {}
                 // The sender used an outdated activation with a different shard function.
-                Ok(_) if workload.activation != call.activation => return moved,
+                Ok(_) if workload.activation != call.activation => return moved_reply,
                 Ok(shard) => {
                     let reason = format!(
                         "the shard function returned shard {shard} on node {}, but shard {} on the node \
@@ -79,7 +79,7 @@ impl CallRouter {
             }
         }
         let RouteAction::Dispatch(permit) = self.next_action(&view, call.shard, hop_state) else {
-            return moved;
+            return moved_reply;
         };
         if call.limit.is_some_and(|limit| !self.start_guard.allows(call.id, &limit, permit.epoch())) {
             return CallReply::Stale { epoch: permit.epoch() };
@@ -99,7 +99,7 @@ impl CallRouter {
             dispatch(self.slots(&view), call.shard, permit, &workload, &call_request, attempt, limit).await;
         match step {
             RouteStep::Done(result) => limit_reply_size(to_wire(result), &call_request.request, large),
-            RouteStep::Retry | RouteStep::RetryLater => moved,
+            RouteStep::Retry | RouteStep::RetryLater => moved_reply,
             RouteStep::RetryInDoubt => CallReply::InDoubt { epoch: view.map.epoch(call.shard) },
         }
     }
@@ -114,7 +114,7 @@ impl CallRouter {
                         .get(&call.workload)
                         .is_some_and(|workload| workload.activation >= call.activation)
         };
-        let until = deadline.min(Instant::now() + CATCH_UP_TIMEOUT);
-        self.cluster.view_when(is_caught_up, until).await
+        let catch_up_deadline = deadline.min(Instant::now() + CATCH_UP_TIMEOUT);
+        self.cluster.view_when(is_caught_up, catch_up_deadline).await
     }
 }

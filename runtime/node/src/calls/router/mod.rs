@@ -227,14 +227,14 @@ impl CallRouter {
         key_from: Option<&KeyFrom>,
         call: CallRequest,
     ) -> Result<CallResponse, Problem> {
-        let mut routing = RouteState::new(call);
-        let result = self.route_until_done(workload, key_from, &mut routing).await;
-        if let (Some((_, shard)), Attempt::Repeated) = (routing.shard, routing.attempt) {
+        let mut route_state = RouteState::new(call);
+        let result = self.route_until_done(workload, key_from, &mut route_state).await;
+        if let (Some((_, shard)), Attempt::Repeated) = (route_state.shard, route_state.attempt) {
             // The client must not get an answer while a delayed attempt could still start (rule 44).
-            let may_answer = |view: &View| routing.attempts.may_answer(AllRules, view.map.epoch(shard));
-            self.cluster.view_when(may_answer, routing.call.deadline).await;
+            let may_answer = |view: &View| route_state.attempts.may_answer(AllRules, view.map.epoch(shard));
+            self.cluster.view_when(may_answer, route_state.call.deadline).await;
         }
-        let result = match (result, routing.attempt) {
+        let result = match (result, route_state.attempt) {
             // The last attempt did not run, but an earlier one may have, and no node could confirm that.
             (Err(problem), Attempt::Repeated) if problem.executed == Executed::No => {
                 let detail = format!(
@@ -248,8 +248,8 @@ impl CallRouter {
         // Callers can send arbitrary names, and only deployed workloads have logs.
         let is_deployed = || self.cluster.view().workloads.contains_key(workload);
         if let Some(problem) = result.as_ref().err().filter(|_| is_deployed()) {
-            let shard = routing.shard.map_or(ShardId(0), |(_, shard)| shard);
-            self.records.failures.record_cluster_failure(workload, shard, &routing.call, problem);
+            let shard = route_state.shard.map_or(ShardId(0), |(_, shard)| shard);
+            self.records.failures.record_cluster_failure(workload, shard, &route_state.call, problem);
         }
         result
     }
@@ -258,15 +258,15 @@ impl CallRouter {
         &self,
         name: &str,
         key_from: Option<&KeyFrom>,
-        routing: &mut RouteState,
+        route_state: &mut RouteState,
     ) -> Result<CallResponse, Problem> {
         loop {
-            if let Some(problem) = routing.consumed_body_error() {
+            if let Some(problem) = route_state.consumed_body_error() {
                 return Err(problem);
             }
             let view = self.view_for_workload(name).await;
             let workload = lookup_workload(&view, name)?;
-            if routing.is_deleted(&view, &workload) {
+            if route_state.is_deleted(&view, &workload) {
                 return Err(state_deleted_problem(&workload.name));
             }
             let current_key_from = workload.spec.http.as_ref().map(|http| &http.key_from);
@@ -274,26 +274,30 @@ impl CallRouter {
                 let message = "changed its --key-from while this request was in flight: retry the request";
                 return Err(Problem::new(Code::Resharding, format!("{} {message}", workload.name)));
             }
-            if workload.spec.state_scope == StateScope::Object || matches!(routing.call.kind, CallKind::Send)
+            if workload.spec.state_scope == StateScope::Object
+                || matches!(route_state.call.kind, CallKind::Send)
             {
-                object_key::check(&routing.call.request.key)?;
+                object_key::check(&route_state.call.request.key)?;
             }
-            let shard = self.cached_shard(&view, &workload, routing).await?;
-            let step = match self.next_action(&view, shard, routing.hop_state) {
+            let shard = self.cached_shard(&view, &workload, route_state).await?;
+            let step = match self.next_action(&view, shard, route_state.hop_state) {
                 RouteAction::Dispatch(permit) => {
                     let slots = self.slots(&view);
-                    dispatch(slots, shard, permit, &workload, &routing.call, routing.attempt, None).await
+                    dispatch(slots, shard, permit, &workload, &route_state.call, route_state.attempt, None)
+                        .await
                 }
                 RouteAction::Forward(owner)
-                    if routing.call.bodies.is_some() && view.format_level < features::STREAM_FORWARDING =>
+                    if route_state.call.bodies.is_some()
+                        && view.format_level < features::STREAM_FORWARDING =>
                 {
-                    RouteStep::Done(redirect_to_owner(&view, owner, &workload, &routing.call))
+                    RouteStep::Done(redirect_to_owner(&view, owner, &workload, &route_state.call))
                 }
                 RouteAction::Forward(owner) => {
-                    self.forward(routing.latest_owner(owner), view.format_level, &workload, routing).await
+                    self.forward(route_state.latest_owner(owner), view.format_level, &workload, route_state)
+                        .await
                 }
                 RouteAction::Wait => {
-                    self.wait(&view, shard, routing, RECHECK_INTERVAL).await?;
+                    self.wait(&view, shard, route_state, RECHECK_INTERVAL).await?;
                     RouteStep::Retry
                 }
                 RouteAction::Reject(rejection) => RouteStep::Done(Err(
@@ -303,16 +307,16 @@ impl CallRouter {
             match step {
                 RouteStep::Done(result) => return result,
                 RouteStep::Retry => {}
-                RouteStep::RetryLater => self.wait(&view, shard, routing, REJECTED_RETRY_DELAY).await?,
+                RouteStep::RetryLater => self.wait(&view, shard, route_state, REJECTED_RETRY_DELAY).await?,
                 RouteStep::RetryInDoubt => {
-                    routing.attempt = routing.call.next_attempt();
-                    if routing.attempt == Attempt::Repeated {
-                        routing.attempts.retry();
+                    route_state.attempt = route_state.call.next_attempt();
+                    if route_state.attempt == Attempt::Repeated {
+                        route_state.attempts.retry();
                     }
-                    self.wait(&view, shard, routing, REJECTED_RETRY_DELAY).await?;
+                    self.wait(&view, shard, route_state, REJECTED_RETRY_DELAY).await?;
                 }
             }
-            routing.renew_id(&self.ids);
+            route_state.renew_id(&self.ids);
         }
     }
 
@@ -348,15 +352,15 @@ impl CallRouter {
         &self,
         view: &View,
         workload: &Workload,
-        routing: &mut RouteState,
+        route_state: &mut RouteState,
     ) -> Result<ShardId, Problem> {
-        if let Some((activation, shard)) = routing.shard
+        if let Some((activation, shard)) = route_state.shard
             && activation == workload.activation
         {
             return Ok(shard);
         }
-        let shard = self.shard_for_key(view, workload, &routing.call.request.key).await?;
-        routing.shard = Some((workload.activation, shard));
+        let shard = self.shard_for_key(view, workload, &route_state.call.request.key).await?;
+        route_state.shard = Some((workload.activation, shard));
         Ok(shard)
     }
 
@@ -511,8 +515,9 @@ impl RouteState {
 
     /// Returns `owner` with the epoch that it has reported, if that is newer.
     fn latest_owner(&self, owner: ShardOwner) -> ShardOwner {
-        let is_newer = |reported: &ShardOwner| {
-            (reported.shard, reported.node) == (owner.shard, owner.node) && reported.epoch > owner.epoch
+        let is_newer = |reported_owner: &ShardOwner| {
+            (reported_owner.shard, reported_owner.node) == (owner.shard, owner.node)
+                && reported_owner.epoch > owner.epoch
         };
         self.reported_owner.filter(is_newer).unwrap_or(owner)
     }
@@ -553,7 +558,7 @@ async fn dispatch(
         StateScope::Object => (None, TaskName::object(&workload.name, &call.request.key)),
         StateScope::Shard => (None, TaskName::workload(&workload.name)),
     };
-    let queued = QueuedCall {
+    let queued_call = QueuedCall {
         permit,
         id: call.id,
         is_enqueue: call.kind.is_enqueue(),
@@ -569,9 +574,9 @@ async fn dispatch(
         guest_finished_at: OnceLock::new(),
     };
     let _cancel_guard = CancelOnDrop(&cancel_handle);
-    if slots.submit(shard, &name, queued) == Err(QueueFull) {
-        let full = format!("shard {shard}: call queue is full (`limits.shard_queue_calls_max`)");
-        return RouteStep::Done(Err(Problem::new(Code::Overloaded, full).with_epoch(epoch)));
+    if slots.submit(shard, &name, queued_call) == Err(QueueFull) {
+        let message = format!("shard {shard}: call queue is full (`limits.shard_queue_calls_max`)");
+        return RouteStep::Done(Err(Problem::new(Code::Overloaded, message).with_epoch(epoch)));
     }
     let result = match timeout_at(start_deadline, &mut outcome).await {
         Err(_) if cancel_handle.cancel() => {

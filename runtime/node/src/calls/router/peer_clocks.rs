@@ -64,11 +64,12 @@ impl PeerClocks {
         &mut self,
         node: NodeId,
         epoch: Epoch,
-        reading: ClockReading,
+        clock_reading: ClockReading,
         now: Time,
     ) -> PeerClock {
-        let entry = self.0.entry(node).or_insert(ClockEntry { clock: PeerClock::new(reading, now), epoch });
-        entry.clock.update(reading, now);
+        let entry =
+            self.0.entry(node).or_insert(ClockEntry { clock: PeerClock::new(clock_reading, now), epoch });
+        entry.clock.update(clock_reading, now);
         entry.epoch = entry.epoch.max(epoch);
         entry.clock
     }
@@ -89,16 +90,16 @@ impl Relays {
     }
 
     fn store_reply(&self, node: NodeId, epoch: Epoch, reply: &[u8]) -> Option<PeerClock> {
-        let reading = decode_reply::<rpc::Clock>(reply).ok()?;
-        Some(self.peers().clocks.update(node, epoch, reading, clock::now()))
+        let clock_reading = decode_reply::<rpc::Clock>(reply).ok()?;
+        Some(self.peers().clocks.update(node, epoch, clock_reading, clock::now()))
     }
 
     /// Keeps a recent reading of every live member. Never returns.
     pub async fn poll_clocks(&self, cluster: &ClusterClient) {
         let Ok(request) = PeerRequest::Clock.encode() else { return };
-        let mut changed = cluster.changed();
+        let mut view_changes = cluster.changed();
         loop {
-            changed.mark_unchanged();
+            view_changes.mark_unchanged();
             join_all(self.due_for_poll(cluster).into_iter().map(async |node| {
                 let deadline = Instant::now() + POLL_TIMEOUT;
                 if let Ok(reply) =
@@ -109,7 +110,7 @@ impl Relays {
             }))
             .await;
             sleep(POLL_INTERVAL_MIN).await;
-            let _ = timeout(POLL_TIMEOUT, changed.changed()).await;
+            let _ = timeout(POLL_TIMEOUT, view_changes.changed()).await;
         }
     }
 

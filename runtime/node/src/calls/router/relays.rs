@@ -49,8 +49,8 @@ pub(super) struct PeerPath {
 }
 
 impl PeerTable {
-    pub(super) fn path(&self, to: NodeId) -> PeerPath {
-        PeerPath { to, needs_relay: self.unreachable.contains(&to) }
+    pub(super) fn path(&self, destination: NodeId) -> PeerPath {
+        PeerPath { to: destination, needs_relay: self.unreachable.contains(&destination) }
     }
 }
 
@@ -64,12 +64,12 @@ impl Relays {
     pub async fn request(
         &self,
         cluster: &ClusterClient,
-        to: NodeId,
+        destination: NodeId,
         class: TrafficClass,
         request: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, PeerRequestError> {
-        let path = self.peers().path(to);
+        let path = self.peers().path(destination);
         self.send(cluster, path, class, request, deadline).await
     }
 
@@ -85,8 +85,8 @@ impl Relays {
         let (next, request) = match needs_relay.then(|| self.pick_relay(cluster, to)).flatten() {
             None => (to, request),
             Some(relay_node) => {
-                let left = deadline.saturating_duration_since(Instant::now()).as_millis();
-                let time_left_ms = u32::try_from(left).unwrap_or(u32::MAX);
+                let remaining_ms = deadline.saturating_duration_since(Instant::now()).as_millis();
+                let time_left_ms = u32::try_from(remaining_ms).unwrap_or(u32::MAX);
                 let relay = RelayRequest { to, is_large: class == TrafficClass::Bulk, time_left_ms, request };
                 let relay = PeerRequest::Relay(Box::new(relay)).encode();
                 (relay_node, relay.map_err(|error| PeerRequestError::NotSent(error.to_string()))?)
@@ -102,16 +102,19 @@ impl Relays {
     }
 
     /// Picks the node to relay a call through, or returns `None` to send it directly.
-    fn pick_relay(&self, cluster: &ClusterClient, to: NodeId) -> Option<NodeId> {
+    fn pick_relay(&self, cluster: &ClusterClient, destination: NodeId) -> Option<NodeId> {
         let unreachable = &self.peers().unreachable;
         let view = cluster.view();
         // Without a lease this node is the one that is cut off.
-        if view.format_level < features::RELAYS || !view.lease_live || !view.is_live(to) {
+        if view.format_level < features::RELAYS || !view.lease_live || !view.is_live(destination) {
             return None;
         }
-        let others = view.live_nodes().filter(|node| *node != view.this_node && !unreachable.contains(node));
-        let others: Vec<NodeId> = others.collect();
-        others.get(self.next_relay.fetch_add(1, Ordering::Relaxed).checked_rem(others.len())?).copied()
+        let candidates =
+            view.live_nodes().filter(|node| *node != view.this_node && !unreachable.contains(node));
+        let candidates: Vec<NodeId> = candidates.collect();
+        candidates
+            .get(self.next_relay.fetch_add(1, Ordering::Relaxed).checked_rem(candidates.len())?)
+            .copied()
     }
 
     /// Probes unreachable nodes until they respond again. Runs until the node stops.

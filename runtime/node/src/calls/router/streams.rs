@@ -56,36 +56,36 @@ const STATUS_TEMPORARY_REDIRECT: u16 = 307;
 pub(super) async fn forward_stream(
     forward: &ForwardAttempt<'_>,
     workload: &Workload,
-    routing: &mut RouteState,
+    route_state: &mut RouteState,
     bodies: &StreamedBodies,
     tasks: &TaskTracker,
 ) -> RouteStep {
     let ForwardAttempt { cluster, owner, format_level, .. } = *forward;
-    let call = match forward.encode(workload, routing) {
+    let call = match forward.encode(workload, route_state) {
         Ok(call) => call,
         Err(problem) => return RouteStep::Done(Err(problem)),
     };
-    let deadline = routing.call.deadline;
+    let deadline = route_state.call.deadline;
     let tunnel = match cluster.tunnel(owner.node, deadline).await {
         Ok(tunnel) => tunnel,
         // The bodies are untouched, so the call can be retried.
-        Err(error) => return forward.handle_reply(Err(error), routing),
+        Err(error) => return forward.handle_reply(Err(error), route_state),
     };
     // Any later attempt finds the bodies consumed.
     let Some(streams) = bodies.take() else { return RouteStep::Retry };
     let (head, head_receiver) = oneshot::channel();
     tasks.spawn(run_on_call_threads(copy_bodies(tunnel, call, format_level, streams, head)));
-    let received = tokio::select! {
+    let head_result = tokio::select! {
         biased;
-        received = timeout_at(deadline, head_receiver) => received,
+        head_result = timeout_at(deadline, head_receiver) => head_result,
         () = owner_changed(cluster, owner) => return RouteStep::RetryInDoubt,
     };
-    let reply = match received {
+    let reply = match head_result {
         Ok(Ok(reply)) => Ok(reply),
         Ok(Err(_)) => Err(PeerRequestError::Unknown("the peer closed the stream".into())),
         Err(_) => Err(PeerRequestError::Unknown("the deadline passed".into())),
     };
-    forward.handle_reply(reply, routing)
+    forward.handle_reply(reply, route_state)
 }
 
 /// Copies both bodies of a call until the response ends or the caller disconnects.
@@ -96,22 +96,22 @@ async fn copy_bodies(
     streams: BodyStreams,
     mut head: oneshot::Sender<Bytes>,
 ) {
-    let (mut from, mut to) = split(tunnel);
+    let (mut reader, mut writer) = split(tunnel);
     let BodyStreams { body, parts, idle_max } = streams;
-    let sending = async {
-        if write_chunk(&mut to, &BodyPart::Data(call)).await.is_ok() {
+    let send_task = async {
+        if write_chunk(&mut writer, &BodyPart::Data(call)).await.is_ok() {
             // If the end marker is missing, the owner reports a truncated body to the guest.
-            let _ = match send_request_body(body, format_level, &mut to).await {
-                Ok(()) => to.flush().await,
-                Err(_) => to.shutdown().await,
+            let _ = match send_request_body(body, format_level, &mut writer).await {
+                Ok(()) => writer.flush().await,
+                Err(_) => writer.shutdown().await,
             };
         }
         // The owner may reply before it has read the whole request, or without reading it.
         std::future::pending::<()>().await;
     };
-    let receiving = async {
+    let receive_task = async {
         tokio::select! {
-            reply = read_chunk(&mut from) => match reply {
+            reply = read_chunk(&mut reader) => match reply {
                 Ok(BodyPart::Data(reply)) => drop(head.send(reply)),
                 _ => return,
             },
@@ -120,20 +120,20 @@ async fn copy_bodies(
         }
         let receiver_watch = parts.clone();
         tokio::select! {
-            () = receive_response_body(&mut from, parts, idle_max) => {}
+            () = receive_response_body(&mut reader, parts, idle_max) => {}
             () = receiver_watch.closed() => {}
         }
     };
     tokio::select! {
-        () = sending => {}
-        () = receiving => {}
+        () = send_task => {}
+        () = receive_task => {}
     }
 }
 
 async fn send_request_body(
     mut body: IncomingBody,
     format_level: FormatLevel,
-    to: &mut (impl AsyncWrite + Unpin),
+    writer: &mut (impl AsyncWrite + Unpin),
 ) -> Result<(), String> {
     while let Some(frame) = body.frame().await {
         let part = match frame.map_err(|error| error.to_string())?.into_data() {
@@ -143,18 +143,18 @@ async fn send_request_body(
             }
             Err(_) => continue,
         };
-        write_chunk(to, &part).await.map_err(|error| error.to_string())?;
+        write_chunk(writer, &part).await.map_err(|error| error.to_string())?;
     }
-    write_chunk(to, &BodyPart::End).await.map_err(|error| error.to_string())
+    write_chunk(writer, &BodyPart::End).await.map_err(|error| error.to_string())
 }
 
 /// Forwards the response body. If the end marker is missing, the caller sees an incomplete response.
 async fn receive_response_body(
-    from: &mut (impl AsyncRead + Unpin),
+    reader: &mut (impl AsyncRead + Unpin),
     parts: mpsc::Sender<BodyPart>,
     idle_max: Duration,
 ) {
-    while let Ok(Ok(part)) = timeout(idle_max, read_chunk(from)).await {
+    while let Ok(Ok(part)) = timeout(idle_max, read_chunk(reader)).await {
         let is_last = part == BodyPart::End;
         if !matches!(timeout(idle_max, parts.send(part)).await, Ok(Ok(()))) || is_last {
             return;
@@ -170,57 +170,57 @@ pub async fn handle_stream(
     tunnel: Tunnel,
     idle_max: Duration,
 ) {
-    let stopped = tunnel.stopped();
-    let (mut from, mut to) = split(tunnel);
-    let serving = async {
-        let Ok(Ok(BodyPart::Data(bytes))) = timeout(idle_max, read_chunk(&mut from)).await else {
+    let stop_signal = tunnel.stopped();
+    let (mut reader, mut writer) = split(tunnel);
+    let serve_task = async {
+        let Ok(Ok(BodyPart::Data(bytes))) = timeout(idle_max, read_chunk(&mut reader)).await else {
             return;
         };
         let Some((call, identity)) = PeerRequest::decode(&bytes).ok().and_then(client) else {
             tracing::warn!(target: LOG_TARGET, "peer forwarded an invalid streaming call");
             return;
         };
-        let (parts, mut received) = mpsc::channel(PARTS_MAX);
-        let streams = BodyStreams { body: receive_request_body(from, idle_max), parts, idle_max };
+        let (parts, mut part_receiver) = mpsc::channel(PARTS_MAX);
+        let streams = BodyStreams { body: receive_request_body(reader, idle_max), parts, idle_max };
         let bodies = Arc::new(StreamedBodies::new(streams, String::new()));
         let has_limit = call.limit.is_some();
         let reply = router.handle_forwarded(call, CallKind::Call, identity, Some(Arc::clone(&bodies))).await;
         let clock = has_limit.then(|| router.start_guard.now());
         let Ok(reply) = PeerReply::Call(reply).encode_with_clock(clock) else { return };
-        if write_chunk(&mut to, &BodyPart::Data(reply)).await.is_err() {
+        if write_chunk(&mut writer, &BodyPart::Data(reply)).await.is_err() {
             return;
         }
         if !bodies.is_taken() {
             // There is no body, and no guest to send the end marker.
-            let _ = write_chunk(&mut to, &BodyPart::End).await;
+            let _ = write_chunk(&mut writer, &BodyPart::End).await;
         }
         while bodies.is_taken()
-            && let Some(part) = received.recv().await
+            && let Some(part) = part_receiver.recv().await
         {
             if matches!(part, BodyPart::Trailers(_)) && router.formats() < features::TRAILERS {
                 continue;
             }
-            if write_chunk(&mut to, &part).await.is_err() || part == BodyPart::End {
+            if write_chunk(&mut writer, &part).await.is_err() || part == BodyPart::End {
                 break;
             }
         }
-        let _ = to.shutdown().await;
+        let _ = writer.shutdown().await;
         // Written data may be in transit until the other node closes its end.
         let _ = timeout(idle_max, std::future::pending::<()>()).await;
     };
     tokio::select! {
-        () = serving => {}
-        () = stopped => {}
+        () = serve_task => {}
+        () = stop_signal => {}
     }
 }
 
-fn receive_request_body(from: impl AsyncRead + Send + Unpin + 'static, idle_max: Duration) -> IncomingBody {
-    let parts = stream::try_unfold(Some(from), move |from| async move {
-        let Some(mut from) = from else { return Ok(None) };
-        match timeout(idle_max, read_chunk(&mut from)).await {
-            Ok(Ok(BodyPart::Data(data))) => Ok(Some((Frame::data(data), Some(from)))),
+fn receive_request_body(reader: impl AsyncRead + Send + Unpin + 'static, idle_max: Duration) -> IncomingBody {
+    let parts = stream::try_unfold(Some(reader), move |reader| async move {
+        let Some(mut reader) = reader else { return Ok(None) };
+        match timeout(idle_max, read_chunk(&mut reader)).await {
+            Ok(Ok(BodyPart::Data(data))) => Ok(Some((Frame::data(data), Some(reader)))),
             Ok(Ok(BodyPart::Trailers(fields))) => {
-                Ok(Some((Frame::trailers(fields::to_http(&fields)), Some(from))))
+                Ok(Some((Frame::trailers(fields::to_http(&fields)), Some(reader))))
             }
             Ok(Ok(BodyPart::End)) => Ok(None),
             Ok(Err(error)) => Err(BodyError::Aborted(error.to_string())),
@@ -258,30 +258,30 @@ pub(super) fn redirect_to_owner(
 }
 
 /// Writes one chunk.
-async fn write_chunk(to: &mut (impl AsyncWrite + Unpin), part: &BodyPart) -> io::Result<()> {
+async fn write_chunk(writer: &mut (impl AsyncWrite + Unpin), part: &BodyPart) -> io::Result<()> {
     match part {
         // An empty chunk would mark the end of the body.
         BodyPart::Data(data) if data.is_empty() => Ok(()),
-        BodyPart::Data(data) => write_bytes(to, data, 0).await,
+        BodyPart::Data(data) => write_bytes(writer, data, 0).await,
         BodyPart::Trailers(fields) => {
             let fields = postcard::to_allocvec(fields).map_err(io::Error::other)?;
-            write_bytes(to, &fields, TRAILERS_FLAG).await
+            write_bytes(writer, &fields, TRAILERS_FLAG).await
         }
-        BodyPart::End => write_bytes(to, b"", 0).await,
+        BodyPart::End => write_bytes(writer, b"", 0).await,
     }
 }
 
-async fn write_bytes(to: &mut (impl AsyncWrite + Unpin), part: &[u8], kind: u32) -> io::Result<()> {
+async fn write_bytes(writer: &mut (impl AsyncWrite + Unpin), part: &[u8], kind: u32) -> io::Result<()> {
     let bytes = u32::try_from(part.len()).ok().filter(|bytes| *bytes <= CHUNK_BYTES_MAX);
     let bytes = bytes.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "chunk is too large"))?;
-    to.write_all(&(bytes | kind).to_le_bytes()).await?;
-    to.write_all(part).await
+    writer.write_all(&(bytes | kind).to_le_bytes()).await?;
+    writer.write_all(part).await
 }
 
 /// Reads the next chunk.
-async fn read_chunk(from: &mut (impl AsyncRead + Unpin)) -> io::Result<BodyPart> {
+async fn read_chunk(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<BodyPart> {
     let invalid = |message: String| io::Error::new(io::ErrorKind::InvalidData, message);
-    let prefix = from.read_u32_le().await?;
+    let prefix = reader.read_u32_le().await?;
     let bytes = prefix & !TRAILERS_FLAG;
     if bytes > CHUNK_BYTES_MAX {
         return Err(invalid(format!("chunk of {bytes} bytes is too large")));
@@ -290,7 +290,7 @@ async fn read_chunk(from: &mut (impl AsyncRead + Unpin)) -> io::Result<BodyPart>
         return Ok(BodyPart::End);
     }
     let mut part = vec![0; bytes as usize];
-    from.read_exact(&mut part).await?;
+    reader.read_exact(&mut part).await?;
     if prefix == bytes {
         return Ok(BodyPart::Data(part.into()));
     }
@@ -303,19 +303,19 @@ mod tests {
 
     #[tokio::test]
     async fn chunks_round_trip_and_truncation_fails() {
-        let (mut to, mut from) = tokio::io::duplex(1024);
+        let (mut writer, mut reader) = tokio::io::duplex(1024);
         let data = |bytes: &'static [u8]| BodyPart::Data(Bytes::from_static(bytes));
         let trailers = BodyPart::Trailers(vec![("grpc-status".into(), "0".into())]);
         let parts = [data(b"some"), data(b"more"), trailers, BodyPart::End];
-        write_chunk(&mut to, &data(b"")).await.unwrap();
+        write_chunk(&mut writer, &data(b"")).await.unwrap();
         for part in &parts {
-            write_chunk(&mut to, part).await.unwrap();
+            write_chunk(&mut writer, part).await.unwrap();
         }
         for part in parts {
-            assert_eq!(read_chunk(&mut from).await.unwrap(), part);
+            assert_eq!(read_chunk(&mut reader).await.unwrap(), part);
         }
-        to.write_all(&7_u32.to_le_bytes()).await.unwrap();
-        drop(to);
-        assert!(read_chunk(&mut from).await.is_err());
+        writer.write_all(&7_u32.to_le_bytes()).await.unwrap();
+        drop(writer);
+        assert!(read_chunk(&mut reader).await.is_err());
     }
 }

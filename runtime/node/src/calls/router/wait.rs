@@ -61,26 +61,26 @@ impl CallRouter {
         &self,
         view: &View,
         shard: ShardId,
-        routing: &mut RouteState,
+        route_state: &mut RouteState,
         pause_max: Duration,
     ) -> Result<(), Problem> {
         let slot =
             self.slots(view).slot(shard).ok_or_else(|| Problem::new(Code::Internal, "no such shard"))?;
-        let Some(changed) = routing.changed.as_mut() else {
-            let mut changed = self.cluster.changed();
-            changed.mark_unchanged();
-            routing.changed = Some(changed);
+        let Some(view_changes) = route_state.changed.as_mut() else {
+            let mut view_changes = self.cluster.changed();
+            view_changes.mark_unchanged();
+            route_state.changed = Some(view_changes);
             return Ok(());
         };
-        if !routing.has_waited {
-            routing.has_waited = true;
+        if !route_state.has_waited {
+            route_state.has_waited = true;
             self.metrics.calls_waited.inc();
         }
         let waiting_max = u32::try_from(self.limits.shard_queue_calls_max).unwrap_or(u32::MAX);
         let _permit = WaitPermit::acquire(slot, &self.metrics, waiting_max)?;
-        let until = routing.call.deadline.min(Instant::now() + pause_max);
-        pause(changed, until).await;
-        if Instant::now() >= routing.call.deadline {
+        let deadline = route_state.call.deadline.min(Instant::now() + pause_max);
+        pause(view_changes, deadline).await;
+        if Instant::now() >= route_state.call.deadline {
             Err(unavailable_problem(&self.cluster.view(), shard))
         } else {
             Ok(())
@@ -88,11 +88,11 @@ impl CallRouter {
     }
 }
 
-/// Returns at the next change, or at `until`.
-async fn pause(changed: &mut watch::Receiver<u64>, until: Instant) {
-    if let Ok(Err(_closed)) = timeout_at(until, changed.changed()).await {
+/// Returns at the next change, or at `deadline`.
+async fn pause(view_changes: &mut watch::Receiver<u64>, deadline: Instant) {
+    if let Ok(Err(_closed)) = timeout_at(deadline, view_changes.changed()).await {
         // The cluster has shut down and will report no more changes, so fall back to polling.
-        tokio::time::sleep_until(until).await;
+        tokio::time::sleep_until(deadline).await;
     }
 }
 

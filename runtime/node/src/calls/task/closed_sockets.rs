@@ -10,23 +10,24 @@ use super::write::{CallChanges, SharedRowsChange};
 
 impl AuthorizedCall<'_> {
     /// Deletes the rows of closed sockets, and enqueues a message for each (rule 43).
-    pub(super) async fn handle_closed_sockets(&self, closed: &ClosedSockets) -> CallCompletion {
+    pub(super) async fn handle_closed_sockets(&self, closed_sockets: &ClosedSockets) -> CallCompletion {
         let (key, now) = (self.key(), self.cluster_time_ms_or_zero());
-        let shared: SharedRowsChange<'_> = Box::new(move |view, shared| {
-            Ok(match closed {
+        let shared_change: SharedRowsChange<'_> = Box::new(move |view, shared_change| {
+            Ok(match closed_sockets {
                 ClosedSockets::Noticed(socket) => {
-                    shared.track_change(view, sockets::notify_closed(view, key, &[*socket], now)?)?
+                    shared_change.track_change(view, sockets::notify_closed(view, key, &[*socket], now)?)?
                 }
                 ClosedSockets::Found(found) => {
                     let mut writes =
-                        shared.track_change(view, sockets::notify_closed(view, key, found, now)?)?;
+                        shared_change.track_change(view, sockets::notify_closed(view, key, found, now)?)?;
                     writes.push(sockets::reschedule_poll(view, key, found, now)?);
                     writes
                 }
             })
         });
-        let mut changes = CallChanges { shared: Some(shared), is_stored: true, ..CallChanges::default() };
-        if let ClosedSockets::Found(found) = closed
+        let mut changes =
+            CallChanges { shared: Some(shared_change), is_stored: true, ..CallChanges::default() };
+        if let ClosedSockets::Found(found) = closed_sockets
             && !found.is_empty()
         {
             // A node that did not reply may still have these sockets open.
@@ -34,8 +35,8 @@ impl AuthorizedCall<'_> {
                 .writes
                 .push(feed::stage_entries(&found.iter().copied().map(FeedEntry::Closed).collect::<Vec<_>>()));
         }
-        let written = self.write(changes, &empty_reply()).await;
-        let written = self.check_not_deleted(written);
-        self.complete(written, Ok(Ok(empty_reply())))
+        let write_result = self.write(changes, &empty_reply()).await;
+        let write_result = self.check_not_deleted(write_result);
+        self.complete(write_result, Ok(Ok(empty_reply())))
     }
 }

@@ -28,11 +28,11 @@ impl Default for CommitLatency {
 
 impl CommitLatency {
     /// Records how long a result waited before it was released.
-    pub fn record(&self, waited: Duration) {
+    pub fn record(&self, wait_time: Duration) {
         let now = Instant::now();
-        if waited >= self.expected(now) {
+        if wait_time >= self.expected(now) {
             let ended_at = millis(now.saturating_duration_since(self.started_at));
-            let longest = ended_at << WAIT_BITS | millis(waited.min(EXPECTED_MAX));
+            let longest = ended_at << WAIT_BITS | millis(wait_time.min(EXPECTED_MAX));
             // If two threads race, either value is acceptable.
             self.longest.store(longest, Ordering::Relaxed);
         }
@@ -41,10 +41,10 @@ impl CommitLatency {
     /// Returns how long a result may have to wait.
     pub fn expected(&self, now: Instant) -> Duration {
         let longest = self.longest.load(Ordering::Relaxed);
-        let (ended_at, waited) = (longest >> WAIT_BITS, longest & ((1 << WAIT_BITS) - 1));
+        let (ended_at, wait_time) = (longest >> WAIT_BITS, longest & ((1 << WAIT_BITS) - 1));
         let ended_at = self.started_at + Duration::from_millis(ended_at);
         let half_lives = now.saturating_duration_since(ended_at).as_secs_f64() / HALF_LIFE.as_secs_f64();
-        Duration::from_millis(waited).mul_f64((-half_lives).exp2())
+        Duration::from_millis(wait_time).mul_f64((-half_lives).exp2())
     }
 }
 
@@ -63,9 +63,12 @@ mod tests {
         commit_latency.record(Duration::from_secs(3));
         commit_latency.record(Duration::from_millis(3));
         let now = Instant::now();
-        let after = |half_lives| commit_latency.expected(now + HALF_LIFE * half_lives);
-        assert!(after(0) > Duration::from_secs(2), "{:?}", after(0));
-        assert!(after(1) <= Duration::from_millis(1_500) && after(12) < Duration::from_millis(1));
+        let expected_after = |half_lives| commit_latency.expected(now + HALF_LIFE * half_lives);
+        assert!(expected_after(0) > Duration::from_secs(2), "{:?}", expected_after(0));
+        assert!(
+            expected_after(1) <= Duration::from_millis(1_500)
+                && expected_after(12) < Duration::from_millis(1)
+        );
         commit_latency.record(Duration::from_secs(3_600));
         assert!(commit_latency.expected(Instant::now()) <= EXPECTED_MAX);
     }

@@ -22,31 +22,32 @@ pub fn find_outcome(
     epoch: Epoch,
     version: u64,
 ) -> Result<Option<(CallOutcome, Position)>, StateError> {
-    let ran =
+    let ran_outcome =
         |version, given, reply: GuestReply| CallOutcome::Ran { epoch, version, given, answer: Ok(reply) };
-    let (upto, given, message) = match state.earlier_attempt(request)? {
+    let (gate_position, given, message) = match state.earlier_attempt(request)? {
         PriorOutcome::NotExecuted => return Ok(None),
-        PriorOutcome::Replied(upto, stored) => match postcard::from_bytes(&stored) {
-            Ok(reply) => return Ok(Some((ran(version, ReplySource::Now, reply), upto))),
-            Err(_) => (upto, ReplySource::Now, REPLY_LOST),
+        PriorOutcome::Replied(gate_position, stored) => match postcard::from_bytes(&stored) {
+            Ok(reply) => return Ok(Some((ran_outcome(version, ReplySource::Now, reply), gate_position))),
+            Err(_) => (gate_position, ReplySource::Now, REPLY_LOST),
         },
-        PriorOutcome::Executed(upto) => (upto, ReplySource::Now, REPLY_LOST),
+        PriorOutcome::Executed(gate_position) => (gate_position, ReplySource::Now, REPLY_LOST),
         // A stored reply may come from another request with the same idempotency key.
         PriorOutcome::Unknown if idempotent.is_some() => (state.last(), ReplySource::Before, IN_DOUBT_BY_KEY),
         PriorOutcome::Unknown => (state.last(), ReplySource::Before, IN_DOUBT),
     };
     // With an idempotency key, larger replies are stored, and for longer.
-    let known = idempotent.map_or(Ok(IdempotencyStatus::Unknown), |idempotency| idempotency.look_up(view))?;
-    let message = match known {
+    let idempotency_status =
+        idempotent.map_or(Ok(IdempotencyStatus::Unknown), |idempotency| idempotency.look_up(view))?;
+    let message = match idempotency_status {
         IdempotencyStatus::Replied(version, Some(reply)) => {
-            return Ok(Some((ran(version, given, reply), upto)));
+            return Ok(Some((ran_outcome(version, given, reply), gate_position)));
         }
         IdempotencyStatus::Replied(_, None) => REPLY_LOST,
         IdempotencyStatus::Unknown
         | IdempotencyStatus::DifferentCaller
         | IdempotencyStatus::DifferentRequest => message,
     };
-    Ok(Some((CallOutcome::Failed(Problem::new(Code::OwnerLost, message).with_epoch(epoch)), upto)))
+    Ok(Some((CallOutcome::Failed(Problem::new(Code::OwnerLost, message).with_epoch(epoch)), gate_position)))
 }
 
 const REPLY_LOST: &str = "the call was executed, but its reply is lost: it was too large to store, or \

@@ -24,9 +24,9 @@ impl AuthorizedCall<'_> {
             Err(error) => return self.read_failure(error),
         };
         let changes = CallChanges { writes: vec![erasure::request_write(key)], ..CallChanges::default() };
-        let written = self.write(changes, &reply).await;
-        let written = self.check_not_deleted(written);
-        self.complete(written, Ok(Ok(reply)))
+        let write_result = self.write(changes, &reply).await;
+        let write_result = self.check_not_deleted(write_result);
+        self.complete(write_result, Ok(Ok(reply)))
     }
 }
 
@@ -55,15 +55,15 @@ pub(super) async fn finish(cx: &CallContext<'_>) -> Result<bool, ShardWriteError
     while erasure.is_in_progress(&*cx.handle.view)? {
         // Wait for the commit, so that other calls on the shard queue behind at most one step.
         cx.wait_for_commit(cx.handle.state.last()).await?;
-        let mut shared = cx.handle.lock_shared_rows().await;
+        let mut shared_rows = cx.handle.lock_shared_rows().await;
         let Some(step) = erasure.step(&*cx.handle.view, cx.cluster_time_ms_or_zero())? else { break };
         let growth = cx.handle.view.quota_exempt_growth(&stored_reply_writes(&step.writes))?;
         let changes = CallChanges {
-            writes: shared.track_change(&*cx.handle.view, step)?,
+            writes: shared_rows.track_change(&*cx.handle.view, step)?,
             is_auxiliary: true,
             ..CallChanges::default()
         };
-        cx.write(changes, &empty_reply()).await.inspect_err(|_| shared.invalidate_counts())?;
+        cx.write(changes, &empty_reply()).await.inspect_err(|_| shared_rows.invalidate_counts())?;
         cx.handle.view.add_quota_exempt_bytes(growth);
     }
     Ok(true)

@@ -40,15 +40,15 @@ impl ShardTask {
             input.kind.trigger(&input.request),
             input.request.target(),
         );
-        let authorized = check_access(&input.identity, run, &cluster.access);
-        let request = match &authorized {
+        let authorization = check_access(&input.identity, run, &cluster.access);
+        let request = match &authorization {
             Ok(run) => with_caller_headers(&input.request, run, &cluster.access),
             Err(_) => Arc::clone(&input.request),
         };
         // If authorization failed, the request still names the caller that another node assumed, who may have
         // stored replies here.
         let idempotent = IdempotentCall::from_request(&request, cluster.format_level.0)
-            .filter(|_| authorized.is_ok() && cx.call.query.is_none());
+            .filter(|_| authorization.is_ok() && cx.call.query.is_none());
         let idempotent = match input.kind {
             CallKind::Send => idempotent.map(IdempotentCall::deferred),
             _ => idempotent,
@@ -58,7 +58,7 @@ impl ShardTask {
         }
 
         // An attempt that was already executed got its reply above, even if its caller has since lost access.
-        let cx = &match authorized {
+        let cx = &match authorization {
             Ok(run) => AuthorizedCall { context: cx, run },
             Err(denied) => return cx.reject(denied.into()),
         };
@@ -141,7 +141,7 @@ impl ShardTask {
         };
         let _ = cx.call.guest_finished_at.set(Instant::now());
         let is_discarded = is_preflight && !writes.is_empty();
-        let written = match &answer {
+        let write_result = match &answer {
             Ok(Ok(reply)) => match prepare_writes(cx, reply, writes) {
                 Ok(writes) if is_discarded || writes.is_empty() => Ok(LogEffect::Unchanged),
                 Ok(writes) => {
@@ -151,9 +151,9 @@ impl ShardTask {
             },
             _ => Ok(LogEffect::Unchanged),
         };
-        let written = cx.check_not_deleted(written);
-        self.retain_instance(cx.workload, warm, written.is_ok() && !is_discarded);
-        cx.complete(written, answer)
+        let write_result = cx.check_not_deleted(write_result);
+        self.retain_instance(cx.workload, warm, write_result.is_ok() && !is_discarded);
+        cx.complete(write_result, answer)
     }
 }
 
@@ -232,14 +232,15 @@ fn prepare_writes(
 /// node may have had outdated information about the caller.
 pub(crate) fn with_caller_headers(
     request: &Arc<GuestRequest>,
-    authorized: &AuthorizedRun,
+    authorization: &AuthorizedRun,
     tokens: &AccessTokens,
 ) -> Arc<GuestRequest> {
-    let caller = authorized.caller();
-    let claimed = request.headers.iter().filter(|(name, _)| name == CALLER).map(|(_, value)| value.as_str());
+    let caller = authorization.caller();
+    let claimed_callers =
+        request.headers.iter().filter(|(name, _)| name == CALLER).map(|(_, value)| value.as_str());
     let has_token =
         |(name, value): &(String, String)| name == AUTHORIZATION && contains_token(value.as_bytes(), tokens);
-    if claimed.eq(caller.as_deref()) && !request.headers.iter().any(has_token) {
+    if claimed_callers.eq(caller.as_deref()) && !request.headers.iter().any(has_token) {
         return Arc::clone(request);
     }
     let mut request = GuestRequest::clone(request);

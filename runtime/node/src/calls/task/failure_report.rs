@@ -64,12 +64,12 @@ impl ShardTask {
     /// Records a failed attempt, and returns the reason to store in its row.
     pub(super) fn record_failed_attempt(
         &mut self,
-        stored: StoredCall<'_>,
+        stored_call: StoredCall<'_>,
         run: RunOutcome,
         outcome: &str,
         reason: &str,
     ) -> String {
-        let StoredCall { cause, method, attempt } = stored;
+        let StoredCall { cause, method, attempt } = stored_call;
         let failure = Failure {
             cause,
             outcome: outcome.to_owned(),
@@ -131,8 +131,8 @@ pub(super) fn format_diagnostics(last_output: &ErrorTail, error: Option<&CallErr
 }
 
 /// Returns the outcome name and the message for a guest's failed reply.
-pub(super) fn describe_failure(answer: &Result<GuestReply, GuestFailure>) -> (&'static str, String) {
-    match answer {
+pub(super) fn describe_failure(result: &Result<GuestReply, GuestFailure>) -> (&'static str, String) {
+    match result {
         Ok(reply) => {
             let body = truncate_text(&String::from_utf8_lossy(&reply.body));
             (outcome::status_outcome(reply.status), format!("status {}: {body}", reply.status))

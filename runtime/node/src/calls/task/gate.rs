@@ -105,11 +105,11 @@ impl OutputGate {
     ///
     /// The future stays pinned where the caller put it, because moving it would copy kilobytes.
     pub async fn release_while<T>(&mut self, mut future: Pin<&mut impl Future<Output = T>>) -> (T, usize) {
-        let mut released = 0;
+        let mut released_count = 0;
         loop {
             tokio::select! {
-                output = &mut future => return (output, released),
-                count = self.progress() => released += count,
+                output = &mut future => return (output, released_count),
+                count = self.progress() => released_count += count,
             }
         }
     }
@@ -124,29 +124,29 @@ impl OutputGate {
     }
 
     /// Adds a result and releases all that are committed. Returns the number of calls that finished.
-    pub fn push(&mut self, gated: GatedReply) -> usize {
-        self.waiting.push_back(gated);
+    pub fn push(&mut self, gated_reply: GatedReply) -> usize {
+        self.waiting.push_back(gated_reply);
         self.release()
     }
 
     /// Releases all results that are committed, and returns their number.
     pub fn release(&mut self) -> usize {
         let Some(committed) = &mut self.committed else { return self.abandon_all() };
-        let upto = *committed.borrow_and_update();
-        let before = self.waiting.len();
-        while let Some(gated) = self.waiting.pop_front_if(|gated| gated.upto <= upto) {
+        let commit_position = *committed.borrow_and_update();
+        let initial_len = self.waiting.len();
+        while let Some(gated) = self.waiting.pop_front_if(|gated| gated.upto <= commit_position) {
             if let Some(commit_latency) = &self.commit_latency {
                 commit_latency.record(gated.since.elapsed());
             }
             gated.release();
         }
-        before - self.waiting.len()
+        initial_len - self.waiting.len()
     }
 
     fn abandon_all(&mut self) -> usize {
-        let lost = self.waiting.len();
+        let abandoned_count = self.waiting.len();
         self.waiting.drain(..).for_each(GatedReply::abandon);
-        lost
+        abandoned_count
     }
 
     /// Waits until more of the log is committed or the epoch ends, and returns the number of calls that

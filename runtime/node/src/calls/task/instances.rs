@@ -54,11 +54,12 @@ pub struct ObservedState {
 }
 
 impl ObservedState {
-    fn fits(&self, at: ShardEpoch) -> Reusability {
+    fn fits(&self, shard_epoch: ShardEpoch) -> Reusability {
         // Check this before the position, so that a commit between the two reads is not missed.
         let is_over = self.committed.has_changed().is_err();
         let is_committed = *self.committed.borrow() >= self.upto;
-        InstanceMemory { source: self.at, is_committed, is_epoch_over: is_over }.reusability(AllRules, at)
+        InstanceMemory { source: self.at, is_committed, is_epoch_over: is_over }
+            .reusability(AllRules, shard_epoch)
     }
 }
 
@@ -106,30 +107,36 @@ impl<I> InstancePool<I> {
     }
 
     /// Takes an idle instance of this revision that may run on the given shard.
-    pub fn take(&self, workload: &str, revision: WorkloadRevision, at: ShardEpoch) -> Option<I> {
-        let mut dropped = Vec::new();
+    pub fn take(&self, workload: &str, revision: WorkloadRevision, shard_epoch: ShardEpoch) -> Option<I> {
+        let mut discarded_instances = Vec::new();
         let mut workloads = self.workloads();
         let idle = &mut workloads.get_mut(workload)?.idle;
-        let mut found = None;
+        let mut matching_instance = None;
         for index in (0..idle.len()).rev() {
-            match idle[index].observed.fits(at) {
+            match idle[index].observed.fits(shard_epoch) {
                 Reusability::Yes if idle[index].revision == revision => {
-                    found = idle.remove(index);
+                    matching_instance = idle.remove(index);
                     break;
                 }
-                Reusability::Never => dropped.extend(idle.remove(index)),
+                Reusability::Never => discarded_instances.extend(idle.remove(index)),
                 Reusability::Yes | Reusability::NotYet => {}
             }
         }
         // Unlock first, because dropping an instance is slow.
         drop(workloads);
-        drop(dropped);
-        found.map(|found| found.instance)
+        drop(discarded_instances);
+        matching_instance.map(|matching_instance| matching_instance.instance)
     }
 
     /// Returns an instance to the pool.
-    pub fn put(&self, workload: &str, revision: WorkloadRevision, instance: I, observed: ObservedState) {
-        let idle = IdleInstance { instance, revision, observed, since: Instant::now() };
+    pub fn put(
+        &self,
+        workload: &str,
+        revision: WorkloadRevision,
+        instance: I,
+        observed_state: ObservedState,
+    ) {
+        let idle = IdleInstance { instance, revision, observed: observed_state, since: Instant::now() };
         if let Some(pool) = self.workloads().get_mut(workload) {
             pool.idle.push_back(idle);
         }
@@ -143,26 +150,29 @@ impl<I> InstancePool<I> {
     /// Drops instances that have been idle for long, and all instances of undeployed workloads. Returns the
     /// number dropped.
     pub fn prune(&self, is_deployed: impl Fn(&str) -> bool) -> usize {
-        let mut dropped = Vec::new();
+        let mut discarded_instances = Vec::new();
         self.workloads().retain(|workload, pool| {
-            let stays = is_deployed(workload);
-            let old = pool.idle.partition_point(|idle| idle.since.elapsed() >= IDLE_TIMEOUT);
-            dropped.extend(pool.idle.drain(..if stays { old } else { pool.idle.len() }));
+            let is_retained = is_deployed(workload);
+            let expired_count = pool.idle.partition_point(|idle| idle.since.elapsed() >= IDLE_TIMEOUT);
+            discarded_instances
+                .extend(pool.idle.drain(..if is_retained { expired_count } else { pool.idle.len() }));
             // Running and waiting calls hold references to the semaphores.
-            stays || Arc::strong_count(&pool.call_permits) > 1 || Arc::strong_count(&pool.query_permits) > 1
+            is_retained
+                || Arc::strong_count(&pool.call_permits) > 1
+                || Arc::strong_count(&pool.query_permits) > 1
         });
-        dropped.len()
+        discarded_instances.len()
     }
 
     /// Drops the least recently used `1 / divisor` of each workload's idle instances. Returns the number
     /// dropped.
     pub fn evict(&self, divisor: usize) -> usize {
-        let mut dropped = Vec::new();
+        let mut discarded_instances = Vec::new();
         for pool in self.workloads().values_mut() {
-            let evicted = pool.idle.len().div_ceil(divisor);
-            dropped.extend(pool.idle.drain(..evicted));
+            let eviction_count = pool.idle.len().div_ceil(divisor);
+            discarded_instances.extend(pool.idle.drain(..eviction_count));
         }
-        dropped.len()
+        discarded_instances.len()
     }
 }
 
@@ -182,9 +192,9 @@ mod tests {
         WorkloadRevision { version, deployed: 0, secrets: 0 }
     }
 
-    fn put(instances: &InstancePool<char>, instance: char, upto: u64, log: &watch::Sender<Position>) {
-        let observed = ObservedState { at: HERE, upto: Position(upto), committed: log.subscribe() };
-        instances.put("w", revision(1), instance, observed);
+    fn put(instances: &InstancePool<char>, instance: char, position: u64, log: &watch::Sender<Position>) {
+        let observed_state = ObservedState { at: HERE, upto: Position(position), committed: log.subscribe() };
+        instances.put("w", revision(1), instance, observed_state);
     }
 
     #[tokio::test]

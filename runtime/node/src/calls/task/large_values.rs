@@ -25,21 +25,21 @@ impl CallContext<'_> {
         mut changes: CallChanges<'_>,
         reply: &GuestReply,
     ) -> Result<LogEffect, ShardWriteError> {
-        let read = |key: &[u8]| self.handle.view.get(key);
-        let divided = split_values(&read, take(&mut changes.writes), random_id)?;
-        let new: Vec<Parts> = divided.values.iter().map(|(parts, _)| *parts).collect();
-        if !new.is_empty() {
+        let read_row = |key: &[u8]| self.handle.view.get(key);
+        let split = split_values(&read_row, take(&mut changes.writes), random_id)?;
+        let new_parts: Vec<Parts> = split.values.iter().map(|(parts, _)| *parts).collect();
+        if !new_parts.is_empty() {
             self.handle.record_chunks()?;
         }
-        let mut staged = self.handle.view.stage();
-        let written = async {
+        let mut staged_bytes = self.handle.view.stage();
+        let write_result = async {
             let mut log_effect = LogEffect::Unchanged;
-            for batch in divided.batches(AllRules) {
+            for batch in split.batches(AllRules) {
                 match batch {
                     SplitBatch::Parts(rows) => {
                         let bytes = total_bytes(&rows) as u64;
                         self.submit(to_changes(rows), None, WriteOrder::Any).await?;
-                        staged.add(bytes);
+                        staged_bytes.add(bytes);
                         self.wait_for_commit(self.handle.state.last()).await?;
                     }
                     SplitBatch::Call(writes) => {
@@ -51,9 +51,9 @@ impl CallContext<'_> {
             Ok(log_effect)
         }
         .await;
-        let unused = if written.is_ok() { &divided.replaced } else { &new };
-        self.remove_staged(unused, staged).await;
-        written
+        let unused_parts = if write_result.is_ok() { &split.replaced } else { &new_parts };
+        self.remove_staged(unused_parts, staged_bytes).await;
+        write_result
     }
 
     /// Deletes chunks that no value refers to. If this fails, the rest are deleted at the start of the next
@@ -62,12 +62,12 @@ impl CallContext<'_> {
         self.remove_staged(parts, self.handle.view.stage()).await;
     }
 
-    async fn remove_staged(&self, parts: &[Parts], mut staged: StagedBytes<'_>) {
+    async fn remove_staged(&self, parts: &[Parts], mut staged_bytes: StagedBytes<'_>) {
         let mut rows = parts.iter().flat_map(Parts::removal);
         // The quota briefly counts the parts of the batch that is being submitted, so keep that batch small.
-        let batch_rows = if staged.is_empty() { usize::MAX } else { STAGED_REMOVAL_ROWS_MAX };
+        let batch_rows = if staged_bytes.is_empty() { usize::MAX } else { STAGED_REMOVAL_ROWS_MAX };
         while let Some(next) = next_batch(&mut rows.by_ref().take(batch_rows)) {
-            staged.subtract((total_bytes(&next) + next.len() * PART_BYTES) as u64);
+            staged_bytes.subtract((total_bytes(&next) + next.len() * PART_BYTES) as u64);
             if let Err(error) = self.submit(to_changes(next), None, WriteOrder::Any).await {
                 tracing::debug!(shard = %self.handle.shard, %error, "failed to delete chunks of a value");
                 return;

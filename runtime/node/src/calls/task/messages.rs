@@ -45,12 +45,12 @@ impl AuthorizedCall<'_> {
             return self.fail(Problem::new(Code::Resharding, message));
         }
         let (cluster, workload) = (self.services.cluster.view(), self.workload);
-        let new = move |view: &dyn StateView| {
+        let new_messages = move |view: &dyn StateView| {
             inbox::accept_delivery(AllRules, view, delivery, |sent| {
                 !cluster.is_deleted_since(&delivery.from, &workload.name, delivery.origin, sent.known)
             })
         };
-        self.enqueue(None, Box::new(new), empty_reply()).await
+        self.enqueue(None, Box::new(new_messages), empty_reply()).await
     }
 
     /// Stores a client's call as a message. The reply contains the message's ticket.
@@ -60,7 +60,7 @@ impl AuthorizedCall<'_> {
         idempotent: Option<IdempotentCall>,
     ) -> CallCompletion {
         let ticket = derive_ticket(self.call.id);
-        let arrived = InboxMessage {
+        let message = InboxMessage {
             from: None,
             method: request.method.clone(),
             headers: request.headers.clone(),
@@ -69,50 +69,50 @@ impl AuthorizedCall<'_> {
             trouble: None,
         };
         let key = request.key.clone();
-        let new = move |_: &dyn StateView| Ok((vec![(key, arrived)], None));
+        let new_messages = move |_: &dyn StateView| Ok((vec![(key, message)], None));
         let reply = GuestReply { body: format!("{ticket:016x}").into(), ..empty_reply() };
-        self.enqueue(idempotent, Box::new(new), reply).await
+        self.enqueue(idempotent, Box::new(new_messages), reply).await
     }
 
     async fn enqueue(
         &self,
         idempotent: Option<IdempotentCall>,
-        new: NewMessagesFn<'_>,
+        new_messages: NewMessagesFn<'_>,
         reply: GuestReply,
     ) -> CallCompletion {
         let Some(now) = self.services.time.now() else {
             let reason =
                 "cluster time is unknown until a majority of voters report their clocks: retry shortly";
-            let written = Err(ShardWriteError::Busy(reason.into()));
-            return self.complete(written, Ok(Ok(reply)));
+            let write_result = Err(ShardWriteError::Busy(reason.into()));
+            return self.complete(write_result, Ok(Ok(reply)));
         };
         self.handle.recount_if_near_quota(self.workload).await;
         let state_bytes_max = guests::limits(&self.workload.spec.limits).state_bytes;
         let changes = CallChanges {
             idempotent,
             shared: Some(Box::new(move |view, shared| {
-                let (arriving, mark) = new(view)?;
-                let waiting = shared.waiting(view)?;
-                let bytes: usize = arriving.iter().map(|(_, message)| message.body.len()).sum();
-                if !arriving.is_empty() && *waiting + arriving.len() > WAITING_MAX {
+                let (arrivals, mark) = new_messages(view)?;
+                let waiting_count = shared.waiting(view)?;
+                let bytes: usize = arrivals.iter().map(|(_, message)| message.body.len()).sum();
+                if !arrivals.is_empty() && *waiting_count + arrivals.len() > WAITING_MAX {
                     return Err(ShardWriteError::Busy(format!(
-                        "{waiting} messages are already queued there"
+                        "{waiting_count} messages are already queued there"
                     )));
                 }
-                if !arriving.is_empty() && view.bytes() + bytes as u64 > state_bytes_max {
+                if !arrivals.is_empty() && view.bytes() + bytes as u64 > state_bytes_max {
                     let reason =
                         "the workload has reached its state limit on the shard: raise its state_bytes";
                     return Err(ShardWriteError::Busy(reason.into()));
                 }
-                let mut writes = shared.track_change(view, inbox::enqueue(view, arriving, now)?)?;
+                let mut writes = shared.track_change(view, inbox::enqueue(view, arrivals, now)?)?;
                 writes.extend(mark);
                 Ok(writes)
             })),
             ..CallChanges::default()
         };
-        let written = self.write(changes, &reply).await;
-        let written = self.check_not_deleted(written);
-        let completion = self.complete_without_guest(written, reply);
+        let write_result = self.write(changes, &reply).await;
+        let write_result = self.check_not_deleted(write_result);
+        let completion = self.complete_without_guest(write_result, reply);
         CallCompletion { upto: inbox::confirmation_gate(AllRules, completion.upto), ..completion }
     }
 
@@ -125,13 +125,13 @@ impl AuthorizedCall<'_> {
             return self.fail(Problem::new(Code::NotFound, message));
         }
         let now = self.cluster_time_ms_or_zero();
-        let shared: SharedRowsChange<'_> = Box::new(move |view, shared| {
-            Ok(shared.track_change(view, inbox::apply_manual_action(view, key, command, now)?)?)
+        let shared_change: SharedRowsChange<'_> = Box::new(move |view, shared_change| {
+            Ok(shared_change.track_change(view, inbox::apply_manual_action(view, key, command, now)?)?)
         });
-        let changes = CallChanges { shared: Some(shared), ..CallChanges::default() };
-        let written = self.write(changes, &empty_reply()).await;
-        let written = self.check_not_deleted(written);
-        self.complete(written, Ok(Ok(empty_reply())))
+        let changes = CallChanges { shared: Some(shared_change), ..CallChanges::default() };
+        let write_result = self.write(changes, &empty_reply()).await;
+        let write_result = self.check_not_deleted(write_result);
+        self.complete(write_result, Ok(Ok(empty_reply())))
     }
 }
 
@@ -148,60 +148,63 @@ impl ShardTask {
         let (number, message) = match inbox::next(AllRules, &*cx.handle.view, key) {
             Ok(Some(oldest)) => oldest,
             Ok(None) | Err(_) => {
-                let shared: SharedRowsChange<'_> = Box::new(move |view, shared| {
-                    Ok(shared.track_change(view, inbox::skip_unreadable(view, key, now)?)?)
+                let shared_change: SharedRowsChange<'_> = Box::new(move |view, shared_change| {
+                    Ok(shared_change.track_change(view, inbox::skip_unreadable(view, key, now)?)?)
                 });
-                let changes = CallChanges { shared: Some(shared), ..CallChanges::default() };
-                let written = cx.write(changes, &empty_reply()).await;
-                return cx.complete(written, Ok(Ok(empty_reply())));
+                let changes = CallChanges { shared: Some(shared_change), ..CallChanges::default() };
+                let write_result = cx.write(changes, &empty_reply()).await;
+                return cx.complete(write_result, Ok(Ok(empty_reply())));
             }
         };
         let request = message_request(workload, key, &message);
-        let StoredCallResult { warm, answer, writes } = match self.authorize_message(&cx.run, &message) {
+        let StoredCallResult { warm, answer: guest_result, writes } = match self
+            .authorize_message(&cx.run, &message)
+        {
             Ok(()) => self.run_stored(cx, request, view).await,
             Err(denied) => StoredCallResult { warm: None, answer: Err(denied.into()), writes: Vec::new() },
         };
-        let stored = StoredCall { cause: CallCause::Message, method: &message.method, attempt };
-        let Some((run, reason)) = self.classify_attempt(workload, stored, &answer, warm.as_ref()) else {
-            return cx.complete(Ok(LogEffect::Unchanged), answer);
+        let stored_call = StoredCall { cause: CallCause::Message, method: &message.method, attempt };
+        let Some((run, reason)) = self.classify_attempt(workload, stored_call, &guest_result, warm.as_ref())
+        else {
+            return cx.complete(Ok(LogEffect::Unchanged), guest_result);
         };
         let mut is_reusable = run == RunOutcome::Done || writes.is_empty();
-        let (queued, now) = (&message, self.context.time.now().unwrap_or(now));
+        let (queued_message, now) = (&message, self.context.time.now().unwrap_or(now));
         let changes_for = |run, reason| {
-            let shared: SharedRowsChange<'_> = Box::new(move |view, shared| {
-                Ok(shared.track_change(
+            let shared_change: SharedRowsChange<'_> = Box::new(move |view, shared_change| {
+                Ok(shared_change.track_change(
                     view,
-                    inbox::record_attempt(view, key, number, queued, run, reason, now)?,
+                    inbox::record_attempt(view, key, number, queued_message, run, reason, now)?,
                 )?)
             });
-            CallChanges { shared: Some(shared), is_stored: true, ..CallChanges::default() }
+            CallChanges { shared: Some(shared_change), is_stored: true, ..CallChanges::default() }
         };
         let mut changes = changes_for(run, reason);
         let mut reply = empty_reply();
-        if let Ok(Ok(guest_reply)) = &answer
+        if let Ok(Ok(guest_reply)) = &guest_result
             && run == RunOutcome::Done
         {
             reply = guest_reply.clone();
             changes.writes.extend(scope_writes(workload.spec.state_scope, key, writes));
             changes.idempotent = message.ticket.map(|ticket| IdempotentCall::for_message(key, ticket));
         }
-        let mut written = cx.write(changes, &reply).await;
-        if let Err(ShardWriteError::TooLarge(reason) | ShardWriteError::NoReceiver(reason)) = &written {
+        let mut write_result = cx.write(changes, &reply).await;
+        if let Err(ShardWriteError::TooLarge(reason) | ShardWriteError::NoReceiver(reason)) = &write_result {
             // The writes or messages cannot be stored, which counts as a failed attempt.
             let reason =
-                self.record_failed_attempt(stored, RunOutcome::Failed, Code::GuestLimit.name(), reason);
+                self.record_failed_attempt(stored_call, RunOutcome::Failed, Code::GuestLimit.name(), reason);
             let changes = changes_for(RunOutcome::Failed, Some(reason));
-            written = cx.write(changes, &empty_reply()).await;
+            write_result = cx.write(changes, &empty_reply()).await;
             is_reusable = false;
         }
         if let Some(warm) = warm {
-            self.retain_instance(workload, warm, is_reusable && written.is_ok());
+            self.retain_instance(workload, warm, is_reusable && write_result.is_ok());
         }
-        let written = cx.check_not_deleted(written);
+        let write_result = cx.check_not_deleted(write_result);
         // Report success even if the guest rejected the message, because other messages may be queued behind
         // it.
-        let answer = answer.map(|_| Ok(empty_reply()));
-        cx.complete(written, answer)
+        let guest_result = guest_result.map(|_| Ok(empty_reply()));
+        cx.complete(write_result, guest_result)
     }
 
     /// Checks that the running version accepts this message from its sender.

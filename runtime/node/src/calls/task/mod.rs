@@ -160,7 +160,7 @@ impl ShardTask {
         let services = Arc::clone(&self.context);
         let mut open = true;
         while open || !self.gate.is_empty() {
-            let finished = tokio::select! {
+            let finished_count = tokio::select! {
                 call = queue.recv(), if open && self.gate.has_capacity() => match call {
                     Some(call) => {
                         if queue.is_empty() {
@@ -175,27 +175,27 @@ impl ShardTask {
                         0
                     }
                 },
-                finished = self.gate.progress() => finished,
+                finished_count = self.gate.progress() => finished_count,
             };
-            (self.on_finished)(finished);
+            (self.on_finished)(finished_count);
         }
     }
 
     /// Runs one call, and returns the number of calls that finished in the meantime.
     async fn process(&mut self, services: &TaskContext, call: QueuedCall) -> usize {
-        let (busy_permit, mut finished) = self.acquire_busy_permit(&call).await;
+        let (busy_permit, mut finished_count) = self.acquire_busy_permit(&call).await;
         self.load.record_dequeue();
         self.context.metrics.queue_depth.dec();
         if self.warm.is_none() {
-            finished += self.wait_until_ready(&call).await;
+            finished_count += self.wait_until_ready(&call).await;
         }
         if let Some(input) = call.cancel_handle.start() {
-            finished += self.run_call(services, call, &input).await;
+            finished_count += self.run_call(services, call, &input).await;
         } else {
-            finished += 1;
+            finished_count += 1;
         }
         drop(busy_permit);
-        finished
+        finished_count
     }
 
     /// Waits until another object may run. Also returns the number of earlier calls that finished in the
@@ -243,14 +243,14 @@ impl ShardTask {
         let is_served = call.permit.may_reply();
         // Take the view after checking the lease, because an older view may have outdated permissions.
         let view = self.context.cluster.view();
-        let prepared = match is_served && call.may_start(&self.context.start_guard) {
+        let preparation = match is_served && call.may_start(&self.context.start_guard) {
             true => self
                 .current_version(&call, &view)
                 .and_then(|workload| Ok((workload, self.open_state(&call, &view)?))),
             false => Err(CallOutcome::NotRun),
         };
-        let (workload, (handle, lost)) = match prepared {
-            Ok(prepared) => prepared,
+        let (workload, (handle, abandoned_count)) = match preparation {
+            Ok(preparation) => preparation,
             Err(outcome) => {
                 drop(call.permit);
                 let _ = call.reply.send(outcome);
@@ -263,7 +263,7 @@ impl ShardTask {
             let problem = Problem::new(Code::Overloaded, message).with_epoch(call.permit.epoch());
             drop(call.permit);
             let _ = call.reply.send(CallOutcome::Failed(problem));
-            return lost + 1;
+            return abandoned_count + 1;
         }
         if let Some(Err(problem)) = input.in_flight.as_ref().map(|permit| permit.start(self.reply_bytes))
             && self.is_new(&call)
@@ -271,18 +271,18 @@ impl ShardTask {
             let problem = problem.with_epoch(call.permit.epoch());
             drop(call.permit);
             let _ = call.reply.send(CallOutcome::Failed(problem));
-            return lost + 1;
+            return abandoned_count + 1;
         }
         let recorder = CallRecorder::new(&self.context.records, &workload, &input.request, &input.kind);
         let mut tracker = self.track_call(&workload, recorder);
         let cx = CallContext { services, call: &call, input, workload: &workload, handle: &handle };
         let mut gate = std::mem::take(&mut self.gate);
-        let (CallCompletion { outcome, log_effect, upto }, mut released) =
+        let (CallCompletion { outcome, log_effect, upto }, mut released_count) =
             gate.release_while(pin!(self.execute(&cx, &view))).await;
         if matches!(log_effect, LogEffect::Appended) && !call.is_enqueue && handle.may_have_erasures() {
             let mut steps = Box::pin(erasure::try_finish(&cx));
-            let (is_erased, finished) = gate.release_while(steps.as_mut()).await;
-            released += finished;
+            let (is_erased, finished_count) = gate.release_while(steps.as_mut()).await;
+            released_count += finished_count;
             if is_erased {
                 tracker.recorder.record_erasure(&input.request.key);
             }
@@ -294,17 +294,24 @@ impl ShardTask {
         if workload.spec.state_scope == StateScope::Object {
             self.return_instance(&workload, &handle, upto);
         }
-        let since = Instant::now();
-        tracker.failure = self.take_failure_report(&workload, input, &outcome, since >= call.deadline);
+        let gated_at = Instant::now();
+        tracker.failure = self.take_failure_report(&workload, input, &outcome, gated_at >= call.deadline);
         tracker.recorder.record_phases(
             call.queued_at,
             tracker.started_at,
             call.guest_finished_at.get().copied(),
-            since,
+            gated_at,
         );
-        let gated =
-            GatedReply { permit: call.permit, outcome, reply: call.reply, log_effect, upto, tracker, since };
-        lost + released + self.gate.push(gated)
+        let gated_reply = GatedReply {
+            permit: call.permit,
+            outcome,
+            reply: call.reply,
+            log_effect,
+            upto,
+            tracker,
+            since: gated_at,
+        };
+        abandoned_count + released_count + self.gate.push(gated_reply)
     }
 
     /// Returns whether a call that starts now is unlikely to commit before its deadline. A call that an
@@ -364,8 +371,8 @@ impl ShardTask {
         let handle = handle.filter(|handle| handle.epoch == epoch).ok_or(CallOutcome::NotRun)?;
         // Replies that await their commit in this epoch use the same log, even if the state was deleted.
         let is_new = self.handle.as_ref().is_none_or(|before| before.epoch != epoch);
-        let lost = if is_new { self.gate.switch_to(&handle.state) } else { 0 };
+        let abandoned_count = if is_new { self.gate.switch_to(&handle.state) } else { 0 };
         self.handle = Some(Arc::clone(&handle));
-        Ok((handle, lost))
+        Ok((handle, abandoned_count))
     }
 }

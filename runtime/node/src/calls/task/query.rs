@@ -55,9 +55,9 @@ impl ShardTask {
             CallKind::Query(query) => query,
             _ => &QuerySource::Client,
         };
-        let failed = |error| cx.complete(Err(error), Ok(Ok(empty_reply())));
+        let complete_with_error = |error| cx.complete(Err(error), Ok(Ok(empty_reply())));
         if let Err(error) = expire_for_query(cx, object).await {
-            return failed(error);
+            return complete_with_error(error);
         }
         let warm = match self.acquire_instance(&cx.run, cx.handle).await {
             Ok(warm) => warm,
@@ -66,35 +66,35 @@ impl ShardTask {
         let _read_guard = object.read().await;
         let view = match query_view(cx.handle, workload.spec.state_scope, &request.key) {
             Ok(view) => view,
-            Err(error) => return failed(error.into()),
+            Err(error) => return complete_with_error(error.into()),
         };
         let mut guest_request = to_host_request(request);
-        let from = sender(query);
+        let query_sender = sender(query);
         guest_request.purpose =
-            if from.is_some() { InvocationKind::ObjectQuery } else { InvocationKind::ClientQuery };
-        guest_request.headers.extend(from.map(|from| (FROM_HEADER.to_owned(), from)));
-        let ran = self.invoke(cx, warm, guest_request, view).await;
-        let Some(GuestRun { warm, mut answer, writes }) = ran else {
+            if query_sender.is_some() { InvocationKind::ObjectQuery } else { InvocationKind::ClientQuery };
+        guest_request.headers.extend(query_sender.map(|query_sender| (FROM_HEADER.to_owned(), query_sender)));
+        let invocation = self.invoke(cx, warm, guest_request, view).await;
+        let Some(GuestRun { warm, mut answer, writes }) = invocation else {
             return CallCompletion::without_writes(CallOutcome::NotRun, Position(0));
         };
         let _ = cx.call.guest_finished_at.set(std::time::Instant::now());
-        let checked = match &mut answer {
+        let validation = match &mut answer {
             Ok(Ok(reply)) => match (check_reply(input, reply, !writes.is_empty()), query) {
                 (Ok(()), QuerySource::Follower { node, after, .. })
                     if reply.header(FEED_HEADER).is_some() =>
                 {
                     cx.assign_cursor(object, *node, *after, reply).await
                 }
-                (checked, _) => checked,
+                (validation, _) => validation,
             },
             _ => Ok(()),
         };
-        let written = cx.check_not_deleted(checked.map(|()| LogEffect::Unchanged));
+        let write_result = cx.check_not_deleted(validation.map(|()| LogEffect::Unchanged));
         // In shard scope the instance is not reused: it may cache rows, and would not see what calls write.
         if workload.spec.state_scope == StateScope::Object {
-            self.retain_instance(workload, warm, written.is_ok() && writes.is_empty());
+            self.retain_instance(workload, warm, write_result.is_ok() && writes.is_empty());
         }
-        let completion = cx.complete(written, answer);
+        let completion = cx.complete(write_result, answer);
         CallCompletion { upto: reply_gate(AllRules, completion.upto), ..completion }
     }
 }

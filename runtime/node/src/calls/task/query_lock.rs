@@ -159,10 +159,10 @@ mod tests {
     #[tokio::test]
     async fn waiting_batch_blocks_new_queries() {
         let object = Arc::<ObjectLock>::default();
-        let running = (object.read().await, object.read().await);
+        let query_guards = (object.read().await, object.read().await);
         let mut batch = Box::pin(Arc::clone(&object).lock_exclusive());
         assert!((&mut batch).now_or_never().is_none() && object.read().now_or_never().is_none());
-        drop(running);
+        drop(query_guards);
         drop(batch.await);
         assert!(object.read().now_or_never().is_some());
     }

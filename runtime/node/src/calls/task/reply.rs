@@ -27,8 +27,8 @@ pub(super) struct CallCompletion {
 
 impl CallCompletion {
     /// Creates the completion of a call that wrote nothing.
-    pub(super) fn without_writes(outcome: CallOutcome, upto: Position) -> CallCompletion {
-        CallCompletion { outcome, log_effect: LogEffect::Unchanged, upto }
+    pub(super) fn without_writes(outcome: CallOutcome, gate_position: Position) -> CallCompletion {
+        CallCompletion { outcome, log_effect: LogEffect::Unchanged, upto: gate_position }
     }
 }
 
@@ -36,27 +36,29 @@ impl CallContext<'_> {
     /// Completes a call that has run. Its outcome waits for everything that the shard has logged so far.
     pub(super) fn complete(
         &self,
-        written: Result<LogEffect, ShardWriteError>,
-        answer: GuestResult,
+        write_result: Result<LogEffect, ShardWriteError>,
+        guest_result: GuestResult,
     ) -> CallCompletion {
-        let (workload, epoch, upto) = (self.workload, self.epoch(), self.handle.state.last());
-        let (version, nothing) = (workload.version, CallCompletion::without_writes);
-        match (written, answer) {
-            (Ok(log_effect), Ok(answer)) => CallCompletion {
-                outcome: CallOutcome::Ran { epoch, version, given: ReplySource::Now, answer },
+        let (workload, epoch, gate_position) = (self.workload, self.epoch(), self.handle.state.last());
+        let (version, without_writes) = (workload.version, CallCompletion::without_writes);
+        match (write_result, guest_result) {
+            (Ok(log_effect), Ok(guest_result)) => CallCompletion {
+                outcome: CallOutcome::Ran { epoch, version, given: ReplySource::Now, answer: guest_result },
                 log_effect,
-                upto,
+                upto: gate_position,
             },
-            (Ok(log_effect), Err(problem)) => {
-                CallCompletion { outcome: CallOutcome::Failed(problem.with_epoch(epoch)), log_effect, upto }
-            }
-            (Err(ShardWriteError::NotServed), _) => nothing(CallOutcome::NotRun, upto),
+            (Ok(log_effect), Err(problem)) => CallCompletion {
+                outcome: CallOutcome::Failed(problem.with_epoch(epoch)),
+                log_effect,
+                upto: gate_position,
+            },
+            (Err(ShardWriteError::NotServed), _) => without_writes(CallOutcome::NotRun, gate_position),
             (Err(ShardWriteError::Deleted), _) => {
                 let problem = state_deleted_problem(&workload.name).executed(Executed::RolledBack);
-                nothing(CallOutcome::Failed(problem.with_epoch(epoch)), upto)
+                without_writes(CallOutcome::Failed(problem.with_epoch(epoch)), gate_position)
             }
             (Err(ShardWriteError::DiskFull { full_for }), _) if self.is_moving(full_for) => {
-                nothing(CallOutcome::NotRun, upto)
+                without_writes(CallOutcome::NotRun, gate_position)
             }
             (Err(error), _) => {
                 let (code, executed) = match error {
@@ -72,7 +74,7 @@ impl CallContext<'_> {
                     _ => (Code::Internal, Executed::RolledBack),
                 };
                 let problem = Problem::new(code, error.to_string()).executed(executed);
-                nothing(CallOutcome::Failed(problem.with_epoch(epoch)), upto)
+                without_writes(CallOutcome::Failed(problem.with_epoch(epoch)), gate_position)
             }
         }
     }
@@ -80,14 +82,14 @@ impl CallContext<'_> {
     /// Completes a write that ran no guest. If the write is too large, the request is at fault.
     pub(super) fn complete_without_guest(
         &self,
-        written: Result<LogEffect, ShardWriteError>,
+        write_result: Result<LogEffect, ShardWriteError>,
         reply: GuestReply,
     ) -> CallCompletion {
-        match written {
+        match write_result {
             Err(ShardWriteError::TooLarge(reason)) => {
                 self.fail(Problem::new(Code::BodyTooLarge, format!("the request cannot be stored: {reason}")))
             }
-            written => self.complete(written, Ok(Ok(reply))),
+            write_result => self.complete(write_result, Ok(Ok(reply))),
         }
     }
 
@@ -112,16 +114,16 @@ impl CallContext<'_> {
         full_for < FULL_MOVE_WAIT && self.services.cluster.view().has_space_elsewhere()
     }
 
-    /// Returns `written`, or an error if the workload's state was deleted after the call was received. The
+    /// Returns `write_result`, or an error if the workload's state was deleted after the call was received. The
     /// guest may then have read partial state, and its writes are unreachable.
     pub(super) fn check_not_deleted(
         &self,
-        written: Result<LogEffect, ShardWriteError>,
+        write_result: Result<LogEffect, ShardWriteError>,
     ) -> Result<LogEffect, ShardWriteError> {
         if self.call.is_deleted(&self.services.cluster.view()) {
             Err(ShardWriteError::Deleted)
         } else {
-            written
+            write_result
         }
     }
 }

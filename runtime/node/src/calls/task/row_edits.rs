@@ -34,19 +34,19 @@ impl AuthorizedCall<'_> {
         let key = self.key();
         let too_many = "the object has too many rows to replace at once: restore its workload into another \
             cluster, and copy the object from there";
-        let (shared, own): (Vec<Write>, Vec<Write>) =
+        let (shared, object_rows): (Vec<Write>, Vec<Write>) =
             to_writes(rows).into_iter().partition(|row| is_shared_row(&row.key));
         let shared: BTreeMap<Bytes, Bytes> =
             shared.into_iter().filter_map(|row| Some((row.key, row.value?))).collect();
-        let writes = replace_state(&*self.handle.view, key, own).map_err(ShardWriteError::from);
+        let writes = replace_state(&*self.handle.view, key, object_rows).map_err(ShardWriteError::from);
         let writes =
             writes.and_then(|writes| writes.ok_or_else(|| ShardWriteError::TooLarge(too_many.into())));
         let (now, mut growth) = (self.cluster_time_ms_or_zero(), 0);
         let change: SharedRowsChange<'_> = Box::new(|view, shared_rows| {
-            let changed = replace_shared(view, key, &shared, now)?;
-            let changed = changed.ok_or_else(|| ShardWriteError::TooLarge(too_many.into()))?;
-            growth = self.handle.view.quota_exempt_growth(&stored_reply_writes(&changed.writes))?;
-            Ok(shared_rows.track_change(view, changed)?)
+            let shared_update = replace_shared(view, key, &shared, now)?;
+            let shared_update = shared_update.ok_or_else(|| ShardWriteError::TooLarge(too_many.into()))?;
+            growth = self.handle.view.quota_exempt_growth(&stored_reply_writes(&shared_update.writes))?;
+            Ok(shared_rows.track_change(view, shared_update)?)
         });
         let change = Some(change).filter(|_| !shared.is_empty());
         let completion = self.write_edit(writes, change, rows.len()).await;
@@ -59,22 +59,23 @@ impl AuthorizedCall<'_> {
     async fn write_edit(
         &self,
         writes: Result<Vec<Write>, ShardWriteError>,
-        shared: Option<SharedRowsChange<'_>>,
+        shared_change: Option<SharedRowsChange<'_>>,
         count: usize,
     ) -> CallCompletion {
         if let Some(rejection) = self.reject_shard_scope() {
             return rejection;
         }
         let reply = GuestReply { body: count.to_string().into(), ..empty_reply() };
-        let written = match writes {
+        let write_result = match writes {
             Ok(mut writes) => {
                 writes.push(feed::staged_feed_removal());
-                self.write(CallChanges { writes, shared, ..CallChanges::default() }, &reply).await
+                self.write(CallChanges { writes, shared: shared_change, ..CallChanges::default() }, &reply)
+                    .await
             }
             Err(error) => Err(error),
         };
-        let written = self.check_not_deleted(written);
-        self.complete_without_guest(written, reply)
+        let write_result = self.check_not_deleted(write_result);
+        self.complete_without_guest(write_result, reply)
     }
 
     /// Returns a rejection if the workload uses shard scope, and so has no objects.

@@ -45,7 +45,7 @@ impl ShardTask {
     ) -> CallCompletion {
         let workload = cx.workload;
         let started = Instant::now();
-        let until = cx.call.deadline.min(started + call_duration_max(workload));
+        let deadline = cx.call.deadline.min(started + call_duration_max(workload));
         let last_output = warm.instance.error_tail();
         warm.gate_requests(cx.handle);
         let guest = StreamingGuest {
@@ -68,7 +68,7 @@ impl ShardTask {
         self.context.streams.spawn(run_on_call_threads(guest.run(
             to_host_request(request),
             streams,
-            until,
+            deadline,
             view,
             head,
         )));
@@ -77,8 +77,9 @@ impl ShardTask {
             writes: Vec::new(),
         });
         self.load.record_call(started.elapsed());
-        let answer = outcome::explain_http_timeout(self.classify_result(workload, result, || last_output));
-        let written = match &answer {
+        let guest_result =
+            outcome::explain_http_timeout(self.classify_result(workload, result, || last_output));
+        let write_result = match &guest_result {
             Ok(Ok(head)) if !writes.is_empty() && !request.is_preflight() => {
                 let writes = scope_writes(workload.spec.state_scope, &request.key, writes);
                 let changes = CallChanges { writes, ..CallChanges::default() };
@@ -86,8 +87,8 @@ impl ShardTask {
             }
             _ => Ok(LogEffect::Unchanged),
         };
-        let written = cx.check_not_deleted(written);
-        cx.complete(written, answer)
+        let write_result = cx.check_not_deleted(write_result);
+        cx.complete(write_result, guest_result)
     }
 }
 
@@ -96,7 +97,7 @@ impl StreamingGuest {
         mut self,
         request: Request,
         streams: BodyStreams,
-        until: Instant,
+        deadline: Instant,
         view: Arc<dyn StateView>,
         head: oneshot::Sender<CallOutput>,
     ) {
@@ -108,7 +109,7 @@ impl StreamingGuest {
                 let _ = head.send(end);
             }
         };
-        let stream = Box::pin(self.warm.instance.stream(request, streams, until, view, head_sender));
+        let stream = Box::pin(self.warm.instance.stream(request, streams, deadline, view, head_sender));
         let (result, ()) = tokio::join!(stream, forward_head);
         let StreamingGuest { warm, records, mut report, counts } = self;
         let last_output = warm.instance.error_tail();

@@ -44,7 +44,7 @@ impl ShardTask {
         view: Arc<dyn StateView>,
     ) -> CallCompletion {
         let key = cx.key();
-        let unchanged = |answer| cx.complete(Ok(LogEffect::Unchanged), Ok(answer));
+        let complete_unchanged = |answer| cx.complete(Ok(LogEffect::Unchanged), Ok(answer));
         if command.act == TimerAction::Fire && self.context.cluster.view().paused.contains(&cx.workload.name)
         {
             return CallCompletion::without_writes(CallOutcome::NotRun, cx.handle.state.last());
@@ -62,9 +62,9 @@ impl ShardTask {
         let Some(timer) = timer else {
             if command.name == ERASING {
                 // Erasure steps run before every call, including this one.
-                return unchanged(Ok(empty_reply()));
+                return complete_unchanged(Ok(empty_reply()));
             }
-            return unchanged(Err(GuestFailure::NotFound(format!(
+            return complete_unchanged(Err(GuestFailure::NotFound(format!(
                 "{key:?} has no timer {:?}",
                 command.name
             ))));
@@ -92,11 +92,11 @@ impl ShardTask {
                 };
                 return cx.complete(cx.write(changes, &empty_reply()).await, Ok(Ok(empty_reply())));
             }
-            (TimerAction::Fire, _) => return unchanged(Ok(empty_reply())),
+            (TimerAction::Fire, _) => return complete_unchanged(Ok(empty_reply())),
             (TimerAction::RunNow | TimerAction::RunGivenUp, Some(now)) => Some(timer.due_now(now)),
         };
-        let written = write_timer(cx, name, next.as_ref(), Vec::new()).await;
-        cx.complete(cx.check_not_deleted(written), Ok(Ok(empty_reply())))
+        let write_result = write_timer(cx, name, next.as_ref(), Vec::new()).await;
+        cx.complete(cx.check_not_deleted(write_result), Ok(Ok(empty_reply())))
     }
 
     fn subscribers(&self, workload: &Workload, key: &str) -> SubscriberPresence {
@@ -118,13 +118,13 @@ impl ShardTask {
         view: Arc<dyn StateView>,
     ) -> CallCompletion {
         let workload = cx.workload;
-        let late = now.saturating_sub(timer.schedule.due.unwrap_or(now));
-        self.context.metrics.timers.observe(Duration::from_millis(late).as_secs_f64());
+        let lateness = now.saturating_sub(timer.schedule.due.unwrap_or(now));
+        self.context.metrics.timers.observe(Duration::from_millis(lateness).as_secs_f64());
         let request = stored_request(workload, name.key, &timer.method, &timer.body, Some(name.sender()));
         let StoredCallResult { warm, answer, writes } = self.run_stored(cx, request, view).await;
-        let stored =
+        let stored_call =
             StoredCall { cause: CallCause::Timer, method: &timer.method, attempt: timer.schedule.tries + 1 };
-        let Some((run, reason)) = self.classify_attempt(workload, stored, &answer, warm.as_ref()) else {
+        let Some((run, reason)) = self.classify_attempt(workload, stored_call, &answer, warm.as_ref()) else {
             return cx.complete(Ok(LogEffect::Unchanged), answer);
         };
         // Otherwise the guest's memory would reflect writes that were discarded.
@@ -136,26 +136,27 @@ impl ShardTask {
         } else {
             Vec::new()
         };
-        let mut written = write_timer(cx, name, next(run, reason).as_ref(), guest_writes).await;
-        if let Err(ShardWriteError::TooLarge(message) | ShardWriteError::NoReceiver(message)) = &written {
+        let mut write_result = write_timer(cx, name, next(run, reason).as_ref(), guest_writes).await;
+        if let Err(ShardWriteError::TooLarge(message) | ShardWriteError::NoReceiver(message)) = &write_result
+        {
             // The writes or messages cannot be stored, which counts as a failed run.
             let failed_timer = next(
                 RunOutcome::Failed,
                 Some(self.record_failed_attempt(
-                    stored,
+                    stored_call,
                     RunOutcome::Failed,
                     Code::GuestLimit.name(),
                     message,
                 )),
             );
-            written = write_timer(cx, name, failed_timer.as_ref(), Vec::new()).await;
+            write_result = write_timer(cx, name, failed_timer.as_ref(), Vec::new()).await;
             is_reusable = false;
         }
         if let Some(warm) = warm {
-            self.retain_instance(workload, warm, is_reusable && written.is_ok());
+            self.retain_instance(workload, warm, is_reusable && write_result.is_ok());
         }
-        let written = cx.check_not_deleted(written);
-        cx.complete(written, answer)
+        let write_result = cx.check_not_deleted(write_result);
+        cx.complete(write_result, answer)
     }
 
     /// Like [`classify_run`], but also returns the reason for a failure. While two versions are in use, a
@@ -164,8 +165,8 @@ impl ShardTask {
     pub(super) fn classify_attempt(
         &mut self,
         workload: &Workload,
-        stored: StoredCall<'_>,
-        answer: &GuestResult,
+        stored_call: StoredCall<'_>,
+        guest_result: &GuestResult,
         guest: Option<&WarmInstance>,
     ) -> Option<(RunOutcome, Option<String>)> {
         let is_transient = guest.is_some_and(|warm| warm.instance.saw_transient_error());
@@ -174,18 +175,18 @@ impl ShardTask {
             let current = view.workloads.get(&workload.name);
             current.is_none_or(|current| current.canary.is_none() && current.version == workload.version)
         };
-        let run = match classify_run(answer)? {
+        let run = match classify_run(guest_result)? {
             RunOutcome::Done => return Some((RunOutcome::Done, None)),
-            RunOutcome::Rejected if answer.is_ok() && (is_transient || !is_only_version()) => {
+            RunOutcome::Rejected if guest_result.is_ok() && (is_transient || !is_only_version()) => {
                 RunOutcome::Failed
             }
             run => run,
         };
-        let (outcome, reason) = match answer {
-            Ok(answer) => describe_failure(answer),
+        let (outcome, reason) = match guest_result {
+            Ok(guest_result) => describe_failure(guest_result),
             Err(problem) => (problem.code.name(), problem.detail.clone()),
         };
-        Some((run, Some(self.record_failed_attempt(stored, run, outcome, &reason))))
+        Some((run, Some(self.record_failed_attempt(stored_call, run, outcome, &reason))))
     }
 
     /// Runs a stored call (a message or a timer) in the guest.
@@ -240,19 +241,19 @@ async fn write_timer(
     cx.write(changes, &empty_reply()).await
 }
 
-/// Builds the guest's request for a stored call. `from` identifies the caller.
+/// Builds the guest's request for a stored call. `sender` identifies the caller.
 pub(super) fn stored_request(
     workload: &Workload,
     key: &str,
     method: &str,
     body: &[u8],
-    from: Option<String>,
+    sender: Option<String>,
 ) -> Request {
     let is_http = workload.spec.http.is_some();
     Request {
         key: key.to_owned(),
         method: if is_http { "POST" } else { method }.to_owned(),
-        headers: from.map(|from| (FROM_HEADER.to_owned(), from)).into_iter().collect(),
+        headers: sender.map(|sender| (FROM_HEADER.to_owned(), sender)).into_iter().collect(),
         body: body.to_vec(),
         trailers: Vec::new(),
         http: is_http.then(|| http_target(method)),
@@ -267,8 +268,8 @@ pub fn http_target(method: &str) -> HttpTarget {
 }
 
 /// Classifies a run. Returns `None` if this node was at fault, in which case the run does not count.
-fn classify_run(answer: &GuestResult) -> Option<RunOutcome> {
-    match answer {
+fn classify_run(guest_result: &GuestResult) -> Option<RunOutcome> {
+    match guest_result {
         Ok(Ok(reply)) if reply.status < REJECTED_STATUS_MIN => Some(RunOutcome::Done),
         Ok(Ok(reply)) if reply.status >= HTTP_ERRORS_FROM => Some(RunOutcome::Failed),
         Ok(_) => Some(RunOutcome::Rejected),

@@ -63,12 +63,12 @@ impl WarmInstance {
     pub(super) async fn call(
         self,
         request: Request,
-        until: Instant,
+        deadline: Instant,
         state: Arc<dyn StateView>,
     ) -> (WarmInstance, CallOutput) {
         let WarmInstance { instance, epoch, revision, requests, memory_bytes_max, _gauge_guard: _counted } =
             self;
-        let (instance, end) = instance.call_owned(request, until, state).await;
+        let (instance, end) = instance.call_owned(request, deadline, state).await;
         (WarmInstance { instance, epoch, revision, requests, memory_bytes_max, _gauge_guard: _counted }, end)
     }
 
@@ -124,33 +124,34 @@ impl ShardTask {
         view: Arc<dyn StateView>,
     ) -> Option<GuestRun> {
         let (workload, started) = (cx.workload, Instant::now());
-        let mut until = started + call_duration_max(workload);
+        let mut deadline = started + call_duration_max(workload);
         let caller_deadline = cx.call.deadline - REPLY_MARGIN.min((cx.call.deadline - started) / 10);
         if cx.call.query.is_some() && !workload.spec.read_only.contains(&request.method) {
-            until = until.min(started + QUERY_TIMEOUT);
+            deadline = deadline.min(started + QUERY_TIMEOUT);
         }
         // A single-use instance can stop at the caller's deadline, so the caller learns the outcome of its
         // writes.
-        let uses_caller_deadline = !workload.reuses_instances() && caller_deadline < until;
+        let uses_caller_deadline = !workload.reuses_instances() && caller_deadline < deadline;
         if uses_caller_deadline {
-            until = caller_deadline;
+            deadline = caller_deadline;
         }
         let is_http = request.http.is_some();
         warm.gate_requests(cx.handle);
-        let finished = tokio::select! {
+        let call_result = tokio::select! {
             biased;
-            finished = warm.call(request, until, view) => Some(finished),
+            call_result = warm.call(request, deadline, view) => Some(call_result),
             () = cx.handle.epoch_ended() => None,
         };
         self.load.record_call(started.elapsed());
-        let (warm, CallOutput { result, writes }) = finished?;
+        let (warm, CallOutput { result, writes }) = call_result?;
         let is_late =
             uses_caller_deadline && matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
-        let answer = self.classify_result(workload, result, || warm.instance.error_tail());
-        let answer = if is_late { answer.map_err(outcome::to_deadline_exceeded) } else { answer };
+        let guest_result = self.classify_result(workload, result, || warm.instance.error_tail());
+        let guest_result =
+            if is_late { guest_result.map_err(outcome::to_deadline_exceeded) } else { guest_result };
         Some(GuestRun {
             warm,
-            answer: if is_http { outcome::explain_http_timeout(answer) } else { answer },
+            answer: if is_http { outcome::explain_http_timeout(guest_result) } else { guest_result },
             writes,
         })
     }
@@ -176,12 +177,13 @@ impl ShardTask {
         if !workload.secrets.by_name.is_empty() {
             self.context.guests.secrets().ensure_keys(&workload.name, &workload.secrets).await?;
         }
-        let cached = match workload.spec.state_scope {
+        let cached_instance = match workload.spec.state_scope {
             StateScope::Shard => self.warm.take(),
             StateScope::Object => self.borrow_instance(workload, handle),
         };
-        let fits = |warm: &WarmInstance| warm.epoch == handle.epoch && warm.revision == workload.revision();
-        if let Some(warm) = cached.filter(fits) {
+        let is_reusable =
+            |warm: &WarmInstance| warm.epoch == handle.epoch && warm.revision == workload.revision();
+        if let Some(warm) = cached_instance.filter(is_reusable) {
             return Ok(warm);
         }
         let handler = self.context.guests.handler(&workload.spec.component).await.map_err(|error| {
@@ -207,10 +209,10 @@ impl ShardTask {
 
     /// Returns the clock that guests read, which also determines when their timers are due.
     fn clock(&self) -> Clock {
-        let (time, own) = (Arc::clone(&self.context.time), Clock::default());
+        let (time, local_clock) = (Arc::clone(&self.context.time), Clock::default());
         // Calls wait until the cluster time is known. The local clock is the fallback for clusters in which
         // some members run another build.
-        Clock::new(move || time.for_guests().unwrap_or_else(|| own.unix_time()))
+        Clock::new(move || time.for_guests().unwrap_or_else(|| local_clock.unix_time()))
     }
 
     /// Returns the sink for guests' spans.
@@ -279,23 +281,23 @@ impl ShardTask {
 
     /// Borrows a pooled instance, which may have run for other objects on any shard.
     fn borrow_instance(&self, workload: &Workload, handle: &StateHandle) -> Option<WarmInstance> {
-        let at = ShardEpoch { shard: self.shard, epoch: handle.epoch };
-        let mut warm = self.context.instances.take(&workload.name, workload.revision(), at)?;
+        let shard_epoch = ShardEpoch { shard: self.shard, epoch: handle.epoch };
+        let mut warm = self.context.instances.take(&workload.name, workload.revision(), shard_epoch)?;
         let setting = self.setting(workload, handle);
         warm.instance.reassign(setting.info, setting.log);
         warm.epoch = handle.epoch;
         Some(warm)
     }
 
-    /// Returns the instance to the pool. Its last call saw the shard's log up to `upto`.
-    pub(super) fn return_instance(&mut self, workload: &Workload, handle: &StateHandle, upto: Position) {
+    /// Returns the instance to the pool. Its last call saw the shard's log up to `position`.
+    pub(super) fn return_instance(&mut self, workload: &Workload, handle: &StateHandle, position: Position) {
         let Some(warm) = self.warm.take() else { return };
-        let observed = ObservedState {
+        let observed_state = ObservedState {
             at: ShardEpoch { shard: self.shard, epoch: handle.epoch },
-            upto,
+            upto: position,
             committed: handle.state.committed(),
         };
-        self.context.instances.put(&workload.name, warm.revision, warm, observed);
+        self.context.instances.put(&workload.name, warm.revision, warm, observed_state);
     }
 }
 

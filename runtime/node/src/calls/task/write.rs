@@ -112,12 +112,12 @@ impl CallContext<'_> {
             let stored_reply = (!changes.is_auxiliary).then(|| encode_for_log(reply));
             return self.submit(to_changes(writes), stored_reply, order).await;
         }
-        let mut shared = self.handle.lock_shared_rows().await;
-        let written = self.write_shared(changes, order, receivers, reply, &mut shared).await;
-        if written.is_err() {
-            shared.invalidate_counts();
+        let mut shared_rows = self.handle.lock_shared_rows().await;
+        let write_result = self.write_shared(changes, order, receivers, reply, &mut shared_rows).await;
+        if write_result.is_err() {
+            shared_rows.invalidate_counts();
         }
-        written
+        write_result
     }
 
     /// Writes a call's changes while holding the shared rows lock.
@@ -127,12 +127,12 @@ impl CallContext<'_> {
         order: WriteOrder,
         receivers: Vec<ShardId>,
         reply: &GuestReply,
-        shared: &mut SharedRows,
+        shared_rows: &mut SharedRows,
     ) -> Result<LogEffect, ShardWriteError> {
         let CallChanges { mut writes, idempotent, shared: change, is_stored, .. } = changes;
-        let mut staged = writes.extract_if(.., |write| feed::is_staged(write)).last();
+        let mut staged_write = writes.extract_if(.., |write| feed::is_staged(write)).last();
         if !receivers.is_empty() {
-            let undelivered = shared.undelivered(&*self.handle.view)?;
+            let undelivered = shared_rows.undelivered(&*self.handle.view)?;
             if !is_stored && *undelivered >= UNDELIVERED_MAX {
                 let message =
                     format!("{undelivered} messages from {} are awaiting delivery", self.call.workload.name);
@@ -145,21 +145,21 @@ impl CallContext<'_> {
             .message_naming(&self.services.cluster.view())
             .assign_names(AllRules, writes, receivers);
         if let Some(change) = change {
-            writes.extend(change(&*self.handle.view, shared)?);
+            writes.extend(change(&*self.handle.view, shared_rows)?);
         }
         if let Some(key) = erasure::requested_key(&writes) {
             self.handle.record_erasure()?;
             let marker_rows = erasure::start_writes(&*self.handle.view, key, self.cluster_time_ms_or_zero())?;
             writes.extend(marker_rows);
-            staged = Some(feed::staged_feed_removal());
+            staged_write = Some(feed::staged_feed_removal());
         }
-        let stored = staged.map(|staged| {
-            feed::resolve_staged(AllRules, &*self.handle.view, self.key(), staged, event_nonce())
+        let stored = staged_write.map(|staged_write| {
+            feed::resolve_staged(AllRules, &*self.handle.view, self.key(), staged_write, event_nonce())
         });
         let (rows, notification) = stored.transpose()?.unwrap_or_default();
         writes.extend(rows);
         let mut changes = with_index_rows(self.handle, writes)?;
-        let (served, mut growth) = (shared.aged_until.elapsed(), 0);
+        let (time_served, mut growth) = (shared_rows.aged_until.elapsed(), 0);
         if let Some(idempotency) = &idempotent {
             let state_bytes_max = guests::limits(&self.call.workload.spec.limits).state_bytes;
             let stored = idempotency.record_reply(
@@ -167,7 +167,7 @@ impl CallContext<'_> {
                 state_bytes_max,
                 self.workload.version,
                 reply,
-                served,
+                time_served,
             )?;
             growth = self.handle.view.quota_exempt_growth(&stored)?;
             changes.extend(stored);
@@ -177,15 +177,15 @@ impl CallContext<'_> {
         }
         self.submit(to_changes(changes), Some(encode_for_log(reply)), order).await?;
         if idempotent.is_some() {
-            shared.aged_until += served;
+            shared_rows.aged_until += time_served;
             self.handle.view.add_quota_exempt_bytes(growth);
         }
         if let Some(notification) = notification {
             let object = ObjectName { workload: self.call.workload.name.clone(), key: self.key().to_owned() };
-            let upto = feed::event_gate(AllRules, self.handle.state.last());
+            let gate_position = feed::event_gate(AllRules, self.handle.state.last());
             let commit = CommitBarrier {
                 at: (self.handle.shard, self.handle.epoch),
-                upto,
+                upto: gate_position,
                 committed: self.handle.state.committed(),
             };
             self.services.follow_up.subscriptions.notify(object, notification, commit);
@@ -204,10 +204,10 @@ impl CallContext<'_> {
         let request = if reply.is_some() { self.call.id } else { 0 };
         let growth = self.handle.view.feed_growth(&changes)?;
         let batch = WriteBatch { request, workload, changes, reply, idempotency: None };
-        let (changed, mut exclusive) = (self.services.cluster.changed(), None);
+        let (view_changes, mut exclusive) = (self.services.cluster.changed(), None);
         loop {
             // Read the change count first, so that the view is at least as new.
-            let change_count = *changed.borrow();
+            let change_count = *view_changes.borrow();
             let view = self.services.cluster.view();
             if self.call.is_deleted(&view) {
                 return Err(ShardWriteError::Deleted);
@@ -221,22 +221,23 @@ impl CallContext<'_> {
             }
             // If anything has changed, check again at the moment the write becomes visible. A deploy that asks
             // this node whether the workload has state then either sees the write, or is seen here.
-            let is_placed =
-                || *changed.borrow() == change_count || may_write(self.call, &self.services.cluster.view());
+            let is_placed = || {
+                *view_changes.borrow() == change_count || may_write(self.call, &self.services.cluster.view())
+            };
             // A query that is registered after this check reads after the batch.
             let must_wait = || {
                 order == WriteOrder::BetweenQueries
                     && exclusive.is_none()
                     && self.services.object_locks.has_queries()
             };
-            let written = self.handle.state.write_when(&batch, &|_| is_placed() && !must_wait()).await;
-            match written {
+            let write_result = self.handle.state.write_when(&batch, &|_| is_placed() && !must_wait()).await;
+            match write_result {
                 Err(ShardWriteError::Conflict) if must_wait() => {
                     exclusive = Some(self.exclude_queries().await)
                 }
                 Err(ShardWriteError::Conflict) => {}
-                written => {
-                    written?;
+                write_result => {
+                    write_result?;
                     self.handle.view.add_quota_exempt_bytes(growth);
                     self.services.follow_up.timer_queue.observe_changes(
                         self.handle.shard,
@@ -256,16 +257,16 @@ impl CallContext<'_> {
 
     /// Pins the workload's keys to their shards. The deploy that was about to move them detects this.
     async fn pin_keys(&self) -> Result<(), ShardWriteError> {
-        let until = self.call.deadline.into();
+        let deadline = self.call.deadline.into();
         let command =
             ControlCommand::SetMovable(SetMovable { name: self.call.workload.name.clone(), movable: false });
         let view = self.services.cluster.view();
-        let authorized =
+        let authorization =
             check_access(&Identity::Node(self.services.node), ClusterAction::PinKeys, &view.access)
                 .expect("it is for nodes");
-        match timeout_at(until, self.services.cluster.write(&authorized, command)).await {
+        match timeout_at(deadline, self.services.cluster.write(&authorization, command)).await {
             Ok(Ok(written)) => {
-                self.services.cluster.view_when(|view| view.applied >= written.index, until).await;
+                self.services.cluster.view_when(|view| view.applied >= written.index, deadline).await;
                 Ok(())
             }
             // The call counts as not run, so the router retries it until its deadline.
@@ -285,10 +286,10 @@ impl CallContext<'_> {
         .await
     }
 
-    /// Waits until the log is committed up to `upto`.
-    pub(super) async fn wait_for_commit(&self, upto: Position) -> Result<(), ShardWriteError> {
+    /// Waits until the log is committed up to `position`.
+    pub(super) async fn wait_for_commit(&self, position: Position) -> Result<(), ShardWriteError> {
         let mut committed = self.handle.state.committed();
-        let committed = committed.wait_for(|committed| *committed >= upto);
+        let committed = committed.wait_for(|committed| *committed >= position);
         match timeout_at(self.call.deadline.into(), committed).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(ShardWriteError::NotServed),
@@ -299,8 +300,9 @@ impl CallContext<'_> {
 /// Returns whether the call's writes would be unreachable here, because its workload was undeployed (with or
 /// without its state) or now maps keys differently.
 fn is_misplaced(call: &QueuedCall, view: &View) -> bool {
-    let stays = |now: &Arc<Workload>| now.spec.placement().is_compatible_with(call.workload.spec.placement());
-    !view.workloads.get(&call.workload.name).is_some_and(stays) || call.is_deleted(view)
+    let keeps_placement =
+        |now: &Arc<Workload>| now.spec.placement().is_compatible_with(call.workload.spec.placement());
+    !view.workloads.get(&call.workload.name).is_some_and(keeps_placement) || call.is_deleted(view)
 }
 
 /// Returns whether the call may write, according to `view`.
@@ -314,11 +316,11 @@ async fn target_shards(context: &TaskContext, writes: &[Write]) -> Result<Vec<Sh
     for (staged, row) in writes.iter().filter_map(staged_message) {
         let view = context.cluster.view();
         // On a retry, `send` itself reports the error.
-        let undeployed =
+        let undeployed_error =
             || ShardWriteError::Busy(format!("{} was undeployed during the call", staged.workload));
-        let workload = view.workloads.get(staged.workload).ok_or_else(undeployed)?;
-        let sent: SentMessage = decode(row)?;
-        let shard = shard_of(&context.guests, &view, workload, &sent.to).await;
+        let workload = view.workloads.get(staged.workload).ok_or_else(undeployed_error)?;
+        let message: SentMessage = decode(row)?;
+        let shard = shard_of(&context.guests, &view, workload, &message.to).await;
         shards.push(
             shard.map_err(|error| ShardWriteError::NoReceiver(format!("{}: {error}", staged.workload)))?,
         );

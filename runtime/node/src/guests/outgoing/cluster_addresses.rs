@@ -43,34 +43,39 @@ impl ClusterAddresses {
     ) -> BTreeSet<IpAddr> {
         let is_due = |host: &&String| {
             host.parse::<IpAddr>().is_err()
-                && self.lock().get(*host).is_none_or(|known| known.since.elapsed() >= CACHE_TTL)
+                && self
+                    .lock()
+                    .get(*host)
+                    .is_none_or(|resolved_host| resolved_host.since.elapsed() >= CACHE_TTL)
         };
         let due: Vec<&String> = hosts.iter().filter(is_due).collect();
         let semaphores = [lookups];
-        let found =
+        let lookup_results =
             join_all(due.iter().map(|host| timeout(LOOKUP_TIMEOUT, resolve(host, 0, &semaphores)))).await;
-        let mut all = self.lock();
-        for (host, found) in due.into_iter().zip(found) {
-            let known = all.entry(host.clone());
-            let known =
-                known.or_insert_with(|| ResolvedHost { addresses: Vec::new(), since: Instant::now() });
-            known.since = Instant::now();
-            match found {
-                Ok(Ok(found)) => {
-                    known.addresses = found.iter().map(|address| address.ip().to_canonical()).collect()
+        let mut resolved_hosts = self.lock();
+        for (host, lookup_results) in due.into_iter().zip(lookup_results) {
+            let resolved_host = resolved_hosts.entry(host.clone());
+            let resolved_host = resolved_host
+                .or_insert_with(|| ResolvedHost { addresses: Vec::new(), since: Instant::now() });
+            resolved_host.since = Instant::now();
+            match lookup_results {
+                Ok(Ok(lookup_results)) => {
+                    resolved_host.addresses =
+                        lookup_results.iter().map(|address| address.ip().to_canonical()).collect()
                 }
                 _ => {
                     tracing::debug!(target: LOG_TARGET, host, "failed to resolve a node's hostname; using cached addresses")
                 }
             }
         }
-        all.retain(|host, _| hosts.contains(host));
-        let named = all.values().flat_map(|known| known.addresses.iter().copied());
+        resolved_hosts.retain(|host, _| hosts.contains(host));
+        let host_addresses =
+            resolved_hosts.values().flat_map(|resolved_host| resolved_host.addresses.iter().copied());
         hosts
             .iter()
             .filter_map(|host| host.parse().ok())
             .map(|ip: IpAddr| ip.to_canonical())
-            .chain(named)
+            .chain(host_addresses)
             .collect()
     }
 
@@ -85,14 +90,20 @@ mod tests {
 
     #[tokio::test]
     async fn unresolvable_name_keeps_other_addresses() {
-        let own = ClusterAddresses::default();
+        let cluster_addresses = ClusterAddresses::default();
         let lookups = Arc::new(Semaphore::new(4));
         let hosts = ["10.0.0.1", "gone.invalid", "localhost"].map(str::to_owned).into();
-        let found = own.resolve_all(&hosts, &lookups).await;
+        let resolved_addresses = cluster_addresses.resolve_all(&hosts, &lookups).await;
         let ip = |text: &str| text.parse::<IpAddr>().unwrap();
-        assert!(found.contains(&ip("10.0.0.1")) && found.contains(&ip("127.0.0.1")), "{found:?}");
+        assert!(
+            resolved_addresses.contains(&ip("10.0.0.1")) && resolved_addresses.contains(&ip("127.0.0.1")),
+            "{resolved_addresses:?}"
+        );
         let stale = ResolvedHost { addresses: vec![ip("10.0.0.2")], since: Instant::now() - CACHE_TTL };
-        own.lock().insert("gone.invalid".to_owned(), stale);
-        assert!(own.resolve_all(&hosts, &lookups).await.contains(&ip("10.0.0.2")), "it stood for that");
+        cluster_addresses.lock().insert("gone.invalid".to_owned(), stale);
+        assert!(
+            cluster_addresses.resolve_all(&hosts, &lookups).await.contains(&ip("10.0.0.2")),
+            "it stood for that"
+        );
     }
 }

@@ -186,16 +186,16 @@ impl OutgoingHttp for GrantedHosts {
                 Arc::clone(semaphore).try_acquire_owned().map_err(|_| OutgoingError::TooMany)
             };
             let permit = [permit(&quota.connections)?, permit(&limiter.connections)?];
-            let until = Instant::now() + timeouts.connect.unwrap_or(CONNECT_TIMEOUT);
-            let connected = timeout_at(until, connect(&target, &cluster, &limiter, &quota));
-            let stream = connected.await.map_err(|_| OutgoingError::Timeout)??;
+            let deadline = Instant::now() + timeouts.connect.unwrap_or(CONNECT_TIMEOUT);
+            let connect_future = timeout_at(deadline, connect(&target, &cluster, &limiter, &quota));
+            let stream = connect_future.await.map_err(|_| OutgoingError::Timeout)??;
             if !target.tls {
                 return exchange(stream, request, timeouts, permit).await;
             }
             let tls_error = |error: OutboundTlsError| OutgoingError::Tls(error.to_string());
             let trust = TrustStore::system().map_err(tls_error)?;
-            let secured = timeout_at(until, trust.connect(&target.host, stream)).await;
-            let stream = secured.map_err(|_| OutgoingError::Timeout)?.map_err(tls_error)?;
+            let tls_result = timeout_at(deadline, trust.connect(&target.host, stream)).await;
+            let stream = tls_result.map_err(|_| OutgoingError::Timeout)?.map_err(tls_error)?;
             exchange(stream, request, timeouts, permit).await
         }
         .boxed()
@@ -210,10 +210,10 @@ async fn connect(
     quota: &WorkloadQuota,
 ) -> Result<TcpStream, OutgoingError> {
     let host = strip_host(&target.host);
-    let found = resolve(host, target.port, &[&quota.lookups, &limiter.lookups]).await?;
+    let resolved_addresses = resolve(host, target.port, &[&quota.lookups, &limiter.lookups]).await?;
     let cluster_ips = limiter.cluster_addresses.resolve_all(cluster, &limiter.lookups).await;
     let mut last = OutgoingError::Forbidden(host.to_owned());
-    for address in found {
+    for address in resolved_addresses {
         let ip = address.ip().to_canonical();
         let is_allowed_loopback = target.may_be_loopback && ip.is_loopback();
         if !is_allowed_loopback
@@ -249,21 +249,21 @@ async fn resolve(
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
-    let failed = |error: &dyn std::fmt::Display| OutgoingError::Dns(format!("{host}: {error}"));
+    let dns_error = |error: &dyn std::fmt::Display| OutgoingError::Dns(format!("{host}: {error}"));
     let mut permits = Vec::with_capacity(semaphores.len());
     for semaphores in semaphores {
-        permits.push(Arc::clone(semaphores).acquire_owned().await.map_err(|error| failed(&error))?);
+        permits.push(Arc::clone(semaphores).acquire_owned().await.map_err(|error| dns_error(&error))?);
     }
     let name = host.to_owned();
     let looked_up = tokio::task::spawn_blocking(move || {
         let _permits = permits;
         (name.as_str(), port).to_socket_addrs().map(Iterator::collect::<Vec<_>>)
     });
-    let found = looked_up.await.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;
-    if found.is_empty() {
-        return Err(failed(&"no addresses found"));
+    let addresses = looked_up.await.map_err(|error| dns_error(&error))?.map_err(|error| dns_error(&error))?;
+    if addresses.is_empty() {
+        return Err(dns_error(&"no addresses found"));
     }
-    Ok(found)
+    Ok(addresses)
 }
 
 /// Returns the address that a connection finally reaches if it passes through NAT64.
@@ -322,17 +322,17 @@ where
     let pending_response = sender.send_request(origin_form(request)?);
     let pending_response =
         timeout(timeouts.first_byte.unwrap_or(FIRST_BYTE_TIMEOUT), pending_response).boxed();
-    let (answer, driver) = match select(pending_response, connection).await {
-        Either::Left((answer, connection)) => (answer, connection),
+    let (response_result, driver) = match select(pending_response, connection).await {
+        Either::Left((response_result, connection)) => (response_result, connection),
         Either::Right(((), pending_response)) => (pending_response.await, async {}.boxed()),
     };
-    let response = answer.map_err(|_| OutgoingError::Timeout)?.map_err(protocol)?;
-    let between = timeouts.between_bytes.unwrap_or(BETWEEN_BYTES_TIMEOUT);
+    let response = response_result.map_err(|_| OutgoingError::Timeout)?.map_err(protocol)?;
+    let frame_timeout = timeouts.between_bytes.unwrap_or(BETWEEN_BYTES_TIMEOUT);
     let driver = async move {
         let _permit = permit;
         driver.await;
     };
-    Ok((response.map(|body| with_frame_timeout(body, between)), driver.boxed()))
+    Ok((response.map(|body| with_frame_timeout(body, frame_timeout)), driver.boxed()))
 }
 
 /// Reduces the request's URI to its path and query, as sent to an origin server.
@@ -347,10 +347,10 @@ fn origin_form(
 }
 
 /// Applies a timeout to each frame of a body.
-fn with_frame_timeout(body: Incoming, between: Duration) -> UnsyncBoxBody<Bytes, OutgoingError> {
+fn with_frame_timeout(body: Incoming, frame_timeout: Duration) -> UnsyncBoxBody<Bytes, OutgoingError> {
     let parts = stream::unfold(Some(body), move |body| async move {
         let mut body = body?;
-        let part: Result<Frame<Bytes>, OutgoingError> = match timeout(between, body.frame()).await {
+        let part: Result<Frame<Bytes>, OutgoingError> = match timeout(frame_timeout, body.frame()).await {
             Ok(None) => return None,
             Ok(Some(Ok(frame))) => return Some((Ok(frame), Some(body))),
             Ok(Some(Err(error))) => Err(OutgoingError::Protocol(error.to_string())),
@@ -393,14 +393,19 @@ mod tests {
     #[test]
     fn one_workload_cannot_exhaust_limits() {
         let limiter = OutgoingLimiter::default();
-        let (quota, same) = (limiter.quota("slow"), limiter.quota("slow"));
+        let (quota, same_quota) = (limiter.quota("slow"), limiter.quota("slow"));
         for (own, again, others, limit) in [
-            (&quota.connections, &same.connections, &limiter.quota("other").connections, CONNECTIONS_MAX),
-            (&quota.lookups, &same.lookups, &limiter.quota("other").lookups, LOOKUPS_MAX),
+            (
+                &quota.connections,
+                &same_quota.connections,
+                &limiter.quota("other").connections,
+                CONNECTIONS_MAX,
+            ),
+            (&quota.lookups, &same_quota.lookups, &limiter.quota("other").lookups, LOOKUPS_MAX),
         ] {
-            let taken: Vec<_> = std::iter::from_fn(|| own.try_acquire().ok()).collect();
+            let permits: Vec<_> = std::iter::from_fn(|| own.try_acquire().ok()).collect();
             assert!(again.try_acquire().is_err() && others.try_acquire().is_ok());
-            assert!(taken.len() < limit / 2);
+            assert!(permits.len() < limit / 2);
         }
     }
 }

@@ -22,8 +22,8 @@ pub fn encrypt(key: &SecretKey, workload: &str, name: &str, value: &str) -> Opti
 }
 
 /// Decrypts the output of [`encrypt`]. Returns `None` if the key, workload or name does not match.
-pub fn decrypt(key: &[u8; 32], workload: &str, name: &str, sealed: &SealedValue) -> Option<String> {
-    let mut bytes = sealed.bytes.clone();
+pub fn decrypt(key: &[u8; 32], workload: &str, name: &str, sealed_value: &SealedValue) -> Option<String> {
+    let mut bytes = sealed_value.bytes.clone();
     let value = cipher(key)?
         .open_in_place(only_nonce(), Aad::from(associated_data(workload, name)), &mut bytes)
         .ok()?;
@@ -51,10 +51,13 @@ mod tests {
     #[test]
     fn decrypts_only_with_matching_context() {
         let key = generate_key().unwrap();
-        let sealed = encrypt(&key, "shop", "password", "hunter2 hunter2").unwrap();
-        assert!(!sealed.bytes.windows(7).any(|window| window == b"hunter2"));
-        assert_eq!(decrypt(&key.bytes, "shop", "password", &sealed).as_deref(), Some("hunter2 hunter2"));
-        assert_eq!(decrypt(&key.bytes, "other", "password", &sealed), None);
-        assert_eq!(decrypt(&generate_key().unwrap().bytes, "shop", "password", &sealed), None);
+        let sealed_value = encrypt(&key, "shop", "password", "hunter2 hunter2").unwrap();
+        assert!(!sealed_value.bytes.windows(7).any(|window| window == b"hunter2"));
+        assert_eq!(
+            decrypt(&key.bytes, "shop", "password", &sealed_value).as_deref(),
+            Some("hunter2 hunter2")
+        );
+        assert_eq!(decrypt(&key.bytes, "other", "password", &sealed_value), None);
+        assert_eq!(decrypt(&generate_key().unwrap().bytes, "shop", "password", &sealed_value), None);
     }
 }

@@ -64,8 +64,8 @@ impl KeyFile {
     }
 
     /// Adds keys, and blocks until they are on disk. On failure, nothing is added.
-    pub fn add(&self, added: &[SecretKey]) -> io::Result<()> {
-        self.update(|by_id| by_id.extend(added.iter().map(|key| (key.id, key.bytes))))
+    pub fn add(&self, new_keys: &[SecretKey]) -> io::Result<()> {
+        self.update(|by_id| by_id.extend(new_keys.iter().map(|key| (key.id, key.bytes))))
     }
 
     /// Deletes keys, which makes the values encrypted with them unrecoverable. On failure, nothing is
@@ -96,11 +96,11 @@ impl KeyFile {
 /// Replaces the file atomically and syncs it to disk.
 fn replace(file: &Path, by_id: &BTreeMap<u64, [u8; 32]>) -> io::Result<()> {
     let temporary = file.with_extension("new");
-    let mut written =
+    let mut temporary_file =
         OpenOptions::new().write(true).create(true).truncate(true).mode(MODE).open(&temporary)?;
     let text: String = by_id.iter().map(|(id, key)| format!("{id:016x} {}\n", hex(key))).collect();
-    written.write_all(text.as_bytes())?;
-    written.sync_all()?;
+    temporary_file.write_all(text.as_bytes())?;
+    temporary_file.sync_all()?;
     fs::rename(&temporary, file)?;
     match file.parent() {
         Some(directory) => File::open(directory)?.sync_all(),

@@ -43,15 +43,15 @@ impl Secrets {
 
     /// Fetches any missing keys for these secrets. Fails if no live node has one of them.
     pub async fn ensure_keys(&self, workload: &str, secrets: &WorkloadSecrets) -> Result<(), Problem> {
-        let missing = self.missing(secrets.by_name.values().map(|secret| secret.sealed.key));
-        if missing.is_empty() {
+        let missing_ids = self.missing(secrets.by_name.values().map(|secret| secret.sealed.key));
+        if missing_ids.is_empty() {
             return Ok(());
         }
-        self.fetch(missing).await;
-        let lacks = |(name, secret): (&String, &shardloom_control::Secret)| {
+        self.fetch(missing_ids).await;
+        let name_if_key_missing = |(name, secret): (&String, &shardloom_control::Secret)| {
             self.keys.get(secret.sealed.key).is_none().then(|| name.clone())
         };
-        let Some(name) = secrets.by_name.iter().find_map(lacks) else { return Ok(()) };
+        let Some(name) = secrets.by_name.iter().find_map(name_if_key_missing) else { return Ok(()) };
         let message = format!(
             "no live node has the encryption key for the secret {name:?} of {workload}: start the nodes \
              that are down, or set the secret again (`shardloom secrets set {workload} {name}`)"
@@ -84,27 +84,27 @@ impl Secrets {
     }
 
     /// Requests keys from each live peer in turn until none is missing.
-    pub async fn fetch(&self, mut missing: Vec<u64>) {
+    pub async fn fetch(&self, mut missing_ids: Vec<u64>) {
         let view = self.cluster.view();
         for peer in view.live_nodes().filter(|node| *node != view.this_node) {
-            let (request, deadline) = (rpc::Keys(missing.clone()), Instant::now() + PEER_TIMEOUT);
+            let (request, deadline) = (rpc::Keys(missing_ids.clone()), Instant::now() + PEER_TIMEOUT);
             let Ok(keys) = self.cluster.rpc(peer, TrafficClass::Control, request, deadline).await else {
                 continue;
             };
             if let Err(reason) = self.store(keys).await {
                 tracing::warn!(reason, "failed to store encryption keys for secrets");
             }
-            missing.retain(|id| self.keys.get(*id).is_none());
-            if missing.is_empty() {
+            missing_ids.retain(|id| self.keys.get(*id).is_none());
+            if missing_ids.is_empty() {
                 return;
             }
         }
     }
 
     /// Persists keys on this node's disk.
-    pub async fn store(&self, added: Vec<SecretKey>) -> Result<(), String> {
+    pub async fn store(&self, new_keys: Vec<SecretKey>) -> Result<(), String> {
         let keys = Arc::clone(&self.keys);
-        let stored = tokio::task::spawn_blocking(move || keys.add(&added)).await;
-        stored.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+        let store_result = tokio::task::spawn_blocking(move || keys.add(&new_keys)).await;
+        store_result.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 }

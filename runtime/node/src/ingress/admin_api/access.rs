@@ -46,19 +46,19 @@ pub async fn create(
     let role: TokenRole =
         role.0.parse().map_err(|error: ParseRoleError| Problem::new(Code::BadRequest, error.to_string()))?;
     if !workloads.is_empty() || expires_in_s.is_some() {
-        let unsupported = |message| {
+        let unsupported_error = |message| {
             let message = format!("nodes on older releases would ignore this token's limits: {message}");
             Problem::new(Code::Refused, message)
         };
-        builds::wait_for_level(&server.cluster, features::TOKEN_LIMITS).await.map_err(unsupported)?;
+        builds::wait_for_level(&server.cluster, features::TOKEN_LIMITS).await.map_err(unsupported_error)?;
     }
     let limits = TokenLimits { workloads, ends_at_unix_ms: expiry_unix_ms(&server, expires_in_s)? };
     if !expires_within_creator(&request.by, &limits) {
         return Err(outlives_creator());
     }
-    let failed =
+    let internal_error =
         |error: getrandom::Error| Problem::new(Code::Internal, format!("cannot generate a token: {error}"));
-    let token = token_secret::generate().map_err(failed)?;
+    let token = token_secret::generate().map_err(internal_error)?;
     let digest = Digest(token_secret::digest(token.as_bytes()));
     let bounds = Bounds::from_limits(&limits);
     let create = CreateAccessToken { name: name.clone(), role, digest };
@@ -114,9 +114,10 @@ fn outlives_creator() -> Problem {
 }
 
 /// Returns whether a token with these limits expires no later than the token that creates it.
-fn expires_within_creator(by: &AuthorizedAction, limits: &TokenLimits) -> bool {
-    let own = by.limits().and_then(|own| own.ends_at_unix_ms);
-    own.is_none_or(|own| limits.ends_at_unix_ms.is_some_and(|ends| ends <= own))
+fn expires_within_creator(authorization: &AuthorizedAction, limits: &TokenLimits) -> bool {
+    let creator_expiry = authorization.limits().and_then(|creator_expiry| creator_expiry.ends_at_unix_ms);
+    creator_expiry
+        .is_none_or(|creator_expiry| limits.ends_at_unix_ms.is_some_and(|ends| ends <= creator_expiry))
 }
 
 /// `DELETE /v1/admin/access/{name}`

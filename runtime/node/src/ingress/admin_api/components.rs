@@ -28,7 +28,7 @@ const LOG_TARGET: &str = "shardloom::front::admin_api::components";
 /// stored.
 pub async fn upload(
     State(server): State<Arc<NodeServer>>,
-    Authorized(by): Authorized,
+    Authorized(authorization): Authorized,
     PathParam(sha256): PathParam,
     request: Request,
 ) -> Result<(StatusCode, Json<Uploaded>), Problem> {
@@ -53,22 +53,22 @@ pub async fn upload(
     let bytes = timeout_at(deadline, read_upload(request.into_body(), bytes_max, digest))
         .await
         .map_err(|_| Problem::new(Code::BadRequest, "the component upload timed out"))??;
-    let known = server.guests.host().digests().await.unwrap_or_default();
+    let known_digests = server.guests.host().digests().await.unwrap_or_default();
     let host = server.guests.host();
-    let admitted = async {
+    let admission = async {
         match allow_missing_imports {
             true => host.admit_with_missing_imports(&bytes).await,
             false => host.admit(&bytes).await,
         }
     };
-    let admitted = timeout_at(deadline, admitted)
+    let admission = timeout_at(deadline, admission)
         .await
         .map_err(|_| Problem::new(Code::BadRequest, "the component did not compile in time"))?
         .map_err(|error| admission_problem(&error, bytes_max))?;
-    if !known.contains(&host::Digest(digest.0)) {
-        server.cluster.record_audit(&by, "upload a component".into(), Some(digest), None).await;
+    if !known_digests.contains(&host::Digest(digest.0)) {
+        server.cluster.record_audit(&authorization, "upload a component".into(), Some(digest), None).await;
     }
-    let (sha256, world) = (digest.to_string(), admitted.world.to_string());
+    let (sha256, world) = (digest.to_string(), admission.world.to_string());
     Ok((StatusCode::CREATED, Json(Uploaded { sha256, bytes: bytes.len(), world })))
 }
 

@@ -74,13 +74,14 @@ pub async fn events(
 fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
     let Some(value) = headers.get(LAST_EVENT_ID) else { return Ok(None) };
     let index = value.to_str().ok().and_then(|value| value.parse().ok());
-    let bad = || Problem::new(Code::BadRequest, "last-event-id must be an event ID (a Raft log index)");
-    index.map(Some).ok_or_else(bad)
+    let bad_request =
+        || Problem::new(Code::BadRequest, "last-event-id must be an event ID (a Raft log index)");
+    index.map(Some).ok_or_else(bad_request)
 }
 
 impl ClusterEventStream {
     async fn next(&mut self) -> Option<String> {
-        let closing = self.server.close_token().clone();
+        let close_token = self.server.close_token().clone();
         loop {
             if let Some(text) = self.next_batch() {
                 self.heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
@@ -95,7 +96,7 @@ impl ClusterEventStream {
                     self.heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
                     return Some(":\n\n".to_owned());
                 }
-                () = closing.cancelled() => return None,
+                () = close_token.cancelled() => return None,
             }
         }
     }
@@ -105,8 +106,12 @@ impl ClusterEventStream {
         let EventPage { gap, events } = self.server.cluster.events(self.last_index, BATCH_SIZE);
         let mut text = String::new();
         if let Some(gap) = gap.filter(|_| self.report_gaps) {
-            let about = About { since: Some(self.last_index), ..About::default() };
-            text.push_str(&format_sse(&Event { entry: Entry::new(gap, None), kind: GAP.into(), about }));
+            let details = About { since: Some(self.last_index), ..About::default() };
+            text.push_str(&format_sse(&Event {
+                entry: Entry::new(gap, None),
+                kind: GAP.into(),
+                about: details,
+            }));
         }
         for (index, event) in &events {
             let entry = Entry::new(*index, self.server.entry_time(*index));
@@ -132,88 +137,90 @@ fn format_sse(event: &Event) -> String {
 /// Returns the machine-readable details of an event.
 fn event_details(event: &control::Event) -> About {
     use control::Event as ControlEvent;
-    let none = About::default();
+    let defaults = About::default();
     match event {
-        ControlEvent::Founded { shard_count } => About { shard_count: Some(*shard_count), ..none },
+        ControlEvent::Founded { shard_count } => About { shard_count: Some(*shard_count), ..defaults },
         ControlEvent::MemberJoined { node, standing } | ControlEvent::MemberStanding { node, standing } => {
-            About { node: Some(id(*node)), standing: Some(to_api_status(*standing)), ..none }
+            About { node: Some(id(*node)), standing: Some(to_api_status(*standing)), ..defaults }
         }
         ControlEvent::MemberChanged { node }
         | ControlEvent::MemberRemoved { node }
         | ControlEvent::NodeReleased { node }
         | ControlEvent::NodeSilent { node }
-        | ControlEvent::NodeReturned { node } => About { node: Some(id(*node)), ..none },
+        | ControlEvent::NodeReturned { node } => About { node: Some(id(*node)), ..defaults },
         ControlEvent::NodeQuarantined { node, reason } => {
-            About { node: Some(id(*node)), reason: Some(reason.clone()), ..none }
+            About { node: Some(id(*node)), reason: Some(reason.clone()), ..defaults }
         }
         ControlEvent::LeaderChanged { leader, term } => {
-            About { leader: Some(id(*leader)), term: Some(term.0), ..none }
+            About { leader: Some(id(*leader)), term: Some(term.0), ..defaults }
         }
-        ControlEvent::VotersChanged { voters } => About { voters: Some(ids(voters.iter().copied())), ..none },
+        ControlEvent::VotersChanged { voters } => {
+            About { voters: Some(ids(voters.iter().copied())), ..defaults }
+        }
         ControlEvent::ShardsProposed { epoch, shards } | ControlEvent::ShardsRepaired { epoch, shards } => {
             About {
                 epoch: Some(epoch.0),
                 shards: Some(format_ranges(shards)),
                 count: Some(count(shards)),
-                ..none
+                ..defaults
             }
         }
         ControlEvent::ShardsMoved { epoch, moves } => {
-            let moved = moves.iter().map(|moved| Moved {
-                from: moved.from.map(id),
-                to: moved.to.map(id),
-                shards: format_ranges(&moved.shards),
-                count: count(&moved.shards),
+            let move_rows = moves.iter().map(|move_rows| Moved {
+                from: move_rows.from.map(id),
+                to: move_rows.to.map(id),
+                shards: format_ranges(&move_rows.shards),
+                count: count(&move_rows.shards),
             });
-            About { epoch: Some(epoch.0), moves: Some(moved.collect()), ..none }
+            About { epoch: Some(epoch.0), moves: Some(move_rows.collect()), ..defaults }
         }
         ControlEvent::Deployed { name, version, component } => About {
             name: Some(name.clone()),
             version: Some(*version),
             component: Some(component.to_string()),
-            ..none
+            ..defaults
         },
         ControlEvent::CanaryDeployed { name, version, component, share } => About {
             name: Some(name.clone()),
             version: Some(*version),
             component: Some(component.to_string()),
             share: Some(share.to_string()),
-            ..none
+            ..defaults
         },
         ControlEvent::Promoted { name, version } | ControlEvent::RolledBack { name, version } => {
-            About { name: Some(name.clone()), version: Some(*version), ..none }
+            About { name: Some(name.clone()), version: Some(*version), ..defaults }
         }
         ControlEvent::Undeployed { name }
         | ControlEvent::TokenRevoked { name }
         | ControlEvent::Paused { name }
-        | ControlEvent::Resumed { name } => About { name: Some(name.clone()), ..none },
+        | ControlEvent::Resumed { name } => About { name: Some(name.clone()), ..defaults },
         ControlEvent::WeigherSet { component } | ControlEvent::WeightsSet { component } => {
-            About { component: Some(component.to_string()), ..none }
+            About { component: Some(component.to_string()), ..defaults }
         }
-        ControlEvent::WeigherUnset => none,
+        ControlEvent::WeigherUnset => defaults,
         ControlEvent::WeigherFailed { component, reason } => {
-            About { component: Some(component.to_string()), reason: Some(reason.clone()), ..none }
+            About { component: Some(component.to_string()), reason: Some(reason.clone()), ..defaults }
         }
         ControlEvent::SettingsChanged { values } => {
             let values = values.iter().map(|(setting, value)| (setting.name().to_owned(), *value));
-            About { values: Some(values.collect()), ..none }
+            About { values: Some(values.collect()), ..defaults }
         }
         ControlEvent::CertificatesRotating { authority, phase } => {
-            About { authority: Some(*authority), phase: Some(phase.name().to_owned()), ..none }
+            About { authority: Some(*authority), phase: Some(phase.name().to_owned()), ..defaults }
         }
-        ControlEvent::CertificatesRotated { authority } => About { authority: Some(*authority), ..none },
+        ControlEvent::CertificatesRotated { authority } => About { authority: Some(*authority), ..defaults },
         ControlEvent::TokenCreated { name, role } => {
-            About { name: Some(name.clone()), role: Some(role.name().into()), ..none }
+            About { name: Some(name.clone()), role: Some(role.name().into()), ..defaults }
         }
-        ControlEvent::FormatsRaised { level } => About { level: Some(level.0), ..none },
+        ControlEvent::FormatsRaised { level } => About { level: Some(level.0), ..defaults },
         ControlEvent::BackupRestored { backup, workloads } => {
-            About { backup: Some(backup.to_string()), workloads: Some(*workloads), ..none }
+            About { backup: Some(backup.to_string()), workloads: Some(*workloads), ..defaults }
         }
     }
 }
 
-fn to_api_status(standing: MembershipState) -> Standing {
-    match standing {
+fn to_api_status(membership: MembershipState) -> Standing {
+    match membership {
         MembershipState::Pending => Standing::Pending,
         MembershipState::Active => Standing::Active,
         MembershipState::Draining => Standing::Draining,

@@ -26,15 +26,16 @@ const AGENT_CHARS_MAX: usize = 80;
 /// `GET /readyz`: succeeds if the node is serving, that is, it has a lease and a shard map and is not
 /// shutting down.
 pub async fn readyz(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
-    let from = request.extensions().get::<RemoteAddr>().map(|RemoteAddr(address)| address.ip());
+    let remote_ip = request.extensions().get::<RemoteAddr>().map(|RemoteAddr(address)| address.ip());
     let agent = request.headers().get(header::USER_AGENT).map(|agent| agent.as_bytes());
     let agent = agent.map(|agent| String::from_utf8_lossy(agent).chars().take(AGENT_CHARS_MAX).collect());
-    server.probes.record((from, agent.unwrap_or_default()), server.is_shutting_down(), Instant::now());
+    server.probes.record((remote_ip, agent.unwrap_or_default()), server.is_shutting_down(), Instant::now());
     let shutting_down = server.is_shutting_down();
     // During a leader change, all nodes briefly lack a lease. If they reported that, load balancers that act
     // on a single failed probe would have no backends left, so the probe waits instead.
-    let until = tokio::time::Instant::now() + if shutting_down { Duration::ZERO } else { CATCH_UP_TIMEOUT };
-    let view = server.cluster.view_when(|view| view.lease_live, until).await;
+    let deadline =
+        tokio::time::Instant::now() + if shutting_down { Duration::ZERO } else { CATCH_UP_TIMEOUT };
+    let view = server.cluster.view_when(|view| view.lease_live, deadline).await;
     let reason = if shutting_down {
         "the node is shutting down"
     } else if !view.lease_live {
@@ -51,9 +52,9 @@ pub async fn readyz(State(server): State<Arc<NodeServer>>, request: Request) -> 
 
 /// `GET /metrics`
 pub async fn metrics(State(server): State<Arc<NodeServer>>) -> Response {
-    let reading = Arc::clone(&server);
+    let task_server = Arc::clone(&server);
     // This may block on the disk. If it fails, the values from the previous scrape are reported.
-    let _ = tokio::task::spawn_blocking(move || observe_states(&reading)).await;
+    let _ = tokio::task::spawn_blocking(move || observe_states(&task_server)).await;
     let view = server.cluster.view();
     server.metrics.tolerance.observe(&tolerance::assess(&server.cluster, &view, view.lease_live).tolerance);
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";

@@ -37,17 +37,17 @@ struct LogStream {
 /// `GET /v1/logs`
 pub async fn logs(
     State(server): State<Arc<NodeServer>>,
-    Authorized(by): Authorized,
+    Authorized(authorization): Authorized,
     RawQuery(filter): RawQuery,
     peers: PeerApiClient,
 ) -> Result<Response, Problem> {
     let filter: LogQuery = parse_query(filter.as_deref().unwrap_or_default())?;
-    let others = match filter.everywhere {
+    let remote_streams = match filter.everywhere {
         true => peer_streams(&server, &peers, &filter),
         false => Vec::new(),
     };
     let tail = filter.tail.unwrap_or(RETAINED_MAX);
-    let role = by.role();
+    let role = authorization.role();
     let (backlog, live) = server.guests.lines().subscribe(tail, |line| filter.matches(&redact(role, line)));
     let state = LogStream {
         node: server.cluster.view().this_node.to_string(),
@@ -57,8 +57,10 @@ pub async fn logs(
         role,
         server,
     };
-    let own = stream::unfold(state, async |mut state| Some((to_json_line(&state.next().await?), state)));
-    let lines = stream::select_all(others.into_iter().chain([own.boxed()])).map(Ok::<Bytes, Infallible>);
+    let local_stream =
+        stream::unfold(state, async |mut state| Some((to_json_line(&state.next().await?), state)));
+    let lines = stream::select_all(remote_streams.into_iter().chain([local_stream.boxed()]))
+        .map(Ok::<Bytes, Infallible>);
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response())
 }
 
@@ -101,8 +103,8 @@ fn peer_streams(
                 Err(reason) => stream::iter([missing(reason)]).boxed(),
             }
         };
-        let closing = server.close_token().clone().cancelled_owned();
-        stream::once(connect).flatten().take_until(closing).boxed()
+        let close_signal = server.close_token().clone().cancelled_owned();
+        stream::once(connect).flatten().take_until(close_signal).boxed()
     };
     nodes.map(lines).collect()
 }
@@ -119,14 +121,14 @@ impl LogStream {
         if let Some(line) = self.backlog.pop_front() {
             return self.filter_line(&line);
         }
-        let closing = self.server.close_token().clone();
+        let close_token = self.server.close_token().clone();
         loop {
             let live = self.live.as_mut()?;
-            let received = tokio::select! {
-                received = live.recv() => received,
-                () = closing.cancelled() => return None,
+            let receive_result = tokio::select! {
+                receive_result = live.recv() => receive_result,
+                () = close_token.cancelled() => return None,
             };
-            match received {
+            match receive_result {
                 Ok(line) => {
                     if let Some(item) = self.filter_line(&line) {
                         return Some(item);

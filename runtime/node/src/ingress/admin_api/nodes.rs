@@ -30,17 +30,17 @@ pub async fn create_token(
 
 /// `POST /v1/admin/step-down`
 pub async fn step_down(server: Arc<NodeServer>, request: AdminRequest) -> Result<SteppedDown, Problem> {
-    let stepped = server.cluster.step_down().await;
-    let rejection = stepped.as_ref().err().map(ToString::to_string);
+    let step_down_result = server.cluster.step_down().await;
+    let rejection = step_down_result.as_ref().err().map(ToString::to_string);
     server.cluster.record_audit(&request.by, "transfer leadership".into(), None, rejection).await;
-    Ok(SteppedDown { leader: Some(stepped?.to_string()) })
+    Ok(SteppedDown { leader: Some(step_down_result?.to_string()) })
 }
 
 /// `POST /v1/admin/nodes/{id}/add`
 pub async fn add(server: Arc<NodeServer>, request: AdminRequest) -> Result<ChangedNode, Problem> {
     let node = parse_node_id(&request.parameter)?;
-    let added = decision_command(&server, node, Decision::Stand(MembershipState::Active));
-    change(&server, &request.by, node, added).await
+    let command = decision_command(&server, node, Decision::Stand(MembershipState::Active));
+    change(&server, &request.by, node, command).await
 }
 
 /// `POST /v1/admin/nodes/{id}/drain`
@@ -49,11 +49,11 @@ pub async fn drain(server: Arc<NodeServer>, request: AdminRequest) -> Result<Cha
     if let Some(reason) = drain_blocker(&server.cluster.view(), node) {
         return Err(reject(&server, &request.by, format!("drain node {node}"), reason).await);
     }
-    let drained = decision_command(&server, node, Decision::Stand(MembershipState::Draining));
+    let command = decision_command(&server, node, Decision::Stand(MembershipState::Draining));
     let task_server = Arc::clone(&server);
     let drain = async move {
         transfer_leadership_from(&task_server, node).await;
-        change(&task_server, &request.by, node, drained).await
+        change(&task_server, &request.by, node, command).await
     };
     server.run_to_completion(drain).await
 }
@@ -65,13 +65,13 @@ pub async fn remove(server: Arc<NodeServer>, request: AdminRequest<Removal>) -> 
     if let Some(reason) = removal_blocker(&server.cluster.view(), node) {
         return Err(reject(&server, &request.by, format!("remove node {node}"), reason).await);
     }
-    let removed = decision_command(&server, node, Decision::Remove { force });
+    let command = decision_command(&server, node, Decision::Remove { force });
     let task_server = Arc::clone(&server);
     let remove = async move {
         if force || task_server.cluster.view().map.held(node) == 0 {
             transfer_leadership_from(&task_server, node).await;
         }
-        task_server.cluster.write_everywhere(&request.by, removed).await?;
+        task_server.cluster.write_everywhere(&request.by, command).await?;
         // A node does not learn of its own removal.
         Ok(ChangedNode { id: node.to_string(), state: NodeState::Removed })
     };
@@ -116,14 +116,14 @@ fn parse_node_id(id: &str) -> Result<NodeId, Problem> {
 /// does not override this, because the removal could not be undone.
 fn removal_blocker(view: &View, node: NodeId) -> Option<String> {
     let member = |member: &Member| member.state != NodeState::Pending;
-    let stays = |other: &Member| other.live && other.state != NodeState::Draining;
-    let removed = view.members.get(&node).filter(|removed| member(removed))?;
-    if any_other_member(view, node, stays) {
+    let is_staying = |other: &Member| other.live && other.state != NodeState::Draining;
+    let target_member = view.members.get(&node).filter(|target_member| member(target_member))?;
+    if any_other_member(view, node, is_staying) {
         return None;
     }
     if any_other_member(view, node, |other| other.live) {
         // The cluster already has a leader without this node if the node is dead.
-        return removed.live.then(|| {
+        return target_member.live.then(|| {
             format!(
                 "all other reachable nodes are draining, so the cluster would have no leader without node \
                  {node}: return one to service (`shardloom node add`) or add a new node, then try again"
@@ -145,15 +145,15 @@ fn removal_blocker(view: &View, node: NodeId) -> Option<String> {
 /// Returns the reason why this node cannot be drained: it is not a member yet, or no other node could take
 /// over its shards and its vote.
 fn drain_blocker(view: &View, node: NodeId) -> Option<String> {
-    let drained = view.members.get(&node)?;
-    if drained.state == NodeState::Pending {
+    let target_member = view.members.get(&node)?;
+    if target_member.state == NodeState::Pending {
         return Some(format!(
             "node {node} is waiting to be admitted, so there is nothing to drain: admit it with `shardloom \
              node add {node}`, or reject it with `shardloom node remove {node}`"
         ));
     }
-    let stays = |member: &Member| member.live && member.state != NodeState::Draining;
-    (!any_other_member(view, node, stays)).then(|| {
+    let is_staying = |member: &Member| member.live && member.state != NodeState::Draining;
+    (!any_other_member(view, node, is_staying)).then(|| {
         format!(
             "no other live member can take over the shards of node {node}, so the drain would never \
              finish: restart the other nodes, add a new node, or put a waiting or draining node into \
@@ -179,18 +179,23 @@ fn any_other_member(view: &View, node: NodeId, predicate: impl Fn(&Member) -> bo
 }
 
 /// Rejects a request before it reaches the control log, and records the rejection in the audit log.
-async fn reject(server: &NodeServer, by: &AuthorizedAction, action: String, reason: String) -> Problem {
-    server.cluster.record_audit(by, action, None, Some(reason.clone())).await;
+async fn reject(
+    server: &NodeServer,
+    authorization: &AuthorizedAction,
+    action: String,
+    reason: String,
+) -> Problem {
+    server.cluster.record_audit(authorization, action, None, Some(reason.clone())).await;
     Problem::new(Code::Refused, reason)
 }
 
 async fn change(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     node: NodeId,
     command: ControlCommand,
 ) -> Result<ChangedNode, Problem> {
-    server.cluster.write_everywhere(by, command).await?;
+    server.cluster.write_everywhere(authorization, command).await?;
     let view = server.cluster.view();
     let state = view.members.get(&node).map_or(NodeState::Removed, |member| member.state);
     Ok(ChangedNode { id: node.to_string(), state })

@@ -27,15 +27,17 @@ pub async fn locate(
     let shard = server.router.shard_for_key(&view, workload, &key).await?;
     let owner = view.map.owner(shard);
     let calls = server.router.records.last.for_key(&name, &key);
-    let own = ObjectPlace { shard: shard.0, owner: owner.map(id), calls, not_told: None };
-    let Some(owner) = owner.filter(|owner| !here && *owner != view.this_node) else { return Ok(Json(own)) };
+    let local_location = ObjectPlace { shard: shard.0, owner: owner.map(id), calls, not_told: None };
+    let Some(owner) = owner.filter(|owner| !here && *owner != view.this_node) else {
+        return Ok(Json(local_location));
+    };
     let request = PlaceQuery { key, here: true };
     let response = peers.get(&view, owner, &LOCATION, &name, &request).await;
     Ok(Json(match response {
-        Ok(ObjectPlace { calls, .. }) => ObjectPlace { calls, ..own },
+        Ok(ObjectPlace { calls, .. }) => ObjectPlace { calls, ..local_location },
         Err(reason) => ObjectPlace {
             not_told: Some(format!("cannot fetch recent calls from the owner: {reason}")),
-            ..own
+            ..local_location
         },
     }))
 }

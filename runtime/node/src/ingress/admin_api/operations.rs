@@ -20,15 +20,15 @@ use crate::server::NodeServer;
 /// `GET /v1/admin/operations`
 pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<OperationList, Problem> {
     let view = server.cluster.view();
-    let ended = view.operations.ended().rev().map(|ended| AdminOperation {
-        state: match ended.ending {
+    let ended_operations = view.operations.ended().rev().map(|ended_operations| AdminOperation {
+        state: match ended_operations.ending {
             EndReason::Completed => OperationState::Completed,
             EndReason::Aborted => OperationState::Aborted,
             EndReason::Superseded => OperationState::Superseded,
             EndReason::Expired => OperationState::Expired,
         },
-        ended_at: Some(ended.index),
-        ..describe(&ended.operation)
+        ended_at: Some(ended_operations.index),
+        ..describe(&ended_operations.operation)
     });
     let redact = |operation: AdminOperation| match request.role {
         TokenRole::Admin => operation,
@@ -36,7 +36,7 @@ pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<Oper
     };
     Ok(OperationList {
         index: (view.format_level >= features::OPERATIONS).then_some(view.applied),
-        operations: view.operations.running().map(describe).chain(ended).map(redact).collect(),
+        operations: view.operations.running().map(describe).chain(ended_operations).map(redact).collect(),
     })
 }
 
@@ -51,8 +51,8 @@ pub async fn start(
             let unknown = || {
                 Problem::new(Code::NoLeader, "this node is still waiting for clock readings from the voters")
             };
-            let until = retention_deadline(&server).ok_or_else(unknown)?;
-            FirstStep::Backup(RetainForBackup { backup: token, until: Some(until) })
+            let deadline = retention_deadline(&server).ok_or_else(unknown)?;
+            FirstStep::Backup(RetainForBackup { backup: token, until: Some(deadline) })
         }
         (OperationType::ToObjects, Some(name)) => FirstStep::ToObjects(StartConversion { name, token }),
         _ => {
@@ -63,12 +63,15 @@ pub async fn start(
     server.cluster.write_everywhere(&request.by, operations::begin(invocation, first)).await?;
     let view = server.cluster.view();
     // Another entry may have ended the operation already. The client learns that at its next step.
-    let ended = view.operations.ended().rev().map(|ended| &ended.operation);
-    let started =
-        view.operations.running().chain(ended).find(|operation| operation.kind.token() == Some(token));
-    let lagging =
+    let ended_operations = view.operations.ended().rev().map(|ended_operations| &ended_operations.operation);
+    let started = view
+        .operations
+        .running()
+        .chain(ended_operations)
+        .find(|operation| operation.kind.token() == Some(token));
+    let not_visible_error =
         || Problem::new(Code::NoLeader, "the operation has started, but is not yet visible on this node");
-    started.map(describe).ok_or_else(lagging)
+    started.map(describe).ok_or_else(not_visible_error)
 }
 
 /// `POST /v1/admin/operations/{id}/complete`

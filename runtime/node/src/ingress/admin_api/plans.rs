@@ -20,10 +20,10 @@ use crate::server::NodeServer;
 
 /// Running a component requires the deployer role, as it does everywhere else.
 pub async fn plan(server: Arc<NodeServer>, request: AdminRequest<PlanQuery>) -> Result<Plan, Problem> {
-    let PlanQuery { without, with_nodes, component, built_in } = request.query;
-    let without: Result<Vec<NodeId>, _> =
-        without.split(',').filter(|id| !id.is_empty()).map(str::parse).collect();
-    let without = without.map_err(|error| Problem::new(Code::BadRequest, error.to_string()))?;
+    let PlanQuery { without: excluded_nodes, with_nodes, component, built_in } = request.query;
+    let excluded_nodes: Result<Vec<NodeId>, _> =
+        excluded_nodes.split(',').filter(|id| !id.is_empty()).map(str::parse).collect();
+    let excluded_nodes = excluded_nodes.map_err(|error| Problem::new(Code::BadRequest, error.to_string()))?;
     let choice = weigher::parse_choice(component, built_in)?;
     if matches!(choice, Some(WeigherChoice::Component(_))) && request.role < TokenRole::Deployer {
         let detail =
@@ -33,11 +33,11 @@ pub async fn plan(server: Arc<NodeServer>, request: AdminRequest<PlanQuery>) -> 
     let weights = match choice {
         None => None,
         Some(_) => {
-            let weighed = weigh::dry_run(&server, choice).await?;
-            Some(weighed.iter().map(|row| row.weight).collect())
+            let weight_rows = weigh::dry_run(&server, choice).await?;
+            Some(weight_rows.iter().map(|row| row.weight).collect())
         }
     };
-    let plan_request = PreviewRequest { without, with_nodes, weights };
+    let plan_request = PreviewRequest { without: excluded_nodes, with_nodes, weights };
     let sizes = weigh::state_sizes(&server, &server.cluster.view()).await;
     let preview = plans::preview(&server, plan_request).await?;
     let balance_threshold = Some(server.cluster.view().settings.balance_threshold_percent());
@@ -52,12 +52,12 @@ pub async fn rebalance(
     let Order { plan } = request.body;
     let action = plan
         .map_or_else(|| "rebalance all shards".to_owned(), |plan| format!("apply rebalancing plan {plan}"));
-    let ordered =
+    let outcome =
         plans::execute(&server, plan.map_or(leader::RebalanceOrder::Now, leader::RebalanceOrder::Plan)).await;
-    let rejection = ordered.as_ref().err().map(|problem| problem.detail.clone());
+    let rejection = outcome.as_ref().err().map(|problem| problem.detail.clone());
     server.cluster.record_audit(&request.by, action, None, rejection).await;
-    let ordered = ordered?;
-    Ok(Ordered { plan: ordered.id.to_string(), moves: ordered.moves })
+    let outcome = outcome?;
+    Ok(Ordered { plan: outcome.id.to_string(), moves: outcome.moves })
 }
 
 /// Converts a preview to an API plan, including the bytes that each move copies. `sizes` holds each shard's
@@ -82,7 +82,7 @@ fn to_api_plan(preview: &PlanPreview, sizes: &[Option<u64>]) -> Plan {
         let text = reason.to_string();
         reason.node().map_or_else(|| text.clone(), |node| text.replace(&node.to_string(), &name(node)))
     };
-    let planned = |planned_move: &PlannedMove| plan::PlannedMove {
+    let to_api_move = |planned_move: &PlannedMove| plan::PlannedMove {
         shard: planned_move.shard.0,
         from: planned_move.from.map(|node| node.to_string()),
         to: name(planned_move.to),
@@ -92,7 +92,7 @@ fn to_api_plan(preview: &PlanPreview, sizes: &[Option<u64>]) -> Plan {
         why: explain(planned_move.reason),
         copy_bytes: copy_bytes(planned_move),
     };
-    let copied: Vec<Option<u64>> = preview.moves.iter().map(copy_bytes).collect();
+    let bytes_per_move: Vec<Option<u64>> = preview.moves.iter().map(copy_bytes).collect();
     let (before, after) =
         (ClusterTotals::new(preview, |node| &node.before), ClusterTotals::new(preview, |node| &node.after));
     let node = |outlook: &NodeForecast| plan::NodeOutlook {
@@ -111,11 +111,11 @@ fn to_api_plan(preview: &PlanPreview, sizes: &[Option<u64>]) -> Plan {
         under_way: preview.in_progress,
         balance_threshold: None,
         copies: preview.moves.iter().map(|planned_move| planned_move.gains.len()).sum(),
-        copy_bytes: copied.iter().flatten().sum(),
-        unknown_sizes: copied.iter().filter(|bytes| bytes.is_none()).count(),
+        copy_bytes: bytes_per_move.iter().flatten().sum(),
+        unknown_sizes: bytes_per_move.iter().filter(|bytes| bytes.is_none()).count(),
         busiest_before: before.busiest(preview, |node| &node.before),
         busiest_after: after.busiest(preview, |node| &node.after),
-        moves: preview.moves.iter().map(planned).collect(),
+        moves: preview.moves.iter().map(to_api_move).collect(),
         nodes: preview.nodes.iter().map(node).collect(),
     }
 }

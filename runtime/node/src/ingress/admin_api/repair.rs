@@ -33,12 +33,12 @@ pub async fn repair(
     }
     let shards: Vec<ShardId> = shards.into_iter().map(ShardId).collect();
     let nothing_left = if accept_empty { EmptyShardPolicy::StartEmpty } else { EmptyShardPolicy::Reject };
-    let repaired = repair::repair(&server, &request.by, &shards, nothing_left).await?;
-    Ok(rows(&server.cluster.view(), &repaired))
+    let outcome = repair::repair(&server, &request.by, &shards, nothing_left).await?;
+    Ok(rows(&server.cluster.view(), &outcome))
 }
 
-fn rows(view: &View, damaged: &[DamagedShard]) -> Vec<api::Damage> {
-    damaged.iter().map(|damage| row(view, damage)).collect()
+fn rows(view: &View, damaged_shards: &[DamagedShard]) -> Vec<api::Damage> {
+    damaged_shards.iter().map(|damage| row(view, damage)).collect()
 }
 
 fn row(view: &View, damage: &DamagedShard) -> api::Damage {

@@ -35,8 +35,8 @@ pub async fn show(server: Arc<NodeServer>, _: AdminRequest) -> Result<Restores, 
         backup: restore.backup.to_string(),
         names: Some(restore.names.keys().cloned().collect()),
     });
-    let ended = view.restores.ended.map(|(restore, backup)| restore_row(restore, backup));
-    Ok(Restores { under_way, ended })
+    let ended_restore = view.restores.ended.map(|(restore, backup)| restore_row(restore, backup));
+    Ok(Restores { under_way, ended: ended_restore })
 }
 
 fn restore_row(restore: u64, backup: Digest) -> Restore {
@@ -74,7 +74,7 @@ pub async fn abort(server: Arc<NodeServer>, request: AdminRequest) -> Result<Giv
 /// `POST /v1/admin/restore/shards/{shard}?restore=NUMBER`, or `?backup=SHA256&step=begin|rows|end`
 pub async fn shard(
     State(server): State<Arc<NodeServer>>,
-    Authorized(by): Authorized,
+    Authorized(authorization): Authorized,
     PathParam(shard): PathParam,
     RawQuery(step): RawQuery,
     rows: Result<Bytes, BytesRejection>,
@@ -93,7 +93,7 @@ pub async fn shard(
             RestoreStage::Begun
         }
         Step { restore: None, backup: Some(backup), step: Some(step) } => {
-            restore_single_shard(&server, &by, shard, backup, step, rows).await?
+            restore_single_shard(&server, &authorization, shard, backup, step, rows).await?
         }
         _ => return Err(Problem::new(Code::BadRequest, "the `restore` query parameter is required")),
     };
@@ -103,23 +103,23 @@ pub async fn shard(
 /// `PUT /v1/workloads/{name}/rows?key=KEY`
 pub async fn object(
     State(server): State<Arc<NodeServer>>,
-    Authorized(by): Authorized,
+    Authorized(authorization): Authorized,
     PathParam(name): PathParam,
     RawQuery(raw_query): RawQuery,
     rows: Body,
 ) -> Result<Json<RowPatchResult>, Problem> {
     let ObjectQuery { key } = parse_query(raw_query.as_deref().unwrap_or_default())?;
-    let bad =
+    let bad_request =
         |error: &dyn std::fmt::Display| Problem::new(Code::BadRequest, format!("invalid rows: {error}"));
-    let rows = to_bytes(rows, REPLACED_BYTES_MAX).await.map_err(|error| bad(&error))?;
-    let rows = decode_rows(rows).map_err(|error| bad(&error))?;
-    Ok(Json(inspect::replace(&server, &by, &name, &key, rows).await?))
+    let rows = to_bytes(rows, REPLACED_BYTES_MAX).await.map_err(|error| bad_request(&error))?;
+    let rows = decode_rows(rows).map_err(|error| bad_request(&error))?;
+    Ok(Json(inspect::replace(&server, &authorization, &name, &key, rows).await?))
 }
 
 /// Runs one step of a single-shard restore.
 async fn restore_single_shard(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     shard: ShardId,
     backup: Digest,
     step: StepName,
@@ -131,16 +131,16 @@ async fn restore_single_shard(
         StepName::Rows => RestoreStep::Rows(rows),
         StepName::End => RestoreStep::End,
     };
-    let restored = restore_by_shard::restore(server, RestoreShard { shard, backup, step }).await;
+    let restore_result = restore_by_shard::restore(server, RestoreShard { shard, backup, step }).await;
     if is_last_step {
         // One audit entry per shard. The audit log merges consecutive ones.
-        let rejection = restored.as_ref().err().map(|problem| problem.detail.clone());
+        let rejection = restore_result.as_ref().err().map(|problem| problem.detail.clone());
         server
             .cluster
-            .record_audit(by, "restore a shard from a backup".into(), Some(backup), rejection)
+            .record_audit(authorization, "restore a shard from a backup".into(), Some(backup), rejection)
             .await;
     }
-    restored.map(|stage| match stage {
+    restore_result.map(|stage| match stage {
         peer::RestoreStage::Begun => RestoreStage::Begun,
         peer::RestoreStage::Ended => RestoreStage::Ended,
     })

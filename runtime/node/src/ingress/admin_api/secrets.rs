@@ -26,8 +26,8 @@ pub async fn change(
     request: AdminRequest<(), SecretsChange>,
 ) -> Result<ChangedSecrets, Problem> {
     let SecretsChange { set, remove } = request.body;
-    let changed =
+    let changed_secrets =
         ChangedSecrets { set: set.keys().cloned().collect(), removed: remove.iter().cloned().collect() };
     secrets::change(&server, &request.by, &request.parameter, set, remove).await?;
-    Ok(changed)
+    Ok(changed_secrets)
 }

@@ -41,7 +41,16 @@ pub fn format_node_ids(nodes: impl IntoIterator<Item = NodeId>) -> Vec<String> {
 /// `GET /v1/status`
 pub async fn status(server: Arc<NodeServer>, _: AdminRequest) -> Result<Status, Problem> {
     let view = server.cluster.view();
-    let (serving, functions, builds, unhealed, clocks, timers, messages, full) = tokio::join!(
+    let (
+        served_flags,
+        functions,
+        builds,
+        replication_warnings,
+        clocks,
+        timers,
+        messages,
+        state_limit_warnings,
+    ) = tokio::join!(
         serving::collect(&server, &view),
         function_alarms::collect_warnings(&server, &view),
         builds::collect_builds(&server.cluster, &view),
@@ -55,11 +64,11 @@ pub async fn status(server: Arc<NodeServer>, _: AdminRequest) -> Result<Status, 
     let alarms = alarms
         .chain(operations::warnings(&view))
         .chain(functions)
-        .chain(unhealed)
+        .chain(replication_warnings)
         .chain(clocks)
         .chain(timers)
         .chain(messages)
-        .chain(full)
+        .chain(state_limit_warnings)
         .chain(store_limits::warnings(view.this_node, &server.cluster.figures()))
         .chain(server.certificate.warning(&view));
     let responders = responding_nodes(&view, &builds);
@@ -67,7 +76,7 @@ pub async fn status(server: Arc<NodeServer>, _: AdminRequest) -> Result<Status, 
     let assessment = tolerance::assess(&server.cluster, &view, leader.is_some());
     let mut shards = ShardTotals { total: view.shard_count(), ..ShardTotals::default() };
     for shard in view.map.shards() {
-        let state = shard_state(&view, &serving, shard);
+        let state = shard_state(&view, &served_flags, shard);
         shards.served += u32::from(state == ShardState::Served);
         shards.unavailable += u32::from(state == ShardState::Unavailable);
         shards.under_replicated += u32::from(view.map.replicas(shard).len() < view.replicas as usize);
@@ -221,7 +230,7 @@ pub async fn shards(
 }
 
 async fn shard_rows(server: &NodeServer, view: &View) -> Vec<Shard> {
-    let serving = serving::collect(server, view).await;
+    let served_flags = serving::collect(server, view).await;
     let weight =
         |shard: ShardId| view.weights.as_ref().and_then(|weights| weights.get(shard.index())).copied();
     let row = |shard: ShardId| Shard {
@@ -229,7 +238,7 @@ async fn shard_rows(server: &NodeServer, view: &View) -> Vec<Shard> {
         owner: view.map.owner(shard).map(format_node_id),
         replicas: format_node_ids(view.map.replicas(shard).map(|replica| replica.node)),
         epoch: view.map.epoch(shard).0,
-        state: shard_state(view, &serving, shard),
+        state: shard_state(view, &served_flags, shard),
         weight: weight(shard).unwrap_or(1),
         load: None,
     };
@@ -238,20 +247,20 @@ async fn shard_rows(server: &NodeServer, view: &View) -> Vec<Shard> {
 
 /// Returns the busiest shards in descending order, with the loads that their owners reported.
 async fn busiest_shards(server: &NodeServer, view: &View, rows: Vec<Shard>, limit: usize) -> Vec<Shard> {
-    let (loads, reported) = weigh::collect_loads(server, view).await;
-    let mut loaded: Vec<(Shard, ShardLoad, bool)> = rows
+    let (loads, reported_flags) = weigh::collect_loads(server, view).await;
+    let mut shard_loads: Vec<(Shard, ShardLoad, bool)> = rows
         .into_iter()
         .zip(loads)
-        .zip(reported)
-        .map(|((row, load), reported)| (row, load, reported))
+        .zip(reported_flags)
+        .map(|((row, load), reported_flags)| (row, load, reported_flags))
         .collect();
     let busy = |load: &ShardLoad| (load.busy_ms_per_second, load.calls_per_second);
-    loaded.sort_by(|(_, a, _), (_, b, _)| {
+    shard_loads.sort_by(|(_, a, _), (_, b, _)| {
         let ((busy_a, calls_a), (busy_b, calls_b)) = (busy(a), busy(b));
         busy_b.total_cmp(&busy_a).then(calls_b.total_cmp(&calls_a)).then(b.queue_depth.cmp(&a.queue_depth))
     });
-    loaded.truncate(limit);
-    let with_load = loaded.into_iter().map(|(row, load, load_told)| {
+    shard_loads.truncate(limit);
+    let with_load = shard_loads.into_iter().map(|(row, load, load_told)| {
         let load = Load {
             busy_ms_per_second: load.busy_ms_per_second,
             calls_per_second: load.calls_per_second,
@@ -265,14 +274,14 @@ async fn busiest_shards(server: &NodeServer, view: &View, rows: Vec<Shard>, limi
 }
 
 /// Returns a shard's state. A shard is served if its owner reports serving it and no change is in progress.
-pub fn shard_state(view: &View, serving: &[bool], shard: ShardId) -> ShardState {
+pub fn shard_state(view: &View, served_flags: &[bool], shard: ShardId) -> ShardState {
     match view.unsettled.get(&shard) {
         Some(HandoverStatus::Unavailable) => ShardState::Unavailable,
         Some(HandoverStatus::Resharding) => ShardState::Resharding,
         Some(HandoverStatus::Settled) | None if view.map.owner(shard).is_none() => ShardState::Unavailable,
-        Some(HandoverStatus::Settled) | None if serving[shard.index()] => ShardState::Served,
+        Some(HandoverStatus::Settled) | None if served_flags[shard.index()] => ShardState::Served,
         // No shard is served and this node hears from no leader, so no node can take the shard over.
-        Some(HandoverStatus::Settled) | None if !view.lease_live && !serving.contains(&true) => {
+        Some(HandoverStatus::Settled) | None if !view.lease_live && !served_flags.contains(&true) => {
             ShardState::Unavailable
         }
         // The owner is unreachable, or has just started and is recovering.

@@ -29,9 +29,9 @@ pub async fn change_many(
     server: Arc<NodeServer>,
     request: AdminRequest<(), ManyTimers>,
 ) -> Result<TimersChanged, Problem> {
-    let changed =
+    let outcome =
         listing::change_many(&server, &request.by, &request.parameter, request.body.changes).await?;
-    Ok(TimersChanged { changed })
+    Ok(TimersChanged { changed: outcome })
 }
 
 /// `POST /v1/workloads/{name}/pause`
@@ -44,8 +44,12 @@ pub async fn resume(server: Arc<NodeServer>, request: AdminRequest) -> Result<Ti
     set_paused(&server, request, false).await
 }
 
-async fn set_paused(server: &NodeServer, request: AdminRequest, paused: bool) -> Result<TimerAck, Problem> {
-    let command = ControlCommand::SetPaused(SetPaused { name: request.parameter, paused });
+async fn set_paused(
+    server: &NodeServer,
+    request: AdminRequest,
+    is_paused: bool,
+) -> Result<TimerAck, Problem> {
+    let command = ControlCommand::SetPaused(SetPaused { name: request.parameter, paused: is_paused });
     server.cluster.write_everywhere(&request.by, command).await?;
     Ok(TimerAck {})
 }

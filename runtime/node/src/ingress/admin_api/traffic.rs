@@ -34,26 +34,26 @@ pub async fn traffic(
 ) -> Result<Json<Traffic>, Problem> {
     let TrafficQuery { here } = parse_query(raw_query.as_deref().unwrap_or_default())?;
     let view = server.cluster.view();
-    let own = local_traffic(&server, &view);
+    let local_report = local_traffic(&server, &view);
     if here {
-        return Ok(Json(own));
+        return Ok(Json(local_report));
     }
     let request = (String::new(), TrafficQuery { here: true });
-    let others = view.live_nodes().filter(|node| *node != view.this_node).map(|node| {
+    let peer_requests = view.live_nodes().filter(|node| *node != view.this_node).map(|node| {
         let (peers, view, request) = (&peers, &view, &request);
         async move { (node, peers.get(view, node, &TRAFFIC, &request.0, &request.1).await) }
     });
-    let mut all = TrafficAggregate::new(own);
-    for (node, traffic) in join_all(others).await {
+    let mut aggregate = TrafficAggregate::new(local_report);
+    for (node, traffic) in join_all(peer_requests).await {
         match traffic {
-            Ok(traffic) => all.add(&traffic),
+            Ok(traffic) => aggregate.add(&traffic),
             Err(reason) => {
                 tracing::debug!(target: LOG_TARGET, %node, why = reason, "failed to fetch call statistics from a peer");
-                all.not_counted_on.push(id(node));
+                aggregate.not_counted_on.push(id(node));
             }
         }
     }
-    Ok(Json(all.finish()))
+    Ok(Json(aggregate.finish()))
 }
 
 /// Returns this node's own statistics.
@@ -137,9 +137,9 @@ impl TrafficAggregate {
     }
 }
 
-fn from_api_counts(counted: &Counted) -> CallStats {
-    let latencies = counted.latencies.iter().map(|latency| (latency.below_us, latency.calls)).collect();
-    CallStats { calls: counted.calls, errors: counted.errors, latencies }
+fn from_api_counts(counts: &Counted) -> CallStats {
+    let latencies = counts.latencies.iter().map(|latency| (latency.below_us, latency.calls)).collect();
+    CallStats { calls: counts.calls, errors: counts.errors, latencies }
 }
 
 fn with_percentiles(count: &CallStats) -> Counted {
@@ -152,12 +152,12 @@ fn with_percentiles(count: &CallStats) -> Counted {
 fn latency_quantile(latencies: &BTreeMap<u64, u64>, quantile: f64) -> Option<u64> {
     let total: u64 = latencies.values().sum();
     let rank = ((total as f64 * quantile).ceil() as u64).max(1);
-    let mut seen = 0;
-    let found = latencies.iter().find(|(_, calls)| {
-        seen += **calls;
-        seen >= rank
+    let mut cumulative_calls = 0;
+    let bucket = latencies.iter().find(|(_, calls)| {
+        cumulative_calls += **calls;
+        cumulative_calls >= rank
     });
-    found.map(|(below, _)| *below)
+    bucket.map(|(below, _)| *below)
 }
 
 #[cfg(test)]
@@ -165,15 +165,15 @@ mod tests {
     use super::*;
 
     fn sample_traffic(at_unix_ms: u64, below_us: u64, calls: u64) -> Traffic {
-        let counted = Counted {
+        let counts = Counted {
             calls,
             errors: 1,
             latencies: vec![LatencyCount { below_us, calls }],
             ..Counted::default()
         };
         Traffic {
-            moments: vec![TrafficMoment { at_unix_ms, refused: 2, counted: counted.clone() }],
-            workloads: vec![WorkloadTraffic { name: "w".into(), counted }],
+            moments: vec![TrafficMoment { at_unix_ms, refused: 2, counted: counts.clone() }],
+            workloads: vec![WorkloadTraffic { name: "w".into(), counted: counts }],
             ..Traffic::default()
         }
     }
@@ -183,12 +183,12 @@ mod tests {
         let mut sum = TrafficAggregate::new(sample_traffic(10_000, 500, 99));
         sum.add(&sample_traffic(10_000, 80_000, 1));
         sum.add(&sample_traffic(20_000, 80_000, 7));
-        let all = sum.finish();
-        let [moment] = &*all.moments else { panic!("{all:?}") };
+        let totals = sum.finish();
+        let [moment] = &*totals.moments else { panic!("{totals:?}") };
         let Counted { calls, errors, p50_ms, p99_ms, .. } = moment.counted;
         assert_eq!((calls, errors, moment.refused), (100, 2, 4));
         assert_eq!((p50_ms, p99_ms), (Some(0.5), Some(0.5)));
-        assert_eq!(all.workloads[0].counted.p99_ms, Some(80.0), "the last minute includes every call");
+        assert_eq!(totals.workloads[0].counted.p99_ms, Some(80.0), "the last minute includes every call");
     }
 
     #[test]

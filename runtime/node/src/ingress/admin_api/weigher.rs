@@ -52,8 +52,8 @@ pub async fn show(server: Arc<NodeServer>, _: AdminRequest) -> Result<api::Weigh
 
 /// `POST /v1/admin/weigher`
 pub async fn set(server: Arc<NodeServer>, request: AdminRequest<(), api::Choice>) -> Result<Run, Problem> {
-    let none = || Problem::new(Code::BadRequest, "specify a component or a built-in weigher");
-    let choice = parse_choice(request.body.component, request.body.built_in)?.ok_or_else(none)?;
+    let no_weigher_error = || Problem::new(Code::BadRequest, "specify a component or a built-in weigher");
+    let choice = parse_choice(request.body.component, request.body.built_in)?.ok_or_else(no_weigher_error)?;
     let weights = to_api_weights(weigh::set(&server, &request.by, choice).await?);
     let (component, built_in) = to_api_fields(Some(choice));
     Ok(Run { component, built_in, weights, ..Run::default() })
@@ -80,11 +80,11 @@ pub async fn run(
         let weights: Vec<u32> = rows.iter().map(|row| row.weight).collect();
         (weigh::summarize(&weights), Some(dry_run_result(&rows, weights)))
     } else {
-        let weighed = weigh::run(&server).await;
-        let rejection = weighed.as_ref().err().map(|problem| problem.detail.clone());
+        let run_result = weigh::run(&server).await;
+        let rejection = run_result.as_ref().err().map(|problem| problem.detail.clone());
         let component = effective.map(WeigherChoice::digest);
         server.cluster.record_audit(&request.by, "run the weigher".into(), component, rejection).await;
-        (weighed?, None)
+        (run_result?, None)
     };
     let (component, built_in) = to_api_fields(effective);
     Ok(Run { component, built_in, dry: Some(dry), weights: to_api_weights(weights), found })
@@ -112,7 +112,7 @@ fn to_api_weights(WeightsSummary { min, max, sum }: WeightsSummary) -> Weights {
 /// Builds the result of a dry run: the shards whose weight would change, and each node's total weight with
 /// the shards that it currently owns.
 fn dry_run_result(rows: &[ShardWeight], weight_of_shards: Vec<u32>) -> Found {
-    let changed = rows.iter().filter(|row| row.weight != row.load.weight);
+    let changed_rows = rows.iter().filter(|row| row.weight != row.load.weight);
     let change = |ShardWeight { load, owner, weight }: &ShardWeight| WeightChange {
         shard: load.shard,
         owner: owner.map(|owner| owner.to_string()),
@@ -135,7 +135,7 @@ fn dry_run_result(rows: &[ShardWeight], weight_of_shards: Vec<u32>) -> Found {
         |(node, (weight, would_be)): (NodeId, _)| NodeWeight { node: node.to_string(), weight, would_be };
     Found {
         weight_of_shards,
-        changes: changed.map(change).collect(),
+        changes: changed_rows.map(change).collect(),
         nodes: nodes.into_iter().map(node).collect(),
     }
 }

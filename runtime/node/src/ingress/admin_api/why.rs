@@ -30,11 +30,11 @@ pub async fn why(server: Arc<NodeServer>, request: AdminRequest) -> Result<Why, 
         Problem::new(Code::BadRequest, detail)
     };
     let shard = ShardId(number.ok_or_else(unknown)?);
-    let serving = serving::collect(&server, &view).await;
-    let state = shard_state(&view, &serving, shard);
+    let served_flags = serving::collect(&server, &view).await;
+    let state = shard_state(&view, &served_flags, shard);
     let explanation = server.cluster.explain_placement(shard);
     let replicas: Vec<NodeId> = view.map.replicas(shard).map(|replica| replica.node).collect();
-    let changed = |change: &EpochChange| ShardChange {
+    let to_api_change = |change: &EpochChange| ShardChange {
         entry: Entry::new(change.index, server.entry_time(change.index)),
         epoch: change.epoch.0,
         from: change.from.map(format_node_id),
@@ -58,7 +58,7 @@ pub async fn why(server: Arc<NodeServer>, request: AdminRequest) -> Result<Why, 
             .map(|pending| proposal_row(pending, &explanation.pending_reasons)),
         not_served: (state != ShardState::Served)
             .then(|| explain_not_served(&view, shard, &explanation, &replicas)),
-        history: explanation.history.iter().map(changed).collect(),
+        history: explanation.history.iter().map(to_api_change).collect(),
     })
 }
 
@@ -68,7 +68,7 @@ fn weight(view: &View, shard: ShardId) -> u32 {
 
 fn replica_row(view: &View, shard: ShardId, node: NodeId) -> Replica {
     let member = view.members.get(&node);
-    let owned = view.map.shards().filter(|shard| view.map.owner(*shard) == Some(node));
+    let owned_shards = view.map.shards().filter(|shard| view.map.owner(*shard) == Some(node));
     Replica {
         node: format_node_id(node),
         owner: view.map.owner(shard) == Some(node),
@@ -77,7 +77,7 @@ fn replica_row(view: &View, shard: ShardId, node: NodeId) -> Replica {
         lacks_labels: member.map(|member| member.missing_labels.clone()),
         zone: member.map(|member| member.zone.clone()),
         capacity: member.map(|member| member.capacity),
-        weight_owned: owned.map(|shard| u64::from(weight(view, shard))).sum(),
+        weight_owned: owned_shards.map(|shard| u64::from(weight(view, shard))).sum(),
     }
 }
 
@@ -155,32 +155,32 @@ fn explain_not_served(
             majority of the voters"
             .to_owned();
     }
-    let (all, quorum) = (replicas.len(), write_quorum(replicas.len()));
-    if live < quorum && live >= seal_quorum(all).max(1) {
+    let (replica_count, quorum) = (replicas.len(), write_quorum(replicas.len()));
+    if live < quorum && live >= seal_quorum(replica_count).max(1) {
         return format!(
-            "{live} of its {all} replicas are reachable, but it needs {quorum}: restart {}, or wait: the \
+            "{live} of its {replica_count} replicas are reachable, but it needs {quorum}: restart {}, or wait: the \
              shard continues without replicas that have been unreachable for {} s",
             join_ids(unreachable),
             Timing::DEFAULT.shrink_after.as_secs()
         );
     }
-    if live < quorum && all > 0 {
+    if live < quorum && replica_count > 0 {
         return format!(
-            "{live} of its {all} replicas are reachable, but it needs {quorum}: restart {}; if that is not \
+            "{live} of its {replica_count} replicas are reachable, but it needs {quorum}: restart {}; if that is not \
              possible, `shardloom repair shards` shows what can be recovered",
             join_ids(unreachable)
         );
     }
     if let Some(pending) = &reason.pending {
-        let to = pending.owner.map(|node| node.to_string()).unwrap_or_default();
+        let next_owner = pending.owner.map(|node| node.to_string()).unwrap_or_default();
         return match view.unsettled.get(&shard) {
             Some(HandoverStatus::Unavailable) => format!(
-                "the move to node {to} (epoch {}) is waiting for unreachable replicas: restart {}",
+                "the move to node {next_owner} (epoch {}) is waiting for unreachable replicas: restart {}",
                 pending.epoch,
                 join_ids(unreachable)
             ),
             _ => format!(
-                "it is being handed over to node {to} in epoch {}: wait for the replicas to seal it and \
+                "it is being handed over to node {next_owner} in epoch {}: wait for the replicas to seal it and \
                  the new owner to recover its log",
                 pending.epoch
             ),

@@ -48,10 +48,15 @@ pub async fn show(server: Arc<NodeServer>, request: AdminRequest) -> Result<Work
     if let (Some(summary), Some(canary)) = (&mut summary.canary, &workload.canary) {
         summary.shards = Some(canary.shards.iter().map(|shard| shard.0).collect());
     }
-    let version = |retained: &Arc<WorkloadVersion>| Version {
-        deployed: Deployed::new(retained.deployed, server.entry_time(retained.deployed)),
-        spec: redact(request.role, &retained.spec),
-        ..version_row(workload, retained, stats.counts.get(&retained.version), view.shard_count())
+    let version = |retained_version: &Arc<WorkloadVersion>| Version {
+        deployed: Deployed::new(retained_version.deployed, server.entry_time(retained_version.deployed)),
+        spec: redact(request.role, &retained_version.spec),
+        ..version_row(
+            workload,
+            retained_version,
+            stats.counts.get(&retained_version.version),
+            view.shard_count(),
+        )
     };
     Ok(WorkloadDetails {
         workload: summary,
@@ -130,18 +135,18 @@ pub async fn deploy(server: Arc<NodeServer>, request: AdminRequest<(), Manifest>
     let (name, Manifest { spec, canary, require_labels }) = (request.parameter, request.body);
     let component = spec.component;
     let rollout = canary.map_or(Rollout::All, Rollout::Canary);
-    let deployed = deploy::deploy(&server, &request.by, &name, spec, rollout, require_labels.clone()).await?;
+    let outcome = deploy::deploy(&server, &request.by, &name, spec, rollout, require_labels.clone()).await?;
     Ok(Deploy {
         name,
-        version: deployed.version,
-        unchanged: deployed.is_unchanged,
+        version: outcome.version,
+        unchanged: outcome.is_unchanged,
         component: component.to_string(),
         canary: canary.map(|share| share.to_string()),
         require_labels,
-        confirmed_by: format_node_ids(deployed.confirmed_by),
-        against: deployed.diff.as_ref().map(|against| against.version),
-        differences: deployed.diff.map(|against| against.differences),
-        notes: deployed.notes,
+        confirmed_by: format_node_ids(outcome.confirmed_by),
+        against: outcome.diff.as_ref().map(|against| against.version),
+        differences: outcome.diff.map(|against| against.differences),
+        notes: outcome.notes,
     })
 }
 
@@ -153,9 +158,9 @@ pub async fn erase(server: Arc<NodeServer>, request: AdminRequest<(), Erase>) ->
 /// `GET /v1/workloads/{name}/state`. Also works for a workload that is not currently deployed.
 pub async fn state(server: Arc<NodeServer>, request: AdminRequest) -> Result<State, Problem> {
     let name = request.parameter;
-    let StateUsage { with_state: retained, bytes, unknown } =
+    let StateUsage { with_state: shards_with_state, bytes, unknown } =
         collect_usage(&server, &server.cluster.view(), &name).await;
-    Ok(State { name, bytes, shards: retained.len(), unknown_shards: unknown.len() })
+    Ok(State { name, bytes, shards: shards_with_state.len(), unknown_shards: unknown.len() })
 }
 
 /// `GET /v1/workloads/{name}/objects`
@@ -189,8 +194,8 @@ pub async fn edit_rows(
 
 /// `POST /v1/workloads/{name}/promote`
 pub async fn promote(server: Arc<NodeServer>, request: AdminRequest) -> Result<VersionChange, Problem> {
-    let changed = versions::promote(&server, &request.by, &request.parameter).await?;
-    Ok(change_row(&server, request.parameter, changed))
+    let outcome = versions::promote(&server, &request.by, &request.parameter).await?;
+    Ok(change_row(&server, request.parameter, outcome))
 }
 
 /// `POST /v1/workloads/{name}/rollback?to=VERSION`
@@ -198,12 +203,12 @@ pub async fn roll_back(
     server: Arc<NodeServer>,
     request: AdminRequest<RollBackQuery>,
 ) -> Result<VersionChange, Problem> {
-    let changed = versions::roll_back(&server, &request.by, &request.parameter, request.query.to).await?;
-    Ok(change_row(&server, request.parameter, changed))
+    let outcome = versions::roll_back(&server, &request.by, &request.parameter, request.query.to).await?;
+    Ok(change_row(&server, request.parameter, outcome))
 }
 
-fn change_row(server: &NodeServer, name: String, changed: VersionChangeOutcome) -> VersionChange {
-    let VersionChangeOutcome { version, before, canary, differences, since } = changed;
+fn change_row(server: &NodeServer, name: String, outcome: VersionChangeOutcome) -> VersionChange {
+    let VersionChangeOutcome { version, before, canary, differences, since } = outcome;
     VersionChange {
         name,
         version,
@@ -220,7 +225,7 @@ pub async fn undeploy(
     request: AdminRequest<UndeployQuery>,
 ) -> Result<Undeployed, Problem> {
     let UndeployQuery { delete_state, since } = request.query;
-    let leaving = if delete_state { UndeployMode::DeleteState { since } } else { UndeployMode::KeepState };
-    let rows = undeploy::undeploy(&server, &request.by, request.parameter, leaving).await?;
+    let mode = if delete_state { UndeployMode::DeleteState { since } } else { UndeployMode::KeepState };
+    let rows = undeploy::undeploy(&server, &request.by, request.parameter, mode).await?;
     Ok(Undeployed { rows_deleted: delete_state.then_some(rows) })
 }

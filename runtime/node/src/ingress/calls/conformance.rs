@@ -132,8 +132,8 @@ mod tests {
             (response(200, None, ""), false, None, Some(0)),
         ] {
             strip_body(&mut sent, is_head);
-            let declared = sent.headers().get("content-length").map(|value| value.to_str().unwrap());
-            assert_eq!((declared, sent.body().size_hint().exact()), (length, bytes), "{sent:?}");
+            let declared_length = sent.headers().get("content-length").map(|value| value.to_str().unwrap());
+            assert_eq!((declared_length, sent.body().size_hint().exact()), (length, bytes), "{sent:?}");
         }
     }
 }

@@ -75,14 +75,16 @@ pub fn for_guest(headers: &HeaderMap, tokens: &AccessTokens) -> Vec<(String, Str
         .map(|name| name.trim().to_ascii_lowercase())
         .collect();
     let mut forwarded_fields: Vec<(String, String)> = Vec::with_capacity(headers.len());
-    let checked = headers.get(header::AUTHORIZATION);
+    let authorization = headers.get(header::AUTHORIZATION);
     for (name, value) in headers {
-        if name == header::AUTHORIZATION && !checked.is_some_and(|checked| std::ptr::eq(checked, value)) {
+        if name == header::AUTHORIZATION
+            && !authorization.is_some_and(|authorization| std::ptr::eq(authorization, value))
+        {
             continue;
         }
-        let dropped = !is_forwardable(name.as_str())
-            || connection_options.iter().any(|dropped| dropped == name.as_str());
-        if dropped
+        let is_dropped = !is_forwardable(name.as_str())
+            || connection_options.iter().any(|is_dropped| is_dropped == name.as_str());
+        if is_dropped
             || (name == header::AUTHORIZATION && token_secret::contains_token(value.as_bytes(), tokens))
         {
             continue;
@@ -125,8 +127,8 @@ pub fn from_guest(headers: Vec<(String, String)>, default_type: Option<&'static 
 /// Returns the response headers that the node itself has set.
 pub fn set_by_node(headers: &HeaderMap) -> HeaderMap {
     let is_own = |name: &HeaderName| name.as_str().starts_with(OWN_PREFIX) || *name == REPLAYED;
-    let selected = headers.iter().filter(|(name, _)| is_own(name) || *name == header::RETRY_AFTER);
-    selected.map(|(name, value)| (name.clone(), value.clone())).collect()
+    let node_headers = headers.iter().filter(|(name, _)| is_own(name) || *name == header::RETRY_AFTER);
+    node_headers.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 /// Adds the headers that say where a call ran.
@@ -193,8 +195,8 @@ mod tests {
         for cookie in ["a=1", "b=2"] {
             headers.append("cookie", HeaderValue::from_static(cookie));
         }
-        let joined = vec![("cookie".to_owned(), "a=1; b=2".to_owned())];
-        assert_eq!(for_guest(&headers, &AccessTokens::default()), joined);
+        let joined_cookies = vec![("cookie".to_owned(), "a=1; b=2".to_owned())];
+        assert_eq!(for_guest(&headers, &AccessTokens::default()), joined_cookies);
         headers.insert("x-bad", HeaderValue::from_bytes(b"\xff").unwrap());
         let forwarded_fields = for_guest(&headers, &AccessTokens::default());
         assert_eq!(
@@ -207,16 +209,17 @@ mod tests {
     #[test]
     fn strips_only_api_tokens() {
         let tokens = AccessTokens::bootstrap(Digest(token_secret::digest(b"secret")), 1);
-        let with = |value| HeaderMap::from_iter([(header::AUTHORIZATION, HeaderValue::from_static(value))]);
+        let headers_with =
+            |value| HeaderMap::from_iter([(header::AUTHORIZATION, HeaderValue::from_static(value))]);
         for authorization in
             ["Bearer secret", "Bearer  secret", "secret", "Bearer other, Bearer secret", "Bearer\tsecret"]
         {
-            assert_eq!(for_guest(&with(authorization), &tokens), vec![], "{authorization:?}");
+            assert_eq!(for_guest(&headers_with(authorization), &tokens), vec![], "{authorization:?}");
         }
-        assert_eq!(for_guest(&with("Bearer other"), &tokens).len(), 1);
-        let mut two = with("Bearer other");
-        two.append(header::AUTHORIZATION, HeaderValue::from_static("Bearer secret"));
-        assert_eq!(for_guest(&two, &tokens), vec![("authorization".into(), "Bearer other".into())]);
+        assert_eq!(for_guest(&headers_with("Bearer other"), &tokens).len(), 1);
+        let mut two_tokens = headers_with("Bearer other");
+        two_tokens.append(header::AUTHORIZATION, HeaderValue::from_static("Bearer secret"));
+        assert_eq!(for_guest(&two_tokens, &tokens), vec![("authorization".into(), "Bearer other".into())]);
     }
 
     #[test]

@@ -30,19 +30,19 @@ pub(crate) fn workload_from_path(path: &str) -> Option<(Cow<'_, str>, &str)> {
 
 /// Returns the URL as the client sees it, split into the root and the path with its query string.
 fn external_url(server: &NodeServer, view: &View, request: &Request, path: &str) -> Option<(String, String)> {
-    let trusted = server.http.get().map_or(&[][..], |http| &http.trusted_proxies);
-    let forwarding = ForwardingInfo::from_request(request, trusted);
-    let host = forwarding.host.as_deref().or_else(|| authority_of(request))?;
+    let trusted_proxies = server.http.get().map_or(&[][..], |http| &http.trusted_proxies);
+    let forwarding_info = ForwardingInfo::from_request(request, trusted_proxies);
+    let host = forwarding_info.host.as_deref().or_else(|| authority_of(request))?;
     let (workload, base) = workload_from_path(path)?;
     // On its own host, a workload is at the root. A proxy may have rewritten that to the workload's path
     // itself.
     let proxied_workload =
-        forwarding.host.as_deref().and_then(normalize_host).and_then(|host| view.hosts.get(&host));
+        forwarding_info.host.as_deref().and_then(normalize_host).and_then(|host| view.hosts.get(&host));
     let is_at_root = request.extensions().get::<RoutedByHost>().is_some()
         || proxied_workload.is_some_and(|own| *own == workload);
     let path = if is_at_root { path.strip_prefix(base)? } else { path };
     let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
-    Some((forwarding.root(host), format!("{path}{query}")))
+    Some((forwarding_info.root(host), format!("{path}{query}")))
 }
 
 /// `GET /.well-known/oauth-protected-resource/...`, followed by the path at which the client was rejected.

@@ -48,24 +48,26 @@ pub async fn send(State(server): State<Arc<NodeServer>>, request: Request) -> Re
     }
     let (workload, key) = (target.workload.clone(), target.key.clone());
     let view = server.router.view_for_workload(&workload).await;
-    let answer = async {
+    let call_response = async {
         if let Some(http) = view.workloads.get(&workload).and_then(|workload| workload.spec.http.as_ref()) {
             check_key_matches(&http.key_from, &target, request.headers())?;
         }
         execute(&server, &view, target, request).await
     };
-    let answer = match answer.await {
-        Ok(answer) => answer,
+    let call_response = match call_response.await {
+        Ok(call_response) => call_response,
         failed => return respond(&server, &workload, failed, None, started),
     };
-    let Ok(reply) = &answer.result else { return respond(&server, &workload, Ok(answer), None, started) };
+    let Ok(reply) = &call_response.result else {
+        return respond(&server, &workload, Ok(call_response), None, started);
+    };
     let id = String::from_utf8_lossy(&reply.body).into_owned();
     let location = format!("{SENT_PREFIX}{}/{}/{id}", encode_segment(&workload), encode_segment(&key));
     let mut response = (StatusCode::ACCEPTED, Json(Sent { id })).into_response();
     if let Ok(location) = HeaderValue::try_from(location) {
         response.headers_mut().insert(header::LOCATION, location);
     }
-    headers::add_location(response.headers_mut(), &answer.location, &view);
+    headers::add_location(response.headers_mut(), &call_response.location, &view);
     response
 }
 
@@ -76,12 +78,12 @@ fn check_key_matches(key_from: &KeyFrom, target: &CallTarget, headers: &HeaderMa
     let path_and_query = target.method.strip_prefix('/').unwrap_or(&target.method);
     let (path, query) =
         path_and_query.split_once('?').map_or((path_and_query, None), |(path, query)| (path, Some(query)));
-    let embedded = key::explicit_key(key_from, &format!("/{path}"), query, headers)?;
-    match embedded.filter(|embedded| *embedded != target.key) {
+    let embedded_key = key::explicit_key(key_from, &format!("/{path}"), query, headers)?;
+    match embedded_key.filter(|embedded_key| *embedded_key != target.key) {
         None => Ok(()),
-        Some(embedded) => {
+        Some(embedded_key) => {
             let message = format!(
-                "the message is for {:?}, but its {key_from} is {embedded:?}: they must be the same",
+                "the message is for {:?}, but its {key_from} is {embedded_key:?}: they must be the same",
                 target.key
             );
             Err(Problem::new(Code::BadRequest, message))
@@ -125,8 +127,8 @@ async fn lookup_status(
         Problem::new(Code::NotFound, detail).executed(Executed::Unknown)
     };
     let message_id = u64::from_str_radix(id, 16).map_err(|_| unknown())?;
-    let until = Instant::now() + Duration::from_millis(wait_ms.min(server.timings.call_max_ms));
-    Ok(match sent::wait_for_status(server, &workload, &key, message_id, until).await? {
+    let deadline = Instant::now() + Duration::from_millis(wait_ms.min(server.timings.call_max_ms));
+    Ok(match sent::wait_for_status(server, &workload, &key, message_id, deadline).await? {
         SentStatus::Waits(_) if view.paused.contains(&workload) => {
             let reason = format!("delivery is paused; run `shardloom resume {workload}` to resume it\n");
             (StatusCode::ACCEPTED, reason).into_response()
@@ -171,7 +173,7 @@ pub async fn change_many(
     server: Arc<NodeServer>,
     request: AdminRequest<(), ManyMessages>,
 ) -> Result<MessagesChanged, Problem> {
-    let changed =
+    let outcome =
         listing::change_many(&server, &request.by, &request.parameter, request.body.changes).await?;
-    Ok(MessagesChanged { changed })
+    Ok(MessagesChanged { changed: outcome })
 }

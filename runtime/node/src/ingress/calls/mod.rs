@@ -161,11 +161,11 @@ pub(super) fn check_key(key: &str, limits: &Limits) -> Result<(), Problem> {
 }
 
 /// Percent-decodes part of a path or query string. Fails if the result is not UTF-8.
-pub(super) fn percent_decode(part: &str, what: &str) -> Result<String, Problem> {
+pub(super) fn percent_decode(part: &str, description: &str) -> Result<String, Problem> {
     let bytes = percent_decode_str(part).decode_utf8();
-    bytes
-        .map(String::from)
-        .map_err(|_| Problem::new(Code::BadRequest, format!("{what} is not UTF-8 after percent-decoding")))
+    bytes.map(String::from).map_err(|_| {
+        Problem::new(Code::BadRequest, format!("{description} is not UTF-8 after percent-decoding"))
+    })
 }
 
 /// Admits a call, reads its body and executes it. A guest's own errors are returned in `Ok`.
@@ -306,11 +306,11 @@ pub(super) async fn route_call(
         }
         result => return result,
     };
-    let until = call.deadline.min(Instant::now() + CATCH_UP_TIMEOUT);
+    let catch_up_deadline = call.deadline.min(Instant::now() + CATCH_UP_TIMEOUT);
     let newer_version = |view: &View| {
         view.workloads.get(&version.name).filter(|current| current.activation != version.activation).cloned()
     };
-    let view = server.cluster.view_when(|view| newer_version(view).is_some(), until).await;
+    let view = server.cluster.view_when(|view| newer_version(view).is_some(), catch_up_deadline).await;
     let Some(current) = newer_version(&view) else { return Err(rejection) };
     let current = server.router.version_for(&view, &current, &call.request.key).await?;
     call.identity = server.admission.identify(&current, bearer).await?;
@@ -331,18 +331,18 @@ pub(super) fn timeout(
         let workload_timeout = workload.spec.timeout_ms.map(|ms| u64::from(ms).min(timings.call_max_ms));
         return Ok(Duration::from_millis(workload_timeout.unwrap_or(timings.call_default_ms)));
     };
-    let requested = value.to_str().ok().and_then(|text| text.parse::<u64>().ok()).filter(|ms| *ms > 0);
-    let requested = requested.ok_or_else(|| {
+    let requested_ms = value.to_str().ok().and_then(|text| text.parse::<u64>().ok()).filter(|ms| *ms > 0);
+    let requested_ms = requested_ms.ok_or_else(|| {
         Problem::new(Code::BadRequest, format!("{} must be a positive integer", headers::TIMEOUT_MS))
     })?;
-    Ok(Duration::from_millis(requested.min(timings.call_max_ms)))
+    Ok(Duration::from_millis(requested_ms.min(timings.call_max_ms)))
 }
 
 /// Returns the declared body length, or `None` for a chunked body. Fails if `content-length` is not a number.
 pub(super) fn content_length(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
     let Some(value) = headers.get(header::CONTENT_LENGTH) else {
-        let chunked = headers.contains_key(header::TRANSFER_ENCODING);
-        return Ok(if chunked { None } else { Some(0) });
+        let is_chunked = headers.contains_key(header::TRANSFER_ENCODING);
+        return Ok(if is_chunked { None } else { Some(0) });
     };
     let bytes = value.to_str().ok().and_then(|text| text.parse().ok());
     bytes.map(Some).ok_or_else(|| Problem::new(Code::BadRequest, "content-length is not a number"))
@@ -431,19 +431,19 @@ pub(super) fn record_metrics(
 
 /// Counts the reply body against the in-flight limit until the caller has read it.
 fn reserve_reply_bytes(
-    mut answer: CallResponse,
+    mut call_response: CallResponse,
     in_flight: &Arc<InFlightLimiter>,
 ) -> Result<CallResponse, Problem> {
-    if let Ok(reply) = &mut answer.result {
+    if let Ok(reply) = &mut call_response.result {
         reply.body = in_flight.track_reply(std::mem::take(&mut reply.body))?;
     }
-    Ok(answer)
+    Ok(call_response)
 }
 
 /// Ends a call's trace span.
 pub(super) fn end_span(span: CallSpan, result: &Result<CallResponse, Problem>) {
-    let failed = matches!(result, Err(problem) if problem.code.status() >= 500);
-    span.finish(outcome_label(result), failed);
+    let is_failure = matches!(result, Err(problem) if problem.code.status() >= 500);
+    span.finish(outcome_label(result), is_failure);
 }
 
 /// Returns the outcome label for metrics and traces.
@@ -467,9 +467,9 @@ fn problem_response(problem: Problem) -> Response {
 }
 
 /// Converts a guest's answer to an HTTP response.
-fn guest_response(answer: CallResponse, default_type: Option<&'static str>, view: &View) -> Response {
-    let location = answer.location;
-    let mut response = match answer.result {
+fn guest_response(call_response: CallResponse, default_type: Option<&'static str>, view: &View) -> Response {
+    let location = call_response.location;
+    let mut response = match call_response.result {
         Ok(mut reply) => {
             let trailer_fields = split(&mut reply.headers);
             let body = reply.body;

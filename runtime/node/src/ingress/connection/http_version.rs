@@ -90,18 +90,18 @@ mod tests {
     async fn detects_version_and_replays_bytes() {
         for (bytes, expect_http2) in [(PREFACE, true), (b"POST / HTTP/1.1\r\n\r\n", false), (b"PRI *", false)]
         {
-            let (mut to, from) = tokio::io::duplex(64);
+            let (mut writer, reader) = tokio::io::duplex(64);
             // The bytes may arrive one at a time.
-            let sent = async {
+            let send_task = async {
                 for byte in bytes {
-                    to.write_all(&[*byte]).await.unwrap();
+                    writer.write_all(&[*byte]).await.unwrap();
                 }
-                drop(to);
+                drop(writer);
             };
-            let ((mut sniffed, is_http2), ()) = tokio::join!(SniffedIo::sniff(from), sent);
-            let mut read = Vec::new();
-            sniffed.read_to_end(&mut read).await.unwrap();
-            assert_eq!((is_http2, &read[..]), (expect_http2, bytes));
+            let ((mut sniffed_io, is_http2), ()) = tokio::join!(SniffedIo::sniff(reader), send_task);
+            let mut received_bytes = Vec::new();
+            sniffed_io.read_to_end(&mut received_bytes).await.unwrap();
+            assert_eq!((is_http2, &received_bytes[..]), (expect_http2, bytes));
         }
     }
 }

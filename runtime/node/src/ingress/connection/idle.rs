@@ -111,12 +111,12 @@ impl<I> TimeoutIo<I> {
     ) -> TimeoutIo<I> {
         let timer = Box::pin(sleep(timeouts.head));
         // The first request head is expected immediately.
-        let read = Some((Instant::now(), true));
+        let read_wait = Some((Instant::now(), true));
         TimeoutIo {
             io,
             timeouts,
             activity,
-            read_wait: read,
+            read_wait,
             write_blocked_since: None,
             timer,
             close,
@@ -139,14 +139,19 @@ impl<I> TimeoutIo<I> {
         Arc::strong_count(&self.activity) > 2
     }
 
-    /// Resolves to a timeout error once `limit` has elapsed after `since`.
-    fn poll_timeout(&mut self, cx: &mut Context<'_>, since: Instant, limit: Duration) -> Poll<io::Error> {
+    /// Resolves to a timeout error once `limit` has elapsed after `wait_start`.
+    fn poll_timeout(
+        &mut self,
+        cx: &mut Context<'_>,
+        wait_start: Instant,
+        limit: Duration,
+    ) -> Poll<io::Error> {
         if self.timeouts_disabled {
             return Poll::Pending;
         }
-        while since.elapsed() < limit {
+        while wait_start.elapsed() < limit {
             // The timer is shared with the other timeouts, so it advances in steps.
-            let step = limit.saturating_sub(since.elapsed()).min(self.timeouts.head);
+            let step = limit.saturating_sub(wait_start.elapsed()).min(self.timeouts.head);
             if self.timer.deadline() > Instant::now() + step || self.timer.is_elapsed() {
                 self.timer.as_mut().reset(Instant::now() + step);
             }
@@ -157,22 +162,26 @@ impl<I> TimeoutIo<I> {
 
     /// Schedules another poll of the connection, within the head timeout.
     fn schedule_poll(&mut self, cx: &mut Context<'_>) {
-        let at = Instant::now() + self.timeouts.head;
-        if self.timer.deadline() > at {
-            self.timer.as_mut().reset(at);
+        let deadline = Instant::now() + self.timeouts.head;
+        if self.timer.deadline() > deadline {
+            self.timer.as_mut().reset(deadline);
         }
         while !self.timeouts_disabled && self.timer.as_mut().poll(cx).is_ready() {
-            self.timer.as_mut().reset(at);
+            self.timer.as_mut().reset(deadline);
         }
     }
 
-    fn poll_written<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        if written.is_ready() {
+    fn poll_written<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        write_poll: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if write_poll.is_ready() {
             self.write_blocked_since = None;
-            return written;
+            return write_poll;
         }
-        let since = *self.write_blocked_since.get_or_insert_with(Instant::now);
-        self.poll_timeout(cx, since, self.timeouts.write).map(Err)
+        let blocked_since = *self.write_blocked_since.get_or_insert_with(Instant::now);
+        self.poll_timeout(cx, blocked_since, self.timeouts.write).map(Err)
     }
 }
 
@@ -182,51 +191,51 @@ impl<I: AsyncRead + Unpin> AsyncRead for TimeoutIo<I> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        let read = Pin::new(&mut self.io).poll_read(cx, buffer);
+        let initial_len = buffer.filled().len();
+        let read_poll = Pin::new(&mut self.io).poll_read(cx, buffer);
         if self.writes_only {
-            return read;
+            return read_poll;
         }
         if self.has_active_request() {
             self.read_wait = None;
-            let has_ended = matches!(read, Poll::Ready(Ok(()))) && buffer.filled().len() == before;
+            let has_ended = matches!(read_poll, Poll::Ready(Ok(()))) && buffer.filled().len() == initial_len;
             if has_ended && buffer.remaining() > 0 && !self.timeouts_disabled {
                 if self.timeouts.pauses.was_paused() {
                     // The client may have disconnected long ago, so its request must not start now.
-                    return read;
+                    return read_poll;
                 }
                 // The client may be gone, or may have half-closed and still be waiting for the response. The
                 // two are indistinguishable, so allow a grace period.
-                let since = *self.half_closed_since.get_or_insert_with(Instant::now);
-                ready!(self.poll_timeout(cx, since, HALF_CLOSE_GRACE));
-                return read;
+                let wait_start = *self.half_closed_since.get_or_insert_with(Instant::now);
+                ready!(self.poll_timeout(cx, wait_start, HALF_CLOSE_GRACE));
+                return read_poll;
             }
-            if read.is_pending() {
+            if read_poll.is_pending() {
                 // Nothing wakes this task when the request finishes.
                 self.schedule_poll(cx);
             }
-            return read;
+            return read_poll;
         }
-        let (since, in_head) = *self.read_wait.get_or_insert_with(|| (Instant::now(), false));
-        if read.is_ready() {
-            if !in_head && buffer.filled().len() > before {
+        let (wait_start, in_head) = *self.read_wait.get_or_insert_with(|| (Instant::now(), false));
+        if read_poll.is_ready() {
+            if !in_head && buffer.filled().len() > initial_len {
                 self.read_wait = Some((Instant::now(), true));
             }
-            return read;
+            return read_poll;
         }
         let limit = match self.timeouts.idle_max() {
             _ if in_head => self.timeouts.head,
             idle if self.close.is_cancelled() => idle.min(self.timeouts.shutdown_idle),
             idle => idle,
         };
-        self.poll_timeout(cx, since, limit).map(Err)
+        self.poll_timeout(cx, wait_start, limit).map(Err)
     }
 }
 
 impl<I: AsyncWrite + Unpin> AsyncWrite for TimeoutIo<I> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.io).poll_write(cx, bytes);
-        self.poll_written(cx, written)
+        let write_poll = Pin::new(&mut self.io).poll_write(cx, bytes);
+        self.poll_written(cx, write_poll)
     }
 
     fn poll_write_vectored(
@@ -234,8 +243,8 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for TimeoutIo<I> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.io).poll_write_vectored(cx, slices);
-        self.poll_written(cx, written)
+        let write_poll = Pin::new(&mut self.io).poll_write_vectored(cx, slices);
+        self.poll_written(cx, write_poll)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -243,8 +252,8 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for TimeoutIo<I> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let flushed = Pin::new(&mut self.io).poll_flush(cx);
-        self.poll_written(cx, flushed)
+        let flush_poll = Pin::new(&mut self.io).poll_flush(cx);
+        self.poll_written(cx, flush_poll)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

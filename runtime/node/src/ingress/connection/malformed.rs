@@ -66,11 +66,11 @@ fn replacement_for(bytes: &[u8]) -> Option<Vec<u8>> {
 impl<I: AsyncWrite + Unpin> ErrorBodyIo<I> {
     fn poll_write_replacement(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.replacement.is_empty() {
-            let written = ready!(Pin::new(&mut self.io).poll_write(cx, &self.replacement))?;
-            if written == 0 {
+            let bytes_written = ready!(Pin::new(&mut self.io).poll_write(cx, &self.replacement))?;
+            if bytes_written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
-            self.replacement.drain(..written);
+            self.replacement.drain(..bytes_written);
         }
         Poll::Ready(Ok(()))
     }

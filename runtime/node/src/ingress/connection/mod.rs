@@ -160,11 +160,11 @@ where
         }
     });
     loop {
-        let quiet = async {
+        let quiet_period = async {
             shutdown.close.cancelled().await;
             sleep(ACCEPT_QUIET_PERIOD).await;
         };
-        let accepted = async {
+        let accept_future = async {
             let capacity = Arc::clone(&capacity).acquire_owned().await;
             (listener.accept().await, capacity)
         };
@@ -173,7 +173,7 @@ where
             () = &mut end => break,
             // Reap finished connections so that the set does not grow.
             Some(_) = connections.join_next() => {}
-            ((io, from), capacity) = accepted => {
+            ((io, from), capacity) = accept_future => {
                 let (routes, limits, shutdown) = (routes.clone(), limits.clone(), shutdown.clone());
                 // The semaphore is never closed.
                 let Ok(capacity) = capacity else { break };
@@ -183,7 +183,7 @@ where
                 }));
             }
             // Polled last, because closing the listener would reset a connection that is waiting.
-            () = quiet => break,
+            () = quiet_period => break,
         }
     }
     drop(listener);
@@ -200,7 +200,7 @@ async fn serve_one<I>(
 ) where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let draining = shutdown.drain.clone();
+    let drain_token = shutdown.drain.clone();
     let tls_mode = limits.tls_mode;
     let active = ActivityToken::default();
     let io =
@@ -210,8 +210,8 @@ async fn serve_one<I>(
         shutdown.close.cancelled().await;
         sleep_until(first_request_deadline).await;
     };
-    let detected = tokio::select! {
-        detected = SniffedIo::sniff(io) => detected,
+    let sniff_result = tokio::select! {
+        sniff_result = SniffedIo::sniff(io) => sniff_result,
         () = no_request => return,
     };
     let (requests, budget) = (Arc::downgrade(&active), ConnectionBudget::new(limits.unread_bytes.into()));
@@ -219,7 +219,7 @@ async fn serve_one<I>(
     let service = service_fn(move |request: Request<Incoming>| {
         let slots = Arc::clone(&slots);
         let mut routes = routes.clone();
-        let draining = draining.clone();
+        let drain_token = drain_token.clone();
         let (activity, budget) = (ActivityToken::clone(&active), Arc::clone(&budget));
         let is_http1 = request.version() < Version::HTTP_2;
         async move {
@@ -234,8 +234,8 @@ async fn serve_one<I>(
             }
             let mut response = budget.scope(routes.call(request)).await;
             // HTTP/2 signals the close for the whole connection instead.
-            let mut is_last =
-                is_http1 && (unread.remains_after_drain(expects_continue).await || draining.is_cancelled());
+            let mut is_last = is_http1
+                && (unread.remains_after_drain(expects_continue).await || drain_token.is_cancelled());
             if let (true, Ok(response)) = (is_http1, &mut response)
                 && response.extensions().get::<SubscriberResponse>().is_some()
             {
@@ -251,7 +251,7 @@ async fn serve_one<I>(
         }
         .boxed()
     });
-    let io = match detected {
+    let io = match sniff_result {
         (mut io, true) => {
             io.io_mut().disable_read_timeouts();
             return serve_http2(io, service, limits, shutdown, requests).await;
@@ -266,7 +266,7 @@ async fn serve_one<I>(
         .max_header_size(limits.head_bytes)
         .serve_connection(TokioIo::new(ErrorBodyIo::new(io)), service);
     let is_complete = {
-        let mut served = pin!(poll_fn(|cx| connection.poll_without_shutdown(cx)));
+        let mut serve_future = pin!(poll_fn(|cx| connection.poll_without_shutdown(cx)));
         let poll_tick = async || {
             shutdown.close.cancelled().await;
             sleep(SHUTDOWN_POLL_INTERVAL).await;
@@ -274,7 +274,7 @@ async fn serve_one<I>(
         loop {
             tokio::select! {
                 // Connection errors are the client's concern.
-                ended = &mut served => {
+                ended = &mut serve_future => {
                     let Err(error) = ended else { break true };
                     tracing::debug!(target: LOG_TARGET, %from, ?error, "connection closed with an error");
                     break error.is_parse();
@@ -354,17 +354,17 @@ async fn serve_http2<I, S, B>(
 async fn linger<I: AsyncRead + AsyncWrite + Unpin>(mut io: I, close: &CancellationToken) {
     let drain = async {
         io.shutdown().await?;
-        let mut ignored = vec![0; LINGER_BUFFER_BYTES];
-        while io.read(&mut ignored).await? > 0 {}
+        let mut discard_buffer = vec![0; LINGER_BUFFER_BYTES];
+        while io.read(&mut discard_buffer).await? > 0 {}
         std::io::Result::Ok(())
     };
-    let expired = async {
+    let linger_timeout = async {
         let _ = timeout(LINGER_TIMEOUT - SHUTDOWN_LINGER, close.cancelled()).await;
         sleep(SHUTDOWN_LINGER).await;
     };
     tokio::select! {
         _ = drain => {}
-        () = expired => {}
+        () = linger_timeout => {}
     }
 }
 
@@ -401,9 +401,9 @@ mod tests {
             client.read_to_string(&mut response).await.unwrap();
             response
         };
-        let (from, shutdown) = (SocketAddr::from(([127, 0, 0, 1], 1)), Shutdown::default());
-        let served = Box::pin(serve_one(server, from, slot, routes, &limits, &shutdown));
-        let (response, ()) = tokio::join!(request, served);
+        let (remote_address, shutdown) = (SocketAddr::from(([127, 0, 0, 1], 1)), Shutdown::default());
+        let serve_future = Box::pin(serve_one(server, remote_address, slot, routes, &limits, &shutdown));
+        let (response, ()) = tokio::join!(request, serve_future);
         assert!(response.starts_with("HTTP/1.1 200") && response.ends_with(&body), "{response}");
     }
 }

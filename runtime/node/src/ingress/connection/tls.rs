@@ -67,15 +67,15 @@ impl TlsListener {
     }
 
     /// Applies the result of a reload. Open connections keep their original certificate.
-    fn apply_reload(&mut self, read: Result<ReloadResult, JoinError>) {
-        let Ok((files, read)) = read else {
+    fn apply_reload(&mut self, reload_result: Result<ReloadResult, JoinError>) {
+        let Ok((files, reload_result)) = reload_result else {
             tracing::error!(target: LOG_TARGET,
                 "HTTPS certificate reload task failed: restart the node to load a new certificate"
             );
             return;
         };
         self.files = Some(files);
-        match read {
+        match reload_result {
             Ok(Some(acceptor)) => {
                 self.expiry.set(acceptor.expires_unix_ms());
                 self.acceptor = acceptor;

@@ -66,10 +66,11 @@ mod tests {
     fn matching_etag_returns_not_modified() {
         let first = serve_file("main.js", &HeaderMap::new());
         assert_eq!(first.headers()[header::CONTENT_TYPE], "text/javascript; charset=utf-8");
-        let again = HeaderMap::from_iter([(header::IF_NONE_MATCH, first.headers()[header::ETAG].clone())]);
-        assert_eq!(serve_file("main.js", &again).status(), StatusCode::NOT_MODIFIED);
-        assert_eq!(serve_file("look.css", &again).status(), StatusCode::OK);
-        assert_eq!(serve_file("../Cargo.toml", &again).status(), StatusCode::NOT_FOUND);
+        let conditional_headers =
+            HeaderMap::from_iter([(header::IF_NONE_MATCH, first.headers()[header::ETAG].clone())]);
+        assert_eq!(serve_file("main.js", &conditional_headers).status(), StatusCode::NOT_MODIFIED);
+        assert_eq!(serve_file("look.css", &conditional_headers).status(), StatusCode::OK);
+        assert_eq!(serve_file("../Cargo.toml", &conditional_headers).status(), StatusCode::NOT_FOUND);
     }
 
     #[test]

@@ -59,8 +59,12 @@ async fn handle_api(
         return (StatusCode::MISDIRECTED_REQUEST, message).into_response();
     }
     if request.uri().path().starts_with(WEB_PREFIX) {
-        let own = view.members.get(&view.this_node).map_or("the client address", |own| &own.http);
-        let message = format!("workloads are not served on the admin address: send the request to {own}");
+        let local_address = view
+            .members
+            .get(&view.this_node)
+            .map_or("the client address", |local_address| &local_address.http);
+        let message =
+            format!("workloads are not served on the admin address: send the request to {local_address}");
         return Problem::new(Code::UnknownRoute, message).into_response();
     }
     drop(view);
@@ -98,8 +102,8 @@ pub(super) async fn redirect(State(server): State<Arc<NodeServer>>, request: Req
     let authority = authority_of(&request);
     let arrival = authority.map(|authority| RequestOrigin { authority, scheme, is_proxied: by_proxy });
     let admin_url = arrival.and_then(|arrival| server.admin.url_for(arrival));
-    let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
-    let is_browser = accepted.into_iter().any(|accepted| accepted.contains("text/html"));
+    let accept_values = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let is_browser = accept_values.into_iter().any(|accept_values| accept_values.contains("text/html"));
     let path = request.uri().path();
     let mut response = match admin_url {
         Some(admin_url) if is_browser => Redirect::temporary(&format!("{admin_url}{path}")).into_response(),

@@ -65,7 +65,7 @@ pub fn lines(
         let keys = scan.next_page().await;
         let (server, workload) = (Arc::clone(&scan.server), scan.page.workload.clone());
         let (method, body) = (scan.method.clone(), scan.body.clone());
-        let answer = move |key| {
+        let query_key = move |key| {
             query_line(
                 Arc::clone(&server),
                 ObjectName { workload: workload.clone(), key },
@@ -73,18 +73,19 @@ pub fn lines(
                 body.clone(),
             )
         };
-        let answers = stream::iter(keys).map(answer).buffered(CONCURRENCY).filter_map(std::future::ready);
-        Some((answers.boxed(), Some(scan)))
+        let result_lines =
+            stream::iter(keys).map(query_key).buffered(CONCURRENCY).filter_map(std::future::ready);
+        Some((result_lines.boxed(), Some(scan)))
     });
     pages.flatten()
 }
 
 impl ObjectScan {
     async fn next_page(&mut self) -> Vec<String> {
-        let until = Instant::now() + UNSERVED_TIMEOUT;
+        let deadline = Instant::now() + UNSERVED_TIMEOUT;
         loop {
             let (keys, unknown) = inspect::page(&self.server, &self.page).await;
-            if !unknown.is_subset(&self.unanswered) && Instant::now() < until {
+            if !unknown.is_subset(&self.unanswered) && Instant::now() < deadline {
                 sleep(UNSERVED_RETRY_DELAY).await;
                 continue;
             }

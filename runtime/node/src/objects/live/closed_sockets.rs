@@ -34,9 +34,9 @@ pub async fn find_closed(server: &NodeServer, location: &WorkloadShard, key: &st
     for (socket, node) in sockets::list_watched(&*handle.view, key).ok()? {
         by_node.entry(node).or_default().push(socket);
     }
-    let closed =
+    let closed_per_node =
         join_all(by_node.into_iter().map(|(node, sockets)| closed_on_node(server, node, sockets))).await;
-    Some(ClosedSockets::Found(closed.into_iter().flatten().take(CLOSES_PER_BATCH_MAX).collect()))
+    Some(ClosedSockets::Found(closed_per_node.into_iter().flatten().take(CLOSES_PER_BATCH_MAX).collect()))
 }
 
 /// Returns the subset of `sockets` that are closed on this node.

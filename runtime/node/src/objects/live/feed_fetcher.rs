@@ -63,11 +63,11 @@ pub async fn run(server: Arc<NodeServer>) {
 }
 
 async fn fetch(server: &NodeServer, owner: Option<NodeId>, feeds: Vec<Arc<Feed>>) -> Option<NodeId> {
-    let (view, mut requested, mut cursors) = (server.cluster.view(), Vec::new(), Vec::new());
+    let (view, mut requested_feeds, mut cursors) = (server.cluster.view(), Vec::new(), Vec::new());
     for feed in &feeds {
         let Some(shard) = feed.shard().filter(|shard| view.map.owner(*shard) == owner) else { continue };
         for cursor in feed.chain().cursors_to_poll().iter().take(CURSORS_MAX) {
-            requested.push((feed, *cursor));
+            requested_feeds.push((feed, *cursor));
             cursors.push(FeedSubscription { object: feed.object.clone(), shard, place: *cursor });
         }
     }
@@ -83,7 +83,7 @@ async fn fetch(server: &NodeServer, owner: Option<NodeId>, feeds: Vec<Arc<Feed>>
         None => Vec::new(),
     };
     let mut made_progress = false;
-    for ((feed, cursor), catch_up) in requested.into_iter().zip(responses) {
+    for ((feed, cursor), catch_up) in requested_feeds.into_iter().zip(responses) {
         let Some(catch_up) = catch_up else { continue };
         made_progress = true;
         if feed.chain().handle_poll_reply(cursor, catch_up) {
@@ -100,21 +100,21 @@ async fn fetch(server: &NodeServer, owner: Option<NodeId>, feeds: Vec<Arc<Feed>>
 /// Schedules polls of the owners, periodically and when shards move. Wakes subscribers when their
 /// authorization may have changed.
 pub async fn watch(server: Arc<NodeServer>) {
-    let (mut changed, mut before) = (server.cluster.changed(), server.cluster.view());
+    let (mut view_changes, mut previous_view) = (server.cluster.changed(), server.cluster.view());
     let (mut ticks, mut last_leased) = (interval(POLL_INTERVAL), Instant::now());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let is_cut_off = server.subscriptions.is_cut_off.load(Ordering::Relaxed);
         let is_tick = tokio::select! {
             _ = ticks.tick() => true,
-            () = tokio::time::sleep_until(last_leased + CUT_OFF_AFTER), if !before.lease_live && !is_cut_off => false,
-            seen = changed.changed() => match seen {
+            () = tokio::time::sleep_until(last_leased + CUT_OFF_AFTER), if !previous_view.lease_live && !is_cut_off => false,
+            seen = view_changes.changed() => match seen {
                 Ok(()) => false,
                 Err(_) => return,
             },
         };
         let view = server.cluster.view();
-        if view.lease_live || before.lease_live {
+        if view.lease_live || previous_view.lease_live {
             last_leased = Instant::now();
         }
         let cut_off_now = last_leased.elapsed() >= CUT_OFF_AFTER;
@@ -122,10 +122,14 @@ pub async fn watch(server: Arc<NodeServer>) {
         if is_tick {
             server.router.follow_up.subscriptions.remove_expired();
         }
-        if is_tick || cut_off_now || view.applied != before.applied || view.epoch() != before.epoch() {
+        if is_tick
+            || cut_off_now
+            || view.applied != previous_view.applied
+            || view.epoch() != previous_view.epoch()
+        {
             for feed in server.subscriptions.feeds() {
                 let has_moved =
-                    feed.shard().is_some_and(|shard| view.map.epoch(shard) != before.map.epoch(shard));
+                    feed.shard().is_some_and(|shard| view.map.epoch(shard) != previous_view.map.epoch(shard));
                 if is_tick {
                     feed.prune();
                 }
@@ -135,12 +139,12 @@ pub async fn watch(server: Arc<NodeServer>) {
                 }
                 if cut_off_now
                     || view.subscription_basis(&feed.object.workload)
-                        != before.subscription_basis(&feed.object.workload)
+                        != previous_view.subscription_basis(&feed.object.workload)
                 {
                     server.subscriptions.wake(&feed);
                 }
             }
         }
-        before = view;
+        previous_view = view;
     }
 }

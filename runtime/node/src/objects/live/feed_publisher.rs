@@ -80,12 +80,13 @@ pub async fn run(server: Arc<NodeServer>) {
 fn wait_for_commit(
     pending: &PendingNotification,
 ) -> impl Future<Output = ((ShardId, Epoch), Option<Position>)> + use<> {
-    let (at, upto, committed) = (pending.commit.at, pending.commit.upto, pending.commit.committed.clone());
-    async move { (at, wait_for_position(committed, upto).await) }
+    let (shard_epoch, gate_position, committed) =
+        (pending.commit.at, pending.commit.upto, pending.commit.committed.clone());
+    async move { (shard_epoch, wait_for_position(committed, gate_position).await) }
 }
 
-async fn wait_for_position(mut committed: watch::Receiver<Position>, upto: Position) -> Option<Position> {
-    committed.wait_for(|reached| *reached >= upto).await.ok().map(|reached| *reached)
+async fn wait_for_position(mut committed: watch::Receiver<Position>, position: Position) -> Option<Position> {
+    committed.wait_for(|reached| *reached >= position).await.ok().map(|reached| *reached)
 }
 
 fn distribute(
@@ -123,13 +124,13 @@ pub async fn events_after(
     node: NodeId,
     cursors: Vec<FeedSubscription>,
 ) -> Vec<Option<FeedBacklog>> {
-    let (view, mut bytes, mut found) = (server.cluster.view(), 0, Vec::with_capacity(cursors.len()));
+    let (view, mut bytes, mut feed_reads) = (server.cluster.view(), 0, Vec::with_capacity(cursors.len()));
     for (count, FeedSubscription { object, shard, place: cursor }) in (1..).zip(cursors) {
         let should_read = bytes < BYTES_MAX
             && shard.0 < view.shard_count()
             && view.workloads.contains_key(&object.workload);
         let handle = should_read.then(|| server.router.state_handle(shard, &object.workload)).flatten();
-        found.push(handle.and_then(|handle| {
+        feed_reads.push(handle.and_then(|handle| {
             // Register before reading, so that a batch logged in between reaches the node one way or the
             // other.
             server.router.follow_up.subscriptions.subscribe(object.clone(), node);
@@ -143,13 +144,15 @@ pub async fn events_after(
             tokio::task::yield_now().await;
         }
     }
-    let (until, mut results) = (Instant::now() + COMMIT_TIMEOUT, Vec::with_capacity(found.len()));
-    for entry in found {
+    let (deadline, mut results) = (Instant::now() + COMMIT_TIMEOUT, Vec::with_capacity(feed_reads.len()));
+    for entry in feed_reads {
         results.push(match entry {
             Some((FeedBacklog::All(calls), ..)) if calls.is_empty() => Some(FeedBacklog::All(calls)),
-            Some((catch_up, committed, upto)) => {
-                timeout_at(until, wait_for_position(committed, upto)).await.ok().flatten().map(|_| catch_up)
-            }
+            Some((catch_up, committed, upto)) => timeout_at(deadline, wait_for_position(committed, upto))
+                .await
+                .ok()
+                .flatten()
+                .map(|_| catch_up),
             None => None,
         });
     }

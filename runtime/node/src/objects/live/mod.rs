@@ -29,8 +29,8 @@ use crate::server::NodeServer;
 /// Dropping the future aborts them.
 pub async fn run(server: &Arc<NodeServer>) {
     let mut tasks = JoinSet::new();
-    let waking = Arc::clone(server);
-    tasks.spawn(run_on_call_threads(async move { waking.subscriptions.run_waker().await }));
+    let task_server = Arc::clone(server);
+    tasks.spawn(run_on_call_threads(async move { task_server.subscriptions.run_waker().await }));
     tasks.spawn(run_on_call_threads(queries::run(Arc::clone(server))));
     tasks.spawn(run_on_call_threads(feed_publisher::run(Arc::clone(server))));
     tasks.spawn(run_on_call_threads(feed_fetcher::run(Arc::clone(server))));

@@ -13,19 +13,19 @@ use crate::calls::request::CallKind;
 use crate::server::NodeServer;
 
 /// Handles a request from a cluster member.
-pub async fn serve(server: &NodeServer, from: NodeId, request: LiveRequest) -> PeerReply {
+pub async fn serve(server: &NodeServer, peer: NodeId, request: LiveRequest) -> PeerReply {
     let (call, kind, identity) = match request {
         LiveRequest::Question(ClientCall { call, shown: credentials }, query) => {
             let kind = CallKind::Query(Arc::new(query));
             let identity =
-                if kind.is_internal_query() { Identity::Node(from) } else { Identity::Client(credentials) };
+                if kind.is_internal_query() { Identity::Node(peer) } else { Identity::Client(credentials) };
             (call, kind, identity)
         }
         LiveRequest::Socket(ClientCall { call, shown: credentials }, context) => {
             (call, CallKind::Socket(Arc::new(context)), Identity::Client(credentials))
         }
         LiveRequest::SocketEnds(call, ends) => {
-            (call, CallKind::SocketsClosed(Arc::new(ends)), Identity::Node(from))
+            (call, CallKind::SocketsClosed(Arc::new(ends)), Identity::Node(peer))
         }
         LiveRequest::Follow(node, cursors) => {
             return PeerReply::Live(LiveReply::Follow(

@@ -23,10 +23,11 @@ use crate::server::NodeServer;
 
 /// Executes the queries of this node's guests. Their number is limited by the number of running calls.
 pub async fn run(server: Arc<NodeServer>) {
-    let (mut waiting, mut in_flight) = (server.router.follow_up.queries.waiting.lock().await, JoinSet::new());
+    let (mut receiver, mut in_flight) =
+        (server.router.follow_up.queries.waiting.lock().await, JoinSet::new());
     loop {
         let (GuestQuery { from, to, method, body }, mut reply) = tokio::select! {
-            Some(next) = waiting.recv() => next,
+            Some(next) = receiver.recv() => next,
             Some(_) = in_flight.join_next() => continue,
             else => return,
         };
@@ -70,13 +71,13 @@ pub async fn query_object(
     let request = GuestRequest { key, method, headers: Vec::new(), body, http };
     let (kind, deadline) = (CallKind::Query(Arc::new(origin)), Instant::now() + QUERY_TIMEOUT);
     let call = CallRequest::internal(open_call.id(), request, kind, view.this_node, deadline);
-    let answer = server
+    let response = server
         .router
         .call(&workload, None, call)
         .await
         .map_err(|problem| GuestQueryError::Failed(problem.detail))?;
     let text = |body: &[u8]| truncate_text(&String::from_utf8_lossy(body));
-    match answer.result {
+    match response.result {
         Ok(reply) if reply.status < 300 => Ok(reply.body),
         Ok(reply) if reply.status < 500 => Err(GuestQueryError::Declined(text(&reply.body))),
         Ok(reply) => Err(GuestQueryError::Failed(format!("status {}: {}", reply.status, text(&reply.body)))),

@@ -51,8 +51,10 @@ pub async fn deliver(server: &NodeServer, channel: &ChannelId) -> Result<Deliver
         handle.state.await_commit(leaves_after).await.map_err(|_| not_written(ShardWriteError::NotServed))?;
         let shards = destination_shards(server, &view, channel, &message_batch, &mut unroutable).await?;
         if shards.iter().any(|shard| *shard != channel.shard) {
-            let moved = |naming| message_batch.reroute(AllRules, &shards, naming, view.applied);
-            return write(server, &handle, &channel.from, moved).await.map(|()| DeliveryProgress::Delivered);
+            let reroute = |naming| message_batch.reroute(AllRules, &shards, naming, view.applied);
+            return write(server, &handle, &channel.from, reroute)
+                .await
+                .map(|()| DeliveryProgress::Delivered);
         }
         if channel.shard != UNROUTABLE {
             send(server, &view, channel, &message_batch).await?;
@@ -66,8 +68,8 @@ pub async fn deliver(server: &NodeServer, channel: &ChannelId) -> Result<Deliver
 
 /// Returns whether delivered messages must be retained for a running backup.
 pub fn is_backup_running(server: &NodeServer) -> bool {
-    let until = server.cluster.view().messages_retained_until;
-    until > 0 && server.router.time.now().is_none_or(|now| now <= until)
+    let retained_until = server.cluster.view().messages_retained_until;
+    retained_until > 0 && server.router.time.now().is_none_or(|now| now <= retained_until)
 }
 
 /// Deletes the messages that a workload's shard retained for a backup. An error means that some remain.
@@ -116,7 +118,7 @@ async fn destination_shards(
     let locate = |key| shard_of(&server.guests, view, workload, key);
     let mut shards = Vec::new();
     for key in message_batch.keys() {
-        let placed = match key {
+        let placement = match key {
             Err(error) => Err(BlockReason::Unreadable(error.to_string())),
             Ok(key) => match locate(key).or_else(|_| locate(key)).await {
                 Ok(shard) => Ok(shard),
@@ -126,7 +128,7 @@ async fn destination_shards(
                 Err(ShardLookupError::NotLoaded(reason)) => return Err(BlockReason::NotServed(reason)),
             },
         };
-        shards.push(placed.unwrap_or_else(|reason| {
+        shards.push(placement.unwrap_or_else(|reason| {
             unroutable.get_or_insert(reason);
             UNROUTABLE
         }));
@@ -159,23 +161,23 @@ async fn send(
     );
     // Waiting out the deadline for a shard that is down would take a delivery slot from other channels.
     let is_down = |view: &View| view.is_down(channel.shard);
-    let until = call_request.deadline;
+    let deadline = call_request.deadline;
     let outage = async {
-        let view = server.cluster.view_when(is_down, until).await;
+        let view = server.cluster.view_when(is_down, deadline).await;
         if !is_down(&view) {
             std::future::pending::<()>().await;
         }
     };
-    let answer = tokio::select! {
+    let response = tokio::select! {
         biased;
         () = outage => return Err(BlockReason::NotServed(format!("shard {} is unavailable", channel.shard))),
-        answer = server.router.call(&channel.to, None, call_request) => answer,
+        response = server.router.call(&channel.to, None, call_request) => response,
     };
-    let answer = answer.map_err(|problem| match problem.code {
+    let response = response.map_err(|problem| match problem.code {
         Code::Overloaded | Code::DiskFull => BlockReason::Full(problem.detail),
         _ => BlockReason::NotServed(problem.detail),
     })?;
-    answer.result.map(drop).map_err(|failure| BlockReason::NotServed(format!("{failure:?}")))
+    response.result.map(drop).map_err(|failure| BlockReason::NotServed(format!("{failure:?}")))
 }
 
 /// Writes the outcome of a delivery while holding the lock on the rows that objects share.
@@ -185,11 +187,11 @@ async fn write(
     location: &WorkloadShard,
     writes: impl FnOnce(MessageNamer) -> Result<Vec<Write>, StateError>,
 ) -> Result<(), BlockReason> {
-    let mut shared = handle.lock_shared_rows().await;
+    let mut shared_rows = handle.lock_shared_rows().await;
     let writes = writes(handle.message_naming(&server.cluster.view()))?;
-    let sent = writes.iter().filter(|write| write.key.first() == Some(&OUTBOX));
-    let delta: isize = sent.map(|write| if write.value.is_some() { 1 } else { -1 }).sum();
-    let undelivered = shared.undelivered(&*handle.view)?;
+    let outbox_writes = writes.iter().filter(|write| write.key.first() == Some(&OUTBOX));
+    let delta: isize = outbox_writes.map(|write| if write.value.is_some() { 1 } else { -1 }).sum();
+    let undelivered = shared_rows.undelivered(&*handle.view)?;
     let batch = batch(&handle.namespace, to_changes(writes));
     handle.state.write(&batch).await.map_err(not_written)?;
     *undelivered = undelivered.saturating_add_signed(delta);

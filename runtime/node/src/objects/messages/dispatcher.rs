@@ -57,17 +57,17 @@ struct DeploymentSnapshot {
 
 /// Delivers messages until the server shuts down.
 pub async fn run(server: &Arc<NodeServer>) {
-    let undelivered = &*server.router.follow_up.deliveries;
+    let deliveries = &*server.router.follow_up.deliveries;
     let mut dispatcher = MessageDispatcher {
         server,
-        undelivered,
+        undelivered: deliveries,
         shards: BTreeMap::new(),
         needs_scan: true,
         deployed: DeploymentSnapshot::default(),
         retained: BTreeSet::new(),
         deliveries: JoinSet::new(),
     };
-    let (mut changed, mut maintenance) = (server.cluster.changed(), interval(MAINTENANCE_INTERVAL));
+    let (mut view_changes, mut maintenance) = (server.cluster.changed(), interval(MAINTENANCE_INTERVAL));
     maintenance.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         if dispatcher.needs_scan {
@@ -77,8 +77,8 @@ pub async fn run(server: &Arc<NodeServer>) {
         let idle = dispatcher.idle_time();
         tokio::select! {
             Some(Ok((channel, outcome))) = dispatcher.deliveries.join_next() => dispatcher.finish_delivery(channel, outcome),
-            () = undelivered.wait_for_channel() => {}
-            seen = changed.changed() => match seen {
+            () = deliveries.wait_for_channel() => {}
+            seen = view_changes.changed() => match seen {
                 Ok(()) => dispatcher.needs_scan = true,
                 Err(_) => return,
             },
@@ -105,20 +105,20 @@ impl MessageDispatcher<'_> {
             self.undelivered.channels().retain(is_own);
             self.undelivered.dead_letters.retain(is_own);
         }
-        let deployed = DeploymentSnapshot {
+        let snapshot = DeploymentSnapshot {
             workloads: view.workloads.iter().map(|(name, found)| (name.clone(), found.activation)).collect(),
             erasures: Arc::clone(&view.erasures),
             restored: view.restores.last_ended(),
             is_restoring: view.restores.under_way.is_some(),
         };
-        if deployed.restored != self.deployed.restored
-            || !deployed.workloads.keys().eq(self.deployed.workloads.keys())
+        if snapshot.restored != self.deployed.restored
+            || !snapshot.workloads.keys().eq(self.deployed.workloads.keys())
         {
             // A restore adds messages that no call on this node has sent.
             self.shards.clear();
         }
-        if deployed != self.deployed {
-            self.deployed = deployed;
+        if snapshot != self.deployed {
+            self.deployed = snapshot;
             self.undelivered.channels().notify_deploy();
         }
         self.needs_scan = false;
@@ -152,11 +152,11 @@ impl MessageDispatcher<'_> {
         for channel in outbox::list_channels(rows, &location)? {
             self.undelivered.channels().notify_write(channel);
         }
-        let has = |kind: u8| rows.scan(&[kind], Some(&[kind + 1]), 1, 0).map(|rows| !rows.is_empty());
-        if has(DEAD_LETTER)? {
+        let has_rows = |kind: u8| rows.scan(&[kind], Some(&[kind + 1]), 1, 0).map(|rows| !rows.is_empty());
+        if has_rows(DEAD_LETTER)? {
             self.undelivered.dead_letters.insert(location.clone());
         }
-        if has(RETAINED)? {
+        if has_rows(RETAINED)? {
             self.retained.insert(location);
         }
         Ok(())
@@ -190,9 +190,9 @@ impl MessageDispatcher<'_> {
     }
 
     async fn run_maintenance(&mut self) {
-        let waits: Vec<_> =
+        let wait_reasons: Vec<_> =
             self.undelivered.channels().blocked().values().map(|hold| hold.reason.waits_for()).collect();
-        self.server.metrics.observe_blocked_channels(&waits);
+        self.server.metrics.observe_blocked_channels(&wait_reasons);
         if self.retained.is_empty() || is_backup_running(self.server) {
             return;
         }

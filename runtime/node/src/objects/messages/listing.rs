@@ -41,9 +41,14 @@ pub async fn list(server: &NodeServer, name: &str, query: MessageListQuery) -> R
     let view = server.cluster.view();
     lookup::lookup_workload(&view, name)?;
     let limit = paging::page_size(query.limit);
-    let after = query.after_key.map(|key| (key, query.after_number.unwrap_or_default()));
-    let params =
-        MessagesRequest { workload: name.to_owned(), key: query.key, given_up: query.given_up, after, limit };
+    let start_after = query.after_key.map(|key| (key, query.after_number.unwrap_or_default()));
+    let params = MessagesRequest {
+        workload: name.to_owned(),
+        key: query.key,
+        given_up: query.given_up,
+        after: start_after,
+        limit,
+    };
     let local = || local_messages(server, &params);
     let pages = paging::fetch_pages(server, &view, "messages", rpc::Messages(params.clone()), local).await;
     check_not_restoring(&server.cluster.view(), name)?;
@@ -86,11 +91,11 @@ fn first_messages(state: &ShardState, params: &MessagesRequest) -> Result<Vec<Li
     }
     paging::shard_page(state, &params.workload, range, params.limit, |row, message| {
         let Some((key, number)) = parse_inbox_row(row) else { return Ok(None) };
-        let (from, method, body, trouble) = match decode(&message) {
-            Ok(InboxMessage { from, method, body, trouble, .. }) => (from, method, body, trouble),
+        let (sender, method, body, trouble) = match decode(&message) {
+            Ok(InboxMessage { from: sender, method, body, trouble, .. }) => (sender, method, body, trouble),
             Err(error) => (None, String::new(), message, Some(error.to_string())),
         };
-        Ok(Some(ListedMessage { key: key.to_owned(), number, from, method, body, trouble }))
+        Ok(Some(ListedMessage { key: key.to_owned(), number, from: sender, method, body, trouble }))
     })
 }
 
@@ -104,14 +109,14 @@ fn to_api_message(message: ListedMessage, wait: WaitReason) -> ApiMessage {
 /// or message does not exist, or if the shard is not served in time.
 pub async fn change(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     workload: &str,
     change: MessageChange,
 ) -> Result<MessageAck, Problem> {
     let kind = call_kind(&change)?;
     let description =
         format!("{} the message {} for {:?} in {workload}", change.act, change.number, change.key);
-    internal_call::run_audited(server, by, description, workload, &change.key, kind)
+    internal_call::run_audited(server, authorization, description, workload, &change.key, kind)
         .await
         .map(|_| MessageAck {})
 }
@@ -120,7 +125,7 @@ pub async fn change(
 /// found. If a change fails, the earlier ones remain in effect.
 pub async fn change_many(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     workload: &str,
     changes: Vec<MessageChange>,
 ) -> Result<usize, Problem> {
@@ -129,14 +134,14 @@ pub async fn change_many(
         .iter()
         .map(|change| Ok(QueuedChange { key: &change.key, act: change.act, kind: call_kind(change)? }));
     let changes = changes.collect::<Result<_, Problem>>()?;
-    internal_call::apply_changes(server, by, workload, "message", changes).await
+    internal_call::apply_changes(server, authorization, workload, "message", changes).await
 }
 
 fn call_kind(change: &MessageChange) -> Result<CallKind, Problem> {
-    let act = match change.act {
+    let action = match change.act {
         Act::Run => MessageAction::RunAgain,
         Act::Drop => MessageAction::Drop,
         Act::Unknown => return Err(Problem::new(Code::BadRequest, "`act` must be `run` or `drop`")),
     };
-    Ok(CallKind::Message(Arc::new(MessageCommand { number: change.number, act })))
+    Ok(CallKind::Message(Arc::new(MessageCommand { number: change.number, act: action })))
 }

@@ -24,18 +24,18 @@ const SCAN_ROWS_MAX: usize = 100;
 /// Maximum total size of the messages per scan.
 const SCAN_BYTES_MAX: usize = 1 << 20;
 
-/// Returns a message's status as soon as it is no longer queued, or at `until` at the latest. Fails if the
+/// Returns a message's status as soon as it is no longer queued, or at `deadline` at the latest. Fails if the
 /// workload does not exist or the shard is not being served.
 pub async fn wait_for_status(
     server: &NodeServer,
     workload: &str,
     key: &str,
     message_id: u64,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<SentStatus, Problem> {
     loop {
         let status = poll_status(server, workload, key, message_id).await;
-        let has_time = Instant::now() + POLL_INTERVAL < until;
+        let has_time = Instant::now() + POLL_INTERVAL < deadline;
         match status {
             Ok(SentStatus::Waits(_)) if has_time => {}
             // The next owner will know.
@@ -97,11 +97,11 @@ fn read_status(handle: &StateHandle, params: &SentStatusRequest) -> Result<SentS
     }
     handle.awaited_messages().remove(&params.ticket);
     if let Some((number, message)) = find(state, params, PENDING)? {
-        let mut awaited = handle.awaited_messages();
-        if awaited.len() >= WAITING_MAX {
-            awaited.clear();
+        let mut awaited_messages = handle.awaited_messages();
+        if awaited_messages.len() >= WAITING_MAX {
+            awaited_messages.clear();
         }
-        awaited.insert(params.ticket, number);
+        awaited_messages.insert(params.ticket, number);
         return Ok(SentStatus::Waits(message.trouble));
     }
     let record = IdempotentCall::for_message(&params.key, params.ticket).look_up(state)?;

@@ -29,15 +29,16 @@ pub async fn collect(server: &NodeServer, view: &View) -> Vec<String> {
         server.cluster.fan_out(nodes, TrafficClass::Control, rpc::MessageAlerts, PEER_TIMEOUT, local);
     let (nodes, local) =
         (view.live_nodes_supporting(features::STUCK_REPORTS), || async { local_blocked(server) });
-    let blocked =
+    let blocked_channels =
         server.cluster.fan_out(nodes, TrafficClass::Control, rpc::BlockedMessages, PEER_TIMEOUT, local);
-    let (alerts, blocked) = tokio::join!(alerts, blocked);
+    let (alerts, blocked_channels) = tokio::join!(alerts, blocked_channels);
     let failure = "failed to fetch message status from a peer";
-    let (alerts, blocked) = (skip_failures(alerts, failure), skip_failures(blocked, failure));
-    let (mut dead_letters, mut missing) = (BTreeMap::<String, u64>::new(), BTreeSet::new());
+    let (alerts, blocked_channels) =
+        (skip_failures(alerts, failure), skip_failures(blocked_channels, failure));
+    let (mut dead_letters, mut missing_workloads) = (BTreeMap::<String, u64>::new(), BTreeSet::new());
     for alert in alerts.into_iter().flatten() {
         if alert.is_missing {
-            missing.insert(alert.workload.clone());
+            missing_workloads.insert(alert.workload.clone());
         }
         *dead_letters.entry(alert.workload).or_default() += alert.given_up;
     }
@@ -47,21 +48,24 @@ pub async fn collect(server: &NodeServer, view: &View) -> Vec<String> {
              times: inspect, retry or delete them with `shardloom messages {workload} --dead-letters`"
         )
     });
-    let missing = missing.iter().map(|workload| {
+    let missing_workloads = missing_workloads.iter().map(|workload| {
         format!("messages are queued for {workload}, which is not deployed: deploy it to deliver them")
     });
-    let blocked: BTreeMap<_, _> =
-        blocked.into_iter().flatten().map(|blocked| ((blocked.from, blocked.to), blocked.reason)).collect();
-    let blocked = blocked.iter().map(|((from, to), reason)| {
+    let blocked_channels: BTreeMap<_, _> = blocked_channels
+        .into_iter()
+        .flatten()
+        .map(|blocked_channels| ((blocked_channels.from, blocked_channels.to), blocked_channels.reason))
+        .collect();
+    let blocked_channels = blocked_channels.iter().map(|((from, to), reason)| {
         format!("messages from {from} cannot be delivered to {to}, and are queued at the sender: {reason}")
     });
-    dead_letters.chain(missing).chain(blocked).collect()
+    dead_letters.chain(missing_workloads).chain(blocked_channels).collect()
 }
 
 /// Returns the messages that are stuck at their senders on this node, with one reason per pair of workloads.
 pub fn local_blocked(server: &NodeServer) -> Vec<BlockedMessages> {
-    let (view, undelivered) = (server.cluster.view(), &server.router.follow_up.deliveries);
-    let (channels, now) = (undelivered.channels(), undelivered.now());
+    let (view, deliveries) = (server.cluster.view(), &server.router.follow_up.deliveries);
+    let (channels, now) = (deliveries.channels(), deliveries.now());
     let mut reasons = BTreeMap::new();
     for (channel, hold) in
         channels.blocked().iter().filter(|(_, hold)| now >= hold.since + STUCK_REPORT_AFTER_MS)
@@ -86,7 +90,7 @@ pub fn local_blocked(server: &NodeServer) -> Vec<BlockedMessages> {
 pub async fn local_alerts(server: &NodeServer) -> Vec<MessageAlert> {
     let view = server.cluster.view();
     let dead_letters = count_rows(server, &server.router.follow_up.deliveries.dead_letters, DEAD_LETTER);
-    let missing: BTreeSet<String> = server
+    let missing_workloads: BTreeSet<String> = server
         .router
         .follow_up
         .deliveries
@@ -95,12 +99,14 @@ pub async fn local_alerts(server: &NodeServer) -> Vec<MessageAlert> {
         .keys()
         .map(|channel| channel.to.to_string())
         .collect();
-    let missing = missing.into_iter().filter(|workload| !view.workloads.contains_key(workload));
-    let missing = missing.map(|workload| MessageAlert { workload, given_up: 0, is_missing: true });
+    let missing_workloads =
+        missing_workloads.into_iter().filter(|workload| !view.workloads.contains_key(workload));
+    let missing_workloads =
+        missing_workloads.map(|workload| MessageAlert { workload, given_up: 0, is_missing: true });
     let dead_letters = dead_letters.into_iter().map(|(workload, dead_letters)| MessageAlert {
         workload,
         given_up: dead_letters,
         is_missing: false,
     });
-    dead_letters.chain(missing).collect()
+    dead_letters.chain(missing_workloads).collect()
 }

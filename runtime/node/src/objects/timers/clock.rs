@@ -20,17 +20,17 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Keeps cluster time up to date, once the format level supports timers.
 pub async fn run(server: &NodeServer) {
-    let mut changed = server.cluster.changed();
+    let mut view_changes = server.cluster.changed();
     loop {
         let view = server.cluster.view();
         if view.format_level < features::TIMERS {
-            if changed.changed().await.is_err() {
+            if view_changes.changed().await.is_err() {
                 return;
             }
             continue;
         }
-        let ahead = server.clocks.measure_all(&server.cluster, &view).await;
-        let time = cluster_time(&view, &ahead, now_unix_ms(), server.router.time.now());
+        let clock_offsets = server.clocks.measure_all(&server.cluster, &view).await;
+        let time = cluster_time(&view, &clock_offsets, now_unix_ms(), server.router.time.now());
         if let Some(time) = time {
             server.router.time.set(time);
         }
@@ -39,10 +39,17 @@ pub async fn run(server: &NodeServer) {
 }
 
 /// Computes cluster time from the voters' clocks.
-fn cluster_time(view: &View, ahead: &[(NodeId, i64)], own: u64, counted: Option<u64>) -> Option<u64> {
+fn cluster_time(
+    view: &View,
+    clock_offsets: &[(NodeId, i64)],
+    local_time: u64,
+    counted: Option<u64>,
+) -> Option<u64> {
     let votes = |node: &NodeId| view.members.get(node).is_some_and(|member| member.role != NodeRole::Learner);
     let voters = view.members.keys().filter(|node| votes(node)).count();
-    let readings = [(view.this_node, 0)].into_iter().chain(ahead.iter().copied());
-    let clocks = readings.filter(|(node, _)| votes(node)).map(|(_, ahead)| own.saturating_add_signed(ahead));
+    let readings = [(view.this_node, 0)].into_iter().chain(clock_offsets.iter().copied());
+    let clocks = readings
+        .filter(|(node, _)| votes(node))
+        .map(|(_, clock_offsets)| local_time.saturating_add_signed(clock_offsets));
     median(AllRules, voters, &clocks.collect::<Vec<u64>>(), counted)
 }

@@ -62,7 +62,7 @@ pub async fn run(server: &Arc<NodeServer>) {
         commands: Vec::new(),
         runs: JoinSet::new(),
     };
-    let (mut changed, mut last_full_scan) = (server.cluster.changed(), Instant::now());
+    let (mut view_changes, mut last_full_scan) = (server.cluster.changed(), Instant::now());
     server.router.time.wait_until_known().await;
     loop {
         let view = server.cluster.view();
@@ -77,7 +77,7 @@ pub async fn run(server: &Arc<NodeServer>) {
         tokio::select! {
             Some(Ok(event)) = driver.runs.join_next() => driver.step(event),
             () = server.router.follow_up.timer_queue.wait_for_earlier() => {}
-            seen = changed.changed() => match seen {
+            seen = view_changes.changed() => match seen {
                 Ok(()) => driver.needs_open = true,
                 Err(_) => return,
             },
@@ -179,8 +179,9 @@ impl TimerDriver<'_> {
                         let server = Arc::clone(self.server);
                         self.runs.spawn(async move {
                             // The key waits for the run's outcome, so report one even after a panic.
-                            let fired = AssertUnwindSafe(fire(&server, &location, &row)).catch_unwind().await;
-                            if matches!(fired, Ok(true)) {
+                            let fire_result =
+                                AssertUnwindSafe(fire(&server, &location, &row)).catch_unwind().await;
+                            if matches!(fire_result, Ok(true)) {
                                 SchedulerEvent::RunDone(location, row)
                             } else {
                                 SchedulerEvent::RunFailed(location, row)

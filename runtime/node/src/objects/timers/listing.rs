@@ -41,9 +41,14 @@ pub async fn list(server: &NodeServer, name: &str, query: TimerListQuery) -> Res
     let view = server.cluster.view();
     lookup::lookup_workload(&view, name)?;
     let limit = paging::page_size(query.limit);
-    let after = query.after_key.map(|key| (key, query.after_name.unwrap_or_default()));
-    let params =
-        TimersRequest { workload: name.to_owned(), key: query.key, given_up: query.given_up, after, limit };
+    let start_after = query.after_key.map(|key| (key, query.after_name.unwrap_or_default()));
+    let params = TimersRequest {
+        workload: name.to_owned(),
+        key: query.key,
+        given_up: query.given_up,
+        after: start_after,
+        limit,
+    };
     let local = || local_timers(server, &params);
     let pages = paging::fetch_pages(server, &view, "timers", rpc::Timers(params.clone()), local).await;
     check_not_restoring(&server.cluster.view(), name)?;
@@ -107,13 +112,13 @@ fn to_api_timer(timer: ListedTimer, conditions: ShardConditions) -> ApiTimer {
 /// exist, or if the shard is not served in time.
 pub async fn change(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     workload: &str,
     change: TimerChange,
 ) -> Result<TimerAck, Problem> {
     let kind = call_kind(server, &change).await?;
     let description = format!("{} the timer {:?} of {:?} in {workload}", change.act, change.name, change.key);
-    internal_call::run_audited(server, by, description, workload, &change.key, kind)
+    internal_call::run_audited(server, authorization, description, workload, &change.key, kind)
         .await
         .map(|_| TimerAck {})
 }
@@ -122,7 +127,7 @@ pub async fn change(
 /// If a change fails, the earlier ones remain in effect.
 pub async fn change_many(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     workload: &str,
     changes: Vec<TimerChange>,
 ) -> Result<usize, Problem> {
@@ -131,23 +136,23 @@ pub async fn change_many(
     let changes = changes.iter().zip(kinds);
     let changes =
         changes.map(|(change, kind)| QueuedChange { key: &change.key, act: change.act, kind }).collect();
-    internal_call::apply_changes(server, by, workload, "timer", changes).await
+    internal_call::apply_changes(server, authorization, workload, "timer", changes).await
 }
 
 async fn call_kind(server: &NodeServer, change: &TimerChange) -> Result<CallKind, Problem> {
     if change.given_up {
-        let unsupported =
+        let unsupported_error =
             |reason| Problem::new(Code::Refused, format!("cannot change all dead-lettered timers: {reason}"));
         builds::wait_for_level(&server.cluster, features::DEAD_LETTER_CONDITION)
             .await
-            .map_err(unsupported)?;
+            .map_err(unsupported_error)?;
     }
-    let act = match (change.act, change.given_up) {
+    let action = match (change.act, change.given_up) {
         (Act::Run, true) => TimerAction::RunGivenUp,
         (Act::Drop, true) => TimerAction::DropSetAside,
         (Act::Run, false) => TimerAction::RunNow,
         (Act::Drop, false) => TimerAction::Drop,
         (Act::Unknown, _) => return Err(Problem::new(Code::BadRequest, "`act` must be `run` or `drop`")),
     };
-    Ok(CallKind::Timer(Arc::new(TimerCommand { name: change.name.clone(), act })))
+    Ok(CallKind::Timer(Arc::new(TimerCommand { name: change.name.clone(), act: action })))
 }

@@ -29,13 +29,13 @@ pub async fn collect(server: &NodeServer, view: &View) -> Vec<String> {
     let replies =
         server.cluster.fan_out(nodes, TrafficClass::Control, rpc::TimerAlerts, REPLY_TIMEOUT, local).await;
     let replies = skip_failures(replies, "failed to fetch timer status from a peer");
-    let mut merged: BTreeMap<String, (u64, bool)> = BTreeMap::new();
+    let mut alerts_by_workload: BTreeMap<String, (u64, bool)> = BTreeMap::new();
     for TimerAlert { workload, given_up, stands_still } in replies.into_iter().flatten() {
-        let (total_dead_letters, any_stalled) = merged.entry(workload).or_default();
+        let (total_dead_letters, any_stalled) = alerts_by_workload.entry(workload).or_default();
         *total_dead_letters += given_up;
         *any_stalled |= stands_still;
     }
-    merged
+    alerts_by_workload
         .iter()
         .flat_map(|(workload, (dead_letters, is_stalled))| {
             format_warnings(workload, *dead_letters, *is_stalled)
@@ -57,14 +57,14 @@ pub async fn local_alerts(server: &NodeServer) -> Vec<TimerAlert> {
     {
         update(&workload, &|alert| alert.given_up = count);
     }
-    let until = due_until(server.router.time.now().unwrap_or(0));
+    let due_cutoff = due_until(server.router.time.now().unwrap_or(0));
     // A locked workload cannot be resumed until its operation ends.
     let can_resume =
         |name: &&String| view.workloads.contains_key(*name) && view.operations.check_unlocked(name).is_ok();
     for workload in view.paused.iter().filter(can_resume) {
         for shard in view.map.shards().filter(|shard| view.map.owner(*shard) == Some(view.this_node)) {
             let due = state(shard)
-                .and_then(|state| state.scan(workload, &until.start, Some(&until.end), 1, 0).ok());
+                .and_then(|state| state.scan(workload, &due_cutoff.start, Some(&due_cutoff.end), 1, 0).ok());
             if due.is_some_and(|due| !due.is_empty()) {
                 update(workload, &|alert| alert.stands_still = true);
                 break;

@@ -48,46 +48,47 @@ pub const INTERNAL_PREFIX: char = '.';
 pub async fn expire_reads(server: &NodeServer) {
     loop {
         sleep(READ_CHECK_INTERVAL).await;
-        let is_active = |reading: &BackupRead| {
-            reading.last_request.elapsed() < IDLE_TIMEOUT
-                && reading.state.waiting_bytes() <= WAITING_BYTES_MAX
+        let is_active = |backup_read: &BackupRead| {
+            backup_read.last_request.elapsed() < IDLE_TIMEOUT
+                && backup_read.state.waiting_bytes() <= WAITING_BYTES_MAX
         };
-        server.backup_reads.lock().retain(|_, reading| is_active(reading));
+        server.backup_reads.lock().retain(|_, backup_read| is_active(backup_read));
     }
 }
 
 /// Reads one part of a shard that this node serves. On error the read is dropped, and the caller must restart
 /// the shard.
 pub async fn read_local(server: &NodeServer, request: ReadShard) -> Result<ShardPart, TransferError> {
-    let (mut reading, mut bytes) = match request.part {
+    let (mut backup_read, mut bytes) = match request.part {
         0 => start_read(server, request.shard).await?,
         // Remove the read from the table while it is in use, so that two requests cannot share it.
         part => {
-            let read = server.backup_reads.lock().remove(&request.transfer);
-            let read = read.filter(|reading| reading.next.0 == part);
-            let lost = || TransferError::Refused("the shard transfer was aborted: start it again".into());
-            (read.ok_or_else(lost)?, BytesMut::new())
+            let pending_read = server.backup_reads.lock().remove(&request.transfer);
+            let pending_read = pending_read.filter(|backup_read| backup_read.next.0 == part);
+            let aborted_error =
+                || TransferError::Refused("the shard transfer was aborted: start it again".into());
+            (pending_read.ok_or_else(aborted_error)?, BytesMut::new())
         }
     };
-    let waiting_bytes = reading.state.waiting_bytes();
+    let waiting_bytes = backup_read.state.waiting_bytes();
     if waiting_bytes > WAITING_BYTES_MAX {
         tracing::warn!(shard = %request.shard, waiting_bytes,
             "shard backup aborted: writes are outpacing it");
         return Err(TransferError::Busy);
     }
-    let rows = read_rows(&reading.state, &reading.next.1).await?;
-    let failed = |error: &dyn std::fmt::Display| TransferError::Failed(error.to_string());
-    let Some(after) = rows.last().map(|row| shardloom_objects::rows::next_key(&row.key)) else {
-        bytes.put(reading.encoder.finish());
+    let rows = read_rows(&backup_read.state, &backup_read.next.1).await?;
+    let transfer_error = |error: &dyn std::fmt::Display| TransferError::Failed(error.to_string());
+    let Some(next_start) = rows.last().map(|row| shardloom_objects::rows::next_key(&row.key)) else {
+        bytes.put(backup_read.encoder.finish());
         return Ok(ShardPart { bytes: bytes.freeze(), last: true });
     };
     let is_included =
         |row: &StateRow| !is_internal(row) && !row.split_key().is_ok_and(|(_, key)| is_feed_row(&key));
     let workload_rows: Vec<StateRow> = rows.into_iter().filter(is_included).collect();
-    bytes.put(reading.encoder.rows(&workload_rows).map_err(|error| failed(&error))?);
-    reading.next = (request.part + 1, after);
-    reading.last_request = Instant::now();
-    server.backup_reads.lock().insert(request.transfer, reading);
+    bytes.put(backup_read.encoder.rows(&workload_rows).map_err(|error| transfer_error(&error))?);
+    backup_read.next = (request.part + 1, next_start);
+    backup_read.last_request = Instant::now();
+    server.backup_reads.lock().insert(request.transfer, backup_read);
     Ok(ShardPart { bytes: bytes.freeze(), last: false })
 }
 
@@ -158,8 +159,8 @@ pub fn owner(server: &NodeServer, shard: ShardId) -> Result<NodeId, Problem> {
         let detail = format!("shard {shard} does not exist: the cluster has {} shards", view.shard_count());
         return Err(Problem::new(Code::BadRequest, detail));
     }
-    let unowned = || Problem::new(Code::ShardUnavailable, format!("shard {shard} has no owner"));
-    view.map.owner(shard).ok_or_else(unowned)
+    let no_owner_error = || Problem::new(Code::ShardUnavailable, format!("shard {shard} has no owner"));
+    view.map.owner(shard).ok_or_else(no_owner_error)
 }
 
 /// Sends an idempotent request to a shard's owner.

@@ -32,7 +32,11 @@ const APPLIED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts or resumes the restore of a backup, and returns the restore's number. If the request lists
 /// workloads, only those are restored, and they are validated before any of their state is deleted.
-pub async fn begin(server: &NodeServer, by: &AuthorizedAction, request: Begin) -> Result<u64, Problem> {
+pub async fn begin(
+    server: &NodeServer,
+    authorization: &AuthorizedAction,
+    request: Begin,
+) -> Result<u64, Problem> {
     let Begin { backup, only, undeployed_after, invocation, operation } = request;
     let names: BTreeMap<String, SavedWorkloadState> =
         only.into_iter().map(|(name, saved)| (name, saved.0)).collect();
@@ -62,7 +66,7 @@ pub async fn begin(server: &NodeServer, by: &AuthorizedAction, request: Begin) -
             None => ControlCommand::Restore(Box::new(change)),
         }
     };
-    server.cluster.write_everywhere(by, command).await?;
+    server.cluster.write_everywhere(authorization, command).await?;
     let view = server.cluster.view();
     let in_progress = view.restores.under_way.as_ref().filter(|restore| restore.backup == backup);
     let already_ended =
@@ -74,20 +78,24 @@ pub async fn begin(server: &NodeServer, by: &AuthorizedAction, request: Begin) -
 /// nodes. Fails if it would not run here as it did before, or if the restore has ended.
 pub async fn record_name(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     restore: u64,
     name: String,
-    saved: SavedWorkloadState,
+    saved_name: SavedWorkloadState,
 ) -> Result<(), Problem> {
-    validate_name(server, &name, &saved).await?;
-    write(server, by, RestoreChange::Name { restore, name, kept: saved }).await.map(drop)
+    validate_name(server, &name, &saved_name).await?;
+    write(server, authorization, RestoreChange::Name { restore, name, kept: saved_name }).await.map(drop)
 }
 
-async fn validate_name(server: &NodeServer, name: &str, saved: &SavedWorkloadState) -> Result<(), Problem> {
+async fn validate_name(
+    server: &NodeServer,
+    name: &str,
+    saved_name: &SavedWorkloadState,
+) -> Result<(), Problem> {
     if name.is_empty() || name.len() > WORKLOAD_BYTES_MAX || name.starts_with(INTERNAL_PREFIX) {
         return Err(Problem::new(Code::BadRequest, format!("invalid workload name {name:?}")));
     }
-    if let SavedWorkloadState::Deployed(workload) = saved {
+    if let SavedWorkloadState::Deployed(workload) = saved_name {
         for version in workload.running() {
             deploy::validate_everywhere(server, name, &version.spec).await?;
         }
@@ -97,17 +105,17 @@ async fn validate_name(server: &NodeServer, name: &str, saved: &SavedWorkloadSta
 
 /// Ends the restore and starts the restored workloads. Call this after all rows are written. Idempotent, but
 /// fails if the restore was aborted.
-pub async fn end(server: &NodeServer, by: &AuthorizedAction, restore: u64) -> Result<(), Problem> {
-    write(server, by, RestoreChange::End { restore }).await.map(drop)
+pub async fn end(server: &NodeServer, authorization: &AuthorizedAction, restore: u64) -> Result<(), Problem> {
+    write(server, authorization, RestoreChange::End { restore }).await.map(drop)
 }
 
 /// Aborts the restore in progress, and returns the number of rows removed. The restored rows become invisible
 /// with the abort's log entry, so any that remain after an error are never seen.
-pub async fn abort(server: &NodeServer, by: &AuthorizedAction) -> Result<u64, Problem> {
+pub async fn abort(server: &NodeServer, authorization: &AuthorizedAction) -> Result<u64, Problem> {
     let view = server.cluster.view();
-    let none = || Problem::new(Code::Refused, "nothing to abort: no restore is in progress");
-    let Restore { number, names, .. } = view.restores.under_way.as_ref().ok_or_else(none)?;
-    let abort_index = write(server, by, RestoreChange::GiveUp { restore: *number }).await?;
+    let no_restore_error = || Problem::new(Code::Refused, "nothing to abort: no restore is in progress");
+    let Restore { number, names, .. } = view.restores.under_way.as_ref().ok_or_else(no_restore_error)?;
+    let abort_index = write(server, authorization, RestoreChange::GiveUp { restore: *number }).await?;
     let mut rows = 0;
     for name in names.keys() {
         rows += deletion::remove(server, name, abort_index).await?;
@@ -116,8 +124,12 @@ pub async fn abort(server: &NodeServer, by: &AuthorizedAction) -> Result<u64, Pr
 }
 
 /// Writes a change to the control log, and returns the index at which it took effect.
-async fn write(server: &NodeServer, by: &AuthorizedAction, change: RestoreChange) -> Result<u64, Problem> {
-    Ok(server.cluster.write_everywhere(by, ControlCommand::Restore(Box::new(change))).await?.index)
+async fn write(
+    server: &NodeServer,
+    authorization: &AuthorizedAction,
+    change: RestoreChange,
+) -> Result<u64, Problem> {
+    Ok(server.cluster.write_everywhere(authorization, ControlCommand::Restore(Box::new(change))).await?.index)
 }
 
 /// Writes rows to a shard, forwarding them to its owner if necessary. Idempotent. After an error, some of the
@@ -139,8 +151,8 @@ pub async fn write_rows_local(server: &NodeServer, rows: RestoreRows) -> Result<
     let names: BTreeSet<String> = batches.iter().map(|batch| batch.workload.clone()).collect();
     let in_progress = |view: &View| {
         view.restores.running(restore).map_err(|rejection| rejection.to_string())?;
-        let other = names.iter().find(|name| !view.restores.holds(name));
-        other.map_or(Ok(()), |name| Err(format!("{name} is not part of this restore")))
+        let unexpected_name = names.iter().find(|name| !view.restores.holds(name));
+        unexpected_name.map_or(Ok(()), |name| Err(format!("{name} is not part of this restore")))
     };
     RestoreWriter::enter(server, shard)?.write(batches, in_progress).await
 }

@@ -120,7 +120,7 @@ fn read_marker(state: &ShardState) -> Result<Option<RestoreMarker>, TransferErro
 }
 
 fn marker_batch(backup: Digest, stage: RestoreStage) -> WriteBatch {
-    let ended = u8::from(stage == RestoreStage::Ended);
-    let value = [&backup.0[..], &[ended]].concat().into();
+    let ended_flag = u8::from(stage == RestoreStage::Ended);
+    let value = [&backup.0[..], &[ended_flag]].concat().into();
     batch(MARKER_WORKLOAD, vec![Change { key: Bytes::from_static(MARKER_KEY), value: Some(value) }])
 }

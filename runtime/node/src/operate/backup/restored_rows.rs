@@ -82,9 +82,11 @@ impl<'a> RestoreWriter<'a> {
 /// Rejects rows that need a higher format level than all members support.
 fn check_format_level(batch: &WriteBatch, formats: FormatLevel) -> Result<(), TransferError> {
     let levels = batch.changes.iter().filter_map(|change| rows::level(&change.key));
-    let Some(needed) = levels.max().filter(|needed| *needed > formats.0) else { return Ok(()) };
+    let Some(required_level) = levels.max().filter(|required_level| *required_level > formats.0) else {
+        return Ok(());
+    };
     Err(TransferError::Refused(format!(
-        "the state of {} requires format level {needed}, but this cluster is at level {}: upgrade all nodes \
+        "the state of {} requires format level {required_level}, but this cluster is at level {}: upgrade all nodes \
          and run the restore again",
         batch.workload, formats.0
     )))
@@ -135,9 +137,9 @@ mod tests {
     fn batches_split_by_workload_and_size() {
         let rows = rows(&[(b"\x01aX", 1), (b"\x01aY", 1), (b"\x01bX", BATCH_BYTES), (b"\x01bY", 1)]);
         let batches = to_batches(rows).unwrap();
-        let found: Vec<(&str, usize)> =
+        let batch_sizes: Vec<(&str, usize)> =
             batches.iter().map(|batch| (&batch.workload[..], batch.changes.len())).collect();
-        assert_eq!(found, [("a", 2), ("b", 1), ("b", 1)]);
+        assert_eq!(batch_sizes, [("a", 2), ("b", 1), ("b", 1)]);
     }
 
     #[test]

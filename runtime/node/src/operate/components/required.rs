@@ -22,19 +22,20 @@ pub(crate) fn required_components(view: &View) -> Vec<RequiredComponent> {
     for workload in view.workloads.values() {
         let canary = workload.canary.as_ref().map(|canary| canary.workload.version);
         let current = workload.retained.iter().find(|saved| saved.version == workload.version);
-        let before = current.and_then(|current| current.before);
+        let previous_version = current.and_then(|current| current.before);
         for saved in &workload.retained {
-            let preload = [Some(workload.version), canary, before].contains(&Some(saved.version));
-            let required = |component, role| RequiredComponent { component, role, preload };
-            components.push(required(saved.spec.component, ComponentRole::Handler));
+            let preload = [Some(workload.version), canary, previous_version].contains(&Some(saved.version));
+            let requirement = |component, role| RequiredComponent { component, role, preload };
+            components.push(requirement(saved.spec.component, ComponentRole::Handler));
             let function = saved.spec.shard_function;
-            components.extend(function.map(|function| required(function, ComponentRole::ShardFunction)));
+            components.extend(function.map(|function| requirement(function, ComponentRole::ShardFunction)));
         }
     }
     let weigher = view.weigher.as_ref().map(|weigher| weigher.component);
     // A built-in weigher has no component to fetch.
     let weigher = weigher.filter(|component| built_in::find(component).is_none());
-    let required = |component| RequiredComponent { component, role: ComponentRole::Weigher, preload: true };
-    components.extend(weigher.map(required));
+    let requirement =
+        |component| RequiredComponent { component, role: ComponentRole::Weigher, preload: true };
+    components.extend(weigher.map(requirement));
     components
 }

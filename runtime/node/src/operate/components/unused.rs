@@ -26,8 +26,8 @@ pub(crate) async fn remove_periodically(server: &NodeServer) {
 /// Removes unreferenced components that were last uploaded at least `retention_min` ago.
 pub async fn remove(server: &NodeServer, retention_min: Duration) {
     let host = server.guests.host();
-    let old = match host.unused_for(retention_min).await {
-        Ok(old) => old,
+    let unused_digests = match host.unused_for(retention_min).await {
+        Ok(unused_digests) => unused_digests,
         Err(error) => return tracing::warn!(%error, "failed to list stored components"),
     };
     // Take the view after listing, so that it includes every reference made before the listing.
@@ -37,8 +37,8 @@ pub async fn remove(server: &NodeServer, retention_min: Duration) {
         // The view may be stale, or an operation may redeploy components that are currently unreferenced.
         return;
     }
-    let referenced = referenced_digests(&view);
-    for component in old.into_iter().filter(|component| !referenced.contains(&component.0)) {
+    let digests_in_use = referenced_digests(&view);
+    for component in unused_digests.into_iter().filter(|component| !digests_in_use.contains(&component.0)) {
         match host.remove(&component).await {
             Ok(()) => tracing::info!(%component, "removed an unused component"),
             Err(error) => tracing::warn!(%component, %error, "failed to remove an unused component"),
@@ -49,7 +49,7 @@ pub async fn remove(server: &NodeServer, retention_min: Duration) {
 /// Returns the digests of running components, of rollback targets, and of the shard functions that place the
 /// state of undeployed workloads.
 fn referenced_digests(view: &View) -> BTreeSet<[u8; 32]> {
-    let left = view.undeployed_shard_functions.values().flatten().map(|function| function.0);
-    let deployed = required_components(view).into_iter().map(|required| required.component.0);
-    left.chain(deployed).collect()
+    let undeployed_digests = view.undeployed_shard_functions.values().flatten().map(|function| function.0);
+    let deployed_digests = required_components(view).into_iter().map(|required| required.component.0);
+    undeployed_digests.chain(deployed_digests).collect()
 }

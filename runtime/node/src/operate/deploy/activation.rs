@@ -12,22 +12,22 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// Checks that `by` may run `spec` under `name`, with these required labels.
+/// Checks that `authorization` may run `spec` under `name`, with these required labels.
 ///
 /// Fails with `forbidden` if the version exceeds the caller's token. Fails with `refused` if one of its
 /// hostnames is taken, or if it would map stored keys to other shards.
 pub async fn check(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     view: &View,
     name: &str,
     spec: &WorkloadSpec,
     labels: &Labels,
 ) -> Result<(), Problem> {
-    let none = Labels::new();
-    let current_labels = view.required_labels.get(name).unwrap_or(&none);
+    let no_labels = Labels::new();
+    let current_labels = view.required_labels.get(name).unwrap_or(&no_labels);
     let current = view.workloads.get(name).map(|current| (&current.spec, current_labels));
-    by.check_deploy_options(current, (spec, labels))?;
+    authorization.check_deploy_options(current, (spec, labels))?;
     check_hosts(server, name, spec)?;
     usage::check_placement(server, name, spec).await
 }

@@ -32,7 +32,7 @@ pub fn differences(
 ) -> Vec<Difference> {
     let (before, after) = (settings(before, labels_before), settings(after, labels_after));
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-    let differs = names.into_iter().filter_map(|name| {
+    let changed_settings = names.into_iter().filter_map(|name| {
         let (old, new) = (before.get(name), after.get(name));
         let change = match (old, new) {
             (None, _) => SettingChange::Added,
@@ -43,14 +43,14 @@ pub fn differences(
         let visible = |setting: Option<&SettingValue>| setting.and_then(SettingValue::visible_value);
         Some(Difference { setting: name.clone(), change, before: visible(old), after: visible(new) })
     });
-    differs.collect()
+    changed_settings.collect()
 }
 
 /// Returns all settings by name.
 fn settings(spec: &WorkloadSpec, labels: &Labels) -> BTreeMap<String, SettingValue> {
     let WorkloadSpec { component, shard_function, config, limits, http, grants, .. } = spec;
-    let mut all = BTreeMap::from([("component".to_owned(), SettingValue::Plain(component.to_string()))]);
-    let mut insert = |name: String, value: String| drop(all.insert(name, SettingValue::Plain(value)));
+    let mut values = BTreeMap::from([("component".to_owned(), SettingValue::Plain(component.to_string()))]);
+    let mut insert = |name: String, value: String| drop(values.insert(name, SettingValue::Plain(value)));
     if let Some(function) = shard_function {
         insert("shard-function".into(), function.to_string());
     }
@@ -83,9 +83,9 @@ fn settings(spec: &WorkloadSpec, labels: &Labels) -> BTreeMap<String, SettingVal
         insert(format!("require-label {name}"), value.clone());
     }
     for (name, value) in config {
-        all.insert(format!("config {name}"), SettingValue::Secret(value.clone()));
+        values.insert(format!("config {name}"), SettingValue::Secret(value.clone()));
     }
-    all
+    values
 }
 
 #[cfg(test)]
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn omitted_settings_are_reported() {
-        let full = WorkloadSpec {
+        let full_spec = WorkloadSpec {
             shard_function: Some(Digest([2; 32])),
             limits: WorkloadLimits { deadline_ms: Some(100), ..WorkloadLimits::default() },
             http: Some(HttpSpec {
@@ -131,7 +131,7 @@ mod tests {
             grants: vec!["http:example.org:443".parse().unwrap()],
             ..spec(&[("tone", "calm")])
         };
-        let (labels, none) = (pairs(&[("disk", "nvme")]), Labels::new());
+        let (labels, no_labels) = (pairs(&[("disk", "nvme")]), Labels::new());
         let function = Digest([2; 32]);
         let expected = [
             "config tone Removed - -".to_owned(),
@@ -143,16 +143,16 @@ mod tests {
             format!("shard-function Removed {function} -"),
             "stream Removed yes -".to_owned(),
         ];
-        assert_eq!(diff_lines(&full, &labels, &spec(&[]), &none), expected);
-        assert_eq!(diff_lines(&full, &labels, &full, &labels), [""; 0]);
+        assert_eq!(diff_lines(&full_spec, &labels, &spec(&[]), &no_labels), expected);
+        assert_eq!(diff_lines(&full_spec, &labels, &full_spec, &labels), [""; 0]);
     }
 
     #[test]
     fn config_values_are_hidden() {
-        let none = Labels::new();
+        let no_labels = Labels::new();
         let before = spec(&[("key", "old-secret"), ("same", "1")]);
         let after = spec(&[("key", "new-secret"), ("more", "secret"), ("same", "1")]);
-        let diff = differences(&before, &none, &after, &none);
+        let diff = differences(&before, &no_labels, &after, &no_labels);
         let changes: Vec<(&str, SettingChange)> =
             diff.iter().map(|difference| (difference.setting.as_str(), difference.change)).collect();
         assert_eq!(changes, [("config key", SettingChange::Changed), ("config more", SettingChange::Added)]);

@@ -99,7 +99,7 @@ pub enum Rollout {
 /// On error nothing has changed, unless `executed` is `unknown`.
 pub async fn deploy(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     name: &str,
     spec: WorkloadSpec,
     rollout: Rollout,
@@ -111,27 +111,27 @@ pub async fn deploy(
              --require-label (`require_labels`) or --canary";
         return Err(Problem::new(Code::BadRequest, detail));
     }
-    let unlocked = server.cluster.view().operations.check_unlocked(name);
-    unlocked.map_err(|locked| Problem::new(Code::Refused, locked.to_string()))?;
+    let lock_check = server.cluster.view().operations.check_unlocked(name);
+    lock_check.map_err(|locked| Problem::new(Code::Refused, locked.to_string()))?;
     let to_problem = |rejection: RestoreError| Problem::new(Code::Refused, rejection.to_string());
     server.cluster.view().restores.check_deploy(name).map_err(to_problem)?;
     let _lock = server.workload_locks.acquire(WorkloadChange::Deploy, name).await?;
     let view = server.cluster.view();
     let current = view.workloads.get(name);
-    let none = Labels::new();
-    let has_labels = *view.required_labels.get(name).unwrap_or(&none) == labels;
-    let same = current.and_then(|current| same_version(current, &spec, has_labels, rollout));
-    if same.is_none() {
+    let no_labels = Labels::new();
+    let has_labels = *view.required_labels.get(name).unwrap_or(&no_labels) == labels;
+    let identical_version = current.and_then(|current| same_version(current, &spec, has_labels, rollout));
+    if identical_version.is_none() {
         check_canary_rules(name, current.map(|current| &**current), &spec, rollout)?;
     }
-    activation::check(server, by, &view, name, &spec, &labels).await?;
+    activation::check(server, authorization, &view, name, &spec, &labels).await?;
     labels::check_satisfiable(&view, name, &labels)?;
     let base = current.map_or(0, |current| current.activation);
     let ValidationReport { confirmed_by, notes } = validate_everywhere(server, name, &spec).await?;
     // The control log accepts the deploy only if this version is still current.
     let diff = current.map(|current| diff_versions(&view, current, &spec, rollout, &labels));
-    if let Some(version) = same {
-        confirm_unchanged(server, by, name, version, base).await?;
+    if let Some(version) = identical_version {
+        confirm_unchanged(server, authorization, name, version, base).await?;
         return Ok(DeployOutcome { version, is_unchanged: true, confirmed_by, diff, notes });
     }
 
@@ -146,7 +146,7 @@ pub async fn deploy(
             ControlCommand::ChangeVersion(ChangeVersion { name: name.to_owned(), base, change })
         }
     };
-    match server.cluster.write_everywhere(by, command).await?.outcome {
+    match server.cluster.write_everywhere(authorization, command).await?.outcome {
         ControlOutcome::Deployed { version } => {
             Ok(DeployOutcome { version, is_unchanged: false, confirmed_by, diff, notes })
         }
@@ -160,26 +160,26 @@ pub async fn deploy(
 /// Returns the running version if it is identical to the requested one. Pipelines redeploy unchanged builds,
 /// and that must not evict the rollback targets.
 fn same_version(current: &Workload, spec: &WorkloadSpec, has_labels: bool, rollout: Rollout) -> Option<u64> {
-    let running = match (&current.canary, rollout) {
+    let running_version = match (&current.canary, rollout) {
         (None, Rollout::All) if has_labels => current,
         (Some(canary), Rollout::Canary(share)) if canary.share == share => &canary.workload,
         _ => return None,
     };
-    (running.spec == *spec).then_some(running.version)
+    (running_version.spec == *spec).then_some(running_version.version)
 }
 
 /// Logs a deploy that changes nothing. Applying that entry proves that this node has not missed another
 /// deploy.
 async fn confirm_unchanged(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     name: &str,
     version: u64,
     activation: u64,
 ) -> Result<(), Problem> {
     let note =
         Note { what: format!("deploy {name}, the same as version {version}"), digest: None, refused: None };
-    let index = server.cluster.write_everywhere(by, ControlCommand::Note(note)).await?.index;
+    let index = server.cluster.write_everywhere(authorization, ControlCommand::Note(note)).await?.index;
     let view = server.cluster.view();
     if view.applied >= index && view.workloads.get(name).is_some_and(|now| now.activation == activation) {
         return Ok(());
@@ -197,11 +197,11 @@ fn diff_versions(
     rollout: Rollout,
     labels: &Labels,
 ) -> VersionDiff {
-    let none = Labels::new();
-    let before = view.required_labels.get(&current.name).unwrap_or(&none);
+    let no_labels = Labels::new();
+    let old_labels = view.required_labels.get(&current.name).unwrap_or(&no_labels);
     // A canary does not change the labels.
-    let after = if rollout == Rollout::All { labels } else { before };
-    let differences = differences(&current.spec, before, spec, after);
+    let new_labels = if rollout == Rollout::All { labels } else { old_labels };
+    let differences = differences(&current.spec, old_labels, spec, new_labels);
     VersionDiff { version: current.version, differences }
 }
 
@@ -233,27 +233,32 @@ fn trials(name: &str, spec: &WorkloadSpec) -> Vec<ComponentTrial> {
 }
 
 pub fn is_valid_name(name: &str) -> bool {
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    !name.is_empty() && name.len() <= NAME_BYTES_MAX && !name.starts_with('.') && name.chars().all(plain)
+    let is_valid_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+    !name.is_empty()
+        && name.len() <= NAME_BYTES_MAX
+        && !name.starts_with('.')
+        && name.chars().all(is_valid_char)
 }
 
 fn check_spec(name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
-    let bad = |detail: String| Err(Problem::new(Code::BadRequest, detail));
+    let bad_request = |detail: String| Err(Problem::new(Code::BadRequest, detail));
     if !is_valid_name(name) {
-        return bad(format!(
+        return bad_request(format!(
             "invalid workload name {name:?}: use up to {NAME_BYTES_MAX} letters, digits, `-`, `_` and `.`, \
              and do not start with `.`"
         ));
     }
     if spec.grants.len() > GRANTS_MAX {
-        return bad(format!("too many grants: {} (the limit is {GRANTS_MAX})", spec.grants.len()));
+        return bad_request(format!("too many grants: {} (the limit is {GRANTS_MAX})", spec.grants.len()));
     }
-    admission::validate_options(name, spec).or_else(bad)?;
+    admission::validate_options(name, spec).or_else(bad_request)?;
     let config_bytes: usize = spec.config.iter().map(|(key, value)| key.len() + value.len()).sum();
     if config_bytes > CONFIG_BYTES_MAX {
-        return bad(format!("config is too large: {config_bytes} bytes (the limit is {CONFIG_BYTES_MAX})"));
+        return bad_request(format!(
+            "config is too large: {config_bytes} bytes (the limit is {CONFIG_BYTES_MAX})"
+        ));
     }
-    guests::limits(&spec.limits).check().or_else(|error| bad(error.to_string()))
+    guests::limits(&spec.limits).check().or_else(|error| bad_request(error.to_string()))
 }
 
 /// Checks the control log's canary rules early, before any node compiles the component.
@@ -289,25 +294,25 @@ async fn check_compatibility(
     name: &str,
     spec: &WorkloadSpec,
 ) -> Result<Vec<String>, Problem> {
-    let bad = |detail: String| Err(Problem::new(Code::BadRequest, detail));
-    let admitted = server.guests.host().admitted(&host::Digest(spec.component.0)).await;
-    let Ok(Some(AdmittedComponent { world, imports, .. })) = admitted else {
+    let bad_request = |detail: String| Err(Problem::new(Code::BadRequest, detail));
+    let component_info = server.guests.host().admitted(&host::Digest(spec.component.0)).await;
+    let Ok(Some(AdmittedComponent { world, imports, .. })) = component_info else {
         return Err(Problem::new(Code::Internal, format!("component {} is missing", spec.component)));
     };
     match (world == World::HttpHandler, &spec.http) {
         (true, None) => {
-            return bad(format!(
+            return bad_request(format!(
                 "{name} is an HTTP component and needs a key for each request: pass --key-from path:1, \
                  header:NAME, query:NAME, cookie:NAME or whole-path"
             ));
         }
         (false, Some(_)) => {
-            return bad(format!(
+            return bad_request(format!(
                 "{name} is a {world}: --key-from, --reuse and --stream apply only to HTTP components"
             ));
         }
         (true, Some(http)) if http.bodies == BodyMode::Streamed && http.reuse == InstanceReuse::Always => {
-            return bad(format!(
+            return bad_request(format!(
                 "{name}: use --stream or --reuse, not both. A streaming instance cannot serve other \
                  requests until its request and response bodies end"
             ));
@@ -315,7 +320,7 @@ async fn check_compatibility(
         _ => {}
     }
     if let (None, Some(host)) = (&spec.http, spec.hosts.first()) {
-        return bad(format!("{name} is a {world}: --host {host} applies only to HTTP components"));
+        return bad_request(format!("{name} is a {world}: --host {host} applies only to HTTP components"));
     }
     check_hosts(server, name, spec)?;
     if imports_timers(&imports) || imports_calendar(&imports) {
@@ -346,17 +351,17 @@ async fn check_compatibility(
         is_reached.map_err(|error| Problem::new(Code::Refused, message(error)))?;
     }
     if !spec.read_only.is_empty() && spec.state_scope == StateScope::Shard {
-        return bad(format!("{name}: --read-only requires --state-scope object"));
+        return bad_request(format!("{name}: --read-only requires --state-scope object"));
     }
     let call_grant = spec.grants.iter().find(|grant| matches!(grant, Grant::Call { .. }));
     if let Some(grant) = call_grant.filter(|_| !imports_messages(&imports)) {
-        return bad(format!(
+        return bad_request(format!(
             "{name} does not import an interface for sending messages: remove --grant {grant}"
         ));
     }
     let query_grant = spec.grants.iter().find(|grant| matches!(grant, Grant::Ask { .. }));
     if let Some(grant) = query_grant.filter(|_| !imports_queries(&imports)) {
-        return bad(format!(
+        return bad_request(format!(
             "{name} does not import an interface for sending queries: remove --grant {grant}"
         ));
     }
@@ -378,7 +383,7 @@ async fn check_compatibility(
              --grant http:HOST for each host that it needs to reach"
         )),
         (None, false) => {
-            return bad(format!(
+            return bad_request(format!(
                 "{name} does not import an interface for outgoing HTTP: remove its HTTP grants"
             ));
         }
@@ -412,24 +417,24 @@ pub async fn compile_everywhere(
         }
     }
     let view = server.cluster.view();
-    let others = view.live_nodes().filter(|node| *node != view.this_node);
-    let replies = join_all(others.map(|node| async move {
+    let other_nodes = view.live_nodes().filter(|node| *node != view.this_node);
+    let replies = join_all(other_nodes.map(|node| async move {
         for trial in trials {
             validate_on_node(server, node, trial, deadline).await.map_err(|reason| (node, reason))?;
         }
         Ok::<NodeId, (NodeId, String)>(node)
     }));
-    let mut confirmed = vec![view.this_node];
+    let mut confirmed_nodes = vec![view.this_node];
     for reply in replies.await {
         match reply {
-            Ok(node) => confirmed.push(node),
+            Ok(node) => confirmed_nodes.push(node),
             // A node that died meanwhile fetches the components when it comes back.
             Err((node, _)) if !server.cluster.view().is_live(node) => {}
             Err((node, reason)) => return Err(Problem::not_confirmed(node, &reason)),
         }
     }
-    confirmed.sort_unstable();
-    Ok(confirmed)
+    confirmed_nodes.sort_unstable();
+    Ok(confirmed_nodes)
 }
 
 async fn validate_on_node(

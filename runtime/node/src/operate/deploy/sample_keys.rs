@@ -89,8 +89,8 @@ fn compare(
     other_node: NodeId,
     other_shards: &SampledShards,
 ) -> Result<(), Problem> {
-    let same = |index: &usize| shards.get(*index) == other_shards.get(*index);
-    let Some(mismatch) = (0..keys.len()).find(|index| !same(index)) else { return Ok(()) };
+    let is_same = |index: &usize| shards.get(*index) == other_shards.get(*index);
+    let Some(mismatch) = (0..keys.len()).find(|index| !is_same(index)) else { return Ok(()) };
     let describe = |node: NodeId, shards: &SampledShards| match shards.get(mismatch) {
         Some(Some(shard)) => format!("node {node} returned shard {shard}"),
         Some(None) => format!("node {node} returned no shard"),
@@ -142,20 +142,20 @@ mod tests {
 
     #[test]
     fn keys_are_deterministic_distinct_and_limited() {
-        let (one, again) = (keys(&Digest([7; 32])), keys(&Digest([7; 32])));
-        assert_eq!(one, again);
-        let distinct: std::collections::BTreeSet<&String> = one.iter().collect();
-        assert_eq!(distinct.len(), one.len());
-        assert!(one.len() <= KEYS_MAX);
-        assert_ne!(one, keys(&Digest([8; 32])));
+        let (first_keys, second_keys) = (keys(&Digest([7; 32])), keys(&Digest([7; 32])));
+        assert_eq!(first_keys, second_keys);
+        let distinct: std::collections::BTreeSet<&String> = first_keys.iter().collect();
+        assert_eq!(distinct.len(), first_keys.len());
+        assert!(first_keys.len() <= KEYS_MAX);
+        assert_ne!(first_keys, keys(&Digest([8; 32])));
     }
 
     #[test]
     fn mismatch_names_nodes_and_key() {
         let keys = ["x".to_owned(), "y".to_owned()];
-        let (one, other) = (vec![Some(1), Some(2)], vec![Some(1), None]);
-        assert_eq!(compare(&keys, NodeId(1), &one, NodeId(2), &one), Ok(()));
-        let problem = compare(&keys, NodeId(1), &one, NodeId(2), &other).unwrap_err();
+        let (shards, other_shards) = (vec![Some(1), Some(2)], vec![Some(1), None]);
+        assert_eq!(compare(&keys, NodeId(1), &shards, NodeId(2), &shards), Ok(()));
+        let problem = compare(&keys, NodeId(1), &shards, NodeId(2), &other_shards).unwrap_err();
         for part in ["\"y\"", "0000000000000001 returned shard 2", "0000000000000002 returned no shard"] {
             assert!(problem.detail.contains(part), "{}", problem.detail);
         }

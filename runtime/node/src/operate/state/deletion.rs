@@ -26,18 +26,21 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval between scans for leftover rows.
 const LEFTOVER_SCAN_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Makes all shard owners remove the state that `name` had before control log index `deleted`. Returns the
+/// Makes all shard owners remove the state that `name` had before control log index `deletion_index`. Returns the
 /// number of rows removed.
 ///
 /// Fails with `not-confirmed` if rows remain. Those rows are invisible.
-pub async fn remove(server: &NodeServer, name: &str, deleted: u64) -> Result<u64, Problem> {
+pub async fn remove(server: &NodeServer, name: &str, deletion_index: u64) -> Result<u64, Problem> {
     let deadline = Instant::now() + ERASE_TIMEOUT;
-    let (mut rows, mut cleared) = (0, BTreeSet::new());
+    let (mut rows, mut cleared_shards) = (0, BTreeSet::new());
     loop {
         let view = server.cluster.view();
-        let (nodes, request) =
-            (view.live_nodes().collect(), rpc::DeleteState { name: name.to_owned(), deleted });
-        let (timeout, local) = (TIME_SLICE_MAX + REPLY_TIMEOUT, || remove_local(server, name, deleted));
+        let (nodes, request) = (
+            view.live_nodes().collect(),
+            rpc::DeleteState { name: name.to_owned(), deleted: deletion_index },
+        );
+        let (timeout, local) =
+            (TIME_SLICE_MAX + REPLY_TIMEOUT, || remove_local(server, name, deletion_index));
         for (node, reply) in server.cluster.fan_out(nodes, TrafficClass::Bulk, request, timeout, local).await
         {
             let progress = match reply {
@@ -49,25 +52,26 @@ pub async fn remove(server: &NodeServer, name: &str, deleted: u64) -> Result<u64
                 }
                 Err(error) => Err(format!("unexpected reply from node {node}: {error:?}")),
             };
-            let DeletionProgress { rows: more, shards } = progress.map_err(|reason| {
+            let DeletionProgress { rows: removed_rows, shards } = progress.map_err(|reason| {
                 let detail = format!(
                     "the state of {name} is deleted, but some rows are still on disk: {reason}. They will \
                      be removed in the background"
                 );
                 incomplete(detail)
             })?;
-            rows += more;
-            cleared.extend(shards);
+            rows += removed_rows;
+            cleared_shards.extend(shards);
         }
-        let left: Vec<ShardId> = view.map.shards().filter(|shard| !cleared.contains(shard)).collect();
-        if left.is_empty() {
+        let remaining_shards: Vec<ShardId> =
+            view.map.shards().filter(|shard| !cleared_shards.contains(shard)).collect();
+        if remaining_shards.is_empty() {
             return Ok(rows);
         }
         if Instant::now() >= deadline {
             let detail = format!(
                 "the state of {name} is deleted, but rows remain on {}. The next owner of each shard will \
                  remove them",
-                format_shards(&left)
+                format_shards(&remaining_shards)
             );
             return Err(incomplete(detail));
         }
@@ -75,17 +79,21 @@ pub async fn remove(server: &NodeServer, name: &str, deleted: u64) -> Result<u64
     }
 }
 
-/// Removes the state that `name` had before index `deleted` from the shards that this node serves, for at
+/// Removes the state that `name` had before index `deletion_index` from the shards that this node serves, for at
 /// most one time slice. After an error, some rows may have been removed.
-pub async fn remove_local(server: &NodeServer, name: &str, deleted: u64) -> Result<DeletionProgress, String> {
-    let until = Instant::now() + TIME_SLICE_MAX;
-    let view = server.cluster.view_when(|view| view.erasures.last(name) >= deleted, until).await;
+pub async fn remove_local(
+    server: &NodeServer,
+    name: &str,
+    deletion_index: u64,
+) -> Result<DeletionProgress, String> {
+    let deadline = Instant::now() + TIME_SLICE_MAX;
+    let view = server.cluster.view_when(|view| view.erasures.last(name) >= deletion_index, deadline).await;
     let mut progress = DeletionProgress::default();
-    if view.erasures.last(name) < deleted {
+    if view.erasures.last(name) < deletion_index {
         return Ok(progress);
     }
     for shard in view.map.shards() {
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             break;
         }
         let Some(mut namespaces) = namespaces(server, shard) else { continue };
@@ -137,20 +145,20 @@ impl LeftoverNamespaces {
         if view.erasures.is_empty() {
             return;
         }
-        let (now, mut seen) = (Instant::now(), BTreeMap::new());
+        let (now, mut first_seen_times) = (Instant::now(), BTreeMap::new());
         for shard in view.map.shards() {
             let present = namespaces(server, shard).unwrap_or_default();
             for namespace in present.into_iter().filter(|namespace| is_deleted(&view.erasures, namespace)) {
-                let since = self.0.get(&namespace).copied().unwrap_or(now);
-                if now.duration_since(since) >= age
+                let first_seen_at = self.0.get(&namespace).copied().unwrap_or(now);
+                if now.duration_since(first_seen_at) >= age
                     && let Err(reason) = erase_shard(server, shard, &namespace, |_| Ok(())).await
                 {
                     tracing::warn!(namespace, reason, "failed to remove deleted state; will retry");
                 }
-                seen.insert(namespace, since);
+                first_seen_times.insert(namespace, first_seen_at);
             }
         }
-        self.0 = seen;
+        self.0 = first_seen_times;
     }
 }
 

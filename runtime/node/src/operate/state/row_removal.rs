@@ -53,11 +53,11 @@ pub async fn erase(server: &NodeServer, name: &str) -> Result<u64, Problem> {
             return Ok(rows);
         }
         if Instant::now() >= deadline {
-            let left: Vec<ShardId> = with_state.into_iter().chain(unknown).collect();
+            let remaining_shards: Vec<ShardId> = with_state.into_iter().chain(unknown).collect();
             let detail = format!(
                 "{name} may still have state on {}: try again when `shardloom status` shows that all shards \
                  are served",
-                format_shards(&left)
+                format_shards(&remaining_shards)
             );
             return Err(incomplete(detail));
         }
@@ -131,7 +131,7 @@ pub async fn erase_shard(
             Err(error) => return Err(format!("shard {shard}: {error}")),
         };
         let count = rows.len() as u64;
-        let written = if rows.is_empty() {
+        let write_result = if rows.is_empty() {
             if state.bytes(namespace) == 0 {
                 return Ok(EraseProgress { is_complete: true, ..progress });
             }
@@ -143,7 +143,7 @@ pub async fn erase_shard(
             let batch = WriteBatch { request, workload, changes, reply: None, idempotency: None };
             state.write_when(&batch, &|newest| newest == last).await
         };
-        let position = match written {
+        let position = match write_result {
             Ok(position) => position,
             Err(ShardWriteError::NotServed) => return Ok(progress),
             // Another workload wrote on this shard, or the database is behind.
@@ -151,8 +151,8 @@ pub async fn erase_shard(
             Err(error) => return Err(format!("shard {shard}: {error}")),
         };
         let mut committed = state.committed();
-        let reached = committed.wait_for(|upto| *upto >= position);
-        match timeout(COMMIT_TIMEOUT, reached).await {
+        let commit_wait = committed.wait_for(|upto| *upto >= position);
+        match timeout(COMMIT_TIMEOUT, commit_wait).await {
             Ok(Ok(_)) => progress.rows += count,
             Ok(Err(_)) => return Ok(progress),
             Err(_) => return Err(format!("shard {shard}: timed out waiting for the deletion to commit")),

@@ -63,23 +63,24 @@ pub async fn guard_placement_change(
         return Ok(change);
     }
     let movable = ControlCommand::SetMovable(SetMovable { name: name.to_owned(), movable: true });
-    let by = check_access(&Identity::Node(view.this_node), ClusterAction::PinKeys, &view.access)?;
-    let movable_since = server.cluster.write(&by, movable).await?.index;
+    let authorization = check_access(&Identity::Node(view.this_node), ClusterAction::PinKeys, &view.access)?;
+    let movable_since = server.cluster.write(&authorization, movable).await?.index;
     check_no_state(server, name, spec, movable_since).await?;
     Ok(ControlCommand::MoveKeys(Box::new(MoveKeys { movable_since, change })))
 }
 
 /// Checks that the workload has no state if `spec` changes key placement. Each owner must first apply the
-/// control log up to `since`.
+/// control log up to `since_index`.
 async fn check_no_state(
     server: &NodeServer,
     name: &str,
     spec: &WorkloadSpec,
-    since: u64,
+    since_index: u64,
 ) -> Result<(), Problem> {
-    let view = server.cluster.view_when(|view| view.applied >= since, Instant::now() + REPLY_TIMEOUT).await;
+    let view =
+        server.cluster.view_when(|view| view.applied >= since_index, Instant::now() + REPLY_TIMEOUT).await;
     let Some((before, after)) = placement_change(&view, name, spec) else { return Ok(()) };
-    let StateUsage { with_state, unknown, .. } = collect_usage_since(server, &view, name, since).await;
+    let StateUsage { with_state, unknown, .. } = collect_usage_since(server, &view, name, since_index).await;
     if !with_state.is_empty() {
         let advice = match after == format!("`--state-scope {}`", StateScope::Object) {
             true => "To convert its state to object scope, see `shardloom to-objects --help`",
@@ -111,9 +112,9 @@ async fn check_no_state(
 /// Returns the key source of the workload's most recent HTTP component. A shard handler gets its keys from
 /// the caller, so deploying one does not change where those keys are.
 fn last_key_from<'a>(view: &View, workload: &'a Workload) -> Option<&'a KeyFrom> {
-    let erased = view.erasures.last(&workload.name);
-    let since = workload.retained.iter().rev().filter(|version| version.deployed > erased);
-    since.filter_map(|version| version.spec.http.as_ref()).map(|http| &http.key_from).next()
+    let last_erasure = view.erasures.last(&workload.name);
+    let later_versions = workload.retained.iter().rev().filter(|version| version.deployed > last_erasure);
+    later_versions.filter_map(|version| version.spec.http.as_ref()).map(|http| &http.key_from).next()
 }
 
 /// Describes the current key placement and the one that `spec` would use. Returns `None` if no key would
@@ -155,8 +156,8 @@ fn placement_change(view: &View, name: &str, spec: &WorkloadSpec) -> Option<(Str
 /// Formats the number of shards, followed by the first few IDs.
 pub fn format_shards(shards: &[ShardId]) -> String {
     let ids: Vec<String> = shards.iter().take(LISTED_MAX).map(ToString::to_string).collect();
-    let more = if shards.len() > LISTED_MAX { ", ..." } else { "" };
-    format!("{} shard(s) ({}{more})", shards.len(), ids.join(", "))
+    let suffix = if shards.len() > LISTED_MAX { ", ..." } else { "" };
+    format!("{} shard(s) ({}{suffix})", shards.len(), ids.join(", "))
 }
 
 /// Collects a workload's state usage from every owner.
@@ -164,12 +165,12 @@ pub async fn collect_usage(server: &NodeServer, view: &View, name: &str) -> Stat
     collect_usage_since(server, view, name, 0).await
 }
 
-/// Like [`collect_usage`], but counts only owners that have applied the control log up to `since`.
-async fn collect_usage_since(server: &NodeServer, view: &View, name: &str, since: u64) -> StateUsage {
+/// Like [`collect_usage`], but counts only owners that have applied the control log up to `since_index`.
+async fn collect_usage_since(server: &NodeServer, view: &View, name: &str, since_index: u64) -> StateUsage {
     let mut shard_bytes: Vec<Option<u64>> = vec![None; view.shard_count() as usize];
     let replies = join_all(
         view.live_nodes()
-            .map(|node| async move { (node, fetch_sizes(server, view, node, name, since).await) }),
+            .map(|node| async move { (node, fetch_sizes(server, view, node, name, since_index).await) }),
     );
     for (node, sizes) in replies.await {
         for (shard, bytes) in sizes {
@@ -180,8 +181,8 @@ async fn collect_usage_since(server: &NodeServer, view: &View, name: &str, since
             }
         }
     }
-    let shards = |wanted: fn(Option<u64>) -> bool| {
-        view.map.shards().filter(|shard| wanted(shard_bytes[shard.index()])).collect::<Vec<ShardId>>()
+    let shards = |size_filter: fn(Option<u64>) -> bool| {
+        view.map.shards().filter(|shard| size_filter(shard_bytes[shard.index()])).collect::<Vec<ShardId>>()
     };
     StateUsage {
         with_state: shards(|bytes| bytes.is_some_and(|bytes| bytes > 0)),
@@ -195,28 +196,28 @@ async fn fetch_sizes(
     view: &View,
     node: NodeId,
     name: &str,
-    since: u64,
+    since_index: u64,
 ) -> Vec<(ShardId, u64)> {
-    if node == view.this_node && view.applied >= since {
+    if node == view.this_node && view.applied >= since_index {
         return local_sizes(server, name).await;
     }
-    request_sizes(server, node, name, since).await.unwrap_or_else(|error| {
+    request_sizes(server, node, name, since_index).await.unwrap_or_else(|error| {
         tracing::warn!(target: LOG_TARGET, %node, %error, "failed to get workload state usage from node");
         Vec::new()
     })
 }
 
-/// Returns no sizes if the node does not apply the control log up to `since` in time.
+/// Returns no sizes if the node does not apply the control log up to `since_index` in time.
 async fn request_sizes(
     server: &NodeServer,
     node: NodeId,
     name: &str,
-    since: u64,
+    since_index: u64,
 ) -> Result<Vec<(ShardId, u64)>, RpcError> {
     let (class, deadline) = (TrafficClass::Control, Instant::now() + REPLY_TIMEOUT);
     let wait_ms = u32::try_from(REPLY_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
-    let await_applied = rpc::AwaitApplied { index: since, wait_ms };
-    if since > 0 && server.cluster.rpc(node, class, await_applied, deadline).await? < since {
+    let await_applied = rpc::AwaitApplied { index: since_index, wait_ms };
+    if since_index > 0 && server.cluster.rpc(node, class, await_applied, deadline).await? < since_index {
         return Ok(Vec::new());
     }
     server.cluster.rpc(node, class, rpc::StateSizes(name.to_owned()), deadline).await

@@ -24,10 +24,10 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
     let replies =
         server.cluster.fan_out(nodes, TrafficClass::Control, rpc::FunctionAlarms, REPLY_TIMEOUT, local).await;
     let replies = skip_failures(replies, "failed to get shard function errors from node");
-    let mut merged: BTreeMap<String, FunctionAlarm> = BTreeMap::new();
+    let mut alarms_by_workload: BTreeMap<String, FunctionAlarm> = BTreeMap::new();
     for alarm in replies.into_iter().flatten() {
-        match merged.get_mut(&alarm.workload) {
-            None => drop(merged.insert(alarm.workload.clone(), alarm)),
+        match alarms_by_workload.get_mut(&alarm.workload) {
+            None => drop(alarms_by_workload.insert(alarm.workload.clone(), alarm)),
             Some(known) => {
                 let calls = known.calls.saturating_add(alarm.calls);
                 if alarm.seconds_ago < known.seconds_ago {
@@ -37,7 +37,7 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
             }
         }
     }
-    merged.into_values().map(|alarm| format_warning(&alarm)).collect()
+    alarms_by_workload.into_values().map(|alarm| format_warning(&alarm)).collect()
 }
 
 fn format_warning(alarm: &FunctionAlarm) -> String {

@@ -18,12 +18,12 @@ use crate::view::{Member, View};
 /// that just replied.
 pub fn check(
     view: &View,
-    responded: &BTreeSet<NodeId>,
+    responders: &BTreeSet<NodeId>,
     assessment: &Assessment,
     shards: ShardTotals,
     now: Time,
 ) -> (Health, Vec<String>) {
-    if let Some(outage) = outage(view, responded, now) {
+    if let Some(outage) = outage(view, responders, now) {
         return (Health::Down, vec![outage]);
     }
     let lost = unavailable(view, assessment).or_else(|| ownerless(shards));
@@ -39,70 +39,74 @@ pub fn check(
 }
 
 /// Returns the leader only if a majority follows it. A partitioned leader still believes that it leads.
-pub fn leader(view: &View, responded: &BTreeSet<NodeId>) -> Option<NodeId> {
+pub fn leader(view: &View, responders: &BTreeSet<NodeId>) -> Option<NodeId> {
     // A leader that is slow to reply still counts if this node holds a live lease from it.
     let voters = || view.members.iter().filter(|(_, member)| member.role != NodeRole::Learner);
-    let reachable = voters().filter(|(node, _)| responded.contains(node)).count();
-    let is_followed = |leader| responded.contains(&leader) && reachable * 2 > voters().count();
+    let reachable = voters().filter(|(node, _)| responders.contains(node)).count();
+    let is_followed = |leader| responders.contains(&leader) && reachable * 2 > voters().count();
     view.leader.filter(|leader| view.lease_live || is_followed(*leader))
 }
 
 /// Reports an outage if there is no leader, because no node may serve without one.
-fn outage(view: &View, responded: &BTreeSet<NodeId>, now: Time) -> Option<String> {
+fn outage(view: &View, responders: &BTreeSet<NodeId>, now: Time) -> Option<String> {
     let voters: Vec<(&NodeId, &Member)> =
         view.members.iter().filter(|(_, member)| member.role != NodeRole::Learner).collect();
-    let missing: Vec<&(&NodeId, &Member)> =
-        voters.iter().filter(|(node, _)| !responded.contains(node)).collect();
-    let (all, reachable, needed) = (voters.len(), voters.len() - missing.len(), voters.len() / 2 + 1);
-    if leader(view, responded).is_some() {
+    let missing_voters: Vec<&(&NodeId, &Member)> =
+        voters.iter().filter(|(node, _)| !responders.contains(node)).collect();
+    let (voter_count, reachable, quorum) =
+        (voters.len(), voters.len() - missing_voters.len(), voters.len() / 2 + 1);
+    if leader(view, responders).is_some() {
         return None;
     }
-    let lost = missing.iter().filter_map(|(node, _)| view.unreachable_since.get(node)).max();
-    let since = view.leaderless_since.as_ref().or(lost);
+    let quorum_lost_at = missing_voters.iter().filter_map(|(node, _)| view.unreachable_since.get(node)).max();
+    let since = view.leaderless_since.as_ref().or(quorum_lost_at);
     let since =
         since.map(|since| format!(" for {}", format_span(now.since(*since).as_secs()))).unwrap_or_default();
-    let counted =
-        format!("no leader{since}, so the cluster is unavailable: {reachable} of {all} voters are reachable");
-    if reachable >= needed {
-        return Some(format!("{counted}, and an election is in progress"));
+    let summary = format!(
+        "no leader{since}, so the cluster is unavailable: {reachable} of {voter_count} voters are reachable"
+    );
+    if reachable >= quorum {
+        return Some(format!("{summary}, and an election is in progress"));
     }
-    let missing: Vec<String> = missing.iter().map(|(node, member)| format_node(**node, member)).collect();
+    let missing_voters: Vec<String> =
+        missing_voters.iter().map(|(node, member)| format_node(**node, member)).collect();
     Some(format!(
-        "{counted}, but a quorum needs {needed}. Start {}. If a majority is permanently lost, see \
+        "{summary}, but a quorum needs {quorum}. Start {}. If a majority is permanently lost, see \
          `shardloom repair control --help`",
-        missing.join(" and ")
+        missing_voters.join(" and ")
     ))
 }
 
 /// Reports the members that the leader cannot reach.
 fn unreachable_nodes(view: &View, assessment: &Assessment, now: Time) -> Option<String> {
-    let down: Vec<(&NodeId, &Member)> =
+    let down_members: Vec<(&NodeId, &Member)> =
         view.members.iter().filter(|(node, _)| assessment.down.contains(node)).collect();
-    if down.is_empty() {
+    if down_members.is_empty() {
         return None;
     }
     let describe = |(node, member): &(&NodeId, &Member)| {
-        let since = view
+        let duration_text = view
             .unreachable_since
             .get(node)
-            .map(|since| format!(" for {}", format_span(now.since(*since).as_secs())));
-        format!("{} has not responded{}", format_node(**node, member), since.unwrap_or_default())
+            .map(|duration_text| format!(" for {}", format_span(now.since(*duration_text).as_secs())));
+        format!("{} has not responded{}", format_node(**node, member), duration_text.unwrap_or_default())
     };
     let next = next_failure(view, &assessment.tolerance);
-    let (first, _) = down[0];
+    let (first, _) = down_members[0];
     Some(format!(
         "{}: {next}. Start any node that is down, or check its disk if it is running. If it is permanently \
          lost, run `shardloom node remove {first} --force`",
-        down.iter().map(describe).collect::<Vec<_>>().join(", ")
+        down_members.iter().map(describe).collect::<Vec<_>>().join(", ")
     ))
 }
 
 fn unavailable(view: &View, assessment: &Assessment) -> Option<String> {
-    let lost = view.unsettled.values().filter(|progress| **progress == HandoverStatus::Unavailable).count();
+    let unavailable_count =
+        view.unsettled.values().filter(|progress| **progress == HandoverStatus::Unavailable).count();
     let start = if assessment.down.is_empty() { "" } else { " Start the nodes that are down." };
-    (lost > 0).then(|| {
+    (unavailable_count > 0).then(|| {
         format!(
-            "{lost} of {} shards are unavailable: too few of their replicas are reachable and intact.{start} \
+            "{unavailable_count} of {} shards are unavailable: too few of their replicas are reachable and intact.{start} \
              To list the shards and the ways to recover, run `shardloom repair shards` (a dry run). Do not \
              remove a node whose disk may be recoverable, because it may hold the last replica",
             view.shard_count()

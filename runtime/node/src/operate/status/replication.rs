@@ -39,19 +39,19 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
     warnings
 }
 
-fn merge(laggards: &mut BTreeMap<NodeId, LaggingNode>, lagging: LaggingNode) {
-    match laggards.get_mut(&lagging.node) {
-        None => drop(laggards.insert(lagging.node, lagging)),
+fn merge(laggards: &mut BTreeMap<NodeId, LaggingNode>, lagging_node: LaggingNode) {
+    match laggards.get_mut(&lagging_node.node) {
+        None => drop(laggards.insert(lagging_node.node, lagging_node)),
         Some(known) => {
-            known.shards += lagging.shards;
-            known.sample.extend(lagging.sample);
-            known.lag_entries_max = known.lag_entries_max.max(lagging.lag_entries_max);
+            known.shards += lagging_node.shards;
+            known.sample.extend(lagging_node.sample);
+            known.lag_entries_max = known.lag_entries_max.max(lagging_node.lag_entries_max);
         }
     }
 }
 
-fn format_stalled_move(stalled: &StalledMove) -> String {
-    let StalledMove { shard, to, gains, reason, stalls, retry_in } = stalled;
+fn format_stalled_move(stalled_move: &StalledMove) -> String {
+    let StalledMove { shard, to, gains, reason, stalls, retry_in } = stalled_move;
     let action = match gains.is_empty() {
         true => format!("transferring ownership to node {to}"),
         false => {
@@ -68,12 +68,12 @@ fn format_stalled_move(stalled: &StalledMove) -> String {
     )
 }
 
-fn format_lagging_replica(view: &View, lagging: &LaggingNode) -> String {
-    let LaggingNode { node, shards, sample, lag_entries_max } = lagging;
-    let mut listed: Vec<ShardId> = sample.clone();
-    listed.sort_unstable();
-    listed.truncate(LISTED_MAX);
-    let more = if *shards as usize > listed.len() { " and others" } else { "" };
+fn format_lagging_replica(view: &View, lagging_node: &LaggingNode) -> String {
+    let LaggingNode { node, shards, sample, lag_entries_max } = lagging_node;
+    let mut listed_shards: Vec<ShardId> = sample.clone();
+    listed_shards.sort_unstable();
+    listed_shards.truncate(LISTED_MAX);
+    let suffix = if *shards as usize > listed_shards.len() { " and others" } else { "" };
     let advice = match view.is_live(*node) {
         true => "The node is still renewing its lease: check its log, its connection to the shard \
              owners and its disk load"
@@ -85,10 +85,10 @@ fn format_lagging_replica(view: &View, lagging: &LaggingNode) -> String {
         ),
     };
     format!(
-        "replication to node {node} is stalled on {shards} shard(s) ({}{more}), and is up to \
+        "replication to node {node} is stalled on {shards} shard(s) ({}{suffix}), and is up to \
          {lag_entries_max} entries behind. These shards have one fewer replica until it catches up. \
          {advice}",
-        join_list(listed.iter().map(ShardId::to_string))
+        join_list(listed_shards.iter().map(ShardId::to_string))
     )
 }
 
@@ -108,16 +108,16 @@ mod tests {
 
     #[test]
     fn stalled_move_warning_has_details() {
-        let (to, gains) = (NodeId(1), vec![NodeId(4)]);
-        let stalled = StalledMove {
+        let (to, new_replicas) = (NodeId(1), vec![NodeId(4)]);
+        let stalled_move = StalledMove {
             shard: ShardId(7),
             to,
-            gains,
+            gains: new_replicas,
             reason: Reason::NodeDrains(NodeId(2)),
             stalls: 3,
             retry_in: Duration::from_secs(40),
         };
-        let warning = format_stalled_move(&stalled);
+        let warning = format_stalled_move(&stalled_move);
         for part in [
             "shard 7: adding a replica on node 0000000000000004",
             "node 0000000000000002 is draining",
@@ -140,7 +140,10 @@ mod tests {
         };
         merge(&mut laggards, report(9, 4));
         merge(&mut laggards, report(2, 7));
-        let merged = &laggards[&NodeId(3)];
-        assert_eq!((merged.shards, merged.lag_entries_max, merged.sample.len()), (2, 7, 2));
+        let merged_report = &laggards[&NodeId(3)];
+        assert_eq!(
+            (merged_report.shards, merged_report.lag_entries_max, merged_report.sample.len()),
+            (2, 7, 2)
+        );
     }
 }

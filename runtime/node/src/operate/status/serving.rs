@@ -18,7 +18,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns, for each shard, whether its owner in `view` serves it.
 pub async fn collect(server: &NodeServer, view: &View) -> Vec<bool> {
-    let mut served = vec![false; view.map.shards().len()];
+    let mut served_flags = vec![false; view.map.shards().len()];
     let owners = view.live_nodes().filter(|node| view.map.owned(*node) > 0).collect();
     let local = || async { local_shards(server) };
     let replies =
@@ -35,16 +35,16 @@ pub async fn collect(server: &NodeServer, view: &View) -> Vec<bool> {
         });
         for shard in shards {
             if view.map.owner(shard) == Some(node) {
-                served[shard.index()] = true;
+                served_flags[shard.index()] = true;
             }
         }
     }
-    served
+    served_flags
 }
 
 /// Returns the shards that this node serves.
 pub fn local_shards(server: &NodeServer) -> Vec<ShardId> {
     let view = server.cluster.view();
-    let owned = view.map.shards().filter(|shard| view.map.owner(*shard) == Some(view.this_node));
-    owned.filter(|shard| server.cluster.serving_epoch(*shard).is_some()).collect()
+    let owned_shards = view.map.shards().filter(|shard| view.map.owner(*shard) == Some(view.this_node));
+    owned_shards.filter(|shard| server.cluster.serving_epoch(*shard).is_some()).collect()
 }

@@ -26,8 +26,8 @@ pub fn used_fraction(fullest: &FullestShard) -> f64 {
 /// Returns the fullest shard of each workload that has state, among the shards that this node serves.
 pub fn local_fullest(server: &NodeServer) -> Vec<FullestShard> {
     let view = server.cluster.view();
-    let owned = view.map.shards().filter(|shard| view.map.owner(*shard) == Some(view.this_node));
-    let states = owned.filter_map(|shard| {
+    let owned_shards = view.map.shards().filter(|shard| view.map.owner(*shard) == Some(view.this_node));
+    let states = owned_shards.filter_map(|shard| {
         Some((shard, server.cluster.state(shard, server.cluster.serving_epoch(shard)?)?))
     });
     fullest_per_workload(states.flat_map(|(shard, state)| {
@@ -47,23 +47,24 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
     let replies =
         server.cluster.fan_out(nodes, TrafficClass::Control, rpc::FullestShards, REPLY_TIMEOUT, local).await;
     let replies = skip_failures(replies, "failed to get state usage from node");
-    let near = fullest_per_workload(replies.into_iter().flatten())
+    let near_limit_shards = fullest_per_workload(replies.into_iter().flatten())
         .into_iter()
         .filter(|usage| used_fraction(usage) >= WARNING_THRESHOLD);
-    near.map(|usage| {
-        let (percent, FullestShard { workload, shard, bytes_max, .. }) =
-            (used_fraction(&usage) * 100.0, usage);
-        format!(
-            "{workload} uses {percent:.0}% of its {bytes_max}-byte state limit on shard {shard}. At the \
+    near_limit_shards
+        .map(|usage| {
+            let (percent, FullestShard { workload, shard, bytes_max, .. }) =
+                (used_fraction(&usage) * 100.0, usage);
+            format!(
+                "{workload} uses {percent:.0}% of its {bytes_max}-byte state limit on shard {shard}. At the \
              limit, its writes to that shard are rejected: redeploy it with a higher --limit state_bytes"
-        )
-    })
-    .collect()
+            )
+        })
+        .collect()
 }
 
-fn fullest_per_workload(all: impl Iterator<Item = FullestShard>) -> Vec<FullestShard> {
+fn fullest_per_workload(usages: impl Iterator<Item = FullestShard>) -> Vec<FullestShard> {
     let mut fullest = BTreeMap::new();
-    for usage in all {
+    for usage in usages {
         if fullest.get(&usage.workload).is_none_or(|known| used_fraction(known) < used_fraction(&usage)) {
             fullest.insert(usage.workload.clone(), usage);
         }

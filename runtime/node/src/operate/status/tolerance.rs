@@ -64,8 +64,11 @@ pub(super) fn zone_warning(view: &View, tolerance: &Tolerance) -> Option<String>
         losses.push(format!("the loss of {fatal} would stop the cluster"));
     }
     for (zone, impact) in critical().filter(|(_, impact)| !impact.stops_cluster && view.replicas > 1) {
-        let (zone, lost, all) = (any_zone([zone]), impact.shards_unavailable, view.shard_count());
-        losses.push(format!("the loss of {zone} would make {lost} of {all} shards unavailable"));
+        let (zone, unavailable_count, shard_count) =
+            (any_zone([zone]), impact.shards_unavailable, view.shard_count());
+        losses.push(format!(
+            "the loss of {zone} would make {unavailable_count} of {shard_count} shards unavailable"
+        ));
     }
     if losses.is_empty() {
         return None;

@@ -28,8 +28,8 @@ pub fn digest(weigher: BuiltInWeigher) -> Digest {
 }
 
 /// Returns the built-in weigher with this digest, or `None` for a component's digest.
-pub fn find(wanted: &Digest) -> Option<BuiltInWeigher> {
-    BuiltInWeigher::ALL.into_iter().find(|weigher| digest(*weigher) == *wanted)
+pub fn find(target_digest: &Digest) -> Option<BuiltInWeigher> {
+    BuiltInWeigher::ALL.into_iter().find(|weigher| digest(*weigher) == *target_digest)
 }
 
 /// Returns one weight for each load, in the same order.
@@ -47,8 +47,8 @@ fn by_load(loads: &[host::ShardLoad]) -> Vec<u32> {
         ((IDLE_FRACTION * total).max(IDLE_TOTAL_MIN) / loads.len().max(1) as f64).min(IDLE_PER_SHARD_MAX);
     let weigh = |shard: &host::ShardLoad| {
         let weight = SCALE * (idle + load(shard));
-        let old = f64::from(shard.weight);
-        if (weight - old).abs() <= HYSTERESIS * old {
+        let old_weight = f64::from(shard.weight);
+        if (weight - old_weight).abs() <= HYSTERESIS * old_weight {
             return shard.weight;
         }
         weight.round().clamp(1.0, f64::from(WEIGHT_MAX)) as u32

@@ -78,7 +78,7 @@ pub struct ShardWeight {
 /// Fails like a deploy. Also fails if the weigher was set but returned no weights, which raises the alarm.
 pub async fn set(
     server: &NodeServer,
-    by: &AuthorizedAction,
+    authorization: &AuthorizedAction,
     choice: WeigherChoice,
 ) -> Result<WeightsSummary, Problem> {
     if let WeigherChoice::Component(component) = choice {
@@ -86,7 +86,7 @@ pub async fn set(
     }
     // The leader runs the weigher, and may be another node.
     let command = ControlCommand::SetWeigher(SetWeigher { component: choice.digest() });
-    server.cluster.write_everywhere(by, command).await?;
+    server.cluster.write_everywhere(authorization, command).await?;
     run(server).await
 }
 
@@ -110,8 +110,9 @@ pub async fn dry_run(
     choice: Option<WeigherChoice>,
 ) -> Result<Vec<ShardWeight>, Problem> {
     let view = server.cluster.view();
-    let configured = view.weigher.as_ref().map(|weigher| WeigherChoice::from_digest(weigher.component));
-    let Some(choice) = choice.or(configured) else {
+    let configured_weigher =
+        view.weigher.as_ref().map(|weigher| WeigherChoice::from_digest(weigher.component));
+    let Some(choice) = choice.or(configured_weigher) else {
         let detail = "no weigher is set: specify a weigher for the dry run";
         return Err(Problem::new(Code::BadRequest, detail));
     };
@@ -184,9 +185,10 @@ pub async fn run_local(server: &NodeServer) -> Result<WeightsSummary, WeighError
             ControlCommand::WeigherFailed(WeigherFailed { component, reason: text.clone() })
         }
     };
-    let by = check_access(&Identity::Node(view.this_node), ClusterAction::RecordWeights, &view.access)
-        .expect("nodes may record weights");
-    match (server.cluster.write_everywhere(&by, command).await, result) {
+    let authorization =
+        check_access(&Identity::Node(view.this_node), ClusterAction::RecordWeights, &view.access)
+            .expect("nodes may record weights");
+    match (server.cluster.write_everywhere(&authorization, command).await, result) {
         (Ok(_), result) => result.map(|weights| summarize(&weights)).map_err(WeighError::Failed),
         (Err(problem), Ok(_)) => {
             Err(WeighError::Failed(format!("failed to save the weights: {}", problem.detail)))
@@ -198,13 +200,17 @@ pub async fn run_local(server: &NodeServer) -> Result<WeightsSummary, WeighError
 /// Returns the state size of each shard in bytes, in shard order. `None` means that the owner did not report
 /// it.
 pub async fn state_sizes(server: &NodeServer, view: &View) -> Vec<Option<u64>> {
-    let (loads, reported) = collect_loads(server, view).await;
-    loads.iter().zip(reported).map(|(load, reported)| reported.then_some(load.state_bytes)).collect()
+    let (loads, reported_flags) = collect_loads(server, view).await;
+    loads
+        .iter()
+        .zip(reported_flags)
+        .map(|(load, reported_flags)| reported_flags.then_some(load.state_bytes))
+        .collect()
 }
 
 async fn with_timeout<T>(run: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    let late = || format!("the weigher timed out after {} s", RUN_TIMEOUT.as_secs());
-    tokio::time::timeout(RUN_TIMEOUT, run).await.unwrap_or_else(|_| Err(late()))
+    let timeout_message = || format!("the weigher timed out after {} s", RUN_TIMEOUT.as_secs());
+    tokio::time::timeout(RUN_TIMEOUT, run).await.unwrap_or_else(|_| Err(timeout_message()))
 }
 
 /// Returns the weigher's input and output for each shard.
@@ -213,7 +219,7 @@ async fn weigh(
     view: &View,
     choice: WeigherChoice,
 ) -> Result<(Vec<host::ShardLoad>, Vec<u32>), String> {
-    let (loads, reported) = collect_loads(server, view).await;
+    let (loads, reported_flags) = collect_loads(server, view).await;
     let mut weights = match choice {
         WeigherChoice::BuiltIn(weigher) => built_in::weigh(weigher, &loads),
         WeigherChoice::Component(component) => {
@@ -221,8 +227,8 @@ async fn weigh(
             weigher.weigh(&loads).await.map_err(|error| error.to_string())?
         }
     };
-    for ((weight, load), reported) in weights.iter_mut().zip(&loads).zip(reported) {
-        if !reported {
+    for ((weight, load), reported_flags) in weights.iter_mut().zip(&loads).zip(reported_flags) {
+        if !reported_flags {
             *weight = load.weight;
         }
     }
@@ -256,7 +262,7 @@ pub async fn collect_loads(server: &NodeServer, view: &View) -> (Vec<host::Shard
             weight: weight(shard),
         })
         .collect();
-    let mut reported = vec![false; loads.len()];
+    let mut reported_flags = vec![false; loads.len()];
     let (nodes, local) = (view.live_nodes().collect(), || async { server.router.loads() });
     let replies =
         server.cluster.fan_out(nodes, TrafficClass::Control, rpc::Loads, LOADS_TIMEOUT, local).await;
@@ -272,9 +278,9 @@ pub async fn collect_loads(server: &NodeServer, view: &View) -> (Vec<host::Shard
                 row.busy_ms_per_second = load.busy_ms_per_second;
                 row.queue_depth = load.queue_depth;
                 row.state_bytes = load.state_bytes;
-                reported[load.shard.index()] = true;
+                reported_flags[load.shard.index()] = true;
             }
         }
     }
-    (loads, reported)
+    (loads, reported_flags)
 }

@@ -61,22 +61,22 @@ pub struct TraceContext(Context);
 pub struct CallSpan(<SdkTracer as Tracer>::Span);
 
 /// Adds the node's defaults to the attributes from `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES`.
-fn resource(detected: &Resource, node: NodeId) -> Resource {
+fn resource(detected_resource: &Resource, node: NodeId) -> Resource {
     // The SDK reports `unknown_service:BINARY` if the environment names no service.
-    let configured = detected.iter().filter(|(key, value)| {
+    let configured_attributes = detected_resource.iter().filter(|(key, value)| {
         key.as_str() != "service.name" || !value.as_str().starts_with("unknown_service")
     });
     Resource::builder_empty()
         .with_service_name("shardloom")
         .with_attribute(KeyValue::new("service.instance.id", node.to_string()))
-        .with_attributes(configured.map(|(key, value)| KeyValue::new(key.clone(), value.clone())))
+        .with_attributes(configured_attributes.map(|(key, value)| KeyValue::new(key.clone(), value.clone())))
         .build()
 }
 
 impl Traces {
-    /// Starts exporting traces to the configured collector, if any. `dropped` counts the spans that do not
+    /// Starts exporting traces to the configured collector, if any. `dropped_counter` counts the spans that do not
     /// reach it. Fails if the collector's address is invalid.
-    pub fn start(&self, config: &TraceConfig, node: NodeId, dropped: Counter) -> anyhow::Result<()> {
+    pub fn start(&self, config: &TraceConfig, node: NodeId, dropped_counter: Counter) -> anyhow::Result<()> {
         let Some(collector) = &config.collector else { return Ok(()) };
         let exporter = SpanExporter::builder()
             .with_http()
@@ -86,7 +86,7 @@ impl Traces {
             .with_timeout(EXPORT_TIMEOUT)
             .build()?;
         let provider = SdkTracerProvider::builder()
-            .with_span_processor(SpanQueue::new(exporter, dropped))
+            .with_span_processor(SpanQueue::new(exporter, dropped_counter))
             .with_id_generator(SpanIdGenerator::default())
             .with_sampler(Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(config.share))))
             .with_resource(resource(&Resource::builder().build(), node))
@@ -188,10 +188,10 @@ impl Traces {
 }
 
 impl CallSpan {
-    /// Ends the span. `failed` is set if the cluster or the guest caused an error.
-    pub fn finish(mut self, outcome: &'static str, failed: bool) {
+    /// Ends the span. `is_failure` is set if the cluster or the guest caused an error.
+    pub fn finish(mut self, outcome: &'static str, is_failure: bool) {
         self.0.set_attribute(KeyValue::new("shardloom.outcome", outcome));
-        if failed {
+        if is_failure {
             self.0.set_status(Status::error(outcome));
         }
         self.0.end();
@@ -206,8 +206,8 @@ fn to_system_time(instant: Instant) -> SystemTime {
 struct HeaderExtractor<'a>(&'a [(String, String)]);
 
 impl Extractor for HeaderExtractor<'_> {
-    fn get(&self, wanted: &str) -> Option<&str> {
-        self.0.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
+    fn get(&self, header_name: &str) -> Option<&str> {
+        self.0.iter().find(|(name, _)| name == header_name).map(|(_, value)| value.as_str())
     }
 
     fn keys(&self) -> Vec<&str> {
@@ -254,15 +254,15 @@ impl ExportClient {
 
     /// Logs once when exports start to fail, and once when they recover.
     fn log_transition(&self, failure: Option<String>) {
-        let failed = self.is_failing.swap(failure.is_some(), Ordering::Relaxed);
+        let was_failing = self.is_failing.swap(failure.is_some(), Ordering::Relaxed);
         match failure {
-            Some(reason) if !failed => {
+            Some(reason) if !was_failing => {
                 tracing::warn!(
                     reason,
                     "failed to export traces; check that --traces points to an OTLP/HTTP collector"
                 );
             }
-            None if failed => tracing::info!("trace export recovered"),
+            None if was_failing => tracing::info!("trace export recovered"),
             _ => {}
         }
     }
@@ -271,13 +271,13 @@ impl ExportClient {
 #[async_trait]
 impl HttpClient for ExportClient {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let sent = self.send(request);
-        self.log_transition(match &sent {
+        let send_future = self.send(request);
+        self.log_transition(match &send_future {
             Ok(response) if response.status().is_success() => None,
             Ok(response) => Some(format!("collector returned {}", response.status())),
             Err(error) => Some(error.to_string()),
         });
-        Ok(sent?)
+        Ok(send_future?)
     }
 }
 
@@ -319,10 +319,10 @@ mod tests {
         vec![("a".to_owned(), "b".to_owned()), (TRACEPARENT.to_owned(), parent.to_owned())]
     }
 
-    fn traces(share: f64) -> Traces {
+    fn traces(sample_ratio: f64) -> Traces {
         let traces = Traces::default();
         // Nothing listens on this port, so spans stay queued until the process exits.
-        let config = TraceConfig { collector: Some("http://127.0.0.1:9/".to_owned()), share };
+        let config = TraceConfig { collector: Some("http://127.0.0.1:9/".to_owned()), share: sample_ratio };
         traces.start(&config, NodeId(1), Counter::default()).unwrap();
         traces
     }
@@ -341,21 +341,21 @@ mod tests {
     fn sampling_respects_ratio_and_parent() {
         assert!(traces(0.0).start_call("w", "", &mut Vec::new()).is_none());
         assert!(traces(1.0).start_call("w", "", &mut Vec::new()).is_some());
-        let mut unsampled = headers(&CALLER.replace("-01", "-00"));
-        assert!(traces(1.0).start_call("w", "", &mut unsampled).is_none());
-        assert_eq!(unsampled, headers(&CALLER.replace("-01", "-00")));
+        let mut unsampled_headers = headers(&CALLER.replace("-01", "-00"));
+        assert!(traces(1.0).start_call("w", "", &mut unsampled_headers).is_none());
+        assert_eq!(unsampled_headers, headers(&CALLER.replace("-01", "-00")));
         assert!(Traces::default().start_call("w", "", &mut headers(CALLER)).is_none());
         assert!(Traces::default().context_from_headers(&headers(CALLER)).is_none());
     }
 
     #[test]
     fn environment_overrides_resource_defaults() {
-        let merged = |key: &'static str, detected: &'static str| {
+        let merged_value = |key: &'static str, detected: &'static str| {
             let detected = Resource::builder_empty().with_attribute(KeyValue::new(key, detected)).build();
             resource(&detected, NodeId(1)).get(&key.into()).unwrap().to_string()
         };
-        assert_eq!(merged("service.name", "orders"), "orders");
-        assert_eq!(merged("service.name", "unknown_service:node"), "shardloom");
-        assert_eq!(merged("service.instance.id", "pod-1"), "pod-1");
+        assert_eq!(merged_value("service.name", "orders"), "orders");
+        assert_eq!(merged_value("service.name", "unknown_service:node"), "shardloom");
+        assert_eq!(merged_value("service.instance.id", "pod-1"), "pod-1");
     }
 }

@@ -33,13 +33,22 @@ struct CountingExporter<E> {
 }
 
 impl SpanQueue {
-    /// Creates a queue in front of `exporter`. `dropped` counts the spans that do not reach the collector.
-    pub(crate) fn new(exporter: impl SpanExporter + 'static, dropped: Counter) -> SpanQueue {
-        let waiting = Arc::<AtomicUsize>::default();
-        let exporter = CountingExporter { exporter, waiting: Arc::clone(&waiting), dropped: dropped.clone() };
+    /// Creates a queue in front of `exporter`. `dropped_counter` counts the spans that do not reach the collector.
+    pub(crate) fn new(exporter: impl SpanExporter + 'static, dropped_counter: Counter) -> SpanQueue {
+        let queue_length = Arc::<AtomicUsize>::default();
+        let exporter = CountingExporter {
+            exporter,
+            waiting: Arc::clone(&queue_length),
+            dropped: dropped_counter.clone(),
+        };
         let config = BatchConfigBuilder::default().with_max_queue_size(WAITING_MAX).build();
         let queue = BatchSpanProcessor::builder(exporter).with_batch_config(config).build();
-        SpanQueue { queue, waiting, dropped, has_warned: AtomicBool::new(false) }
+        SpanQueue {
+            queue,
+            waiting: queue_length,
+            dropped: dropped_counter,
+            has_warned: AtomicBool::new(false),
+        }
     }
 }
 
@@ -76,9 +85,9 @@ impl<E: SpanExporter> SpanExporter for CountingExporter<E> {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let count = batch.len();
         self.waiting.fetch_sub(count, Ordering::Relaxed);
-        let sent = self.exporter.export(batch).await;
-        self.dropped.inc_by(if sent.is_ok() { 0 } else { count as u64 });
-        sent
+        let export_result = self.exporter.export(batch).await;
+        self.dropped.inc_by(if export_result.is_ok() { 0 } else { count as u64 });
+        export_result
     }
 
     fn set_resource(&mut self, resource: &Resource) {
@@ -109,14 +118,14 @@ mod tests {
 
     #[test]
     fn spans_are_exported_or_counted() {
-        let (collector, dropped) = (SlowExporter::default(), Counter::default());
-        let queue = SpanQueue::new(collector.clone(), dropped.clone());
+        let (collector, dropped_counter) = (SlowExporter::default(), Counter::default());
+        let queue = SpanQueue::new(collector.clone(), dropped_counter.clone());
         let provider = SdkTracerProvider::builder().with_span_processor(queue).build();
-        let (tracer, stalled) = (provider.tracer("test"), collector.0.write().unwrap());
+        let (tracer, stall_guard) = (provider.tracer("test"), collector.0.write().unwrap());
         (0..2 * WAITING_MAX).for_each(|_| drop(tracer.start("span")));
-        drop(stalled);
+        drop(stall_guard);
         provider.shutdown_with_timeout(Duration::from_secs(60)).unwrap();
-        assert!(dropped.get() > 0);
-        assert_eq!(collector.1.get() + dropped.get(), 2 * WAITING_MAX as u64);
+        assert!(dropped_counter.get() > 0);
+        assert_eq!(collector.1.get() + dropped_counter.get(), 2 * WAITING_MAX as u64);
     }
 }

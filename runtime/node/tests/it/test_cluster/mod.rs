@@ -112,8 +112,8 @@ impl TestCluster {
     }
 
     async fn join(&self, setup: &ClusterSetup) -> TestNode {
-        let by = Author::Token("world".into());
-        let token = self.handle(0).create_token(by, Duration::from_secs(600)).await.unwrap();
+        let author = Author::Token("world".into());
+        let token = self.handle(0).create_token(author, Duration::from_secs(600)).await.unwrap();
         TestNode::start(StartMode::Join { addresses: vec![self.nodes[0].peer.to_string()], token }, setup)
             .await
     }
@@ -127,11 +127,11 @@ impl TestCluster {
             self.until_settled().await;
             let map = Arc::clone(&self.view(0).map);
             let owners = map.shards().map(|shard| (shard, shard.index() % self.nodes.len()));
-            let misplaced =
+            let misplaced_shards =
                 owners.filter(|(shard, owner)| map.owner(*shard) != Some(self.handle(*owner).me()));
-            match misplaced.collect::<Vec<_>>()[..] {
+            match misplaced_shards.collect::<Vec<_>>()[..] {
                 [] => break,
-                ref misplaced => self.propose_owners(misplaced).await,
+                ref misplaced_shards => self.propose_owners(misplaced_shards).await,
             };
         }
         for (shard, barriers) in (0..).map(ShardId).zip(&self.barriers) {
@@ -141,8 +141,8 @@ impl TestCluster {
 
     /// Adds a node, removes it again, and returns its ID.
     pub(crate) async fn former_member(&self) -> NodeId {
-        let joined = self.join(&ClusterSetup::default()).await;
-        let node = joined.handle.me();
+        let joined_node = self.join(&ClusterSetup::default()).await;
+        let node = joined_node.handle.me();
         self.write(ControlCommand::RemoveMember(RemoveMember { node, force: true })).await;
         self.arrange().await;
         node
@@ -271,9 +271,9 @@ impl TestCluster {
 
     /// Holds exactly these shards of a node, as before a handover, so that no call starts on them.
     pub(crate) fn hold(&self, node: usize, shards: impl IntoIterator<Item = ShardId>) {
-        let held: Vec<ShardId> = shards.into_iter().collect();
+        let held_shards: Vec<ShardId> = shards.into_iter().collect();
         for shard in self.view(node).map.shards() {
-            self.handle(node).serving().withhold_shard(shard, held.contains(&shard));
+            self.handle(node).serving().withhold_shard(shard, held_shards.contains(&shard));
         }
     }
 
@@ -283,10 +283,10 @@ impl TestCluster {
 
     /// Withholds control state changes from the servers of these nodes, until the next call replaces the
     /// list.
-    pub(crate) fn set_lagging(&self, lagging: &[usize]) {
-        *self.lagging.lock().unwrap() = lagging.to_vec();
+    pub(crate) fn set_lagging(&self, lagging_nodes: &[usize]) {
+        *self.lagging.lock().unwrap() = lagging_nodes.to_vec();
         for node in 0..self.nodes.len() {
-            self.handle(node).serving().withhold_changes(lagging.contains(&node));
+            self.handle(node).serving().withhold_changes(lagging_nodes.contains(&node));
             // Views are built lazily, so build one now.
             self.view(node);
         }
@@ -318,11 +318,11 @@ impl TestCluster {
 
     /// Blocks a node's cluster thread, as a stalled disk would, until the returned guard is dropped.
     pub(crate) async fn stall(&self, node: usize) -> impl Drop {
-        let ((guard, released), (started_tx, started_rx)) =
+        let ((guard, release_rx), (started_tx, started_rx)) =
             (mpsc::sync_channel::<()>(0), tokio::sync::oneshot::channel());
         self.nodes[node].threads.runtime().spawn(async move {
             let _ = started_tx.send(());
-            let _ = released.recv();
+            let _ = release_rx.recv();
         });
         started_rx.await.unwrap();
         Box::new(guard)

@@ -59,7 +59,7 @@ impl Drop for ClusterThread {
 }
 
 impl TestNode {
-    pub(super) async fn start(beginning: StartMode, setup: &ClusterSetup) -> TestNode {
+    pub(super) async fn start(start_mode: StartMode, setup: &ClusterSetup) -> TestNode {
         let (data, threads) = (TempDir::new().unwrap(), ClusterThread::start());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (http, peer, gossip) = (listener.local_addr().unwrap(), next_address(), next_address());
@@ -78,7 +78,7 @@ impl TestNode {
             labels: BTreeMap::new(),
             seed_peers: Vec::new(),
             discovery: None,
-            start_mode: beginning,
+            start_mode,
             join_backoff: JoinBackoff::default(),
             bootstrap_listen_time: Duration::ZERO,
             timing: timings.protocol(),
@@ -103,13 +103,23 @@ impl TestNode {
         if let Some(http) = &setup.http {
             server.http.set(http.clone()).unwrap();
         }
-        let linked = Arc::new(LinkedServer::new(Arc::clone(&server)));
-        cluster.serve(linked.clone());
-        let (mut tasks, serving) = (JoinSet::new(), Arc::clone(&server));
+        let linked_server = Arc::new(LinkedServer::new(Arc::clone(&server)));
+        cluster.serve(linked_server.clone());
+        let (mut tasks, task_server) = (JoinSet::new(), Arc::clone(&server));
         tasks.spawn(background_tasks::run(Arc::clone(&server)));
-        tasks.spawn(async move { serving.serve(listener, TlsMode::Plain).await });
+        tasks.spawn(async move { task_server.serve(listener, TlsMode::Plain).await });
         let handle = cluster.handle();
-        TestNode { handle, server, linked, http, peer, threads, _tasks: tasks, _cluster: cluster, data }
+        TestNode {
+            handle,
+            server,
+            linked: linked_server,
+            http,
+            peer,
+            threads,
+            _tasks: tasks,
+            _cluster: cluster,
+            data,
+        }
     }
 }
 

@@ -33,8 +33,8 @@ impl TestShard<'_> {
 
     /// Returns a workload's rows in `start..end`.
     pub(crate) fn rows(&self, workload: &str, start: &[u8], end: &[u8]) -> Vec<(Bytes, Bytes)> {
-        let all = ScanLimit { rows: usize::MAX, bytes: usize::MAX };
-        self.served().scan(workload, start, Some(end), all).unwrap()
+        let no_limit = ScanLimit { rows: usize::MAX, bytes: usize::MAX };
+        self.served().scan(workload, start, Some(end), no_limit).unwrap()
     }
 
     /// Writes rows without a call.

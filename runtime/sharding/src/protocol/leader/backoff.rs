@@ -67,16 +67,16 @@ pub(super) struct MoveBackoffs {
 
 impl MoveBackoffs {
     /// Records that a move has stalled.
-    pub(super) fn record_stall(&mut self, now: Time, planned: &RunningMove) {
-        let stalls = self.shards.get(&planned.change.shard).map_or(0, |backoff| backoff.stalls) + 1;
+    pub(super) fn record_stall(&mut self, now: Time, running_move: &RunningMove) {
+        let stalls = self.shards.get(&running_move.change.shard).map_or(0, |backoff| backoff.stalls) + 1;
         let backoff = MoveBackoff {
             stalls,
             last: now,
-            to: planned.change.owner,
-            gains: planned.gains.iter().map(|gain| gain.node).collect(),
-            reason: planned.reason,
+            to: running_move.change.owner,
+            gains: running_move.gains.iter().map(|gain| gain.node).collect(),
+            reason: running_move.reason,
         };
-        self.shards.insert(planned.change.shard, backoff);
+        self.shards.insert(running_move.change.shard, backoff);
     }
 
     /// Whether the shard's backoff, if any, has elapsed.
@@ -96,9 +96,10 @@ impl MoveBackoffs {
 
     /// Returns the repeatedly stalled moves that are still needed, for reporting to operators.
     pub(super) fn report(&self, now: Time, is_needed: impl Fn(ShardId) -> bool) -> Vec<StalledMove> {
-        let reported = self.shards.iter().filter(|(_, backoff)| backoff.stalls >= REPORT_AFTER_STALLS);
-        let reported = reported.filter(|(shard, _)| is_needed(**shard)).take(REPORTED_MOVES_MAX);
-        reported
+        let reported_shards = self.shards.iter().filter(|(_, backoff)| backoff.stalls >= REPORT_AFTER_STALLS);
+        let reported_shards =
+            reported_shards.filter(|(shard, _)| is_needed(**shard)).take(REPORTED_MOVES_MAX);
+        reported_shards
             .map(|(shard, backoff)| StalledMove {
                 shard: *shard,
                 to: backoff.to,

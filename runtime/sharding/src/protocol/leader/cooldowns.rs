@@ -85,25 +85,25 @@ mod tests {
             "a rebalance continues while the weights are unchanged"
         );
         cooldowns.handle_new_weights();
-        let after = |cooldowns: &mut Cooldowns, seconds| {
+        let active_after = |cooldowns: &mut Cooldowns, seconds| {
             let cooling_down = cooldowns.active(Time(0) + Duration::from_secs(seconds), cool_down);
             cooling_down.into_iter().map(|shard| shard.0).collect::<Vec<_>>()
         };
-        assert_eq!(after(&mut cooldowns, 299), [7, 8]);
-        assert_eq!(after(&mut cooldowns, 300), [8]);
-        assert_eq!(after(&mut cooldowns, 310), [0; 0]);
+        assert_eq!(active_after(&mut cooldowns, 299), [7, 8]);
+        assert_eq!(active_after(&mut cooldowns, 300), [8]);
+        assert_eq!(active_after(&mut cooldowns, 310), [0; 0]);
     }
 
     #[test]
     fn only_member_changes_end_cooldowns() {
         let mut cooldowns = Cooldowns::default();
-        let (one, two) = (member(1, MemberStatus::Live), member(2, MemberStatus::Live));
-        cooldowns.update_members(&[one, two]);
+        let (first_member, second_member) = (member(1, MemberStatus::Live), member(2, MemberStatus::Live));
+        cooldowns.update_members(&[first_member, second_member]);
         cooldowns.record_move(ShardId(7), Time(0));
         cooldowns.handle_new_weights();
-        cooldowns.update_members(&[two, one]);
+        cooldowns.update_members(&[second_member, first_member]);
         assert_eq!(cooldowns.count(), 1);
-        cooldowns.update_members(&[one, member(2, MemberStatus::Unreachable)]);
+        cooldowns.update_members(&[first_member, member(2, MemberStatus::Unreachable)]);
         assert_eq!(cooldowns.count(), 0);
     }
 }

@@ -31,11 +31,19 @@ impl LeaderCore {
 impl<R: Rules> LeaderCore<R> {
     /// Creates a core that enforces only `rules`.
     pub fn with_rules(rules: R, settings: LeaderSettings) -> LeaderCore<R> {
-        let (members, weights, rebalancing) = (Vec::new(), Vec::new(), RebalancingMode::default());
+        let (members, weights, rebalancing_mode) = (Vec::new(), Vec::new(), RebalancingMode::default());
         let flaps = FlapRule::default();
         let bound = LeaseBound::default();
         LeaderCore {
-            config: LeaderConfig { rules, settings, members, weights, rebalancing, flaps, bound },
+            config: LeaderConfig {
+                rules,
+                settings,
+                members,
+                weights,
+                rebalancing: rebalancing_mode,
+                flaps,
+                bound,
+            },
             leading: None,
         }
     }
@@ -140,8 +148,8 @@ impl<R: Rules> LeaderCore<R> {
         control: &ShardControl,
         request: &PreviewRequest,
     ) -> Result<PlanPreview, PlanRejection> {
-        let leading = self.leading.as_mut().ok_or(PlanRejection::NotLeader)?;
-        leading.preview(&self.config, now, control, request)
+        let leader_term = self.leading.as_mut().ok_or(PlanRejection::NotLeader)?;
+        leader_term.preview(&self.config, now, control, request)
     }
 
     /// Accepts a request to execute a previewed plan or to rebalance now. The moves start in the next step.
@@ -153,8 +161,8 @@ impl<R: Rules> LeaderCore<R> {
         control: &ShardControl,
         order: RebalanceOrder,
     ) -> Result<AcceptedPlan, PlanRejection> {
-        let leading = self.leading.as_mut().ok_or(PlanRejection::NotLeader)?;
-        leading.rebalance(&self.config, now, control, order)
+        let leader_term = self.leading.as_mut().ok_or(PlanRejection::NotLeader)?;
+        leader_term.rebalance(&self.config, now, control, order)
     }
 
     /// Returns the members from the last `Members` event.

@@ -89,8 +89,9 @@ impl ProposalRetries {
     /// timeout, because dropping it would shorten that timeout.
     pub(super) fn expire(&mut self, now: Time, timing: &Timing) {
         self.shards.retain(|_, state| {
-            let uncommitted = RESET_AFTER.max(timeout_after(state.count, timing) + RESET_AFTER_COMMIT);
-            now.since(state.last) < if state.committed { RESET_AFTER_COMMIT } else { uncommitted }
+            let uncommitted_timeout =
+                RESET_AFTER.max(timeout_after(state.count, timing) + RESET_AFTER_COMMIT);
+            now.since(state.last) < if state.committed { RESET_AFTER_COMMIT } else { uncommitted_timeout }
         });
     }
 }
@@ -120,20 +121,21 @@ impl<'a> ShardFailover<'a> {
     pub(super) fn new(
         control: &'a ShardControl,
         shard: ShardId,
-        planned: &'a [PlannedChange],
+        planned_changes: &'a [PlannedChange],
         fault: Option<OwnerFault>,
         survivors: Option<Replicas>,
         eligible: &'a [Replica],
     ) -> ShardFailover<'a> {
         let map = control.committed();
-        let index = planned.binary_search_by_key(&shard, |planned| planned.change.shard);
+        let index =
+            planned_changes.binary_search_by_key(&shard, |planned_changes| planned_changes.change.shard);
         ShardFailover {
             shard,
             base: map.epoch(shard),
             committed: map.replicas(shard).collect(),
             committed_owner: map.owner(shard),
             pending: control.pending(shard),
-            planned: index.ok().map(|index| &planned[index].change),
+            planned: index.ok().map(|index| &planned_changes[index].change),
             fault,
             survivors,
             eligible,
@@ -217,13 +219,13 @@ impl<'a> ShardFailover<'a> {
         if let Some(planned) = self.planned {
             list.push((planned.owner, self.committed.clone()));
         }
-        let from = self
+        let start_index = self
             .committed
             .iter()
             .position(|replica| Some(replica.node) == avoid)
             .map_or(0, |index| index + 1);
         for step in 0..self.committed.len() {
-            let replica = self.committed[(from + step) % self.committed.len()];
+            let replica = self.committed[(start_index + step) % self.committed.len()];
             list.push((replica.node, self.committed.clone()));
         }
         if let Some(planned) = self.planned {
@@ -238,16 +240,21 @@ impl<'a> ShardFailover<'a> {
     /// spread the work.
     fn replacements(&self) -> Vec<(NodeId, Replicas)> {
         let is_new = |candidate: &&Replica| self.committed.iter().all(|held| held.node != candidate.node);
-        let mut others: Vec<Replica> = self.eligible.iter().filter(is_new).copied().collect();
-        let Some((_, retained)) = self.committed.split_last().filter(|(_, retained)| !retained.is_empty())
+        let mut other_replicas: Vec<Replica> = self.eligible.iter().filter(is_new).copied().collect();
+        let Some((_, retained_replicas)) =
+            self.committed.split_last().filter(|(_, retained_replicas)| !retained_replicas.is_empty())
         else {
             return Vec::new();
         };
-        let first = self.shard.0 as usize % others.len().max(1);
-        others.rotate_left(first);
-        let to_proposal =
-            |other: Replica| (other.node, std::iter::once(other).chain(retained.iter().copied()).collect());
-        others.into_iter().map(to_proposal).collect()
+        let first = self.shard.0 as usize % other_replicas.len().max(1);
+        other_replicas.rotate_left(first);
+        let to_proposal = |replacement: Replica| {
+            (
+                replacement.node,
+                std::iter::once(replacement).chain(retained_replicas.iter().copied()).collect(),
+            )
+        };
+        other_replicas.into_iter().map(to_proposal).collect()
     }
 }
 
@@ -265,10 +272,10 @@ pub(super) fn survivors(
     is_live: &impl Fn(Replica) -> bool,
     is_lost: impl Fn(Replica) -> bool,
 ) -> Option<Replicas> {
-    let (live, lost): (Replicas, Replicas) = committed.partition(|replica| is_live(*replica));
-    let all = live.len() + lost.len();
-    let too_few = (seal_quorum(all).max(1)..write_quorum(all)).contains(&live.len());
-    (too_few && lost.into_iter().all(is_lost)).then_some(live)
+    let (live, lost_replicas): (Replicas, Replicas) = committed.partition(|replica| is_live(*replica));
+    let replica_count = live.len() + lost_replicas.len();
+    let too_few = (seal_quorum(replica_count).max(1)..write_quorum(replica_count)).contains(&live.len());
+    (too_few && lost_replicas.into_iter().all(is_lost)).then_some(live)
 }
 
 pub(super) fn count_live(replicas: &[Replica], is_live: &impl Fn(Replica) -> bool) -> usize {
@@ -306,15 +313,15 @@ mod tests {
     fn proposal_timeout_grows_to_its_limit() {
         let (timing, shard) = (Timing::DEFAULT, ShardId(1));
         let mut retries = ProposalRetries::default();
-        let mut proposed = Time(0);
-        retries.record_attempt(shard, proposed, None);
+        let mut proposal_time = Time(0);
+        retries.record_attempt(shard, proposal_time, None);
         let mut lifetimes = Vec::new();
         for now in (1..=240).map(|second| Time(0) + Duration::from_secs(second)) {
             retries.expire(now, &timing);
-            if now.since(proposed) >= retries.proposal_timeout(shard, &timing) {
-                lifetimes.push(now.since(proposed).as_secs());
+            if now.since(proposal_time) >= retries.proposal_timeout(shard, &timing) {
+                lifetimes.push(now.since(proposal_time).as_secs());
                 retries.record_attempt(shard, now, None);
-                proposed = now;
+                proposal_time = now;
             }
         }
         assert_eq!(lifetimes, [4, 8, 16, 32, 60, 60, 60]);
@@ -365,7 +372,7 @@ mod tests {
     fn survivors_are_preferred_to_a_new_replica() {
         let set = |nodes: &[u64]| nodes.iter().copied().map(replica).collect::<Replicas>();
         let (shard, base, owner) = (ShardId(1), Epoch(1), NodeId(1));
-        let planned = Change { shard, base, owner, replicas: set(&[1, 2, 3]) };
+        let planned_change = Change { shard, base, owner, replicas: set(&[1, 2, 3]) };
         for fault in [None, Some(OwnerFault::Restarted), Some(OwnerFault::Stuck(owner))] {
             let failover = ShardFailover {
                 shard,
@@ -373,13 +380,13 @@ mod tests {
                 committed: set(&[1, 2]),
                 committed_owner: Some(owner),
                 pending: None,
-                planned: Some(&planned),
+                planned: Some(&planned_change),
                 fault,
                 survivors: Some(set(&[1])),
                 eligible: &[],
             };
-            let chosen = failover.choose(&|replica: Replica| replica.node != NodeId(2), |_| false, |_| false);
-            assert_eq!(chosen.unwrap().replicas, set(&[1]), "{fault:?}");
+            let choice = failover.choose(&|replica: Replica| replica.node != NodeId(2), |_| false, |_| false);
+            assert_eq!(choice.unwrap().replicas, set(&[1]), "{fault:?}");
         }
     }
 

@@ -35,10 +35,10 @@ impl Default for FlapRule {
     }
 }
 
-/// Whether `quarantined` of the `active` members may be in quarantine. Fewer than half may, so that the
+/// Whether `quarantined_count` of the `active` members may be in quarantine. Fewer than half may, so that the
 /// majority still shares the load.
-pub fn may_be_quarantined(quarantined: usize, active: usize) -> bool {
-    2 * quarantined < active
+pub fn may_be_quarantined(quarantined_count: usize, active: usize) -> bool {
+    2 * quarantined_count < active
 }
 
 #[derive(Clone, Debug)]
@@ -134,7 +134,7 @@ impl FlapDetector {
         rule: FlapRule,
         timing: &Timing,
     ) -> Vec<(NodeId, u32)> {
-        let mut flapping = Vec::new();
+        let mut flapping_nodes = Vec::new();
         for (node, record) in &mut self.members {
             while record.outages.front().is_some_and(|start| now.since(*start) >= rule.window) {
                 record.outages.pop_front();
@@ -143,11 +143,11 @@ impl FlapDetector {
             let recently_requested =
                 record.requested_at.is_some_and(|requested_at| now.since(requested_at) < timing.retry);
             if rule.limit > 0 && count > rule.limit && !recently_requested {
-                flapping.push((*node, count));
+                flapping_nodes.push((*node, count));
             }
         }
-        flapping.sort_by_key(|(node, count)| (std::cmp::Reverse(*count), *node));
-        flapping
+        flapping_nodes.sort_by_key(|(node, count)| (std::cmp::Reverse(*count), *node));
+        flapping_nodes
     }
 
     /// Records that a quarantine was requested.
@@ -202,8 +202,8 @@ mod tests {
 
         fn count(&mut self) -> u32 {
             let rule = FlapRule { limit: 1, ..FlapRule::DEFAULT };
-            let flapping = self.flaps.flapping_nodes(self.now, rule, &TIMING);
-            flapping
+            let flapping_nodes = self.flaps.flapping_nodes(self.now, rule, &TIMING);
+            flapping_nodes
                 .first()
                 .map_or_else(|| self.flaps.members[&NODE].outages.len() as u32, |(_, count)| *count)
         }
@@ -265,17 +265,17 @@ mod tests {
             fixture.renew(boot);
             fixture.advance(1_000);
         }
-        let flapping =
+        let flapping_nodes =
             |fixture: &mut FlapFixture| fixture.flaps.flapping_nodes(fixture.now, FlapRule::DEFAULT, &TIMING);
-        assert_eq!(flapping(&mut fixture), [(NODE, 4)]);
+        assert_eq!(flapping_nodes(&mut fixture), [(NODE, 4)]);
         fixture.flaps.record_request(fixture.now, NODE);
-        assert_eq!(flapping(&mut fixture), []);
+        assert_eq!(flapping_nodes(&mut fixture), []);
         fixture.advance(TIMING.retry.as_millis() as u64);
-        assert_eq!(flapping(&mut fixture), [(NODE, 4)], "the quarantine was not written");
-        let off = FlapRule { limit: 0, ..FlapRule::DEFAULT };
-        assert_eq!(fixture.flaps.flapping_nodes(fixture.now, off, &TIMING), []);
+        assert_eq!(flapping_nodes(&mut fixture), [(NODE, 4)], "the quarantine was not written");
+        let disabled_rule = FlapRule { limit: 0, ..FlapRule::DEFAULT };
+        assert_eq!(fixture.flaps.flapping_nodes(fixture.now, disabled_rule, &TIMING), []);
         fixture.now = fixture.now + FlapRule::DEFAULT.window;
-        assert_eq!(flapping(&mut fixture), [], "the outages have left the window");
+        assert_eq!(flapping_nodes(&mut fixture), [], "the outages have left the window");
         fixture.renew(6);
         fixture.flaps.reset(NODE);
         assert_eq!(fixture.count(), 0);

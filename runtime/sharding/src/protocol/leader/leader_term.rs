@@ -298,13 +298,13 @@ impl LeaderTerm {
         now: Time,
         control: &ShardControl,
         from: Replica,
-        through: Epoch,
+        sealed_through: Epoch,
         tails: Vec<(ShardEpoch, Tail)>,
     ) {
         for (at, tail) in &tails {
             self.rounds.record_seal(*at, Seal { replica: from, tail: *tail });
         }
-        if self.nodes.record_seal(from.node, through) {
+        if self.nodes.record_seal(from.node, sealed_through) {
             self.start_recoveries(config, now, control);
             self.retry_blocked_commits(config, now, control);
         }
@@ -371,24 +371,27 @@ impl LeaderTerm {
         shard: ShardId,
     ) {
         let Some(epoch) = control.pending(shard).map(|pending| pending.epoch) else { return };
-        let at = ShardEpoch { shard, epoch };
-        if !self.rounds.get_mut(at).is_some_and(|round| round.confirmed && !round.committing) {
+        let shard_epoch = ShardEpoch { shard, epoch };
+        if !self.rounds.get_mut(shard_epoch).is_some_and(|round| round.confirmed && !round.committing) {
             return;
         }
         let has_stopped =
             old_owner(control, shard).is_none_or(|old| self.has_stopped(config, now, old, epoch));
         if has_stopped {
-            self.queue_commit(at);
+            self.queue_commit(shard_epoch);
         } else {
             self.rounds.awaiting_old_owner.insert(shard);
         }
     }
 
-    fn queue_commit(&mut self, at: ShardEpoch) {
-        if let Some(round) = self.rounds.get_mut(at).filter(|round| !round.committing) {
-            debug_assert!(round.confirmed, "{at:?} is committed before its owner has confirmed: {round:?}");
+    fn queue_commit(&mut self, shard_epoch: ShardEpoch) {
+        if let Some(round) = self.rounds.get_mut(shard_epoch).filter(|round| !round.committing) {
+            debug_assert!(
+                round.confirmed,
+                "{shard_epoch:?} is committed before its owner has confirmed: {round:?}"
+            );
             round.committing = true;
-            self.writes.ready.entry(at.epoch).or_default().push(at.shard);
+            self.writes.ready.entry(shard_epoch.epoch).or_default().push(shard_epoch.shard);
         }
     }
 
@@ -408,13 +411,13 @@ impl LeaderTerm {
         config: &LeaderConfig<R>,
         now: Time,
         control: &ShardControl,
-        changed: ChangedShards,
+        changed_shards: ChangedShards,
     ) {
-        let changed: Vec<ShardId> = match changed {
+        let changed_shards: Vec<ShardId> = match changed_shards {
             ChangedShards::All => control.committed().shards().collect(),
             ChangedShards::Shards(shards) => shards,
         };
-        for shard in changed {
+        for shard in changed_shards {
             self.rounds.handle_applied(now, control, shard);
             if self.moves.handle_applied(control, shard).is_some_and(Reason::is_rebalancing) {
                 self.cooldowns.record_move(shard, now);
@@ -471,8 +474,9 @@ impl LeaderTerm {
         self.moves.tick(now, timing, control, &mut self.out);
         self.retries.expire(now, timing);
         self.writes.proposal = self.writes.proposal.filter(|(_, since)| now.since(*since) < timing.retry);
-        let lost = self.writes.commits.extract_if(.., |_, (since, _, _)| now.since(*since) >= timing.retry);
-        for (_, (_, epoch, shards)) in lost.collect::<Vec<_>>() {
+        let lost_commits =
+            self.writes.commits.extract_if(.., |_, (since, _, _)| now.since(*since) >= timing.retry);
+        for (_, (_, epoch, shards)) in lost_commits.collect::<Vec<_>>() {
             self.retry_commit(config, now, control, epoch, shards);
         }
         let live = self.live_nodes(config, now);

@@ -45,15 +45,16 @@ fn implicit_timing(timing: &Timing) -> Timing {
 }
 
 impl LeaseGrantor {
-    /// Starts the term of a leader that won the election at `elected`. `bound` is the bound in the control
+    /// Starts the term of a leader that won the election at `election_time`. `bound` is the bound in the control
     /// log.
-    pub(super) fn new(now: Time, elected: Time, bound: LeaseBound, timing: &Timing) -> LeaseGrantor {
+    pub(super) fn new(now: Time, election_time: Time, bound: LeaseBound, timing: &Timing) -> LeaseGrantor {
         // Without a bound, an earlier leader may have used the default window, regardless of this leader's
         // configuration.
-        let before = Timing { quorum_window: IMPLICIT_TIMING.quorum_window, ..implicit_timing(timing) };
-        let earlier_lease_bound = from_ms(bound.ms().unwrap_or(LeaseBound::needed(&before)));
+        let earlier_timing =
+            Timing { quorum_window: IMPLICIT_TIMING.quorum_window, ..implicit_timing(timing) };
+        let earlier_lease_bound = from_ms(bound.ms().unwrap_or(LeaseBound::needed(&earlier_timing)));
         LeaseGrantor {
-            earlier_last_contact: elected,
+            earlier_last_contact: election_time,
             earlier_lease_bound,
             quorum_acked: None,
             bound,
@@ -62,14 +63,14 @@ impl LeaseGrantor {
         }
     }
 
-    /// Records that a quorum has acknowledged the heartbeat sent at `sent`.
-    pub(super) fn record_quorum_ack(&mut self, sent: Time) {
-        self.quorum_acked = self.quorum_acked.max(Some(sent));
+    /// Records that a quorum has acknowledged the heartbeat sent at `send_time`.
+    pub(super) fn record_quorum_ack(&mut self, send_time: Time) {
+        self.quorum_acked = self.quorum_acked.max(Some(send_time));
     }
 
-    /// Records that a quorum has had no contact with an earlier leader after `since`.
-    pub(super) fn record_earlier_contact(&mut self, since: Time) {
-        self.earlier_last_contact = self.earlier_last_contact.min(since);
+    /// Records that a quorum has had no contact with an earlier leader after `contact_time`.
+    pub(super) fn record_earlier_contact(&mut self, contact_time: Time) {
+        self.earlier_last_contact = self.earlier_last_contact.min(contact_time);
     }
 
     /// Discards the last acknowledgement after the clock was paused, because no heartbeat counts as recent
@@ -110,14 +111,15 @@ impl LeaseGrantor {
 
     /// Returns the bound to write to the control log now, in milliseconds, if it needs to change.
     pub(super) fn bound_to_write<R: Rules>(&mut self, rules: R, now: Time, timing: &Timing) -> Option<u32> {
-        let needed = LeaseBound::needed(timing);
+        let needed_bound = LeaseBound::needed(timing);
         let new_bound = match self.bound.ms() {
             // The bound must also cover leases that were granted without a length.
-            None => needed.max(LeaseBound::needed(&implicit_timing(timing))),
+            None => needed_bound.max(LeaseBound::needed(&implicit_timing(timing))),
             Some(ms) => {
                 let has_expired = now.since(self.since) >= add_drift_margin(from_ms(ms))
                     || !rules.holds(Rule::BoundOutlasted);
-                Some(needed).filter(|needed| *needed > ms || *needed < ms && has_expired)?
+                Some(needed_bound)
+                    .filter(|needed_bound| *needed_bound > ms || *needed_bound < ms && has_expired)?
             }
         };
         if self.requested_at.is_some_and(|requested_at| now.since(requested_at) < timing.retry) {
@@ -222,9 +224,12 @@ mod tests {
         }
         // Leases that were granted without a length must expire before the bound is lowered to what this
         // leader needs.
-        let mut short = GrantorFixture::new(LeaseBound::default(), 400);
-        short.grantor.set_bound(at(9000), bound(1300));
-        assert_eq!((short.bound_to_write(10_325), short.bound_to_write(10_326)), (None, Some(700)));
+        let mut short_fixture = GrantorFixture::new(LeaseBound::default(), 400);
+        short_fixture.grantor.set_bound(at(9000), bound(1300));
+        assert_eq!(
+            (short_fixture.bound_to_write(10_325), short_fixture.bound_to_write(10_326)),
+            (None, Some(700))
+        );
     }
 
     #[test]

@@ -42,10 +42,11 @@ impl MoveStatus {
 /// Estimates the remaining copy time from the rate since `first`, which is the time and byte count of the
 /// first progress report.
 pub(super) fn time_left(now: Time, first: Option<(Time, u64)>, progress: &LearnProgress) -> Option<Duration> {
-    let (since, bytes) = first?;
-    let (elapsed, sent) = (now.since(since).as_secs_f64(), progress.sent_bytes.saturating_sub(bytes));
+    let (start_time, bytes) = first?;
+    let (elapsed, sent_bytes) =
+        (now.since(start_time).as_secs_f64(), progress.sent_bytes.saturating_sub(bytes));
     let remaining = progress.total_bytes.saturating_sub(progress.sent_bytes);
-    (sent > 0).then(|| Duration::from_secs_f64(elapsed * remaining as f64 / sent as f64))
+    (sent_bytes > 0).then(|| Duration::from_secs_f64(elapsed * remaining as f64 / sent_bytes as f64))
 }
 
 /// The current step of a move.

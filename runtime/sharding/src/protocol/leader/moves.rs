@@ -57,8 +57,8 @@ impl MoveScheduler {
     }
 
     /// Replaces the queued moves.
-    pub(super) fn set_queue(&mut self, planned: Vec<PlannedChange>) {
-        self.waiting = planned;
+    pub(super) fn set_queue(&mut self, planned_changes: Vec<PlannedChange>) {
+        self.waiting = planned_changes;
         self.should_refill = true;
     }
 
@@ -77,8 +77,8 @@ impl MoveScheduler {
         for node in self.running.values().flat_map(RunningMove::busy_nodes) {
             *busy.entry(node).or_default() += 1;
         }
-        let examined = self.waiting.len().min(EXAMINED_MOVES_MAX);
-        let rest = self.waiting.split_off(examined);
+        let examine_count = self.waiting.len().min(EXAMINED_MOVES_MAX);
+        let rest = self.waiting.split_off(examine_count);
         for waiting in std::mem::take(&mut self.waiting) {
             let change = &waiting.change;
             let base = control.committed().epoch(change.shard);
@@ -86,13 +86,14 @@ impl MoveScheduler {
             if !current || self.running.contains_key(&change.shard) {
                 continue;
             }
-            let Some(planned) = RunningMove::new(now, control, &waiting) else { continue };
+            let Some(running_move) = RunningMove::new(now, control, &waiting) else { continue };
             let has_slot = |node: NodeId| busy.get(&node).is_none_or(|count| *count < per_node);
             let may_start = self.backoffs.may_start(now, change.shard);
-            if may_start && self.running.len() < RUNNING_MOVES_MAX && planned.busy_nodes().all(has_slot) {
-                planned.busy_nodes().for_each(|node| *busy.entry(node).or_default() += 1);
+            if may_start && self.running.len() < RUNNING_MOVES_MAX && running_move.busy_nodes().all(has_slot)
+            {
+                running_move.busy_nodes().for_each(|node| *busy.entry(node).or_default() += 1);
                 send_learn(control, change, out);
-                self.running.insert(change.shard, planned);
+                self.running.insert(change.shard, running_move);
             } else {
                 self.waiting.push(waiting);
             }
@@ -103,18 +104,18 @@ impl MoveScheduler {
     /// Updates a shard's move from the applied control state, ending it if it is committed or no longer
     /// matches the map. Returns the move's reason if it was committed.
     pub(super) fn handle_applied(&mut self, control: &ShardControl, shard: ShardId) -> Option<Reason> {
-        let planned = self.running.get(&shard)?;
-        let (change, reason) = (&planned.change, planned.reason);
+        let running_move = self.running.get(&shard)?;
+        let (change, reason) = (&running_move.change, running_move.reason);
         let is_this_move = |assignment: &Assignment| {
             assignment.owner == Some(change.owner) && same_replicas(&assignment.replicas, &change.replicas)
         };
         let row = control.row(shard);
-        let (still_base, done) = (row.committed.epoch == change.base, is_this_move(&row.committed));
+        let (still_base, is_done) = (row.committed.epoch == change.base, is_this_move(&row.committed));
         let pending = row.pending.as_ref().map(is_this_move);
         match (still_base, pending) {
             // The shard has no pending proposal, or the proposal belongs to this move.
             (true, None | Some(true)) => None,
-            (false, _) if done => {
+            (false, _) if is_done => {
                 self.finish(shard, MoveOutcome::Done);
                 self.backoffs.reset(shard);
                 Some(reason)
@@ -146,12 +147,14 @@ impl MoveScheduler {
 
     /// Aborts moves to unreachable nodes.
     pub(super) fn prune(&mut self, is_live: impl Fn(Replica) -> bool) {
-        let lost = |planned: &RunningMove| {
-            let owner = planned.change.replicas.iter().find(|replica| replica.node == planned.change.owner);
-            let mut needed = planned.gains.iter().chain(owner);
-            !matches!(planned.phase, MovePhase::Proposed { .. }) && needed.any(|replica| !is_live(*replica))
+        let is_lost = |running_move: &RunningMove| {
+            let owner =
+                running_move.change.replicas.iter().find(|replica| replica.node == running_move.change.owner);
+            let mut needed_replicas = running_move.gains.iter().chain(owner);
+            !matches!(running_move.phase, MovePhase::Proposed { .. })
+                && needed_replicas.any(|replica| !is_live(*replica))
         };
-        self.finish_all(lost, MoveOutcome::Lost);
+        self.finish_all(is_lost, MoveOutcome::Lost);
     }
 
     fn finish_all(&mut self, selected: impl Fn(&RunningMove) -> bool, outcome: MoveOutcome) {
@@ -165,32 +168,34 @@ impl MoveScheduler {
         &mut self,
         now: Time,
         control: &ShardControl,
-        at: ShardEpoch,
+        shard_epoch: ShardEpoch,
         out: &mut LeaderOutbox,
     ) {
-        if let Some(planned) = self.learning_move(at)
-            && let Some(owner) = control.committed().owner(at.shard)
+        if let Some(planned) = self.learning_move(shard_epoch)
+            && let Some(owner) = control.committed().owner(shard_epoch.shard)
         {
             planned.phase = MovePhase::Holding { since: now };
             self.should_refill = true;
-            out.hold(owner, at);
+            out.hold(owner, shard_epoch);
         }
     }
 
     /// Records the learners' progress, as reported by the owner.
-    pub(super) fn handle_progress(&mut self, now: Time, at: ShardEpoch, progress: LearnProgress) {
-        let Some(planned) = self.learning_move(at) else { return };
-        let before = (planned.progress.sent_bytes, planned.progress.reached);
-        if (progress.sent_bytes, progress.reached) != before {
-            planned.last_progress = now;
+    pub(super) fn handle_progress(&mut self, now: Time, shard_epoch: ShardEpoch, progress: LearnProgress) {
+        let Some(running_move) = self.learning_move(shard_epoch) else { return };
+        let old_progress = (running_move.progress.sent_bytes, running_move.progress.reached);
+        if (progress.sent_bytes, progress.reached) != old_progress {
+            running_move.last_progress = now;
         }
         // If a transfer restarts, measure its rate from the restart.
-        if progress.sent_bytes < before.0 || planned.first_report.is_none() && progress.sent_bytes > 0 {
-            planned.first_report = Some((now, progress.sent_bytes));
+        if progress.sent_bytes < old_progress.0
+            || running_move.first_report.is_none() && progress.sent_bytes > 0
+        {
+            running_move.first_report = Some((now, progress.sent_bytes));
         }
-        planned.progress = progress;
-        if progress.sent_bytes > before.0 {
-            let sender = planned.from;
+        running_move.progress = progress;
+        if progress.sent_bytes > old_progress.0 {
+            let sender = running_move.from;
             self.extend_queued(now, sender);
         }
     }
@@ -204,10 +209,11 @@ impl MoveScheduler {
         }
     }
 
-    fn learning_move(&mut self, at: ShardEpoch) -> Option<&mut RunningMove> {
-        let planned = self.running.get_mut(&at.shard)?;
-        let learning = planned.change.base == at.epoch && matches!(planned.phase, MovePhase::Learning { .. });
-        learning.then_some(planned)
+    fn learning_move(&mut self, shard_epoch: ShardEpoch) -> Option<&mut RunningMove> {
+        let running_move = self.running.get_mut(&shard_epoch.shard)?;
+        let is_learning = running_move.change.base == shard_epoch.epoch
+            && matches!(running_move.phase, MovePhase::Learning { .. });
+        is_learning.then_some(running_move)
     }
 
     /// Records that the owner is holding calls.
@@ -228,11 +234,11 @@ impl MoveScheduler {
         control: &ShardControl,
         out: &mut LeaderOutbox,
     ) {
-        let mut stalled = Vec::new();
+        let mut stalled_shards = Vec::new();
         for (shard, planned) in &mut self.running {
             match planned.phase {
                 MovePhase::Learning { .. } if now.since(planned.last_progress) >= STALL_TIMEOUT => {
-                    stalled.push(*shard)
+                    stalled_shards.push(*shard)
                 }
                 MovePhase::Learning { requested_at } if now.since(requested_at) >= LEARN_RESEND_INTERVAL => {
                     planned.phase = MovePhase::Learning { requested_at: now };
@@ -245,12 +251,12 @@ impl MoveScheduler {
                 MovePhase::Proposed { since }
                     if now.since(since) >= timing.retry * 2 && control.pending(*shard).is_none() =>
                 {
-                    stalled.push(*shard);
+                    stalled_shards.push(*shard);
                 }
                 _ => {}
             }
         }
-        for shard in stalled {
+        for shard in stalled_shards {
             if let Some(planned) = self.running.get(&shard) {
                 self.backoffs.record_stall(now, planned);
             }

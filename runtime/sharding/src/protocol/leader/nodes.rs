@@ -40,9 +40,9 @@ impl NodeTracker {
     }
 
     fn record_mut(&mut self, node: NodeId) -> &mut NodeRecord {
-        let since = self.since;
+        let start_time = self.since;
         self.records.entry(node).or_insert_with(|| NodeRecord {
-            renewed: since,
+            renewed: start_time,
             boot: Boot(0),
             disk: None,
             sealed_through: Epoch(0),
@@ -82,13 +82,13 @@ impl NodeTracker {
         self.record_mut(node).lease.grant(now, proposal, lease);
     }
 
-    /// Records that the node has sealed all proposals up to `through`. Returns whether that is new
+    /// Records that the node has sealed all proposals up to `sealed_through`. Returns whether that is new
     /// information.
-    pub(super) fn record_seal(&mut self, node: NodeId, through: Epoch) -> bool {
+    pub(super) fn record_seal(&mut self, node: NodeId, sealed_through: Epoch) -> bool {
         let record = self.record_mut(node);
-        let changed = through > record.sealed_through;
-        record.sealed_through = record.sealed_through.max(through);
-        changed
+        let has_changed = sealed_through > record.sealed_through;
+        record.sealed_through = record.sealed_through.max(sealed_through);
+        has_changed
     }
 
     /// Records that the node is shutting down. Returns whether that is new information.
@@ -98,12 +98,12 @@ impl NodeTracker {
 
     /// Records the node's disk space report. Returns whether the status changed.
     pub(super) fn record_space(&mut self, node: NodeId, number: u64, space: DiskState) -> bool {
-        let known = &mut self.record_mut(node).space;
-        let changed = number >= known.0 && space != known.1;
-        if number >= known.0 {
-            *known = (number, space);
+        let last_report = &mut self.record_mut(node).space;
+        let has_changed = number >= last_report.0 && space != last_report.1;
+        if number >= last_report.0 {
+            *last_report = (number, space);
         }
-        changed
+        has_changed
     }
 
     /// Whether the node's disk is full.
@@ -136,8 +136,8 @@ impl NodeTracker {
 
     /// Records when new members joined.
     pub(super) fn track_members(&mut self, members: &[Member], now: Time) {
-        let joined = if self.joined.is_empty() { self.since } else { now };
-        let entry = |node: NodeId| (node, self.joined.get(&node).copied().unwrap_or(joined));
+        let join_time = if self.joined.is_empty() { self.since } else { now };
+        let entry = |node: NodeId| (node, self.joined.get(&node).copied().unwrap_or(join_time));
         self.joined = members.iter().map(|member| entry(member.replica.node)).collect();
     }
 
@@ -152,22 +152,22 @@ impl NodeTracker {
         absent.retain(|member| {
             self.joined.get(&member.replica.node).is_some_and(|at| *at <= last_renewal(member))
         });
-        let mut replaced = BTreeSet::new();
+        let mut replaced_nodes = BTreeSet::new();
         for new in present {
             let accepts_replicas = matches!(new.status, MemberStatus::Live | MemberStatus::Ineligible)
                 && new.capacity > 0
                 && !self.is_full(new.replica.node);
-            let Some(joined) = self.joined.get(&new.replica.node).filter(|_| accepts_replicas) else {
+            let Some(join_time) = self.joined.get(&new.replica.node).filter(|_| accepts_replicas) else {
                 continue;
             };
             let candidates = absent
                 .iter()
-                .filter(|old| last_renewal(old) < *joined && !replaced.contains(&old.replica.node));
+                .filter(|old| last_renewal(old) < *join_time && !replaced_nodes.contains(&old.replica.node));
             if let Some(old) = candidates.min_by_key(|old| (old.zone != new.zone, last_renewal(old))) {
-                replaced.insert(old.replica.node);
+                replaced_nodes.insert(old.replica.node);
             }
         }
-        replaced
+        replaced_nodes
     }
 
     /// Whether the node's previous process announced its shutdown.

@@ -20,10 +20,10 @@ pub const SIMULATED_NODES_MAX: u32 = 64;
 pub struct PlanId(NodeId);
 
 impl PlanId {
-    /// Computes the ID of the plan `planned` on the map in `control`.
-    pub fn new(control: &ShardControl, planned: &[PlannedChange]) -> PlanId {
+    /// Computes the ID of the plan `planned_changes` on the map in `control`.
+    pub fn new(control: &ShardControl, planned_changes: &[PlannedChange]) -> PlanId {
         let mut digest = Digest::from_map(control);
-        for PlannedChange { change, .. } in planned {
+        for PlannedChange { change, .. } in planned_changes {
             digest.add(u64::from(change.shard.0));
             digest.add(change.base.0);
             digest.add(change.owner.0);

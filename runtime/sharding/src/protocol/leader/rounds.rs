@@ -60,8 +60,8 @@ impl Rounds {
     }
 
     /// Returns the shard's round if it is for the given epoch.
-    pub(super) fn get_mut(&mut self, at: ShardEpoch) -> Option<&mut Round> {
-        self.rounds.get_mut(&at.shard).filter(|round| round.epoch == at.epoch)
+    pub(super) fn get_mut(&mut self, shard_epoch: ShardEpoch) -> Option<&mut Round> {
+        self.rounds.get_mut(&shard_epoch.shard).filter(|round| round.epoch == shard_epoch.epoch)
     }
 
     /// Updates a shard's round from the applied control state.
@@ -86,12 +86,12 @@ impl Rounds {
     }
 
     /// Records a seal, possibly for a proposal that has not been applied here yet.
-    pub(super) fn record_seal(&mut self, at: ShardEpoch, seal: Seal) {
-        let round = self.rounds.entry(at.shard).or_insert_with(|| Round::new(at.epoch));
-        if round.epoch < at.epoch {
-            *round = Round::new(at.epoch);
+    pub(super) fn record_seal(&mut self, shard_epoch: ShardEpoch, seal: Seal) {
+        let round = self.rounds.entry(shard_epoch.shard).or_insert_with(|| Round::new(shard_epoch.epoch));
+        if round.epoch < shard_epoch.epoch {
+            *round = Round::new(shard_epoch.epoch);
         }
-        if round.epoch == at.epoch {
+        if round.epoch == shard_epoch.epoch {
             round.seals.retain(|known| known.replica != seal.replica);
             round.seals.push(seal);
         }
@@ -99,9 +99,9 @@ impl Rounds {
 
     /// Ends the wait for seals wherever `is_over` returns true. Returns the shards that may start recovery.
     pub(super) fn take_recoverable(&mut self, is_over: impl Fn(Epoch, Time) -> bool) -> Vec<ShardId> {
-        let over = self.awaiting_seals.extract_if(.., |epoch, (since, _)| is_over(*epoch, *since));
+        let finished_waits = self.awaiting_seals.extract_if(.., |epoch, (since, _)| is_over(*epoch, *since));
         let mut shards = Vec::new();
-        for (epoch, (_, list)) in over {
+        for (epoch, (_, list)) in finished_waits {
             for shard in list {
                 if let Some(round) = self.rounds.get_mut(&shard).filter(|round| round.epoch == epoch) {
                     round.may_recover = true;
@@ -122,9 +122,9 @@ impl Rounds {
         out: &mut LeaderOutbox,
     ) {
         let Some(pending) = control.pending(shard) else { return };
-        let at = ShardEpoch { shard, epoch: pending.epoch };
+        let shard_epoch = ShardEpoch { shard, epoch: pending.epoch };
         let Some(round) =
-            self.get_mut(at).filter(|round| round.may_recover && round.recover_sent_at.is_none())
+            self.get_mut(shard_epoch).filter(|round| round.may_recover && round.recover_sent_at.is_none())
         else {
             return;
         };
@@ -141,7 +141,7 @@ impl Rounds {
             RecoverySource::Copy(replica) => Some(replica),
         };
         round.recover_sent_at = Some(now);
-        out.recover(owner, at, source);
+        out.recover(owner, shard_epoch, source);
     }
 
     /// Marks overdue `Recover` messages for resending if their owners have not confirmed. Returns the

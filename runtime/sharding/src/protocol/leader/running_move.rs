@@ -47,14 +47,17 @@ impl RunningMove {
         control: &ShardControl,
         PlannedChange { change, reason }: &PlannedChange,
     ) -> Option<RunningMove> {
-        let old = || control.committed().replicas(change.shard);
-        let is_new = |replica: &Replica| old().all(|old| old != *replica);
+        let old_replicas = || control.committed().replicas(change.shard);
+        let is_new = |replica: &Replica| old_replicas().all(|old_replicas| old_replicas != *replica);
         Some(RunningMove {
             change: change.clone(),
             reason: *reason,
             from: control.committed().owner(change.shard)?,
             gains: change.replicas.iter().copied().filter(is_new).collect(),
-            loses: old().filter(|old| !change.replicas.contains(old)).map(|old| old.node).collect(),
+            loses: old_replicas()
+                .filter(|old_replicas| !change.replicas.contains(old_replicas))
+                .map(|old_replicas| old_replicas.node)
+                .collect(),
             since: now,
             phase: MovePhase::Learning { requested_at: now },
             progress: LearnProgress::default(),

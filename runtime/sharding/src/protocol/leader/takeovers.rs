@@ -18,20 +18,21 @@ pub(super) struct Takeovers {
 }
 
 impl Takeovers {
-    /// Records a shard's proposal if it changes the owner. `planned` holds the planner's changes.
+    /// Records a shard's proposal if it changes the owner. `planned_changes` holds the planner's changes.
     pub(super) fn record_proposal(
         &mut self,
         control: &ShardControl,
         change: &Change,
-        planned: &[PlannedChange],
+        planned_changes: &[PlannedChange],
     ) {
-        let old = control.committed().owner(change.shard);
-        if old.is_none() || old == Some(change.owner) {
+        let old_owner = control.committed().owner(change.shard);
+        if old_owner.is_none() || old_owner == Some(change.owner) {
             self.pending.remove(&change.shard);
             return;
         }
-        let index = planned.binary_search_by_key(&change.shard, |planned| planned.change.shard);
-        let reason = index.map_or(STUCK, |index| Reason::name(planned[index].reason));
+        let index = planned_changes
+            .binary_search_by_key(&change.shard, |planned_changes| planned_changes.change.shard);
+        let reason = index.map_or(STUCK, |index| Reason::name(planned_changes[index].reason));
         self.pending.insert(change.shard, (change.clone(), reason));
     }
 
@@ -41,8 +42,8 @@ impl Takeovers {
         if control.committed().epoch(shard) == change.base {
             return None;
         }
-        let done = control.committed().owner(shard) == Some(change.owner);
-        let reason = done.then_some(*reason);
+        let is_done = control.committed().owner(shard) == Some(change.owner);
+        let reason = is_done.then_some(*reason);
         self.pending.remove(&shard);
         reason
     }

@@ -80,9 +80,9 @@ impl NodeCore {
         boot: Boot,
         timing: Timing,
         shard_count: u32,
-        stored: Vec<StoredShard>,
+        stored_shards: Vec<StoredShard>,
     ) -> NodeCore {
-        NodeCore::with_rules(AllRules, me, boot, timing, shard_count, stored)
+        NodeCore::with_rules(AllRules, me, boot, timing, shard_count, stored_shards)
     }
 }
 
@@ -94,7 +94,7 @@ impl<R: Rules> NodeCore<R> {
         boot: Boot,
         timing: Timing,
         shard_count: u32,
-        stored: Vec<StoredShard>,
+        stored_shards: Vec<StoredShard>,
     ) -> NodeCore<R> {
         let empty = |shard| StoredShard {
             shard: ShardId(shard),
@@ -105,9 +105,9 @@ impl<R: Rules> NodeCore<R> {
         };
         let mut shards: Vec<ShardCore> =
             (0..shard_count).map(|shard| ShardCore::restore(empty(shard))).collect();
-        for stored in stored {
-            if let Some(shard) = shards.get_mut(stored.shard.index()) {
-                *shard = ShardCore::restore(stored);
+        for stored_shards in stored_shards {
+            if let Some(shard) = shards.get_mut(stored_shards.shard.index()) {
+                *shard = ShardCore::restore(stored_shards);
             }
         }
         NodeCore {
@@ -153,8 +153,8 @@ impl<R: Rules> NodeCore<R> {
                 }
             }
             NodeEvent::Drained { shards } => {
-                let held = self.reports.holds.handle_drained(&shards);
-                self.report_held(held, commands);
+                let held_shards = self.reports.holds.handle_drained(&shards);
+                self.report_held(held_shards, commands);
             }
             NodeEvent::SnapshotArrived { from, shard, base, snapshot } => {
                 self.step_shard(now, shard.shard, |core, cx, out| {
@@ -257,20 +257,26 @@ impl<R: Rules> NodeCore<R> {
         result
     }
 
-    fn handle_applied(&mut self, now: Time, control: &ShardControl, changed: ChangedShards, newest: Epoch) {
-        let all = 0..self.shards.len() as u32;
-        let changed: Vec<ShardId> = match changed {
-            ChangedShards::All => all.map(ShardId).collect(),
+    fn handle_applied(
+        &mut self,
+        now: Time,
+        control: &ShardControl,
+        changed_shards: ChangedShards,
+        newest: Epoch,
+    ) {
+        let all_shards = 0..self.shards.len() as u32;
+        let changed_shards: Vec<ShardId> = match changed_shards {
+            ChangedShards::All => all_shards.map(ShardId).collect(),
             ChangedShards::Shards(shards) => shards,
         };
         let me = self.me.node;
-        for id in changed {
+        for id in changed_shards {
             let row = control.row(id);
-            let lost = self.step_shard(now, id, |core, cx, out| {
+            let is_lost = self.step_shard(now, id, |core, cx, out| {
                 core.handle_applied(cx, &row, out);
                 core.lost_epoch(&row, me).is_some()
             });
-            self.reports.faults.set_lost(id, lost);
+            self.reports.faults.set_lost(id, is_lost);
         }
         self.applied_proposal = self.applied_proposal.max(newest);
         self.stalls.applied(self.applied_proposal);
@@ -297,10 +303,10 @@ impl<R: Rules> NodeCore<R> {
         if leader.is_none() {
             return;
         }
-        let sealed = control.pending_proposals().filter(|(shard, pending)| {
+        let sealed_proposals = control.pending_proposals().filter(|(shard, pending)| {
             self.shards.get(shard.index()).is_some_and(|core| core.replica().is_sealed_at(pending.epoch))
         });
-        self.reports.seals.leader_changed(sealed.map(|(shard, _)| shard));
+        self.reports.seals.leader_changed(sealed_proposals.map(|(shard, _)| shard));
         self.reports.faults.leader_changed();
         self.reports.confirms.values_mut().for_each(|sent_at| *sent_at = None);
         self.lease.leader_changed(now);
@@ -373,9 +379,9 @@ impl<R: Rules> NodeCore<R> {
                 }
             }
             FromLeader::Hold { shards } => {
-                let served = shards.into_iter().filter(|at| self.serving(at.shard) == Some(at.epoch));
-                let served: Vec<ShardEpoch> = served.collect();
-                let shards: Vec<ShardId> = served
+                let served_shards = shards.into_iter().filter(|at| self.serving(at.shard) == Some(at.epoch));
+                let served_shards: Vec<ShardEpoch> = served_shards.collect();
+                let shards: Vec<ShardId> = served_shards
                     .into_iter()
                     .filter(|at| self.reports.holds.hold(*at, now))
                     .map(|at| at.shard)
@@ -387,13 +393,13 @@ impl<R: Rules> NodeCore<R> {
         }
     }
 
-    fn handle_durable(&mut self, now: Time, control: &ShardControl, upto: WriteSeq) {
-        if upto > self.writes.durable {
-            self.writes.durable = upto;
-            self.stalls.write_completed(now, upto < self.writes.last);
+    fn handle_durable(&mut self, now: Time, control: &ShardControl, durable_seq: WriteSeq) {
+        if durable_seq > self.writes.durable {
+            self.writes.durable = durable_seq;
+            self.stalls.write_completed(now, durable_seq < self.writes.last);
         }
-        while let Some((_, shard)) = self.writes.queue.pop_front_if(|(seq, _)| *seq <= upto) {
-            let due = self.step_shard(now, shard, |core, cx, out| core.handle_durable(cx, upto, out));
+        while let Some((_, shard)) = self.writes.queue.pop_front_if(|(seq, _)| *seq <= durable_seq) {
+            let due = self.step_shard(now, shard, |core, cx, out| core.handle_durable(cx, durable_seq, out));
             if let Some((epoch, source)) = due {
                 let row = control.row(shard);
                 self.step_shard(now, shard, |core, cx, out| core.recover(cx, epoch, source, &row, out));
@@ -412,10 +418,10 @@ impl<R: Rules> NodeCore<R> {
         for sent_at in self.reports.confirms.values_mut() {
             *sent_at = sent_at.filter(|sent_at| now.since(*sent_at) < self.timing.resend);
         }
-        let (held, expired) = self.reports.holds.tick(now, &self.timing);
-        self.report_held(held, commands);
-        if !expired.is_empty() {
-            self.outbox.push(NodeCommand::Resume { shards: expired });
+        let (held_shards, expired_holds) = self.reports.holds.tick(now, &self.timing);
+        self.report_held(held_shards, commands);
+        if !expired_holds.is_empty() {
+            self.outbox.push(NodeCommand::Resume { shards: expired_holds });
         }
     }
 
@@ -487,11 +493,11 @@ impl<R: Rules> NodeCore<R> {
         let me = self.me.node;
         for ShardEpoch { shard, epoch } in shards.iter().copied() {
             let row = control.row(shard);
-            let lost = self.step_shard(now, shard, |core, cx, out| {
+            let is_lost = self.step_shard(now, shard, |core, cx, out| {
                 core.abandon(cx, epoch, out);
                 core.lost_epoch(&row, me).is_some()
             });
-            self.reports.faults.set_lost(shard, lost);
+            self.reports.faults.set_lost(shard, is_lost);
         }
     }
 
@@ -517,9 +523,9 @@ impl<R: Rules> NodeCore<R> {
         laggards.into_values().collect()
     }
 
-    fn report_held(&mut self, held: Vec<ShardEpoch>, commands: &mut Vec<NodeCommand>) {
+    fn report_held(&mut self, held_shards: Vec<ShardEpoch>, commands: &mut Vec<NodeCommand>) {
         let Some((leader, _)) = self.leader else { return };
-        split(held, |shards| send(commands, leader, PeerMessage::ToLeader(ToLeader::Held { shards })));
+        split(held_shards, |shards| send(commands, leader, PeerMessage::ToLeader(ToLeader::Held { shards })));
     }
 
     fn flush(&mut self, now: Time, control: &ShardControl, commands: &mut Vec<NodeCommand>) {
@@ -593,22 +599,25 @@ impl<R: Rules> NodeCore<R> {
         if !self.reports.faults.take_due(now, &self.timing) {
             return;
         }
-        let lost = self.reports.faults.lost().filter_map(|shard| {
+        let lost_shards = self.reports.faults.lost().filter_map(|shard| {
             let epoch = self.shards.get(shard.index())?.lost_epoch(&control.row(shard), self.me.node)?;
             Some(ShardEpoch { shard, epoch })
         });
         // A node that lacks a shard's state cannot own it, even after a restart, so another node should.
-        let lacks_state = |at: &ShardEpoch| !self.shards[at.shard.index()].replica().has_state(self.rules);
-        let (lacking, lost): (Vec<ShardEpoch>, Vec<ShardEpoch>) = lost.partition(lacks_state);
+        let lacks_state = |shard_epoch: &ShardEpoch| {
+            !self.shards[shard_epoch.shard.index()].replica().has_state(self.rules)
+        };
+        let (stateless_shards, lost_shards): (Vec<ShardEpoch>, Vec<ShardEpoch>) =
+            lost_shards.partition(lacks_state);
         let stuck = self.reports.busy.iter().filter_map(|shard| {
             let owner = self.shards.get(shard.index())?.owner()?;
             let stuck = self.reports.faults.is_stuck(owner, now, &self.timing);
             stuck.then_some(ShardEpoch { shard: *shard, epoch: owner.epoch() })
         });
-        let stuck: Vec<ShardEpoch> = lacking.into_iter().chain(stuck).collect();
+        let stuck: Vec<ShardEpoch> = stateless_shards.into_iter().chain(stuck).collect();
         let boot = self.boot;
-        split(lost, |lost| {
-            let report = ToLeader::CannotServe { boot, lost, stuck: Vec::new() };
+        split(lost_shards, |lost_shards| {
+            let report = ToLeader::CannotServe { boot, lost: lost_shards, stuck: Vec::new() };
             send(commands, leader, PeerMessage::ToLeader(report));
         });
         split(stuck, |stuck| {

@@ -25,8 +25,8 @@ pub(super) struct FaultReports {
 
 impl FaultReports {
     /// Records whether this boot is unable to own a shard that is assigned to the node.
-    pub(super) fn set_lost(&mut self, shard: ShardId, lost: bool) {
-        if lost {
+    pub(super) fn set_lost(&mut self, shard: ShardId, is_lost: bool) {
+        if is_lost {
             self.has_new |= self.lost.insert(shard);
         } else {
             self.lost.remove(&shard);
@@ -40,11 +40,11 @@ impl FaultReports {
 
     /// Whether an owner has been waiting too long.
     pub(super) fn is_stuck(&self, owner: &OwnerCore, now: Time, timing: &Timing) -> bool {
-        let Some(since) = owner.waiting_since() else { return false };
+        let Some(wait_start) = owner.waiting_since() else { return false };
         let has_replied = |node| self.last_reply.get(&node).is_some_and(|at| now.since(*at) < timing.stuck);
         let timeout =
             if owner.has_responsive_peers(has_replied) { timing.stuck * SLOW_FACTOR } else { timing.stuck };
-        now.since(since) >= timeout
+        now.since(wait_start) >= timeout
     }
 
     /// Schedules a report for a new leader.
@@ -79,13 +79,13 @@ mod tests {
         let disk = Replica { node: source, disk: DiskId(2) };
         let owner = OwnerCore::copying(ShardId(1), Epoch(5), disk, Time(0));
         let mut faults = FaultReports::default();
-        let after = |factor: u32| Time(0) + timing.stuck * factor;
+        let time_after = |factor: u32| Time(0) + timing.stuck * factor;
         assert!(!faults.is_stuck(&owner, Time(0), &timing));
-        assert!(faults.is_stuck(&owner, after(1), &timing));
-        faults.record_reply(source, after(1));
-        assert!(!faults.is_stuck(&owner, after(1), &timing), "the replica is slow but responsive");
-        assert!(faults.is_stuck(&owner, after(2), &timing), "the replica has stopped replying");
-        faults.record_reply(source, after(SLOW_FACTOR));
-        assert!(faults.is_stuck(&owner, after(SLOW_FACTOR), &timing), "too slow");
+        assert!(faults.is_stuck(&owner, time_after(1), &timing));
+        faults.record_reply(source, time_after(1));
+        assert!(!faults.is_stuck(&owner, time_after(1), &timing), "the replica is slow but responsive");
+        assert!(faults.is_stuck(&owner, time_after(2), &timing), "the replica has stopped replying");
+        faults.record_reply(source, time_after(SLOW_FACTOR));
+        assert!(faults.is_stuck(&owner, time_after(SLOW_FACTOR), &timing), "too slow");
     }
 }

@@ -35,26 +35,26 @@ impl Holds {
 
     /// Records that these shards have no running calls. Returns the ones to report to the leader.
     pub(super) fn handle_drained(&mut self, shards: &[ShardId]) -> Vec<ShardEpoch> {
-        let mut held = Vec::new();
+        let mut held_shards = Vec::new();
         for shard in shards {
             if let Some(hold) = self.holds.get_mut(shard).filter(|hold| !hold.reported) {
                 hold.reported = true;
-                held.push(ShardEpoch { shard: *shard, epoch: hold.epoch });
+                held_shards.push(ShardEpoch { shard: *shard, epoch: hold.epoch });
             }
         }
-        held
+        held_shards
     }
 
     /// Returns the shards whose wait has timed out, and the shards that resume because no proposal followed.
     pub(super) fn tick(&mut self, now: Time, timing: &Timing) -> (Vec<ShardEpoch>, Vec<ShardId>) {
-        let mut held = Vec::new();
+        let mut held_shards = Vec::new();
         for (shard, hold) in self.holds.iter_mut().filter(|(_, hold)| !hold.reported) {
             if now.since(hold.since) >= timing.hold {
                 hold.reported = true;
-                held.push(ShardEpoch { shard: *shard, epoch: hold.epoch });
+                held_shards.push(ShardEpoch { shard: *shard, epoch: hold.epoch });
             }
         }
-        let expired = self.holds.extract_if(.., |_, hold| now.since(hold.since) >= timing.hold_max);
-        (held, expired.map(|(shard, _)| shard).collect())
+        let expired_holds = self.holds.extract_if(.., |_, hold| now.since(hold.since) >= timing.hold_max);
+        (held_shards, expired_holds.map(|(shard, _)| shard).collect())
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct NodeOutbox {
 impl NodeOutbox {
     /// Adds an effect. Effects that must be remembered across steps are handled by the node core.
     pub(super) fn add_effect(&mut self, id: ShardId, effect: ShardEffect) {
-        let at = |epoch| ShardEpoch { shard: id, epoch };
+        let shard_epoch = |epoch| ShardEpoch { shard: id, epoch };
         match effect {
             ShardEffect::Seal(epoch) => self.seals.entry(epoch).or_default().push(id),
             ShardEffect::Write(record) => self.records.push(record),
@@ -40,22 +40,28 @@ impl NodeOutbox {
             ShardEffect::Fetch(to, fetch) => self.fetches.entry(to).or_default().push(fetch),
             ShardEffect::FetchReply(to, range) => self.fetch_replies.entry(to).or_default().push(range),
             ShardEffect::SendSnapshot(to, epoch) => {
-                self.snapshots.push(NodeCommand::SendSnapshot { to, shard: at(epoch) });
+                self.snapshots.push(NodeCommand::SendSnapshot { to, shard: shard_epoch(epoch) });
             }
             ShardEffect::Discard(snapshot) => self.local.push(NodeCommand::DiscardSnapshot { snapshot }),
-            ShardEffect::Confirm(epoch) => self.confirms.push(at(epoch)),
-            ShardEffect::Serving(epoch) => self.local.push(NodeCommand::Serving { shard: at(epoch) }),
-            ShardEffect::NotServing(epoch) => self.local.push(NodeCommand::NotServing { shard: at(epoch) }),
-            ShardEffect::Sequenced(epoch, position) => {
-                self.local.push(NodeCommand::Sequenced { shard: at(epoch), position });
+            ShardEffect::Confirm(epoch) => self.confirms.push(shard_epoch(epoch)),
+            ShardEffect::Serving(epoch) => {
+                self.local.push(NodeCommand::Serving { shard: shard_epoch(epoch) })
             }
-            ShardEffect::Rejected(epoch) => self.local.push(NodeCommand::Rejected { shard: at(epoch) }),
+            ShardEffect::NotServing(epoch) => {
+                self.local.push(NodeCommand::NotServing { shard: shard_epoch(epoch) })
+            }
+            ShardEffect::Sequenced(epoch, position) => {
+                self.local.push(NodeCommand::Sequenced { shard: shard_epoch(epoch), position });
+            }
+            ShardEffect::Rejected(epoch) => {
+                self.local.push(NodeCommand::Rejected { shard: shard_epoch(epoch) })
+            }
             ShardEffect::Committed(epoch, position) => {
-                self.local.push(NodeCommand::Committed { shard: at(epoch), position });
+                self.local.push(NodeCommand::Committed { shard: shard_epoch(epoch), position });
             }
             ShardEffect::Apply(upto) => self.local.push(NodeCommand::Apply { shard: id, upto }),
-            ShardEffect::CaughtUp(epoch) => self.caught_up.push(at(epoch)),
-            ShardEffect::CatchingUp(epoch, progress) => self.catching_up.push((at(epoch), progress)),
+            ShardEffect::CaughtUp(epoch) => self.caught_up.push(shard_epoch(epoch)),
+            ShardEffect::CatchingUp(epoch, progress) => self.catching_up.push((shard_epoch(epoch), progress)),
         }
     }
 

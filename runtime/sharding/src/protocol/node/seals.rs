@@ -63,7 +63,7 @@ impl SealReports {
 
     /// Schedules a resend of the reports that were not acknowledged in time.
     pub(super) fn tick(&mut self, now: Time, timing: &Timing) {
-        let stale = |(sent, _): &(Time, Vec<ShardId>)| now.since(*sent) >= timing.resend;
+        let stale = |(send_time, _): &(Time, Vec<ShardId>)| now.since(*send_time) >= timing.resend;
         for (_, (_, shards)) in self.unacked.extract_if(.., |_, message| stale(message)) {
             self.tails.extend(shards);
             self.needs_report = true;

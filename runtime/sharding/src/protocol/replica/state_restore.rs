@@ -65,26 +65,26 @@ impl ReplicaCore {
         row: &ShardRow,
         out: &mut Vec<ShardEffect>,
     ) {
-        let Some(restoring) = &mut self.restoring else { return };
+        let Some(restore) = &mut self.restoring else { return };
         let committed = &row.committed;
         let owner = committed.replicas.iter().find(|replica| committed.is_owned_by(replica.node));
         let owner = owner.filter(|owner| row.pending.is_none() && owner.node != cx.me.node);
         let owner = owner.map(|owner| (committed.epoch, *owner));
-        if restoring.owner != owner {
-            **restoring = StateRequest { owner, requested_at: None };
+        if restore.owner != owner {
+            **restore = StateRequest { owner, requested_at: None };
         }
         self.request_state(cx, out);
     }
 
     /// Requests the state, unless it was requested recently.
     pub(crate) fn request_state<R: Rules>(&mut self, cx: &StepContext<R>, out: &mut Vec<ShardEffect>) {
-        let sealed = (self.seal, self.durable_seal);
-        let Some(restoring) = &mut self.restoring else { return };
-        let due = restoring
+        let seals = (self.seal, self.durable_seal);
+        let Some(restore) = &mut self.restoring else { return };
+        let due = restore
             .requested_at
             .is_none_or(|requested_at| cx.now.since(requested_at) >= STATE_REQUEST_INTERVAL);
-        if let Some((epoch, owner)) = restoring.owner.filter(|(epoch, _)| due && sealed == (*epoch, *epoch)) {
-            restoring.requested_at = Some(cx.now);
+        if let Some((epoch, owner)) = restore.owner.filter(|(epoch, _)| due && seals == (*epoch, *epoch)) {
+            restore.requested_at = Some(cx.now);
             let shard = ShardEpoch { shard: self.shard, epoch };
             out.push(ShardEffect::Fetch(owner.node, Fetch { shard, disk: owner.disk, log: disjoint_log() }));
         }

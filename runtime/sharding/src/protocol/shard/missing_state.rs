@@ -61,14 +61,15 @@ mod tests {
     /// Returns node 1's core. It serves the shard, and the other two replicas have its whole log.
     fn owner() -> ShardCore {
         let state = StoredState::Intact;
-        let stored = StoredShard {
+        let stored_shard = StoredShard {
             shard: AT.shard,
             seal: Epoch(0),
             log: LogIndex::default(),
             applied: Position(0),
             state,
         };
-        let (mut core, mut control, mut out) = (ShardCore::restore(stored), ShardControl::new(1), Vec::new());
+        let (mut core, mut control, mut out) =
+            (ShardCore::restore(stored_shard), ShardControl::new(1), Vec::new());
         let cx = context(Time(0));
         let change = Change { shard: AT.shard, base: Epoch(0), owner: NodeId(1), replicas: replicas() };
         control.apply_propose(AT.epoch.0, &[change]);

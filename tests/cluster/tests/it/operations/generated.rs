@@ -146,13 +146,13 @@ impl<'a> CommandSchedule<'a> {
     /// order.
     fn nest_restore_in_backup(&mut self) -> Result<()> {
         self.spawn_backup()?;
-        let (before, during) = (1 + self.random.below(4), 1 + self.random.below(10));
-        ensure!(self.advance_oldest(before)?, "the backup exited early");
+        let (steps_before, steps_during) = (1 + self.random.below(4), 1 + self.random.below(10));
+        ensure!(self.advance_oldest(steps_before)?, "the backup exited early");
         self.spawn_random_restore()?;
         while self.model.serving().is_some() {
             ensure!(self.step(1)?.is_none(), "the restore had no effect");
         }
-        let is_running = self.advance_oldest(during)?;
+        let is_running = self.advance_oldest(steps_during)?;
         ensure!(self.drain()?, "the restore failed");
         if is_running {
             self.drain()?;
@@ -210,7 +210,7 @@ impl<'a> CommandSchedule<'a> {
         self.actors[actor].process.send()?;
         let is_deletion =
             self.actors[actor].run.command == AdminCommand::Delete && request.starts_with("DELETE");
-        let observed = if is_deletion
+        let observation = if is_deletion
             && self.model.serving().is_some()
             && self.model.is_current(&self.actors[actor].run)
         {
@@ -224,7 +224,7 @@ impl<'a> CommandSchedule<'a> {
             if request.starts_with("GET") { self.model.expected() } else { self.observe()? }
         };
         let mut runs: Vec<&mut CommandRun> = self.actors.iter_mut().map(|actor| &mut actor.run).collect();
-        self.model.step(&mut runs, actor, observed).map(|()| None)
+        self.model.step(&mut runs, actor, observation).map(|()| None)
     }
 
     fn check_exit(&mut self, actor: usize) -> Result<bool> {
@@ -235,8 +235,11 @@ impl<'a> CommandSchedule<'a> {
         ensure!(code != Some(0) || run.is_fulfilled, "{run:?} succeeded without its effect");
         // Only a lost row can fail a restore that is still running.
         ensure!(!stderr.contains("the restore is incomplete"), "restored rows were lost");
-        let (observed, expected) = (self.observe()?, self.model.expected());
-        ensure!(observed == expected, "the workload changed by itself from {expected:?} to {observed:?}");
+        let (observation, expected) = (self.observe()?, self.model.expected());
+        ensure!(
+            observation == expected,
+            "the workload changed by itself from {expected:?} to {observation:?}"
+        );
         if let (AdminCommand::Backup { directory }, Some(0)) = (run.command, code) {
             let manifest: Value =
                 serde_json::from_slice(&std::fs::read(format!("{directory}/manifest.json"))?)?;

@@ -36,8 +36,8 @@ fn script(cluster: &Cluster, script: &str) -> Result<String> {
 }
 
 fn expect_value(cluster: &Cluster, expected: &str) -> Result<()> {
-    let found = script(cluster, "get ada")?;
-    ensure!(found == expected, "ada has {found}, expected {expected}");
+    let actual = script(cluster, "get ada")?;
+    ensure!(actual == expected, "ada has {actual}, expected {expected}");
     Ok(())
 }
 
@@ -58,8 +58,9 @@ fn release(mut command: SteppedCommand) -> Result<(Option<i32>, String)> {
 }
 
 fn operation_id(cluster: &Cluster, kind: OperationType) -> Result<String> {
-    let found = running_operations(cluster)?.into_iter().find(|operation| operation.summary.kind == kind);
-    Ok(found.with_context(|| format!("no {kind} is running"))?.summary.id.to_string())
+    let matching_operation =
+        running_operations(cluster)?.into_iter().find(|operation| operation.summary.kind == kind);
+    Ok(matching_operation.with_context(|| format!("no {kind} is running"))?.summary.id.to_string())
 }
 
 fn directory(cluster: &Cluster, name: &str) -> String {
@@ -154,8 +155,8 @@ fn full_restore_locks_undeployed_workloads() {
         let status = cluster.call(0, "shop", "ada", "", b"get ada")?.status;
         ensure!(status == 503, "a call during the restore gets {status}");
         check_cli_fails(cluster, &["objects", "shop"], &format!("(operation {id})"))?;
-        let listed = cluster.cli(&["workloads"])?;
-        ensure!(listed.contains(&format!("operation {id} (restore) locks all workloads")), "{listed}");
+        let listing = cluster.cli(&["workloads"])?;
+        ensure!(listing.contains(&format!("operation {id} (restore) locks all workloads")), "{listing}");
         check_cli_fails(cluster, &["operations", "resume", &id, "--directory", &tuesday], &monday)?;
         cluster.cli(&["operations", "resume", &id])?;
         expect_value(cluster, "5")

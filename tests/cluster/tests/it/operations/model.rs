@@ -146,16 +146,18 @@ impl WorkloadModel {
         self.phase = phase;
     }
 
-    /// Whether a backup may contain `found`. Shards are read at different times, so each key may have any
+    /// Whether a backup may contain `found_snapshot`. Shards are read at different times, so each key may have any
     /// value that it had during the backup, but all must come from between the same two replacements.
-    fn backup_may_contain(&self, directory: &str, found: &WorkloadSnapshot) -> bool {
+    fn backup_may_contain(&self, directory: &str, found_snapshot: &WorkloadSnapshot) -> bool {
         self.history[self.backups[directory].clone()].split(Option::is_none).any(|period| {
             let snapshots = || period.iter().flatten();
-            let mut keys = snapshots().chain([found]).flat_map(|snapshot| snapshot.values.keys());
+            let mut keys = snapshots().chain([found_snapshot]).flat_map(|snapshot| snapshot.values.keys());
             snapshots().any(|candidate| {
-                (candidate.release, candidate.has_objects) == (found.release, found.has_objects)
-            }) && keys
-                .all(|key| snapshots().any(|candidate| candidate.values.get(key) == found.values.get(key)))
+                (candidate.release, candidate.has_objects)
+                    == (found_snapshot.release, found_snapshot.has_objects)
+            }) && keys.all(|key| {
+                snapshots().any(|candidate| candidate.values.get(key) == found_snapshot.values.get(key))
+            })
         })
     }
 
@@ -164,13 +166,13 @@ impl WorkloadModel {
         &mut self,
         runs: &mut [&mut CommandRun],
         actor: usize,
-        observed: Observation,
+        observation: Observation,
     ) -> Result<()> {
         runs[actor].started_in.get_or_insert(self.generation);
         let mut completed = None;
-        if observed != self.expected() {
-            let Some(next) = self.transition(runs[actor], &observed) else {
-                bail!("{:?} may not change {:?} to {observed:?}", runs[actor], self.phase);
+        if observation != self.expected() {
+            let Some(next) = self.transition(runs[actor], &observation) else {
+                bail!("{:?} may not change {:?} to {observation:?}", runs[actor], self.phase);
             };
             completed = match (&self.phase, &next) {
                 (WorkloadPhase::Restoring { directory }, WorkloadPhase::Serving(_)) => {
@@ -201,15 +203,15 @@ impl WorkloadModel {
         Ok(())
     }
 
-    /// Returns the next phase, if `run` may cause the change to `observed`.
-    fn transition(&self, run: &CommandRun, observed: &Observation) -> Option<WorkloadPhase> {
+    /// Returns the next phase, if `run` may cause the change to `observation`.
+    fn transition(&self, run: &CommandRun, observation: &Observation) -> Option<WorkloadPhase> {
         let is_first = !run.has_acted;
         // The scope of a workload may change only while it has no state.
         let keeps_state = |old: &WorkloadSnapshot, new: &WorkloadSnapshot| {
             old.values == new.values && (old.has_objects == new.has_objects || old.values.is_empty())
         };
-        let Observation::Serving(new) = observed else {
-            return match (&run.command, &self.phase, observed) {
+        let Observation::Serving(new) = observation else {
+            return match (&run.command, &self.phase, observation) {
                 // A delayed deletion must not remove what a later deploy or restore has created.
                 (AdminCommand::Delete, WorkloadPhase::Serving(_), Observation::Deleted)
                     if self.is_current(run) =>
@@ -252,9 +254,9 @@ impl WorkloadModel {
                 is_first && has_run && keeps_state(old, new)
             }
             (AdminCommand::Erase { key }, WorkloadPhase::Serving(old)) => {
-                let mut erased = old.clone();
-                erased.values.remove(key);
-                is_first && *new == erased
+                let mut erased_snapshot = old.clone();
+                erased_snapshot.values.remove(key);
+                is_first && *new == erased_snapshot
             }
             (AdminCommand::Restore { directory }, WorkloadPhase::Restoring { directory: running }) => {
                 directory == running && self.backup_may_contain(directory, new)

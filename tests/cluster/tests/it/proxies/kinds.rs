@@ -67,18 +67,15 @@ impl ProxyKind {
             ensure!(text.contains(old), "{} has an unexpected configuration", self.name);
             text = text.replace(old, new);
         }
-        let (at, mut http2) = (SocketAddr::new(host, self.port), SocketAddr::new(host, self.port));
+        let (address, mut http2) = (SocketAddr::new(host, self.port), SocketAddr::new(host, self.port));
         if self.language == "nginx" {
             // Without TLS, nginx accepts only one HTTP version per port.
             http2.set_port(NGINX_HTTP2_PORT);
-            text = text.replace(&format!("listen {at};"), &format!("listen {at};\nlisten {http2} http2;"));
+            text = text
+                .replace(&format!("listen {address};"), &format!("listen {address};\nlisten {http2} http2;"));
         }
-        let routes = [(at, Version::HTTP_11), (http2, Version::HTTP_2)].map(|(proxy, version)| ProxyRoute {
-            proxy,
-            version,
-            name: self.name,
-            client: 0,
-        });
-        Ok(((self.start)(&text, &directory, at)?, routes))
+        let routes = [(address, Version::HTTP_11), (http2, Version::HTTP_2)]
+            .map(|(proxy, version)| ProxyRoute { proxy, version, name: self.name, client: 0 });
+        Ok(((self.start)(&text, &directory, address)?, routes))
     }
 }

@@ -27,16 +27,26 @@ const REQUESTS: usize = 10;
 const PAUSE_MS_MAX: usize = 600;
 
 /// Sends requests until at least `minimum` are sent and the nodes have restarted, and returns their number.
-async fn send_until_restarted(route: &ProxyRoute, minimum: usize, restarted: &AtomicBool) -> Result<usize> {
+async fn send_until_restarted(
+    route: &ProxyRoute,
+    minimum: usize,
+    has_restarted: &AtomicBool,
+) -> Result<usize> {
     let mut random = Random::new(7, u64::from(route.proxy.port()) + route.client as u64);
-    let (started, mut sent, mut lost) = (Instant::now(), 0, Vec::new());
-    while sent < minimum || !restarted.load(Ordering::Relaxed) {
-        lost.extend(route.send().await?.iter().map(|reply| format!("at {:?}: {reply}", started.elapsed())));
-        sent += REQUESTS_PER_CONNECTION;
+    let (started, mut sent_count, mut failures) = (Instant::now(), 0, Vec::new());
+    while sent_count < minimum || !has_restarted.load(Ordering::Relaxed) {
+        failures
+            .extend(route.send().await?.iter().map(|reply| format!("at {:?}: {reply}", started.elapsed())));
+        sent_count += REQUESTS_PER_CONNECTION;
         sleep(Duration::from_millis(random.below(PAUSE_MS_MAX) as u64)).await;
     }
-    ensure!(lost.is_empty(), "{} of {sent} requests were lost:\n{}", lost.len(), lost.join("\n"));
-    Ok(sent)
+    ensure!(
+        failures.is_empty(),
+        "{} of {sent_count} requests were lost:\n{}",
+        failures.len(),
+        failures.join("\n")
+    );
+    Ok(sent_count)
 }
 
 /// Sends requests over all routes concurrently, and returns the number for each.
@@ -44,12 +54,12 @@ async fn send_until_restarted(route: &ProxyRoute, minimum: usize, restarted: &At
 async fn send_on_all_routes(
     routes: &[ProxyRoute],
     minimum: usize,
-    restarted: &Arc<AtomicBool>,
+    has_restarted: &Arc<AtomicBool>,
 ) -> Vec<Result<usize>> {
     let mut senders = JoinSet::new();
     for (index, route) in routes.iter().cloned().enumerate() {
-        let restarted = Arc::clone(restarted);
-        senders.spawn(async move { (index, send_until_restarted(&route, minimum, &restarted).await) });
+        let has_restarted = Arc::clone(has_restarted);
+        senders.spawn(async move { (index, send_until_restarted(&route, minimum, &has_restarted).await) });
     }
     let mut results = senders.join_all().await;
     results.sort_by_key(|(index, _)| *index);
@@ -78,37 +88,39 @@ fn check_rolling_restart(kinds: &[ProxyKind], clients: usize) {
             bail!("the node's address is not in 127.0.0.0/8")
         };
         let [a, b, c, _] = first.octets();
-        let (mut running, mut routes) = (Vec::new(), Vec::new());
+        let (mut proxies, mut routes) = (Vec::new(), Vec::new());
         for (kind, host) in kinds.iter().zip(101..) {
-            let (proxy, through) = kind.start(cluster, [a, b, c, host].into())?;
-            running.push(proxy);
+            let (proxy, proxy_routes) = kind.start(cluster, [a, b, c, host].into())?;
+            proxies.push(proxy);
             routes.extend(
-                (0..clients).flat_map(|client| through.clone().map(|route| ProxyRoute { client, ..route })),
+                (0..clients)
+                    .flat_map(|client| proxy_routes.clone().map(|route| ProxyRoute { client, ..route })),
             );
         }
 
-        let restarted = Arc::new(AtomicBool::new(false));
-        let sent = thread::scope(|scope| {
-            let senders = scope.spawn(|| send_on_all_routes(&routes, runs * REQUESTS, &restarted));
+        let has_restarted = Arc::new(AtomicBool::new(false));
+        let send_results = thread::scope(|scope| {
+            let senders = scope.spawn(|| send_on_all_routes(&routes, runs * REQUESTS, &has_restarted));
             let mut end = restart_all(cluster);
-            restarted.store(true, Ordering::Relaxed);
+            has_restarted.store(true, Ordering::Relaxed);
             while end.is_ok() && !senders.is_finished() {
                 end = restart_all(cluster);
             }
-            let sent = senders.join().expect("no thread panics");
-            end.map(|()| sent)
+            let send_results = senders.join().expect("no thread panics");
+            end.map(|()| send_results)
         })?;
-        let (mut all, mut errors) = (0, Vec::new());
-        for (route, sent) in routes.iter().zip(sent) {
-            let counted = cluster.call(0, "counter", &route.key(), "get", b"")?.ensure_ok()?.text();
-            match sent {
-                Ok(sent) if counted == sent.to_string() => all += sent,
-                Ok(sent) => errors.push(format!("{}: {sent} were sent, {counted} executed", route.key())),
-                Err(error) => errors.push(format!("{}: {error:#}; executed: {counted}", route.key())),
+        let (mut total, mut errors) = (0, Vec::new());
+        for (route, send_results) in routes.iter().zip(send_results) {
+            let counter_value = cluster.call(0, "counter", &route.key(), "get", b"")?.ensure_ok()?.text();
+            match send_results {
+                Ok(send_results) if counter_value == send_results.to_string() => total += send_results,
+                Ok(send_results) => errors
+                    .push(format!("{}: {send_results} were sent, {counter_value} executed", route.key())),
+                Err(error) => errors.push(format!("{}: {error:#}; executed: {counter_value}", route.key())),
             }
         }
         ensure!(errors.is_empty(), "{}", errors.join("\n"));
-        println!("{all} requests, each answered well and carried out once");
+        println!("{total} requests, each answered well and carried out once");
         Ok(())
     });
 }

@@ -46,7 +46,7 @@ impl ProxyRoute {
     /// Sends a few increments over a new connection, and returns the errors of those that failed. Fails if
     /// the proxy does not accept the connection.
     pub(super) async fn send(&self) -> Result<Vec<String>> {
-        let lost = |reply: Result<String>| reply.err().map(|error| format!("{error:#}"));
+        let error_text = |reply: Result<String>| reply.err().map(|error| format!("{error:#}"));
         let stream =
             TokioIo::new(TcpStream::connect(self.proxy).await.context("cannot connect to the proxy")?);
         // Dropping this set stops the task that drives the connection.
@@ -54,11 +54,11 @@ impl ProxyRoute {
         if self.version == Version::HTTP_2 {
             let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
             driver.spawn(async move { drop(connection.await) });
-            let sent = (0..REQUESTS_PER_CONNECTION).map(|_| Ok(sender.send_request(self.add()?)));
+            let responses = (0..REQUESTS_PER_CONNECTION).map(|_| Ok(sender.send_request(self.add()?)));
             let mut replies = Vec::new();
             // Send all requests before awaiting any of them.
-            for reply in sent.collect::<Result<Vec<_>>>()? {
-                replies.extend(lost(read(reply.await).await));
+            for reply in responses.collect::<Result<Vec<_>>>()? {
+                replies.extend(error_text(read(reply.await).await));
             }
             return Ok(replies);
         }
@@ -67,7 +67,7 @@ impl ProxyRoute {
         let mut replies = Vec::new();
         for _ in 0..REQUESTS_PER_CONNECTION {
             sender.ready().await.context("the proxy has closed the connection")?;
-            replies.extend(lost(read(sender.send_request(self.add()?).await).await));
+            replies.extend(error_text(read(sender.send_request(self.add()?).await).await));
         }
         Ok(replies)
     }

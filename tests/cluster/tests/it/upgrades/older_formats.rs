@@ -28,8 +28,8 @@ fn old_write_limits_apply() {
             let rejection = script(&more)?.text();
             ensure!(rejection.contains("until all nodes are upgraded, a value"), "{rejection}");
         }
-        let stored = script("get row-26\nget row")?.text();
-        ensure!(stored == "none\nnone\n", "{stored}");
+        let stored_text = script("get row-26\nget row")?.text();
+        ensure!(stored_text == "none\nnone\n", "{stored_text}");
         Ok(())
     });
 }
@@ -56,13 +56,15 @@ fn streamed_requests_redirect_to_owner() {
                 let send =
                     |node| cluster.request(node, "POST", path).header("x-key", "a").body("12345").send();
                 let replies = (0..3).map(send).collect::<Result<Vec<_>>>()?;
-                let (answers, others): (Vec<_>, Vec<_>) =
+                let (ok_replies, other_replies): (Vec<_>, Vec<_>) =
                     replies.iter().partition(|reply| reply.status == 200);
-                ensure!(answers.len() == 1 && answers[0].text() == "5", "{replies:?}");
-                let owner = cluster.url(cluster.index_of(answers[0].header("shardloom-node"))?, path);
+                ensure!(ok_replies.len() == 1 && ok_replies[0].text() == "5", "{replies:?}");
+                let owner = cluster.url(cluster.index_of(ok_replies[0].header("shardloom-node"))?, path);
                 ensure!(
-                    others.iter().all(|reply| reply.status == 307 && reply.header("location") == owner),
-                    "{others:?}"
+                    other_replies
+                        .iter()
+                        .all(|reply| reply.status == 307 && reply.header("location") == owner),
+                    "{other_replies:?}"
                 );
                 Ok(())
             },

@@ -76,28 +76,32 @@ pub(super) fn under_load<T>(
 fn client(
     number: usize,
     nodes: &[String],
-    done: &AtomicBool,
+    stop: &AtomicBool,
     progress: &SteadyProgress,
 ) -> Result<SteadyReport> {
     let http = HttpClient::with_connections(nodes.len());
     let (mut report, mut totals, mut versions) = (SteadyReport::default(), [0_u64; KEYS], [0_u64; KEYS]);
     for sequence in number.. {
-        if done.load(Ordering::Relaxed) {
+        if stop.load(Ordering::Relaxed) {
             break;
         }
         let (slot, key) = (sequence % KEYS, format!("{number}-{}", sequence % KEYS));
         let started = Instant::now();
         let answer = call(&http, nodes, number, sequence, &key)?;
-        let took = started.elapsed();
+        let elapsed = started.elapsed();
         totals[slot] += 1;
         ensure!(answer.total == totals[slot], "{key}: got {}, expected {}", answer.total, totals[slot]);
-        let before = std::mem::replace(&mut versions[slot], answer.version);
-        ensure!(answer.version >= before, "{key}: version {} after {before}", answer.version);
+        let previous_version = std::mem::replace(&mut versions[slot], answer.version);
+        ensure!(
+            answer.version >= previous_version,
+            "{key}: version {} after {previous_version}",
+            answer.version
+        );
         report.calls += 1;
         report.retried += u64::from(answer.tries > 1);
-        report.longest = report.longest.max(took);
+        report.longest = report.longest.max(elapsed);
         progress.answered.fetch_add(1, Ordering::Relaxed);
-        thread::sleep(CALL_INTERVAL.saturating_sub(took));
+        thread::sleep(CALL_INTERVAL.saturating_sub(elapsed));
     }
     Ok(report)
 }

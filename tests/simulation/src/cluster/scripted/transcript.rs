@@ -61,16 +61,18 @@ impl Transcript {
         }
     }
 
-    /// Records that `record` is written to a disk that holds `stored`.
-    pub(super) fn record_write(&mut self, now: Time, id: NodeId, stored: &DiskShard, record: &Record) {
+    /// Records that `record` is written to a disk that holds `disk_shard`.
+    pub(super) fn record_write(&mut self, now: Time, id: NodeId, disk_shard: &DiskShard, record: &Record) {
         let action = match record {
             Record::Seal { epoch, .. } => format!("seals epoch {epoch}"),
             Record::Append { previous, entries, .. } => {
-                let after = previous.position;
-                let appended = format!("appends {}", format_entries(after, entries));
-                match stored.read(after, stored.last()).as_slice() {
-                    [] => appended,
-                    removed => format!("removes {} and {appended}", format_entries(after, removed)),
+                let previous_position = previous.position;
+                let append_text = format!("appends {}", format_entries(previous_position, entries));
+                match disk_shard.read(previous_position, disk_shard.last()).as_slice() {
+                    [] => append_text,
+                    removed => {
+                        format!("removes {} and {append_text}", format_entries(previous_position, removed))
+                    }
                 }
             }
             Record::Snapshot { base, .. } | Record::Restore { base, .. } => {
@@ -97,8 +99,8 @@ impl Transcript {
             }),
             LeaderDecision::Commit(term, epoch, _) => format!("Commit epoch={epoch} term={term}"),
             LeaderDecision::Members(members) => {
-                let changed = members.iter().filter(|member| !old_members.contains(member));
-                join(changed, |member| {
+                let changed_members = members.iter().filter(|member| !old_members.contains(member));
+                join(changed_members, |member| {
                     format!("Member {} {:?}", format_replica(&member.replica), member.status)
                 })
             }
@@ -187,11 +189,11 @@ pub(super) fn format_assignment(assignment: &Assignment) -> String {
     format!("epoch={} owner={owner} replicas={replicas}", assignment.epoch)
 }
 
-pub(super) fn format_log(stored: &DiskShard) -> String {
-    let log = format_entries(stored.base.position, &stored.log);
-    match stored.base.position {
+pub(super) fn format_log(disk_shard: &DiskShard) -> String {
+    let log = format_entries(disk_shard.base.position, &disk_shard.log);
+    match disk_shard.base.position {
         Position(0) => format!("log={log}"),
-        _ => format!("base={} log={log}", format_tail(stored.base)),
+        _ => format!("base={} log={log}", format_tail(disk_shard.base)),
     }
 }
 

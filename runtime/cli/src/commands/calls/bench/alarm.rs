@@ -33,13 +33,15 @@ impl Alarm {
     /// Dropping the future leaves the timer armed. The next sleeper rearms it.
     pub(super) async fn sleep_until(&self, deadline: Instant) -> io::Result<()> {
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 return Ok(());
             }
-            let left = Timespec::try_from(left).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
-            let once = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: left };
-            timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once)?;
+            let remaining =
+                Timespec::try_from(remaining).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
+            let timer_spec =
+                Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: remaining };
+            timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &timer_spec)?;
             self.expirations.readable().await?;
             // This may be a stale expiration from the previous sleeper, so the loop checks the time again.
             // Drain the descriptor, or this expiration would wake the next sleeper.

@@ -50,11 +50,13 @@ impl ClusterInfo {
             Err(error) => return Err(error.into()),
         };
         let has_shard_function = check_workload(&workloads, workload, kind)?;
-        let listed = client.read(&NODES)?.value.into_iter();
-        let listed = listed.filter(|node| node.state == NodeState::Live && is_reachable(&node.http));
-        let listed: Vec<NodeAddress> =
-            listed.map(|node| Ok((Some(node.id.parse()?), node.http))).collect::<anyhow::Result<_>>()?;
-        let warning = merge_listed_nodes(&mut nodes, listed);
+        let listed_nodes = client.read(&NODES)?.value.into_iter();
+        let listed_nodes =
+            listed_nodes.filter(|node| node.state == NodeState::Live && is_reachable(&node.http));
+        let listed_nodes: Vec<NodeAddress> = listed_nodes
+            .map(|node| Ok((Some(node.id.parse()?), node.http)))
+            .collect::<anyhow::Result<_>>()?;
+        let warning = merge_listed_nodes(&mut nodes, listed_nodes);
         let shards = client.request(&SHARDS, "", &ShardQuery::default(), &(), SHORT_TIMEOUT)?.value;
         let owner = |shard: &Shard| Some((ShardId(shard.shard), shard.owner.as_ref()?.parse().ok()?));
         Ok(ClusterInfo {
@@ -69,13 +71,14 @@ impl ClusterInfo {
 /// Assigns IDs to the nodes given in `--server`. A single server stands for the whole cluster, so the other
 /// listed nodes are added. With several servers, only those are used. Returns a warning if calls cannot be
 /// spread over the cluster.
-fn merge_listed_nodes(nodes: &mut Vec<NodeAddress>, mut listed: Vec<NodeAddress>) -> Option<String> {
+fn merge_listed_nodes(nodes: &mut Vec<NodeAddress>, mut listed_nodes: Vec<NodeAddress>) -> Option<String> {
     let is_single = nodes.len() == 1;
     for (id, authority) in nodes.iter_mut() {
-        let Some(at) = listed.iter().position(|(_, known)| is_same_listener(authority, known)) else {
+        let Some(index) = listed_nodes.iter().position(|(_, known)| is_same_listener(authority, known))
+        else {
             continue;
         };
-        (*id, *authority) = listed.remove(at);
+        (*id, *authority) = listed_nodes.remove(index);
     }
     match nodes.as_slice() {
         [(None, authority)] => Some(format!(
@@ -84,7 +87,7 @@ fn merge_listed_nodes(nodes: &mut Vec<NodeAddress>, mut listed: Vec<NodeAddress>
         )),
         _ => {
             if is_single {
-                nodes.append(&mut listed);
+                nodes.append(&mut listed_nodes);
             }
             None
         }
@@ -98,8 +101,8 @@ fn is_same_listener(first: &str, second: &str) -> bool {
 }
 
 /// Checks that the workload exists and has the expected kind. Returns whether it has its own shard function.
-fn check_workload(deployed: &[Workload], workload: &str, kind: WorkloadKind) -> anyhow::Result<bool> {
-    let Some(Workload { spec, .. }) = deployed.iter().find(|candidate| candidate.name == workload) else {
+fn check_workload(workloads: &[Workload], workload: &str, kind: WorkloadKind) -> anyhow::Result<bool> {
+    let Some(Workload { spec, .. }) = workloads.iter().find(|candidate| candidate.name == workload) else {
         bail!("workload {workload:?} not found; run `shardloom workloads` to list deployed workloads");
     };
     match (kind, spec.http.is_none()) {
@@ -136,17 +139,17 @@ mod tests {
 
     #[test]
     fn single_server_expands_to_cluster() {
-        let joined = |servers: &[&str]| {
-            let listed =
+        let merge = |servers: &[&str]| {
+            let listed_nodes =
                 vec![(Some(NodeId(1)), "127.0.0.1:1".to_owned()), (Some(NodeId(2)), "b:1".to_owned())];
             let mut nodes: Vec<NodeAddress> =
                 servers.iter().map(|server| (None, (*server).to_owned())).collect();
-            let warning = merge_listed_nodes(&mut nodes, listed);
+            let warning = merge_listed_nodes(&mut nodes, listed_nodes);
             (nodes.into_iter().map(|(id, _)| id.map_or(0, |id| id.0)).collect::<Vec<_>>(), warning.is_some())
         };
-        assert_eq!(joined(&["b:1"]), (vec![2, 1], false));
-        assert_eq!(joined(&["localhost:1"]), (vec![1, 2], false));
-        assert_eq!(joined(&["127.0.0.1:9"]), (vec![0], true));
-        assert_eq!(joined(&["127.0.0.1:9", "b:1"]), (vec![0, 2], false));
+        assert_eq!(merge(&["b:1"]), (vec![2, 1], false));
+        assert_eq!(merge(&["localhost:1"]), (vec![1, 2], false));
+        assert_eq!(merge(&["127.0.0.1:9"]), (vec![0], true));
+        assert_eq!(merge(&["127.0.0.1:9", "b:1"]), (vec![0, 2], false));
     }
 }

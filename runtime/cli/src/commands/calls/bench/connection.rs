@@ -57,8 +57,8 @@ impl Connection {
             let stream = TcpStream::connect((target.host.as_str(), target.port)).await.map_err(describe)?;
             stream.set_nodelay(true).map_err(describe)?;
             let Some(trust) = &target.trust else { return Ok(Stream::Plain(stream)) };
-            let secured = trust.connect(&target.host, stream).await;
-            secured.map(|stream| Stream::Tls(Box::new(stream))).map_err(|error| error.to_string())
+            let tls_result = trust.connect(&target.host, stream).await;
+            tls_result.map(|stream| Stream::Tls(Box::new(stream))).map_err(|error| error.to_string())
         };
         let timed_out = |_| format!("connection timed out after {} s", CONNECT_TIMEOUT.as_secs());
         let stream = timeout(CONNECT_TIMEOUT, connect).await.map_err(timed_out)??;
@@ -84,14 +84,14 @@ impl Connection {
         request: &[u8],
         is_head_request: bool,
     ) -> Result<ResponseHead, String> {
-        let sent = match &mut self.stream {
+        let write_result = match &mut self.stream {
             Stream::Plain(stream) => stream.write_all(request).await,
             Stream::Tls(stream) => match stream.write_all(request).await {
                 Ok(()) => stream.flush().await,
                 Err(error) => Err(error),
             },
         };
-        sent.map_err(|error| error.to_string())?;
+        write_result.map_err(|error| error.to_string())?;
         self.filled = 0;
         let head = self.read_head(is_head_request).await?;
         self.read_body(&head).await?;
@@ -130,21 +130,24 @@ impl Connection {
     }
 
     async fn read_body(&mut self, head: &ResponseHead) -> Result<(), String> {
-        let received = self.filled - head.bytes;
+        let received_bytes = self.filled - head.bytes;
         match head.body {
             BodyFraming::Length(length) => {
                 let excess_data = || "unexpected data after the response body".to_owned();
-                let mut left = length.checked_sub(received as u64).ok_or_else(excess_data)?;
-                while left > 0 {
+                let mut remaining_bytes =
+                    length.checked_sub(received_bytes as u64).ok_or_else(excess_data)?;
+                while remaining_bytes > 0 {
                     if length > BUFFERED_BYTES_MAX {
                         self.filled = head.bytes;
                     }
-                    left = left.checked_sub(self.read().await? as u64).ok_or_else(excess_data)?;
+                    remaining_bytes =
+                        remaining_bytes.checked_sub(self.read().await? as u64).ok_or_else(excess_data)?;
                 }
             }
             BodyFraming::Chunked => {
-                let mut at = head.bytes;
-                while end_of_chunks(self.bytes.get(..self.filled).unwrap_or_default(), &mut at)?.is_none() {
+                let mut offset = head.bytes;
+                while end_of_chunks(self.bytes.get(..self.filled).unwrap_or_default(), &mut offset)?.is_none()
+                {
                     if self.filled > CHUNKED_BYTES_MAX {
                         return Err("the chunked response body is too large".into());
                     }
@@ -175,12 +178,12 @@ impl Connection {
         if self.filled == self.bytes.len() {
             self.bytes.resize(self.bytes.len() * 2, 0);
         }
-        let unfilled = self.bytes.get_mut(self.filled..).unwrap_or_default();
-        let read = match &mut self.stream {
-            Stream::Plain(stream) => stream.read(unfilled).await,
-            Stream::Tls(stream) => stream.read(unfilled).await,
+        let free_space = self.bytes.get_mut(self.filled..).unwrap_or_default();
+        let read_result = match &mut self.stream {
+            Stream::Plain(stream) => stream.read(free_space).await,
+            Stream::Tls(stream) => stream.read(free_space).await,
         };
-        let count = read.map_err(|error| error.to_string())?;
+        let count = read_result.map_err(|error| error.to_string())?;
         self.filled += count;
         Ok(count)
     }
@@ -215,8 +218,8 @@ mod tests {
                 let target = ConnectTarget { host: "127.0.0.1".into(), port, trust: None };
                 let mut connection = Connection::open(&target).await.unwrap();
                 let first = connection.exchange(b"ask ", false).await;
-                let fresh = connection.is_reusable(Instant::now());
-                assert!(first.is_err() || fresh, "the connection must be reusable");
+                let is_reusable = connection.is_reusable(Instant::now());
+                assert!(first.is_err() || is_reusable, "the connection must be reusable");
                 (first, connection.exchange(b"ask ", false).await)
             };
             tokio::join!(serve, client).1

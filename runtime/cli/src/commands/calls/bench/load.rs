@@ -116,11 +116,11 @@ impl LoadGenerator {
             }
         };
         let slice = TimeSlice { routing_mode, end: start + duration, pacer, stats };
-        let mut running: FuturesUnordered<_> = (0..clients).map(|_| self.run_client(&slice)).collect();
-        while let Some(result) = running.next().await {
+        let mut client_tasks: FuturesUnordered<_> = (0..clients).map(|_| self.run_client(&slice)).collect();
+        while let Some(result) = client_tasks.next().await {
             result?;
         }
-        drop(running);
+        drop(client_tasks);
         let end = self.stopped.get().map_or(slice.end, |stopped| stopped.clamp(start, slice.end));
         let mut stats = stats.borrow_mut();
         stats.duration += end - start;
@@ -190,29 +190,32 @@ impl LoadGenerator {
     fn choose_node(&self, routing_mode: RoutingMode, key: u32, now: Instant) -> usize {
         let nodes = self.nodes.borrow();
         let owner = || self.owners.borrow().owner(key).filter(|owner| nodes.is_usable(*owner, now));
-        let chosen = match routing_mode {
+        let preferred_node = match routing_mode {
             RoutingMode::One => Some(0),
             RoutingMode::Owner => owner(),
             RoutingMode::All => None,
         };
-        chosen.unwrap_or_else(|| nodes.pick_any(now, |count| self.sampler.borrow_mut().random_index(count)))
+        preferred_node
+            .unwrap_or_else(|| nodes.pick_any(now, |count| self.sampler.borrow_mut().random_index(count)))
     }
 
     async fn call(&self, target_node: usize, sample: SampledCall, request: &mut Vec<u8>) -> CallResult {
-        let sent = Cell::new(false);
-        let exchange =
-            timeout(self.call_timeout + RESPONSE_GRACE, self.exchange(target_node, sample, request, &sent));
+        let was_sent = Cell::new(false);
+        let exchange = timeout(
+            self.call_timeout + RESPONSE_GRACE,
+            self.exchange(target_node, sample, request, &was_sent),
+        );
         let failure = tokio::select! {
             biased;
             result = exchange => match result {
                 Ok(Ok((connection, head))) => return self.handle_response(target_node, sample.key, connection, &head),
-                Ok(Err(message)) if sent.get() => CallFailure::client_side("connection-lost", "unknown", message),
+                Ok(Err(message)) if was_sent.get() => CallFailure::client_side("connection-lost", "unknown", message),
                 Ok(Err(message)) => CallFailure::client_side("unreachable", "no", message),
-                Err(_) if sent.get() => CallFailure::client_side("no-answer", "unknown", "the request timed out"),
+                Err(_) if was_sent.get() => CallFailure::client_side("no-answer", "unknown", "the request timed out"),
                 Err(_) => CallFailure::client_side("unreachable", "no", "the connection timed out"),
             },
             () = self.abort.cancelled() => {
-                let executed = if sent.get() { "unknown" } else { "no" };
+                let executed = if was_sent.get() { "unknown" } else { "no" };
                 CallFailure::client_side("given-up", executed, "the benchmark was stopped before the node responded")
             }
         };
@@ -228,20 +231,20 @@ impl LoadGenerator {
         target_node: usize,
         sample: SampledCall,
         request: &mut Vec<u8>,
-        sent: &Cell<bool>,
+        was_sent: &Cell<bool>,
     ) -> Result<(Connection, ResponseHead), String> {
-        let pooled = self.nodes.borrow_mut().take_connection(target_node, Instant::now());
+        let pooled_connection = self.nodes.borrow_mut().take_connection(target_node, Instant::now());
         let target = {
             let nodes = self.nodes.borrow();
             self.requests.write(sample.method, sample.key, nodes.name(target_node).1, request);
-            if pooled.is_some() { None } else { nodes.target(target_node).cloned() }
+            if pooled_connection.is_some() { None } else { nodes.target(target_node).cloned() }
         };
-        let mut connection = match (pooled, target) {
+        let mut connection = match (pooled_connection, target) {
             (Some(connection), _) => connection,
             (None, Some(target)) => Connection::open(&target).await?,
             (None, None) => return Err("the node does not advertise a usable address".into()),
         };
-        sent.set(true);
+        was_sent.set(true);
         let head = connection.exchange(request, self.requests.is_head_request(sample.method)).await?;
         Ok((connection, head))
     }

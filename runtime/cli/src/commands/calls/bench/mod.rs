@@ -202,9 +202,9 @@ impl Bench {
             interrupted: load.stopped.get().is_some(),
         };
         global.output().print(&report.to_json(), || report.to_text())?;
-        let failed = mode_results.iter().flat_map(|mode_result| &mode_result.stats.failures);
-        let worst = failed.max_by_key(|(_, failures)| failures.calls);
-        match worst {
+        let all_failures = mode_results.iter().flat_map(|mode_result| &mode_result.stats.failures);
+        let most_common_failure = all_failures.max_by_key(|(_, failures)| failures.calls);
+        match most_common_failure {
             Some(((code, _), failures))
                 if mode_results.iter().all(|mode_result| mode_result.stats.all.ok == 0) =>
             {
@@ -228,9 +228,9 @@ impl Bench {
             None => self.body.clone().into_bytes(),
         };
         let has_key = |text: &String| text.contains(KEY_PLACEHOLDER);
-        let keyed = self.path.as_ref().is_none_or(has_key) || self.header.iter().any(has_key);
+        let uses_key = self.path.as_ref().is_none_or(has_key) || self.header.iter().any(has_key);
         ensure!(
-            keyed || self.keys == 1,
+            uses_key || self.keys == 1,
             "neither --path nor --header contains {KEY_PLACEHOLDER}, so all calls would be identical; add it where \
              the workload reads its key, or pass --keys 1"
         );
@@ -316,8 +316,8 @@ mod tests {
 
     #[test]
     fn parses_multiple_routing_modes() {
-        let through = parse_args("w --through all,owner --through one").map(|bench| bench.through).ok();
-        assert_eq!(through, Some(vec![RoutingMode::All, RoutingMode::Owner, RoutingMode::One]));
+        let routing_modes = parse_args("w --through all,owner --through one").map(|bench| bench.through).ok();
+        assert_eq!(routing_modes, Some(vec![RoutingMode::All, RoutingMode::Owner, RoutingMode::One]));
         assert!(parse_args("w --through nobody").is_err());
     }
 

@@ -116,24 +116,25 @@ impl NodePool {
         }
     }
 
-    /// Returns the index of a node that responded, and adds the node if it is new. `advertised` is its
+    /// Returns the index of a node that responded, and adds the node if it is new. `advertised_authority` is its
     /// address for clients.
-    pub(super) fn identify(&mut self, id: NodeId, advertised: &str) -> Option<usize> {
+    pub(super) fn identify(&mut self, id: NodeId, advertised_authority: &str) -> Option<usize> {
         if let Some(known) = self.index_of(id) {
             return Some(known);
         }
-        let address = advertised.parse::<SocketAddr>().ok();
-        let same = |node: &NodeEntry| {
-            node.authority == advertised || address.is_some_and(|address| node.addresses.contains(&address))
+        let address = advertised_authority.parse::<SocketAddr>().ok();
+        let is_same_node = |node: &NodeEntry| {
+            node.authority == advertised_authority
+                || address.is_some_and(|address| node.addresses.contains(&address))
         };
-        if let Some(known) = self.entries.iter().position(|node| node.id.is_none() && same(node)) {
+        if let Some(known) = self.entries.iter().position(|node| node.id.is_none() && is_same_node(node)) {
             self.entries.get_mut(known)?.id = Some(id);
             return Some(known);
         }
         if self.entries.len() >= NODES_MAX {
             return None;
         }
-        let node = self.new_entry(Some(id), advertised);
+        let node = self.new_entry(Some(id), advertised_authority);
         self.entries.push(node);
         Some(self.entries.len() - 1)
     }
@@ -208,14 +209,15 @@ mod tests {
     #[test]
     fn unreachable_node_enters_cooldown() {
         let (mut nodes, now) = (nodes(&["127.0.0.1:1", "127.0.0.1:2"]), Instant::now());
-        let all = |nodes: &NodePool, now| [0, 1].map(|roll| nodes.pick_any(now, |count| roll.min(count - 1)));
-        assert_eq!(all(&nodes, now), [0, 1]);
+        let pick_both =
+            |nodes: &NodePool, now| [0, 1].map(|roll| nodes.pick_any(now, |count| roll.min(count - 1)));
+        assert_eq!(pick_both(&nodes, now), [0, 1]);
         nodes.mark_unreachable(0, now);
-        assert_eq!(all(&nodes, now), [1, 1]);
+        assert_eq!(pick_both(&nodes, now), [1, 1]);
         assert!(!nodes.all_in_cooldown(now));
         nodes.mark_unreachable(1, now);
         assert!(nodes.all_in_cooldown(now));
-        assert_eq!(all(&nodes, now), [0, 1], "a node must always be chosen");
+        assert_eq!(pick_both(&nodes, now), [0, 1], "a node must always be chosen");
         assert!(!nodes.all_in_cooldown(now + COOLDOWN));
     }
 

@@ -79,8 +79,8 @@ mod tests {
         let name = |key: u32| format!("key-{key}");
         let mut owners = OwnerCache::new(2);
         owners.assume_builtin_shards(4, name);
-        let guessed = shard_of_str(&name(0), 4);
-        owners.set_owner(guessed, 7);
+        let guessed_shard = shard_of_str(&name(0), 4);
+        owners.set_owner(guessed_shard, 7);
         assert_eq!(owners.owner(0), Some(7));
         owners.record(0, ShardId(100), 8);
         assert_eq!(owners.owner(0), Some(8));

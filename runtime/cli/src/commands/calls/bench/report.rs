@@ -123,11 +123,12 @@ impl BenchReport<'_> {
 
     fn details(&self, ModeResult { routing_mode, stats }: &ModeResult) -> String {
         let routing_mode = mode_name(*routing_mode);
-        let share = |calls: u64, all: u64| format!("{:.1} %", 100.0 * calls as f64 / all.max(1) as f64);
-        let answered: u64 = stats.all.ok + stats.all.failed;
+        let format_percent =
+            |calls: u64, total: u64| format!("{:.1} %", 100.0 * calls as f64 / total.max(1) as f64);
+        let completed_calls: u64 = stats.all.ok + stats.all.failed;
         let mut text = format!(
             "\nthrough {routing_mode}, by responding node; {} ran without forwarding\n",
-            share(stats.direct, answered)
+            format_percent(stats.direct, completed_calls)
         );
         let mut table = Table::new(&columns("NODE", "HTTP"));
         for (number, call_stats) in non_empty(&stats.nodes) {
@@ -147,8 +148,13 @@ impl BenchReport<'_> {
         }
         if !stats.failures.is_empty() {
             text.push_str(&format!("\nthrough {routing_mode}, failed calls\n"));
-            let left = |name| (name, Align::Left);
-            let columns = [left("CODE"), left("EXECUTED"), ("CALLS", Align::Right), left("EXAMPLE")];
+            let left_column = |name| (name, Align::Left);
+            let columns = [
+                left_column("CODE"),
+                left_column("EXECUTED"),
+                ("CALLS", Align::Right),
+                left_column("EXAMPLE"),
+            ];
             let mut table = Table::new(&columns);
             for ((code, executed), failures) in &stats.failures {
                 let calls = failures.calls.to_string();
@@ -260,12 +266,12 @@ fn cells(first: String, call_stats: &CallStats, second: String) -> [String; 9] {
     let format_latency = |us: u64| if call_stats.latencies.is_empty() { String::new() } else { ms(us) };
     let [p50, p90, p99, p999] =
         QUANTILES.map(|(_, quantile)| format_latency(call_stats.latencies.value_at_quantile(quantile)));
-    let (ok, failed, max) = (
+    let (ok, failed_count, max) = (
         call_stats.ok.to_string(),
         call_stats.failed.to_string(),
         format_latency(call_stats.latencies.max()),
     );
-    [first, second, ok, failed, p50, p90, p99, p999, max]
+    [first, second, ok, failed_count, p50, p90, p99, p999, max]
 }
 
 fn ms(us: u64) -> String {
@@ -281,9 +287,9 @@ fn latency_buckets(histogram: &Histogram<u64>) -> Vec<(u64, u64)> {
         .map(|upto| (upto, 0))
         .collect();
     for value in histogram.iter_recorded() {
-        let at = buckets.partition_point(|(upto, _)| *upto < value.value_iterated_to());
-        let at = at.min(buckets.len().saturating_sub(1));
-        if let Some((_, calls)) = buckets.get_mut(at) {
+        let index = buckets.partition_point(|(upto, _)| *upto < value.value_iterated_to());
+        let index = index.min(buckets.len().saturating_sub(1));
+        if let Some((_, calls)) = buckets.get_mut(index) {
             *calls += value.count_since_last_iteration();
         }
     }
@@ -297,7 +303,7 @@ fn latency_buckets(histogram: &Histogram<u64>) -> Vec<(u64, u64)> {
 fn format_histogram(latencies: &Histogram<u64>) -> String {
     let buckets = latency_buckets(latencies);
     let max_calls = buckets.iter().map(|(_, calls)| *calls).max().unwrap_or_default().max(1);
-    let all = latencies.len().max(1) as f64;
+    let total = latencies.len().max(1) as f64;
     let mut text = String::new();
     let mut sum = 0;
     for (upto, calls) in buckets {
@@ -305,9 +311,9 @@ fn format_histogram(latencies: &Histogram<u64>) -> String {
         // Every non-empty bucket gets a visible bar.
         let length = (calls * BAR_MAX / max_calls).max(u64::from(calls > 0));
         let bar: String = (0..length).map(|_| '#').collect();
-        let (share, sum) = (100.0 * calls as f64 / all, 100.0 * sum as f64 / all);
+        let (percent, sum) = (100.0 * calls as f64 / total, 100.0 * sum as f64 / total);
         text.push_str(&format!(
-            "  up to {:>10} ms  {bar:<40}  {calls:>9}  {share:>6.2} %  {sum:>6.2} %\n",
+            "  up to {:>10} ms  {bar:<40}  {calls:>9}  {percent:>6.2} %  {sum:>6.2} %\n",
             ms(upto)
         ));
     }

@@ -85,11 +85,11 @@ fn apply_header(head: &mut ResponseHead, header: &httparse::Header<'_>, bytes: &
     }
 }
 
-/// Finds the end of a chunked body, starting from the chunk at `at`. Returns `None` if the body is
-/// incomplete. Advances `at` to the last chunk that has started to arrive.
-pub(super) fn end_of_chunks(bytes: &[u8], at: &mut usize) -> Result<Option<usize>, String> {
+/// Finds the end of a chunked body, starting from the chunk at `offset`. Returns `None` if the body is
+/// incomplete. Advances `offset` to the last chunk that has started to arrive.
+pub(super) fn end_of_chunks(bytes: &[u8], offset: &mut usize) -> Result<Option<usize>, String> {
     loop {
-        let rest = bytes.get(*at..).unwrap_or_default();
+        let rest = bytes.get(*offset..).unwrap_or_default();
         let (size_line_len, size) = match httparse::parse_chunk_size(rest) {
             Ok(httparse::Status::Complete(parsed)) => parsed,
             Ok(httparse::Status::Partial) => return Ok(None),
@@ -97,22 +97,22 @@ pub(super) fn end_of_chunks(bytes: &[u8], at: &mut usize) -> Result<Option<usize
         };
         if size == 0 {
             // Trailers may follow; an empty line ends them.
-            let mut from = *at + size_line_len;
+            let mut start = *offset + size_line_len;
             loop {
-                let rest = bytes.get(from..).unwrap_or_default();
+                let rest = bytes.get(start..).unwrap_or_default();
                 let Some(end) = rest.windows(2).position(|two| two == b"\r\n") else { return Ok(None) };
-                from += end + 2;
+                start += end + 2;
                 if end == 0 {
-                    return Ok(Some(from));
+                    return Ok(Some(start));
                 }
             }
         }
         let size = usize::try_from(size).unwrap_or(usize::MAX);
-        let next = at.saturating_add(size_line_len).saturating_add(size).saturating_add(2);
+        let next = offset.saturating_add(size_line_len).saturating_add(size).saturating_add(2);
         if next > bytes.len() {
             return Ok(None);
         }
-        *at = next;
+        *offset = next;
     }
 }
 
@@ -208,11 +208,11 @@ mod tests {
 
     #[test]
     fn finds_end_of_chunked_body() {
-        let whole = b"3\r\nabc\r\n2;x=y\r\nde\r\n0\r\nt: 1\r\n\r\n";
-        for end in 0..whole.len() {
-            assert_eq!(end_of_chunks(&whole[..end], &mut 0), Ok(None), "{end}");
+        let full_body = b"3\r\nabc\r\n2;x=y\r\nde\r\n0\r\nt: 1\r\n\r\n";
+        for end in 0..full_body.len() {
+            assert_eq!(end_of_chunks(&full_body[..end], &mut 0), Ok(None), "{end}");
         }
-        assert_eq!(end_of_chunks(whole, &mut 0), Ok(Some(whole.len())));
+        assert_eq!(end_of_chunks(full_body, &mut 0), Ok(Some(full_body.len())));
         assert!(end_of_chunks(b"zz\r\n", &mut 0).is_err());
     }
 

@@ -86,8 +86,8 @@ async fn measure(load: &LoadGenerator, plan: &RunPlan<'_>, phase: &RunPhase) -> 
 /// Splits `seconds` into time slices. A single mode gets one slice.
 fn time_slices(seconds: u32, modes: usize) -> Vec<u32> {
     let slice = if modes > 1 { TIME_SLICE_S } else { seconds };
-    let whole = (0..seconds / slice).map(|_| slice);
-    whole.chain(Some(seconds % slice).filter(|rest| *rest > 0)).collect()
+    let full_slices = (0..seconds / slice).map(|_| slice);
+    full_slices.chain(Some(seconds % slice).filter(|rest| *rest > 0)).collect()
 }
 
 /// Prints progress and handles Ctrl-C. Returns only if the signal handler cannot be installed.
@@ -115,8 +115,8 @@ async fn print_progress(load: &LoadGenerator, phase: &RunPhase) -> Infallible {
     loop {
         ticker.tick().await;
         let mut recent = load.recent.borrow_mut();
-        let warming = if phase.is_warm_up.get() { "warm-up " } else { "" };
-        let label = format!("{warming}{}", phase.mode.get());
+        let phase_prefix = if phase.is_warm_up.get() { "warm-up " } else { "" };
+        let label = format!("{phase_prefix}{}", phase.mode.get());
         output::print_stderr(report::format_progress(phase.started_at.elapsed().as_secs(), &label, &recent));
         recent.clear();
     }

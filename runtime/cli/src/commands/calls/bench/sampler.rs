@@ -106,10 +106,14 @@ mod tests {
         for exponent in [0.5, 0.99, 1.0, 1.5] {
             let (by_key, _) = sample_counts(1_000, Some(exponent), &[1]);
             let weight = |key: usize| ((key + 1) as f64).powf(-exponent);
-            let all: f64 = (0..1_000).map(weight).sum();
+            let total_weight: f64 = (0..1_000).map(weight).sum();
             for key in [0, 1, 2, 9, 99, 999] {
-                let share = weight(key) / all;
-                assert!(near(by_key[key], share), "{exponent}, {key}: {} for {share}", by_key[key]);
+                let expected_share = weight(key) / total_weight;
+                assert!(
+                    near(by_key[key], expected_share),
+                    "{exponent}, {key}: {} for {expected_share}",
+                    by_key[key]
+                );
             }
         }
     }

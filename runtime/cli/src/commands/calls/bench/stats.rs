@@ -145,8 +145,8 @@ mod tests {
         assert_eq!((stats.all.ok, stats.all.failed, stats.direct), (3, 3, 6));
         assert_eq!((stats.nodes[1].ok, stats.nodes[1].failed, stats.nodes[0].failed), (3, 2, 1));
         assert_eq!(stats.all.latencies.len(), 3);
-        let lost = &stats.failures[&("lost".to_owned(), "unknown")];
-        assert_eq!(*lost, FailureStats { calls: 2, detail: "first".into() });
+        let lost_failures = &stats.failures[&("lost".to_owned(), "unknown")];
+        assert_eq!(*lost_failures, FailureStats { calls: 2, detail: "first".into() });
         assert_eq!(stats.failures.values().map(|failures| failures.calls).sum::<u64>(), 3);
         assert_eq!(stats.per_second(), 1.5);
     }

@@ -74,31 +74,33 @@ pub(crate) fn fold_rows<T: Default>(
     })
 }
 
-/// Downloads a shard's state to `into`, and summarizes it along the way.
+/// Downloads a shard's state to `output`, and summarizes it along the way.
 pub(crate) fn read(
     client: &Client,
     shard: u32,
-    into: &mut impl Write,
+    output: &mut impl Write,
 ) -> anyhow::Result<(ShardFileHeader, ShardSummary)> {
     let mut contents = ShardSummary::default();
-    let header = read_rows(client, shard, into, |row| contents.add(&row))?;
+    let header = read_rows(client, shard, output, |row| contents.add(&row))?;
     Ok((header, contents))
 }
 
 fn read_rows(
     client: &Client,
     shard: u32,
-    into: &mut impl Write,
+    output: &mut impl Write,
     on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
 ) -> anyhow::Result<ShardFileHeader> {
-    let mut writer = ParsingWriter { into, reader: ShardReader::default(), on_row, parse_error: None };
-    let read = client.download(&SHARD.target(&shard.to_string(), &()), PART_IDLE_TIMEOUT, &mut writer);
+    let mut writer =
+        ParsingWriter { into: output, reader: ShardReader::default(), on_row, parse_error: None };
+    let download_result =
+        client.download(&SHARD.target(&shard.to_string(), &()), PART_IDLE_TIMEOUT, &mut writer);
     writer.parse_error.map_or(Ok(()), Err)?;
-    read?;
+    download_result?;
     // A truncated body is treated like a missing response.
-    let lost =
+    let lost_error =
         |error: anyhow::Error| ClientError::Lost { server: "the node".into(), reason: error.to_string() };
-    let (header, _) = writer.reader.finish().map_err(lost)?;
+    let (header, _) = writer.reader.finish().map_err(lost_error)?;
     ensure!(header.shard.0 == shard, "requested shard {shard}, but the node sent {}", header.shard);
     Ok(header)
 }
@@ -161,10 +163,10 @@ mod tests {
                 // Send nothing more until the client disconnects.
                 let _ = client.read(&mut [0]);
             });
-            let mut received = Vec::new();
-            let lost = client.download("/", IDLE_TIMEOUT, &mut received);
-            assert!(matches!(lost, Err(ClientError::Lost { .. })), "{lost:?}");
-            assert_eq!(received.len(), PIECES);
+            let mut received_bytes = Vec::new();
+            let download_result = client.download("/", IDLE_TIMEOUT, &mut received_bytes);
+            assert!(matches!(download_result, Err(ClientError::Lost { .. })), "{download_result:?}");
+            assert_eq!(received_bytes.len(), PIECES);
         });
     }
 
@@ -180,11 +182,11 @@ mod tests {
     #[test]
     fn summary_depends_on_rows_not_order() {
         let rows: [(&[u8], &[u8]); 2] = [(b"\x01aX", b"1"), (b"\x01bX", b"2")];
-        let both = contents(&rows);
-        assert_eq!(both, contents(&[rows[1], rows[0]]));
-        assert_eq!((both.rows, both.names.len()), (2, 2));
+        let both_rows = contents(&rows);
+        assert_eq!(both_rows, contents(&[rows[1], rows[0]]));
+        assert_eq!((both_rows.rows, both_rows.names.len()), (2, 2));
         for other in [&rows[..1], &[rows[0], (b"\x01bX", b"3")], &[rows[0], (b"\x01b", b"X2")]] {
-            assert_ne!(both, contents(other));
+            assert_ne!(both_rows, contents(other));
         }
     }
 }

@@ -56,8 +56,8 @@ impl BackupDir {
         ensure!(is_empty, "{display_path} is not empty; use a new directory for each backup");
         for part in ["shards", "components"] {
             let mut builder = DirBuilder::new();
-            let created = builder.recursive(true).mode(DIRECTORY_MODE).create(path.join(part));
-            created.with_context(|| display_path.to_string())?;
+            let create_result = builder.recursive(true).mode(DIRECTORY_MODE).create(path.join(part));
+            create_result.with_context(|| display_path.to_string())?;
         }
         // An existing directory may belong to another user, or be on a file system without permissions. Its
         // contents are protected either way.
@@ -118,15 +118,20 @@ impl BackupDir {
             "the backup uses format {format}, but this release supports formats up to {FORMAT}; use a \
              newer release"
         );
-        let parsed: BackupManifest = serde_json::from_slice(&bytes).with_context(read_error)?;
-        let in_order = parsed.shards.iter().map(|entry| entry.shard).eq(0..parsed.shard_count);
+        let parsed_manifest: BackupManifest = serde_json::from_slice(&bytes).with_context(read_error)?;
+        let in_order =
+            parsed_manifest.shards.iter().map(|entry| entry.shard).eq(0..parsed_manifest.shard_count);
         ensure!(in_order, "{} is invalid: it must list every shard once, in order", manifest.display());
-        let has_all_components = parsed
+        let has_all_components = parsed_manifest
             .required_components()
             .iter()
-            .all(|digest| parsed.components.iter().any(|file| file.sha256 == *digest));
+            .all(|digest| parsed_manifest.components.iter().any(|file| file.sha256 == *digest));
         ensure!(has_all_components, "{} is missing a component that a workload needs", manifest.display());
-        Ok((BackupDir { path: path.to_owned(), lock: None }, parsed, Digest(Sha256::digest(&bytes).into())))
+        Ok((
+            BackupDir { path: path.to_owned(), lock: None },
+            parsed_manifest,
+            Digest(Sha256::digest(&bytes).into()),
+        ))
     }
 
     /// Returns the relative path of a shard's file.
@@ -154,10 +159,10 @@ impl BackupDir {
         fill: impl FnOnce(&mut HashingWriter<File>) -> anyhow::Result<T>,
     ) -> anyhow::Result<(FileEntry, T)> {
         let mut writer = HashingWriter::new(create(&self.path.join(&file)).with_context(|| file.clone())?);
-        let filled = fill(&mut writer)?;
+        let fill_output = fill(&mut writer)?;
         writer.inner.sync_all().with_context(|| file.clone())?;
         let (bytes, sha256) = writer.finalize();
-        Ok((FileEntry { file, bytes, sha256 }, filled))
+        Ok((FileEntry { file, bytes, sha256 }, fill_output))
     }
 
     /// Replaces the file `to` with the file `from`.
@@ -180,11 +185,11 @@ impl BackupDir {
         for part in ["shards", "components"] {
             File::open(self.path.join(part))?.sync_all()?;
         }
-        let unfinished = self.path.join(MANIFEST_UNFINISHED);
-        let mut file = create(&unfinished)?;
+        let unfinished_path = self.path.join(MANIFEST_UNFINISHED);
+        let mut file = create(&unfinished_path)?;
         serde_json::to_writer_pretty(&mut file, manifest)?;
         file.sync_all()?;
-        fs::rename(unfinished, self.path.join(MANIFEST))?;
+        fs::rename(unfinished_path, self.path.join(MANIFEST))?;
         File::open(&self.path)?.sync_all()?;
         Ok(())
     }
@@ -193,9 +198,9 @@ impl BackupDir {
     pub(crate) fn check(&self, entry: &FileEntry) -> anyhow::Result<()> {
         let mut writer = HashingWriter::new(io::sink());
         io::copy(&mut self.read(&entry.file)?, &mut writer).with_context(|| entry.file.clone())?;
-        let same = writer.finalize() == (entry.bytes, entry.sha256);
+        let is_intact = writer.finalize() == (entry.bytes, entry.sha256);
         ensure!(
-            same,
+            is_intact,
             "{} is corrupt or truncated: its size or checksum does not match the manifest",
             entry.file
         );
@@ -220,8 +225,8 @@ impl BackupDir {
         }
         let (header, rows) = reader.finish().with_context(|| entry.file.file.clone())?;
         let actual = (header.shard.0, header.tail.stamp.0, header.tail.position.0, rows);
-        let same = actual == (entry.shard, entry.stamp, entry.position, entry.rows);
-        ensure!(same, "the header or row count of {} does not match the manifest", entry.file.file);
+        let is_intact = actual == (entry.shard, entry.stamp, entry.position, entry.rows);
+        ensure!(is_intact, "the header or row count of {} does not match the manifest", entry.file.file);
         Ok(())
     }
 }
@@ -318,8 +323,8 @@ mod tests {
     fn manifest_completes_backup_and_prevents_reuse() {
         let temp_dir = tempfile::tempdir().unwrap();
         let path = temp_dir.path().join("backup");
-        let mistyped = BackupDir::open(&path).unwrap_err().to_string();
-        assert!(mistyped.contains("not a readable directory"), "{mistyped}");
+        let open_error = BackupDir::open(&path).unwrap_err().to_string();
+        assert!(open_error.contains("not a readable directory"), "{open_error}");
         let directory = BackupDir::create(&path).unwrap();
         let error = BackupDir::open(&path).unwrap_err().to_string();
         assert!(error.contains("interrupted"), "{error}");

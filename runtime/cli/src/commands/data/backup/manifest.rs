@@ -156,38 +156,40 @@ impl BackupManifest {
 
     /// Returns the metadata of each workload in the backup.
     pub(crate) fn names(&self) -> BTreeMap<String, SavedWorkloadState> {
-        let left = |names: &BTreeMap<String, UndeployedWorkload>, scope| {
-            let saved = names
-                .iter()
-                .map(|(name, left)| (name.clone(), SavedWorkloadState::undeployed(left.clone(), scope)));
-            saved.collect::<Vec<_>>()
+        let undeployed_names = |names: &BTreeMap<String, UndeployedWorkload>, scope| {
+            let saved_names = names.iter().map(|(name, undeployed_names)| {
+                (name.clone(), SavedWorkloadState::undeployed(undeployed_names.clone(), scope))
+            });
+            saved_names.collect::<Vec<_>>()
         };
-        let shards = left(&self.undeployed, StateScope::Shard);
-        let objects = left(&self.objects_left, StateScope::Object);
-        let deployed = self
+        let shards = undeployed_names(&self.undeployed, StateScope::Shard);
+        let objects = undeployed_names(&self.objects_left, StateScope::Object);
+        let deployed_names = self
             .workloads
             .iter()
             .map(|entry| (entry.name.clone(), SavedWorkloadState::Deployed(entry.to_saved())));
-        shards.into_iter().chain(objects).chain(deployed).collect()
+        shards.into_iter().chain(objects).chain(deployed_names).collect()
     }
 
     /// Returns the components that a restore requires, without duplicates.
     pub(crate) fn required_components(&self) -> Vec<Digest> {
         let names = self.names();
-        let mut needed: Vec<Digest> =
+        let mut digests: Vec<Digest> =
             names.values().flat_map(SavedWorkloadState::components).chain(self.weigher).collect();
-        needed.sort_unstable();
-        needed.dedup();
-        needed
+        digests.sort_unstable();
+        digests.dedup();
+        digests
     }
 
     /// Returns the components that a restore can do without: the shard functions of undeployed workloads,
     /// which are needed only to deploy them again.
     pub(crate) fn optional_components(&self) -> Vec<Digest> {
-        let needed = self.required_components();
-        let left = self.undeployed.values().chain(self.objects_left.values());
-        let functions = left.filter_map(|left| left.shard_function);
-        let mut optional: Vec<Digest> = functions.filter(|function| !needed.contains(function)).collect();
+        let required_digests = self.required_components();
+        let undeployed_workloads = self.undeployed.values().chain(self.objects_left.values());
+        let functions =
+            undeployed_workloads.filter_map(|undeployed_workloads| undeployed_workloads.shard_function);
+        let mut optional: Vec<Digest> =
+            functions.filter(|function| !required_digests.contains(function)).collect();
         optional.sort_unstable();
         optional.dedup();
         optional
@@ -202,9 +204,9 @@ impl BackupManifest {
 
 impl WorkloadEntry {
     /// Creates an entry from a workload's metadata. Returns `None` if it has no current version.
-    fn from_saved(name: String, saved: SavedWorkload) -> Option<WorkloadEntry> {
-        let spec = saved.version(saved.current)?.spec.clone();
-        Some(WorkloadEntry { name, version: saved.current, spec, kept: Some(saved) })
+    fn from_saved(name: String, saved_workload: SavedWorkload) -> Option<WorkloadEntry> {
+        let spec = saved_workload.version(saved_workload.current)?.spec.clone();
+        Some(WorkloadEntry { name, version: saved_workload.current, spec, kept: Some(saved_workload) })
     }
 
     /// Returns the workload's full metadata. For an older backup, it contains only the current version.
@@ -263,7 +265,7 @@ mod tests {
             canary: Some(SavedCanary { version: 3, share: "50%".parse().unwrap(), shards: vec![ShardId(1)] }),
             require_labels: BTreeMap::from([("disk".to_owned(), "nvme".to_owned())]),
         };
-        let left = UndeployedWorkload {
+        let undeployed_workload = UndeployedWorkload {
             newest: 4,
             shard_function: Some(Digest([8; 32])),
             key_from: Some("path:1".parse().unwrap()),
@@ -274,8 +276,8 @@ mod tests {
         };
         manifest.add_workloads(BTreeMap::from([
             ("w".to_owned(), SavedWorkloadState::Deployed(workload)),
-            ("gone".to_owned(), SavedWorkloadState::Undeployed(left.clone())),
-            ("objects".to_owned(), SavedWorkloadState::ObjectsLeft(left)),
+            ("gone".to_owned(), SavedWorkloadState::Undeployed(undeployed_workload.clone())),
+            ("objects".to_owned(), SavedWorkloadState::ObjectsLeft(undeployed_workload)),
         ]));
         manifest.settings.insert("move_rate".into(), "64MiB/s".into());
         manifest.built_in_weigher = Some("by-load".into());
@@ -296,20 +298,23 @@ mod tests {
 
     #[test]
     fn matches_golden_and_round_trips() {
-        let written = serde_json::to_string_pretty(&full_manifest()).unwrap();
-        assert_eq!(written.trim(), GOLDEN.trim(), "written:\n{written}");
-        let back: BackupManifest = serde_json::from_str(GOLDEN).unwrap();
-        assert_eq!(back.names(), full_manifest().names());
-        assert_eq!(back.names().len(), 3);
+        let json_text = serde_json::to_string_pretty(&full_manifest()).unwrap();
+        assert_eq!(json_text.trim(), GOLDEN.trim(), "written:\n{json_text}");
+        let parsed_manifest: BackupManifest = serde_json::from_str(GOLDEN).unwrap();
+        assert_eq!(parsed_manifest.names(), full_manifest().names());
+        assert_eq!(parsed_manifest.names().len(), 3);
     }
 
     #[test]
     fn reads_first_release_manifest() {
         let first: BackupManifest = serde_json::from_str(FIRST).unwrap();
         let names = first.names();
-        let SavedWorkloadState::Deployed(saved) = &names["w"] else { panic!("{names:?}") };
+        let SavedWorkloadState::Deployed(saved_workload) = &names["w"] else { panic!("{names:?}") };
         let expected = SavedVersion { version: 2, before: None, spec: spec(2, Some(9)) };
-        assert_eq!((saved.current, saved.newest, &saved.versions), (2, 2, &vec![expected]));
+        assert_eq!(
+            (saved_workload.current, saved_workload.newest, &saved_workload.versions),
+            (2, 2, &vec![expected])
+        );
         assert_eq!(first.required_components(), [Digest([2; 32]), Digest([9; 32])]);
         assert!(first.undeployed.is_empty() && first.settings.is_empty());
     }
@@ -318,18 +323,20 @@ mod tests {
     fn keeps_all_first_release_fields() {
         let (first, now): (Value, Value) =
             (serde_json::from_str(FIRST).unwrap(), serde_json::from_str(GOLDEN).unwrap());
-        fn missing_fields(first: &Value, now: &Value, at: &str) -> Vec<String> {
+        fn missing_fields(first: &Value, now: &Value, json_path: &str) -> Vec<String> {
             match (first, now) {
                 (Value::Object(first), Value::Object(now)) => first
                     .iter()
                     .flat_map(|(name, first)| match now.get(name) {
-                        Some(now) => missing_fields(first, now, &format!("{at}/{name}")),
-                        None => vec![format!("{at}/{name}")],
+                        Some(now) => missing_fields(first, now, &format!("{json_path}/{name}")),
+                        None => vec![format!("{json_path}/{name}")],
                     })
                     .collect(),
-                (Value::Array(first), Value::Array(now)) => {
-                    first.iter().zip(now).flat_map(|(first, now)| missing_fields(first, now, at)).collect()
-                }
+                (Value::Array(first), Value::Array(now)) => first
+                    .iter()
+                    .zip(now)
+                    .flat_map(|(first, now)| missing_fields(first, now, json_path))
+                    .collect(),
                 _ => Vec::new(),
             }
         }

@@ -114,10 +114,10 @@ pub(crate) fn write_backup(
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let mut manifest = BackupManifest::new(status.cluster_id, status.shard_count, now);
     let query = BackupQuery { backup: getrandom::u64().ok() };
-    let saved = save_shards(client, directory, status.shard_count, &query);
+    let save_result = save_shards(client, directory, status.shard_count, &query);
     // If this fails, as it does with older nodes, the messages are released after 15 minutes.
     let _ = client.request(&RELEASE, "", &query, &(), SHORT_TIMEOUT);
-    let (shards, mut names) = saved?;
+    let (shards, mut names) = save_result?;
     names.extend(overrides);
     manifest.shards = sent_messages::remove_delivered(directory, &shards)?;
     manifest.secrets = secret_names(client, names.keys())?;
@@ -134,17 +134,18 @@ fn secret_names<'a>(
     client: &Client,
     workloads: impl Iterator<Item = &'a String>,
 ) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
-    let mut all = BTreeMap::new();
+    let mut names_by_workload = BTreeMap::new();
     for workload in workloads {
         let stored_secrets = match client.read_resource(&secrets::LIST, workload) {
             Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => break,
             stored_secrets => stored_secrets?.value,
         };
         if !stored_secrets.is_empty() {
-            all.insert(workload.clone(), stored_secrets.into_iter().map(|secret| secret.name).collect());
+            names_by_workload
+                .insert(workload.clone(), stored_secrets.into_iter().map(|secret| secret.name).collect());
         }
     }
-    Ok(all)
+    Ok(names_by_workload)
 }
 
 /// Saves all shards, then reads the workload metadata. Starts over if state is deleted in the meantime,
@@ -156,14 +157,14 @@ fn save_shards(
     query: &BackupQuery,
 ) -> anyhow::Result<(Vec<ShardEntry>, BTreeMap<String, SavedWorkloadState>)> {
     for _ in 0..ATTEMPTS_MAX {
-        let retained = Mutex::new(Instant::now());
+        let last_retained_at = Mutex::new(Instant::now());
         let guard = ConsistencyGuard::start(client, directory, query)?;
         let bar = progress::count("shards saved", u64::from(shards));
-        let saved = map_shards(0..shards, |shard| {
+        let saved_shards = map_shards(0..shards, |shard| {
             {
-                let mut since = retained.lock();
-                if since.elapsed() > RETAIN_INTERVAL {
-                    *since = retain(client, query)?;
+                let mut retained_at = last_retained_at.lock();
+                if retained_at.elapsed() > RETAIN_INTERVAL {
+                    *retained_at = retain(client, query)?;
                 }
             }
             let entry = save_shard(client, directory, shard)?;
@@ -173,14 +174,15 @@ fn save_shards(
         bar.finish_and_clear();
         // Read the metadata after the shards: a component must be able to read state written by earlier
         // versions, but not by later ones.
-        let read = saved.and_then(|saved| Ok((saved, workload_metadata(client)?)));
-        if let (Err(_), ConsistencyGuard::Operation(id)) = (&read, &guard) {
+        let read_result =
+            saved_shards.and_then(|saved_shards| Ok((saved_shards, workload_metadata(client)?)));
+        if let (Err(_), ConsistencyGuard::Operation(id)) = (&read_result, &guard) {
             // This only records the failure. If it fails too, the operation expires.
             let _ = operation_client::abort(client, *id);
         }
-        let (saved, names) = read?;
+        let (saved_shards, names) = read_result?;
         if guard.finish(client)? {
-            return Ok((saved, names));
+            return Ok((saved_shards, names));
         }
         bars::print_above(
             "shardloom: state was deleted or restored, or the backup expired: starting over".into(),
@@ -264,12 +266,12 @@ fn deletions(client: &Client) -> anyhow::Result<BTreeMap<String, u64>> {
 /// Makes senders retain delivered messages, which shards saved earlier do not contain. Returns the start of
 /// the retention period.
 fn retain(client: &Client, query: &BackupQuery) -> anyhow::Result<Instant> {
-    let since = Instant::now();
+    let started_at = Instant::now();
     match client.request(&RETAIN, "", query, &(), LONG_TIMEOUT) {
         Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {}
         retained => drop(retained?),
     }
-    Ok(since)
+    Ok(started_at)
 }
 
 fn save_shard(client: &Client, directory: &BackupDir, shard: u32) -> anyhow::Result<ShardEntry> {
@@ -319,9 +321,9 @@ fn save_components(
     directory: &BackupDir,
     manifest: &mut BackupManifest,
 ) -> anyhow::Result<()> {
-    let (needed, optional) = (manifest.required_components(), manifest.optional_components());
-    let bar = progress::count("components saved", (needed.len() + optional.len()) as u64);
-    for component in needed {
+    let (required_digests, optional) = (manifest.required_components(), manifest.optional_components());
+    let bar = progress::count("components saved", (required_digests.len() + optional.len()) as u64);
+    for component in required_digests {
         manifest.components.push(save_component(client, directory, component)?);
         bar.inc(1);
     }

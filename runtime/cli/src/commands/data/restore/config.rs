@@ -35,16 +35,19 @@ pub(crate) fn restore_config(client: &Client, manifest: &BackupManifest) -> anyh
     }
     let built_in = manifest.built_in_weigher.as_deref().filter(|_| manifest.weigher.is_none());
     let built_in = built_in.map(|name| name.parse().context("invalid weigher in the backup")).transpose()?;
-    let wanted = Choice { component: manifest.weigher, built_in };
-    if wanted == Choice::default() {
+    let backup_weigher = Choice { component: manifest.weigher, built_in };
+    if backup_weigher == Choice::default() {
         return Ok(config);
     }
     let current = client.read(&weigher::SHOW)?.value;
-    let names = (wanted.component.map(|one| one.to_string()), wanted.built_in.map(|one| one.to_string()));
+    let names = (
+        backup_weigher.component.map(|one| one.to_string()),
+        backup_weigher.built_in.map(|one| one.to_string()),
+    );
     match (current.component, current.built_in) {
         (None, None) => {
             config.weigher_error =
-                client.request(&weigher::SET, "", &(), &wanted, LONG_TIMEOUT).err().map(Into::into);
+                client.request(&weigher::SET, "", &(), &backup_weigher, LONG_TIMEOUT).err().map(Into::into);
         }
         current if current == names => {}
         _ => config.skipped.push("kept this cluster's weigher; the backup has a different one".into()),
@@ -53,19 +56,19 @@ pub(crate) fn restore_config(client: &Client, manifest: &BackupManifest) -> anyh
 }
 
 /// Decides which settings to take from the backup and which to keep.
-fn choose_settings(backup: &BTreeMap<String, String>, found: &[Setting]) -> RestoredConfig {
+fn choose_settings(backup: &BTreeMap<String, String>, current_settings: &[Setting]) -> RestoredConfig {
     let mut config = RestoredConfig::default();
     for (name, value) in backup {
-        let Some(current) = found.iter().find(|setting| setting.name == *name) else {
+        let Some(current) = current_settings.iter().find(|setting| setting.name == *name) else {
             config.skipped.push(format!("skipped unknown setting {name}; the backup has {value}"));
             continue;
         };
         // Never lower the replica count, which would make the restored data less durable.
-        let fewer = name == REPLICAS && number(value) < number(&current.text);
+        let reduces_replicas = name == REPLICAS && number(value) < number(&current.text);
         if current.text == *value {
             continue;
         }
-        if current.text == current.default_text && !fewer {
+        if current.text == current.default_text && !reduces_replicas {
             config.set.insert(name.clone(), value.clone());
         } else {
             config.skipped.push(format!("kept {name} at {}; the backup has {value}", current.text));

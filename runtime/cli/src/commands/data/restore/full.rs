@@ -53,10 +53,10 @@ impl RestoreJob<'_> {
     /// or `None` if the cluster already matched the backup.
     pub(crate) fn run(&self) -> anyhow::Result<Option<(u32, RestoredConfig)>> {
         self.backup.check_shard_count(self.client.read(&STATUS)?.value.shard_count)?;
-        let before = self.fetch_restores()?;
-        match self.restore(before.under_way.is_some()) {
+        let restores_before = self.fetch_restores()?;
+        match self.restore(restores_before.under_way.is_some()) {
             // A concurrent run of the same command finished first.
-            Err(_) if self.has_ended_since(before.ended) => Ok(Some((0, RestoredConfig::default()))),
+            Err(_) if self.has_ended_since(restores_before.ended) => Ok(Some((0, RestoredConfig::default()))),
             done => done,
         }
     }
@@ -74,25 +74,28 @@ impl RestoreJob<'_> {
                 Err(error) => return Err(error),
             }
         }
-        let existing = self.read_contents()?;
+        let existing_shards = self.read_contents()?;
         // If a restore has started in the meantime, the rows belong to that concurrent run.
         if !is_resumed && self.fetch_restores()?.under_way.is_none() {
-            check_empty(&existing)?;
+            check_empty(&existing_shards)?;
         }
-        let needed =
+        let required_digests =
             self.names.values().flat_map(SavedWorkloadState::components).chain(self.backup.manifest.weigher);
-        let needed = needed.collect();
-        let upload =
-            || with_retry("uploading components", || self.backup.upload(self.client, &needed, |_| true));
+        let required_digests = required_digests.collect();
+        let upload = || {
+            with_retry("uploading components", || {
+                self.backup.upload(self.client, &required_digests, |_| true)
+            })
+        };
         upload()?;
         let restore = self.begin()?;
         if self.invocation.is_some() {
             operation_client::announce(restore);
         }
         // The node that received the components may have failed before the others fetched them.
-        let sent =
+        let send_result =
             self.send_workloads(restore).or_else(|_| upload().and_then(|()| self.send_workloads(restore)));
-        match sent {
+        match send_result {
             Err(error) if !is_transient(&error) && self.is_in_progress()? => {
                 if !is_resumed {
                     // No row has been written, so release the lock.
@@ -102,8 +105,8 @@ impl RestoreJob<'_> {
                     "cannot deploy a workload from the backup (use --no-deploy to restore only the state)",
                 ))
             }
-            sent => {
-                match sent.and_then(|()| self.finish(restore, &existing)) {
+            send_result => {
+                match send_result.and_then(|()| self.finish(restore, &existing_shards)) {
                     Err(error) if is_transient(&error) => Err(error
                         .context("the restore may be incomplete; run the same command again to resume it")),
                     finished => finished.map(Some),
@@ -113,18 +116,22 @@ impl RestoreJob<'_> {
     }
 
     /// Writes the rows and the settings, and starts the workloads.
-    fn finish(&self, restore: u64, existing: &[ShardSummary]) -> anyhow::Result<(u32, RestoredConfig)> {
-        let restored = self.restore_rows(restore, existing)?;
+    fn finish(
+        &self,
+        restore: u64,
+        existing_shards: &[ShardSummary],
+    ) -> anyhow::Result<(u32, RestoredConfig)> {
+        let restored_rows = self.restore_rows(restore, existing_shards)?;
         let config =
             with_retry("restoring the settings", || restore_config(self.client, &self.backup.manifest))?;
         end_restore(self.client, restore)?;
-        Ok((restored, config))
+        Ok((restored_rows, config))
     }
 
     /// Starts or resumes the restore, and returns its id.
     fn begin(&self) -> anyhow::Result<u64> {
-        let whole = partial::begin_request(self.backup, &BTreeMap::new());
-        let request = Begin { invocation: self.invocation.clone(), ..whole };
+        let full_request = partial::begin_request(self.backup, &BTreeMap::new());
+        let request = Begin { invocation: self.invocation.clone(), ..full_request };
         let begin =
             || Ok(self.client.request(&restore::BEGIN, "", &(), &request, LONG_TIMEOUT)?.value.restore);
         with_retry("starting the restore", begin)
@@ -142,10 +149,12 @@ impl RestoreJob<'_> {
         }
     }
 
-    /// Returns whether the last restore to end was of this backup, and is not `before`.
-    fn has_ended_since(&self, before: Option<restore::Restore>) -> bool {
-        let ended = self.fetch_restores().ok().and_then(|restores| restores.ended);
-        ended.is_some_and(|ended| ended.backup == self.backup.digest.to_string() && Some(ended) != before)
+    /// Returns whether the last restore to end was of this backup, and is not `previous_restore`.
+    fn has_ended_since(&self, previous_restore: Option<restore::Restore>) -> bool {
+        let ended_restore = self.fetch_restores().ok().and_then(|restores| restores.ended);
+        ended_restore.is_some_and(|ended_restore| {
+            ended_restore.backup == self.backup.digest.to_string() && Some(ended_restore) != previous_restore
+        })
     }
 
     /// Returns whether this backup is being restored.
@@ -169,12 +178,13 @@ impl RestoreJob<'_> {
     /// Returns whether the cluster's workloads and state already match the backup. Fails if the cluster has
     /// deployed workloads, and they or their state differ from the backup.
     fn is_already_restored(&self) -> anyhow::Result<bool> {
-        let existing = self.client.read(&NAMES)?.value.into_iter();
-        let existing: BTreeMap<String, SavedWorkloadState> =
-            existing.map(|(name, saved)| (name, saved.0)).collect();
-        let mut deployed =
-            existing.iter().filter(|(_, saved)| matches!(saved, SavedWorkloadState::Deployed(_)));
-        let Some((first, _)) = deployed.clone().next() else { return Ok(false) };
+        let existing_names = self.client.read(&NAMES)?.value.into_iter();
+        let existing_names: BTreeMap<String, SavedWorkloadState> =
+            existing_names.map(|(name, saved_name)| (name, saved_name.0)).collect();
+        let mut deployed_names = existing_names
+            .iter()
+            .filter(|(_, saved_name)| matches!(saved_name, SavedWorkloadState::Deployed(_)));
+        let Some((first, _)) = deployed_names.clone().next() else { return Ok(false) };
         let conflict = |name: &str, but: &str| {
             format!(
                 "workload {name} is already deployed in this cluster, {but}. A full restore never \
@@ -182,18 +192,23 @@ impl RestoreJob<'_> {
                  --workload NAME"
             )
         };
-        if let Some((name, _)) = deployed.find(|(name, saved)| self.names.get(*name) != Some(*saved)) {
+        if let Some((name, _)) =
+            deployed_names.find(|(name, saved_name)| self.names.get(*name) != Some(*saved_name))
+        {
             bail!(conflict(name, "and does not match the backup"));
         }
-        let known = |(name, saved): (&String, &SavedWorkloadState)| {
-            *saved == SavedWorkloadState::Rows || existing.get(name) == Some(saved)
+        let is_present = |(name, saved_name): (&String, &SavedWorkloadState)| {
+            *saved_name == SavedWorkloadState::Rows || existing_names.get(name) == Some(saved_name)
         };
-        ensure!(self.names.iter().all(known), conflict(first, "but other workloads in the backup are not"));
+        ensure!(
+            self.names.iter().all(is_present),
+            conflict(first, "but other workloads in the backup are not")
+        );
         let bar = progress::count("shards compared", u64::from(self.backup.manifest.shard_count));
-        let compared = map_shards((0..).zip(&self.backup.contents), |(shard, expected)| {
-            let same = ShardSummary::fetch(self.client, shard)? == *expected;
+        let compare_result = map_shards((0..).zip(&self.backup.contents), |(shard, expected)| {
+            let is_same = ShardSummary::fetch(self.client, shard)? == *expected;
             ensure!(
-                same,
+                is_same,
                 "the state of shard {shard} differs from the backup, and a full restore never overwrites \
                  data. Restore into a new cluster, or replace the state of one workload with --workload \
                  NAME"
@@ -202,38 +217,38 @@ impl RestoreJob<'_> {
             Ok(())
         });
         bar.finish_and_clear();
-        compared.map(|_| true)
+        compare_result.map(|_| true)
     }
 
     /// Sends each workload's metadata. The nodes compile and validate the deployed versions.
     fn send_workloads(&self, restore: u64) -> anyhow::Result<()> {
-        for (name, saved) in &self.names {
+        for (name, saved_name) in &self.names {
             let wait = progress::spinner(format!("compiling and validating {name} on every node"));
-            let saved = Kept(saved.clone());
+            let saved_name = Kept(saved_name.clone());
             let send = || {
                 Ok(self.client.request(
                     &restore::PUT_METADATA,
                     name,
                     &Which { restore },
-                    &saved,
+                    &saved_name,
                     LONG_TIMEOUT,
                 )?)
             };
-            let sent = with_retry(name, send);
+            let send_result = with_retry(name, send);
             wait.finish_and_clear();
-            sent?;
+            send_result?;
         }
         Ok(())
     }
 
     /// Writes and verifies each shard that differs from the backup. Returns the number of shards restored,
     /// including empty ones.
-    fn restore_rows(&self, restore: u64, existing: &[ShardSummary]) -> anyhow::Result<u32> {
+    fn restore_rows(&self, restore: u64, existing_shards: &[ShardSummary]) -> anyhow::Result<u32> {
         let bar = progress::count("shards restored", u64::from(self.backup.manifest.shard_count));
-        let shards = self.backup.manifest.shards.iter().zip(&self.backup.contents).zip(existing);
-        let restored = map_shards(shards, |((entry, expected), existing)| {
-            let differs = expected != existing;
-            if differs {
+        let shards = self.backup.manifest.shards.iter().zip(&self.backup.contents).zip(existing_shards);
+        let restore_result = map_shards(shards, |((entry, expected), existing_shards)| {
+            let is_different = expected != existing_shards;
+            if is_different {
                 send_rows(self.client, restore, entry.shard, |sink| self.backup.directory.rows(entry, sink))?;
                 ensure!(
                     ShardSummary::fetch(self.client, entry.shard)? == *expected,
@@ -243,9 +258,9 @@ impl RestoreJob<'_> {
                 );
             }
             bar.inc(1);
-            Ok(u32::from(differs || existing.rows == 0))
+            Ok(u32::from(is_different || existing_shards.rows == 0))
         });
         bar.finish_and_clear();
-        Ok(restored?.into_iter().sum())
+        Ok(restore_result?.into_iter().sum())
     }
 }

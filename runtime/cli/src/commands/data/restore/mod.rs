@@ -81,18 +81,18 @@ impl Restore {
         self.run_since(global, &client, &operation_client::list(&client)?)
     }
 
-    /// Runs the command. It changes no workload that has changed since `seen` was read.
+    /// Runs the command. It changes no workload that has changed since `known_operations` was read.
     pub(crate) fn run_since(
         self,
         global: &Global,
         client: &Client,
-        seen: &OperationList,
+        known_operations: &OperationList,
     ) -> anyhow::Result<()> {
         let Some(path) = &self.directory else {
-            return abort_restore(client, global, seen, PromptMode::detect(self.yes));
+            return abort_restore(client, global, known_operations, PromptMode::detect(self.yes));
         };
         let options = Vec::from_iter(self.no_deploy.then(|| "--no-deploy".to_owned()));
-        let invocation = operation_client::invocation(seen, path, options);
+        let invocation = operation_client::invocation(known_operations, path, options);
         let backup = VerifiedBackup::open(path)?;
         let mut names = backup.names();
         if self.no_deploy {
@@ -103,8 +103,8 @@ impl Restore {
             }
         }
         if let Some(unknown) = self.workload.iter().find(|name| !names.contains_key(*name)) {
-            let known: Vec<&str> = names.keys().map(String::as_str).collect();
-            bail!("the backup has no workload {unknown:?}; it contains: {}", known.join(", "));
+            let known_names: Vec<&str> = names.keys().map(String::as_str).collect();
+            bail!("the backup has no workload {unknown:?}; it contains: {}", known_names.join(", "));
         }
         match (&self.workload[..], &self.key) {
             ([], _) => {
@@ -157,13 +157,13 @@ impl Restore {
         RestoreJob { client, backup, names, invocation }: RestoreJob<'_>,
         global: &Global,
     ) -> anyhow::Result<()> {
-        let listed = Vec::from_iter(names.keys().map(String::as_str)).join(", ");
+        let name_list = Vec::from_iter(names.keys().map(String::as_str)).join(", ");
         let versions = if self.no_deploy { "" } else { " and versions" };
         let access_changes = access_changes(client, &names)?;
         for change in &access_changes {
             output::print_stderr(format!("shardloom: warning: {change}"));
         }
-        self.confirm(&format!("The state{versions} of {listed}"), backup)?;
+        self.confirm(&format!("The state{versions} of {name_list}"), backup)?;
         let rows = partial::restore(client, backup, &names, invocation)?;
         let follow_up = backup.follow_up(client, &names);
         let reply = json!({
@@ -178,7 +178,7 @@ impl Restore {
         global.output().print(&reply, || {
             let is_undeployed = self.no_deploy && follow_up.paused.len() < names.len();
             let note = if is_undeployed { PAUSED_UNTIL_DEPLOYED } else { "" };
-            format!("restored {listed} ({rows} row(s)){note}{}", follow_up.instructions())
+            format!("restored {name_list} ({rows} row(s)){note}{}", follow_up.instructions())
         })
     }
 
@@ -192,9 +192,9 @@ impl Restore {
         if PromptMode::detect(self.yes) == PromptMode::NonInteractive {
             return Ok(());
         }
-        let then = calendar::format_utc(backup.manifest.begun_at_unix_s.saturating_mul(1_000));
+        let backup_time = calendar::format_utc(backup.manifest.begun_at_unix_s.saturating_mul(1_000));
         prompt::confirm(&format!(
-            "{target} will be replaced from the backup taken at {then}. All later changes, including pending \
+            "{target} will be replaced from the backup taken at {backup_time}. All later changes, including pending \
              messages, will be lost unless you save them with `shardloom backup` first."
         ))
     }
@@ -246,8 +246,8 @@ impl Restore {
     }
 }
 
-fn warn_of_omitted(omitted: BTreeMap<String, Vec<u64>>) {
-    for (name, versions) in omitted {
+fn warn_of_omitted(omitted_versions: BTreeMap<String, Vec<u64>>) {
+    for (name, versions) in omitted_versions {
         let versions = Vec::from_iter(versions.iter().map(u64::to_string)).join(", ");
         output::print_stderr(format!(
             "shardloom: warning: old version(s) {versions} of {name} are not restored, because one restore request \
@@ -264,8 +264,8 @@ fn access_changes(
     let mut changes = BTreeSet::new();
     for deployed in client.read(&shardloom_api::workloads::LIST)?.value {
         let (name, current) = (&deployed.name, &deployed.spec);
-        let Some(SavedWorkloadState::Deployed(restored)) = names.get(name) else { continue };
-        for spec in restored.running().map(|version| &version.spec) {
+        let Some(SavedWorkloadState::Deployed(restored_workload)) = names.get(name) else { continue };
+        for spec in restored_workload.running().map(|version| &version.spec) {
             if current.callers != AuthMode::Open && spec.callers != current.callers {
                 changes.insert(match spec.callers {
                     AuthMode::Open => {
@@ -285,13 +285,13 @@ fn access_changes(
 fn abort_restore(
     client: &Client,
     global: &Global,
-    seen: &OperationList,
+    known_operations: &OperationList,
     prompt_mode: PromptMode,
 ) -> anyhow::Result<()> {
-    if seen.index.is_some() {
-        let running = seen.running().find(|operation| operation.replaces_state);
-        let running = running.context("nothing to abort: no restore is in progress")?;
-        return operation_client::confirm_and_abort(global, client, running, prompt_mode);
+    if known_operations.index.is_some() {
+        let running_restore = known_operations.running().find(|operation| operation.replaces_state);
+        let running_restore = running_restore.context("nothing to abort: no restore is in progress")?;
+        return operation_client::confirm_and_abort(global, client, running_restore, prompt_mode);
     }
     let rows = abort(client, None)?;
     global

@@ -25,15 +25,15 @@ pub(crate) fn find(backup: &VerifiedBackup, workload: &str, key: &str) -> anyhow
     let shards = backup.manifest.shards.iter().zip(&backup.contents);
     for (entry, _) in shards.filter(|(_, contents)| contents.names.contains(workload)) {
         let mut extract = ObjectExtract::new(key);
-        let read = |extract: &mut ObjectExtract<'_>| {
+        let read_rows = |extract: &mut ObjectExtract<'_>| {
             backup.directory.rows(entry, |row| match row.split_key()? {
                 (name, key) if name == workload => Ok(extract.add_row(key, row.value.clone())?),
                 _ => Ok(()),
             })
         };
-        read(&mut extract)?;
+        read_rows(&mut extract)?;
         if extract.lacks_parts() {
-            read(&mut extract)?;
+            read_rows(&mut extract)?;
         }
         rows.extend(extract.into_rows()?);
         if exists(&rows) {
@@ -50,7 +50,7 @@ pub(crate) fn find(backup: &VerifiedBackup, workload: &str, key: &str) -> anyhow
 pub(crate) fn replace(client: &Client, workload: &str, key: &str, rows: &[StateRow]) -> anyhow::Result<()> {
     let (marker_key, value) = shared_marker();
     let marker = StateRow { key: marker_key, value };
-    let restored = match send(client, workload, key, rows.iter().chain([&marker])) {
+    let response = match send(client, workload, key, rows.iter().chain([&marker])) {
         Err(error) if is_level_9_rejection(&error) => {
             let object_rows: Vec<&StateRow> = rows.iter().filter(|row| !is_shared_row(&row.key)).collect();
             ensure!(
@@ -59,10 +59,10 @@ pub(crate) fn replace(client: &Client, workload: &str, key: &str, rows: &[StateR
             );
             send(client, workload, key, object_rows)?
         }
-        restored => restored?,
+        response => response?,
     };
     // The count includes the marker only if the cluster has applied the shared rows.
-    if restored <= rows.len() {
+    if response <= rows.len() {
         output::print_stderr(
             "shardloom: warning: only values and timers were restored. The object's messages and \
              idempotency records are unchanged: upgrade all nodes to restore them too",

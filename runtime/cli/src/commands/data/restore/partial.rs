@@ -48,8 +48,14 @@ pub(crate) fn restore(
 
 /// Builds the request that starts the restore of these workloads.
 pub(crate) fn begin_request(backup: &VerifiedBackup, names: &BTreeMap<String, SavedWorkloadState>) -> Begin {
-    let only = names.iter().map(|(name, saved)| (name.clone(), Kept(saved.clone()))).collect();
-    Begin { backup: backup.digest, only, undeployed_after: None, invocation: None, operation: None }
+    let selected_names = names.iter().map(|(name, saved)| (name.clone(), Kept(saved.clone()))).collect();
+    Begin {
+        backup: backup.digest,
+        only: selected_names,
+        undeployed_after: None,
+        invocation: None,
+        operation: None,
+    }
 }
 
 /// Computes the contents that each shard must have after the restore.
@@ -77,9 +83,9 @@ pub(crate) fn restore_rows(
         output::print_stderr("shardloom: the restore is complete; another run of the command finished it");
         Ok(expected.iter().map(|contents| contents.rows).sum())
     };
-    let needed: BTreeSet<_> = names.values().flat_map(|saved| saved.0.components()).collect();
+    let required_digests: BTreeSet<_> = names.values().flat_map(|saved| saved.0.components()).collect();
     let in_use = backup.manifest.optional_components();
-    backup.upload(client, &needed, |component| in_use.contains(component))?;
+    backup.upload(client, &required_digests, |component| in_use.contains(component))?;
     let wait = progress::spinner("compiling and validating the restored workloads on every node");
     let started = client.request(&BEGIN, "", &(), begin, LONG_TIMEOUT);
     wait.finish_and_clear();
@@ -101,7 +107,7 @@ pub(crate) fn restore_rows(
     }
 
     let bar = progress::count("shards restored", shards.len() as u64);
-    let restored = map_shards(shards.iter().zip(expected), |(entry, expected)| {
+    let restore_result = map_shards(shards.iter().zip(expected), |(entry, expected)| {
         if expected.rows > 0 {
             send_rows(client, restore, entry.shard, |sink| rows_of(entry, sink))?;
             let actual = ShardSummary::fetch_filtered(client, entry.shard, |name| names.contains_key(name))?;
@@ -111,8 +117,9 @@ pub(crate) fn restore_rows(
         Ok(expected.rows)
     });
     bar.finish_and_clear();
-    let ended = restored.and_then(|rows| end_restore(client, restore).map(|()| rows.into_iter().sum()));
-    let Err(error) = ended else { return ended };
+    let end_result =
+        restore_result.and_then(|rows| end_restore(client, restore).map(|()| rows.into_iter().sum()));
+    let Err(error) = end_result else { return end_result };
     // Repeating a restore that has ended starts a new one, which discards the writes made since.
     match fetch_progress(client, restore, names) {
         Ok(RestoreProgress::Completed) => completed_elsewhere(),

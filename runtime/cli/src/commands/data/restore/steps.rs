@@ -86,22 +86,24 @@ impl VerifiedBackup {
         Ok(())
     }
 
-    /// Uploads the components that are `needed` or `is_useful`. Ignores the rejection of one that is not
+    /// Uploads the components that are `required_digests` or `is_useful`. Ignores the rejection of one that is not
     /// needed, such as the shard function of an undeployed workload.
     pub(crate) fn upload(
         &self,
         client: &Client,
-        needed: &BTreeSet<Digest>,
+        required_digests: &BTreeSet<Digest>,
         is_useful: impl Fn(&Digest) -> bool,
     ) -> anyhow::Result<()> {
         let components = self.manifest.components.iter();
-        for component in components.filter(|file| needed.contains(&file.sha256) || is_useful(&file.sha256)) {
+        for component in
+            components.filter(|file| required_digests.contains(&file.sha256) || is_useful(&file.sha256))
+        {
             let mut bytes = Vec::new();
             std::io::Read::read_to_end(&mut self.directory.read(&component.file)?, &mut bytes)?;
             // Its imports were already accepted when it was deployed.
             let query = UploadQuery { allow_missing_imports: true };
             match upload_bytes(client, &component.sha256, &bytes, &query) {
-                Err(ClientError::Rejected { .. }) if !needed.contains(&component.sha256) => {}
+                Err(ClientError::Rejected { .. }) if !required_digests.contains(&component.sha256) => {}
                 sent => sent.with_context(|| component.file.clone())?,
             }
         }
@@ -115,18 +117,19 @@ impl VerifiedBackup {
         client: &Client,
         names: &BTreeMap<String, SavedWorkloadState>,
     ) -> RestoreFollowUp {
-        let deployed =
+        let deployed_workloads =
             client.read(&shardloom_api::workloads::LIST).map(|list| list.value).unwrap_or_default();
-        let paused =
-            deployed.into_iter().filter(|workload| workload.paused && names.contains_key(&workload.name));
+        let paused_workloads = deployed_workloads
+            .into_iter()
+            .filter(|workload| workload.paused && names.contains_key(&workload.name));
         let mut missing_secrets = self.manifest.secrets.clone();
         missing_secrets.retain(|workload, wanted| {
-            let found =
+            let existing_secrets =
                 client.read_resource(&secrets::LIST, workload).map(|list| list.value).unwrap_or_default();
-            wanted.retain(|name| found.iter().all(|secret| secret.name != *name));
+            wanted.retain(|name| existing_secrets.iter().all(|secret| secret.name != *name));
             names.contains_key(workload) && !wanted.is_empty()
         });
-        RestoreFollowUp { paused: paused.map(|workload| workload.name).collect(), missing_secrets }
+        RestoreFollowUp { paused: paused_workloads.map(|workload| workload.name).collect(), missing_secrets }
     }
 }
 
@@ -141,18 +144,18 @@ impl RestoreFollowUp {
                 )
             })
         });
-        let paused = self.paused.iter().take(PAUSED_LISTED_MAX).map(|workload| {
+        let paused_notices = self.paused.iter().take(PAUSED_LISTED_MAX).map(|workload| {
             format!(
                 "\ntimers and message delivery are paused for {workload}; run `shardloom resume {workload}`"
             )
         });
-        let more = (self.paused.len() > PAUSED_LISTED_MAX).then(|| {
-            let more = self.paused.len() - PAUSED_LISTED_MAX;
+        let overflow = (self.paused.len() > PAUSED_LISTED_MAX).then(|| {
+            let overflow = self.paused.len() - PAUSED_LISTED_MAX;
             format!(
-                "\n{more} more workload(s) are paused; run `shardloom resume --all` to resume every workload"
+                "\n{overflow} more workload(s) are paused; run `shardloom resume --all` to resume every workload"
             )
         });
-        secrets.chain(paused).chain(more).collect()
+        secrets.chain(paused_notices).chain(overflow).collect()
     }
 }
 

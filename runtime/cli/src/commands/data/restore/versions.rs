@@ -24,22 +24,29 @@ pub(crate) fn trim<'a>(
             histories.push((name, old_versions(workload), workload));
         }
     }
-    let mut removed = BTreeMap::<String, Vec<u64>>::new();
+    let mut removed_versions = BTreeMap::<String, Vec<u64>>::new();
     while total > VERSIONS_BYTES_MAX {
         let largest = histories.iter_mut().max_by_key(|(_, old, _)| old.values().sum::<usize>());
         let Some((name, old, workload)) = largest else { break };
         let Some((version, bytes)) = old.pop_first() else { break };
         workload.versions.retain(|saved| saved.version != version);
-        removed.entry((*name).clone()).or_default().push(version);
+        removed_versions.entry((*name).clone()).or_default().push(version);
         total -= bytes;
     }
-    removed
+    removed_versions
 }
 
 /// Returns the size of each version that is neither current nor the canary.
 fn old_versions(workload: &SavedWorkload) -> BTreeMap<u64, usize> {
-    let is_old = |saved: &&SavedVersion| workload.running().all(|running| running.version != saved.version);
-    workload.versions.iter().filter(is_old).map(|saved| (saved.version, json_bytes(saved))).collect()
+    let is_old = |saved_version: &&SavedVersion| {
+        workload.running().all(|running| running.version != saved_version.version)
+    };
+    workload
+        .versions
+        .iter()
+        .filter(is_old)
+        .map(|saved_version| (saved_version.version, json_bytes(saved_version)))
+        .collect()
 }
 
 fn json_bytes(value: &impl serde::Serialize) -> usize {

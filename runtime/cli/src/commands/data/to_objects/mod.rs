@@ -117,20 +117,20 @@ impl ToObjects {
         self.run_since(global, &client, &operation_client::list(&client)?)
     }
 
-    /// Runs the command. It does not start a conversion if the workload has changed since `seen` was read.
+    /// Runs the command. It does not start a conversion if the workload has changed since `known_operations` was read.
     pub(crate) fn run_since(
         mut self,
         global: &Global,
         client: &Client,
-        seen: &OperationList,
+        known_operations: &OperationList,
     ) -> anyhow::Result<()> {
         let name = &self.name.clone();
         let Conversion { plan, directory, operation, replaces_state } = match self
-            .find_interrupted(client, seen)?
+            .find_interrupted(client, known_operations)?
         {
             Some(conversion) => {
                 self.apply_default_patterns(&conversion.plan.kept)?;
-                if let Some(running) = conversion.operation.and_then(|id| seen.get(id)) {
+                if let Some(running) = conversion.operation.and_then(|id| known_operations.get(id)) {
                     ensure!(
                         running.options == self.options(),
                         "operation {0} was started with other patterns ({1}). Run `shardloom operations resume \
@@ -154,15 +154,15 @@ impl ToObjects {
                     return global.output().print(&json!({ "name": name, "objects": objects }), message);
                 }
                 self.confirm(objects, &senders)?;
-                self.start(client, seen, plan)?
+                self.start(client, known_operations, plan)?
             }
         };
         if let Some(id) = operation {
             operation_client::announce(id);
         }
         if directory.is_unfinished() {
-            let deployed = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(plan.kept))]);
-            backup::write_backup(client, &directory, deployed).map_err(|error| match operation {
+            let deployed_names = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(plan.kept))]);
+            backup::write_backup(client, &directory, deployed_names).map_err(|error| match operation {
                 Some(id) => self.explain_failure(client, id, error),
                 None => error.context(format!(
                     "{name} is undeployed and its state is unchanged. Run the same command again to resume"
@@ -189,9 +189,14 @@ impl ToObjects {
 
     /// Returns the conversion that an earlier run with this directory left unfinished. Fails if another
     /// operation locks the workload, or if that run is still using the directory.
-    fn find_interrupted(&self, client: &Client, seen: &OperationList) -> anyhow::Result<Option<Conversion>> {
+    fn find_interrupted(
+        &self,
+        client: &Client,
+        known_operations: &OperationList,
+    ) -> anyhow::Result<Option<Conversion>> {
         let plan = ConversionPlan::read(&self.directory).filter(|plan| !self.check && plan.name == self.name);
-        let holder = seen.running().find(|operation| operation.summary.workloads.contains(&self.name));
+        let holder =
+            known_operations.running().find(|operation| operation.summary.workloads.contains(&self.name));
         let is_resumed = match (&plan, holder) {
             (Some(ConversionPlan { token: None, cluster, .. }), _) => {
                 *cluster == client.read(&STATUS)?.value.cluster_id
@@ -237,11 +242,13 @@ impl ToObjects {
     fn start(
         &self,
         client: &Client,
-        seen: &OperationList,
+        known_operations: &OperationList,
         mut plan: ConversionPlan,
     ) -> anyhow::Result<Conversion> {
         let name = &self.name;
-        let Some(invocation) = operation_client::invocation(seen, &self.directory, self.options()) else {
+        let Some(invocation) =
+            operation_client::invocation(known_operations, &self.directory, self.options())
+        else {
             // Below format level 10, a deploy can still slip in between this check and the undeploy.
             let (latest, _) = self.plan(client)?;
             ensure!(
@@ -278,11 +285,11 @@ impl ToObjects {
     }
 
     /// Applies the default patterns if none were given.
-    fn apply_default_patterns(&mut self, saved: &SavedWorkload) -> anyhow::Result<()> {
+    fn apply_default_patterns(&mut self, saved_workload: &SavedWorkload) -> anyhow::Result<()> {
         if self.row.is_empty() && self.bucket.is_empty() {
             // Every name matches `{key}`, and only the built-in shard function can rule out a wrong key.
             ensure!(
-                current_spec(saved)?.shard_function.is_none(),
+                current_spec(saved_workload)?.shard_function.is_none(),
                 "{} has a custom shard function; use --row or --bucket to specify where the key appears in \
                  its row names",
                 self.name
@@ -321,10 +328,12 @@ impl ToObjects {
             "to-objects requires format level {REQUIRED_LEVEL}; upgrade all nodes first"
         );
         let mut names = client.read(&NAMES)?.value;
-        let Some(SavedWorkloadState::Deployed(saved)) = names.remove(name).map(|saved| saved.0) else {
+        let Some(SavedWorkloadState::Deployed(saved_workload)) =
+            names.remove(name).map(|saved_workload| saved_workload.0)
+        else {
             bail!("workload {name:?} not found; run `shardloom workloads` to list workloads");
         };
-        ensure!(saved.canary.is_none(), "{name} has a canary: promote it or roll it back first");
+        ensure!(saved_workload.canary.is_none(), "{name} has a canary: promote it or roll it back first");
         let grant = Grant::Call { workload: name.clone() };
         names.retain(|_, other| match &other.0 {
             SavedWorkloadState::Deployed(other) => {
@@ -337,16 +346,16 @@ impl ToObjects {
             cluster: status.cluster_id,
             name: name.clone(),
             was_paused,
-            kept: saved,
+            kept: saved_workload,
             token: None,
         };
         Ok((plan, names.into_keys().collect()))
     }
 
     /// Counts the objects. Fails if a row has no object, or if the converted rows would exceed `state_bytes`.
-    fn count_objects(&self, client: &Client, saved: &SavedWorkload) -> anyhow::Result<usize> {
+    fn count_objects(&self, client: &Client, saved_workload: &SavedWorkload) -> anyhow::Result<usize> {
         let (name, shard_count) = (&self.name, client.read(&STATUS)?.value.shard_count);
-        let mapper = self.row_mapper(saved, shard_count)?;
+        let mapper = self.row_mapper(saved_workload, shard_count)?;
         let shards = map_shards(0..shard_count, |shard| {
             let preview = contents::fold_rows(client, shard, |preview: &mut ShardPreview, row| {
                 let (workload, key) = row.split_key()?;
@@ -356,16 +365,16 @@ impl ToObjects {
                 if split_bucket_and_key(&key).is_some() {
                     preview.objects.insert(mapper.object_key(shard, &key)?);
                 }
-                let converted =
+                let converted_row =
                     preview.rescoping.convert_row(key, row.value, |key| mapper.object_key(shard, key))?;
-                preview.bytes += metered_bytes(&converted);
+                preview.bytes += metered_bytes(&converted_row);
                 Ok(())
             })?;
             Ok((preview.objects.len(), preview.bytes + metered_bytes(&preview.rescoping.finish()?)))
         });
         let shards = shards.context("nothing was changed")?;
         let fullest = shards.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
-        let limit = WriteLimits::from_workload(&current_spec(saved)?.limits).state_bytes;
+        let limit = WriteLimits::from_workload(&current_spec(saved_workload)?.limits).state_bytes;
         ensure!(
             fullest <= limit,
             "{name} would store {fullest} bytes on one shard after the conversion, over its limit of {limit}, because \
@@ -374,8 +383,8 @@ impl ToObjects {
         Ok(shards.iter().map(|(objects, _)| objects).sum())
     }
 
-    fn row_mapper(&self, saved: &SavedWorkload, shard_count: u32) -> anyhow::Result<RowMapper<'_>> {
-        let spec = current_spec(saved)?;
+    fn row_mapper(&self, saved_workload: &SavedWorkload, shard_count: u32) -> anyhow::Result<RowMapper<'_>> {
+        let spec = current_spec(saved_workload)?;
         ensure!(spec.state_scope == StateScope::Shard, "{} already uses object scope", self.name);
         Ok(RowMapper { args: self, shard_count: spec.shard_function.is_none().then_some(shard_count) })
     }
@@ -389,29 +398,29 @@ impl ToObjects {
         replaces_state: bool,
     ) -> anyhow::Result<(u64, u64)> {
         let name = &self.name;
-        let Some(SavedWorkloadState::Deployed(mut saved)) = backup.names().remove(name) else {
+        let Some(SavedWorkloadState::Deployed(mut saved_workload)) = backup.names().remove(name) else {
             bail!("{} does not contain a backup of {name}", self.directory.display());
         };
-        let mapper = self.row_mapper(&saved, backup.manifest.shard_count)?;
-        let mut spec = current_spec(&saved)?.clone();
+        let mapper = self.row_mapper(&saved_workload, backup.manifest.shard_count)?;
+        let mut spec = current_spec(&saved_workload)?.clone();
         spec.state_scope = StateScope::Object;
-        let version = saved.newest + 1;
+        let version = saved_workload.newest + 1;
         // Drop the old versions, because a rollback cannot return to shard scope.
-        saved.versions = vec![SavedVersion { version, before: None, spec }];
-        (saved.current, saved.newest) = (version, version);
-        let names = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(saved))]);
+        saved_workload.versions = vec![SavedVersion { version, before: None, spec }];
+        (saved_workload.current, saved_workload.newest) = (version, version);
+        let names = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(saved_workload))]);
         let rows_of: &RowSource<'_> = &|entry, sink| {
-            let mut rescoping = ScopeMigration::default();
+            let mut migration = ScopeMigration::default();
             backup.directory.rows(entry, |row| match row.split_key()? {
                 (workload, key) if workload == name => emit_rows(
                     name,
-                    rescoping
+                    migration
                         .convert_row(key, row.value.clone(), |key| mapper.object_key(entry.shard, key))?,
                     sink,
                 ),
                 _ => Ok(()),
             })?;
-            emit_rows(name, rescoping.finish()?, sink)
+            emit_rows(name, migration.finish()?, sink)
         };
         let expected = match (partial::expected_contents(backup, rows_of), operation) {
             // A row that matches no pattern can be written between the check and the undeploy.
@@ -456,16 +465,16 @@ impl ToObjects {
     }
 }
 
-fn current_spec(saved: &SavedWorkload) -> anyhow::Result<&WorkloadSpec> {
-    Ok(&saved.version(saved.current).context("the workload has no current version")?.spec)
+fn current_spec(saved_workload: &SavedWorkload) -> anyhow::Result<&WorkloadSpec> {
+    Ok(&saved_workload.version(saved_workload.current).context("the workload has no current version")?.spec)
 }
 
 /// Returns the bytes of these rows that count towards `state_bytes`. Idempotency records and feeds do not
 /// count.
 fn metered_bytes(rows: &[(Bytes, Bytes)]) -> u64 {
     let is_reply = |key: &Bytes| key.first().is_some_and(|kind| replies::KINDS.contains(kind));
-    let metered = rows.iter().filter(|(key, _)| !is_reply(key) && !is_feed_row(key));
-    metered.map(|(key, value)| (key.len() + value.len()) as u64).sum()
+    let metered_rows = rows.iter().filter(|(key, _)| !is_reply(key) && !is_feed_row(key));
+    metered_rows.map(|(key, value)| (key.len() + value.len()) as u64).sum()
 }
 
 fn emit_rows(workload: &str, rows: Vec<(Bytes, Bytes)>, sink: &mut RowSink<'_>) -> anyhow::Result<()> {

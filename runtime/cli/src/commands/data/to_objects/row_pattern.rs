@@ -46,7 +46,7 @@ impl RowPattern {
     /// delimiters.
     pub(crate) fn keys<'a>(&self, name: &'a [u8]) -> Vec<&'a str> {
         let (prefix, suffix) = (self.prefix.as_bytes(), self.suffix.as_bytes());
-        let starts = (0..=name.len()).filter(|start| match self.has_leading_wildcard {
+        let start_offsets = (0..=name.len()).filter(|start| match self.has_leading_wildcard {
             true => name[..*start].ends_with(prefix),
             false => name[..*start] == *prefix,
         });
@@ -54,8 +54,8 @@ impl RowPattern {
             true => name[*end..].starts_with(suffix),
             false => name[*end..] == *suffix,
         };
-        let keys =
-            starts.flat_map(|start| (start..=name.len()).filter(is_end).map(move |end| &name[start..end]));
+        let keys = start_offsets
+            .flat_map(|start| (start..=name.len()).filter(is_end).map(move |end| &name[start..end]));
         keys.filter_map(|key| str::from_utf8(key).ok()).filter(|key| !key.contains('\0')).collect()
     }
 }

@@ -25,12 +25,12 @@ const COMPILER: &str = "ziglang==0.17.0";
 
 pub(super) fn build(directory: &Path, out: &Path, world: &str) -> anyhow::Result<()> {
     let work = tempfile::tempdir().context("cannot create a temporary build directory")?;
-    let linked = write_bindings(&directory.join(WIT), world, work.path())?;
+    let link_inputs = write_bindings(&directory.join(WIT), world, work.path())?;
     let core = work.path().join("core.wasm");
     let mut zig = find_compiler(directory)?;
     zig.args(["cc", "-target", "wasm32-wasi", "-mexec-model=reactor", "-std=c11", "-Os", "-g"]);
     zig.args(["-Wall", "-Wextra", "-I", ".", "-I"]).arg(work.path());
-    run(zig.args(sources(directory)?).args(linked).arg("-o").arg(&core))?;
+    run(zig.args(sources(directory)?).args(link_inputs).arg("-o").arg(&core))?;
     let core = std::fs::read(&core).context("cannot read the module built by zig")?;
     let core = strip_debug_info(&core)?;
     let component = ComponentEncoder::default().validate(true).module(&core)?.encode()?;
@@ -40,16 +40,16 @@ pub(super) fn build(directory: &Path, out: &Path, world: &str) -> anyhow::Result
 /// Strips debug sections but keeps function names, which the log uses to show where a guest trapped. zig's
 /// linker can only strip both or neither.
 fn strip_debug_info(module: &[u8]) -> anyhow::Result<Vec<u8>> {
-    let mut stripped = Module::new();
+    let mut stripped_module = Module::new();
     for payload in Parser::new(0).parse_all(module) {
         let payload = payload?;
         let is_debug =
             matches!(&payload, Payload::CustomSection(custom) if custom.name().starts_with(".debug"));
         if let (Some((id, range)), false) = (payload.as_section(), is_debug) {
-            stripped.section(&RawSection { id, data: &module[range] });
+            stripped_module.section(&RawSection { id, data: &module[range] });
         }
     }
-    Ok(stripped.finish())
+    Ok(stripped_module.finish())
 }
 
 /// Environment variables that add this machine's headers and libraries, which other machines do not have.
@@ -113,13 +113,13 @@ fn write_bindings(wit: &Path, world: &str, work: &Path) -> anyhow::Result<Vec<Pa
     let options =
         wit_bindgen_c::Opts { rename_world: Some(world.to_owned()), ..wit_bindgen_c::Opts::default() };
     options.build().generate(&mut resolve, id, &mut files)?;
-    let mut linked = Vec::new();
+    let mut link_inputs = Vec::new();
     for (name, bytes) in files.iter() {
         let path = work.join(name);
         std::fs::write(&path, bytes).with_context(|| path.display().to_string())?;
         if !name.ends_with(".h") {
-            linked.push(path);
+            link_inputs.push(path);
         }
     }
-    Ok(linked)
+    Ok(link_inputs)
 }

@@ -59,10 +59,10 @@ impl BuildStatus {
         }
         let record = fs::read(directory.join(DIRECTORY).join(RECORD_FILE)).ok();
         let record: Option<BuildRecord> = record.and_then(|record| serde_json::from_slice(&record).ok());
-        let built = file_digest(&component)?;
-        let Some(record) = record.filter(|record| record.component == built) else {
-            let since = component.metadata().and_then(|metadata| metadata.modified()).ok();
-            let newer = sources(directory).find(|file| file.metadata.modified().ok() > since);
+        let component_digest = file_digest(&component)?;
+        let Some(record) = record.filter(|record| record.component == component_digest) else {
+            let built_at = component.metadata().and_then(|metadata| metadata.modified()).ok();
+            let newer = sources(directory).find(|file| file.metadata.modified().ok() > built_at);
             return Ok(BuildStatus::External(newer.map(|file| file.path)));
         };
         let now = with_packages(directory, &source_digest(directory, project))?;
@@ -148,21 +148,21 @@ mod tests {
     #[test]
     fn current_until_an_input_changes() {
         let directory = tempfile::tempdir().unwrap();
-        let at = directory.path();
+        let root = directory.path();
         let put = |path: &str, text: &str| {
-            fs::create_dir_all(at.join(path).parent().unwrap()).unwrap();
-            fs::write(at.join(path), text).unwrap();
+            fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
+            fs::write(root.join(path), text).unwrap();
         };
         put(PROJECT_FILE, "name = \"a\"\nlanguage = \"rust\"");
         put("src/lib.rs", "one");
         put(".venv/bin/python", "");
-        let project = Project::open(at).unwrap();
-        let status = || BuildStatus::check(at, &project).unwrap();
+        let project = Project::open(root).unwrap();
+        let status = || BuildStatus::check(root, &project).unwrap();
         let build = || {
-            let pending = PendingBuild::new(at, &project).unwrap();
+            let pending = PendingBuild::new(root, &project).unwrap();
             put("a.wasm", "built");
             put("Cargo.lock", "by the build");
-            pending.finish(&at.join("a.wasm")).unwrap();
+            pending.finish(&root.join("a.wasm")).unwrap();
             assert_eq!(status(), BuildStatus::Current);
         };
         assert_eq!(status(), BuildStatus::Missing);
@@ -182,10 +182,10 @@ mod tests {
             build();
         }
         // A failed build leaves the previous component in place.
-        PendingBuild::new(at, &project).unwrap();
+        PendingBuild::new(root, &project).unwrap();
         assert_eq!(status(), BuildStatus::OutOfDate);
         put("a.wasm", "from elsewhere");
         assert_eq!(status(), BuildStatus::External(None));
-        assert_eq!(fs::read_to_string(at.join(".shardloom/.gitignore")).unwrap(), "*\n");
+        assert_eq!(fs::read_to_string(root.join(".shardloom/.gitignore")).unwrap(), "*\n");
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn build(directory: &Path, out: &Path) -> anyhow::Result<()> {
     let Some(handler) = HANDLERS.into_iter().find(|handler| directory.join(handler).exists()) else {
         bail!("no handler found; expected {} or {}", HANDLERS[0], HANDLERS[1]);
     };
-    let isolated = |program| {
+    let isolated_command = |program| {
         let mut command = tool(program, directory);
         // It would add system directories to the package search path.
         command.env_remove("NODE_PATH");
@@ -28,7 +28,7 @@ pub(super) fn build(directory: &Path, out: &Path) -> anyhow::Result<()> {
     };
     let script = "node_modules/@shardloom/guest/bin/componentize.js";
     if !directory.join(script).exists() {
-        run(isolated("npm").args(["install", "--no-audit", "--no-fund", "--loglevel=error"]))?;
+        run(isolated_command("npm").args(["install", "--no-audit", "--no-fund", "--loglevel=error"]))?;
     }
     let out = std::path::absolute(out)?;
     if !directory.join(script).exists() {
@@ -36,7 +36,7 @@ pub(super) fn build(directory: &Path, out: &Path) -> anyhow::Result<()> {
     }
     // The script rejects packages from outside this directory.
     let project = std::path::absolute(directory)?;
-    let mut node = isolated("node");
+    let mut node = isolated_command("node");
     node.env("SHARDLOOM_PROJECT", project);
     run(node.arg(script).arg(handler).arg("--out").arg(out).args(["--wit", WIT]))
 }

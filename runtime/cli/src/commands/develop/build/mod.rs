@@ -77,7 +77,7 @@ fn format_summary(directory: &str, component: &str, bytes: usize, inspection: &I
 pub(crate) fn build(directory: &Path, project: &Project) -> anyhow::Result<PathBuf> {
     let out = project.component_path(directory);
     let pending = PendingBuild::new(directory, project)?;
-    let built = match project.language {
+    let build_result = match project.language {
         Language::Rust => rust::build(directory, &out),
         Language::Typescript | Language::Javascript => javascript::build(directory, &out),
         Language::Python => python::build(directory, &out),
@@ -87,7 +87,7 @@ pub(crate) fn build(directory: &Path, project: &Project) -> anyhow::Result<PathB
         Language::Go => go::build(directory, &out, go::SHARD_HANDLER),
         Language::C => c::build(directory, &out, c::SHARD_HANDLER),
     };
-    built.with_context(|| format!("building {} ({})", project.name, project.language))?;
+    build_result.with_context(|| format!("building {} ({})", project.name, project.language))?;
     pending.finish(&out)?;
     Ok(out)
 }

@@ -18,8 +18,8 @@ pub(super) fn tool(program: impl AsRef<std::ffi::OsStr>, directory: &Path) -> Co
 
 /// Returns whether a command runs and succeeds. Discards its output.
 pub(super) fn succeeds(command: &mut Command) -> bool {
-    let quiet = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    quiet.status().is_ok_and(|status| status.success())
+    let quiet_command = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    quiet_command.status().is_ok_and(|status| status.success())
 }
 
 /// Returns a command's standard output, if it runs and succeeds.

@@ -19,11 +19,12 @@ pub(super) fn python(venv: &Path) -> PathBuf {
 
 /// Returns the names and versions of a project's installed packages, sorted.
 pub(super) fn packages(directory: &Path) -> Vec<OsString> {
-    let entries = |at: PathBuf| fs::read_dir(at).into_iter().flatten().flatten();
+    let entries = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten();
     let libraries = find(directory).take(1).flat_map(|venv| entries(venv.join("lib")));
-    let installed = libraries.flat_map(|library| entries(library.path().join("site-packages")));
+    let installed_packages = libraries.flat_map(|library| entries(library.path().join("site-packages")));
     let is_dist_info = |name: &OsString| Path::new(name).extension().is_some_and(|kind| kind == "dist-info");
-    let mut packages: Vec<OsString> = installed.map(|entry| entry.file_name()).filter(is_dist_info).collect();
+    let mut packages: Vec<OsString> =
+        installed_packages.map(|entry| entry.file_name()).filter(is_dist_info).collect();
     packages.sort();
     packages
 }

@@ -94,8 +94,8 @@ struct ProjectFilesBuilder<'a> {
 impl ProjectFilesBuilder<'_> {
     /// Adds top-level template files. Substitutes the project name in the README and in files that end in
     /// `.in`.
-    fn add_template(&mut self, embedded: &[EmbeddedFile]) {
-        for (path, text) in embedded {
+    fn add_template(&mut self, embedded_files: &[EmbeddedFile]) {
+        for (path, text) in embedded_files {
             let (path, is_template) = match path.strip_suffix(".in") {
                 Some(path) => (path, true),
                 None => (*path, *path == "README.md"),
@@ -112,8 +112,8 @@ impl ProjectFilesBuilder<'_> {
     }
 
     /// Adds files verbatim under `prefix`.
-    fn add_under(&mut self, prefix: &str, embedded: &[EmbeddedFile]) {
-        for (path, text) in embedded {
+    fn add_under(&mut self, prefix: &str, embedded_files: &[EmbeddedFile]) {
+        for (path, text) in embedded_files {
             self.add(join_path(prefix, path), (*text).to_owned());
         }
     }
@@ -134,15 +134,15 @@ mod tests {
 
     use super::*;
 
-    /// Lists the files under a repository directory, except those in `excluded`.
-    fn files_under(directory: &str, excluded: &[&str]) -> BTreeSet<String> {
+    /// Lists the files under a repository directory, except those in `exclusions`.
+    fn files_under(directory: &str, exclusions: &[&str]) -> BTreeSet<String> {
         let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")).join(directory);
         let (mut paths, mut stack) = (BTreeSet::new(), vec![root.clone()]);
         while let Some(at) = stack.pop() {
             for entry in std::fs::read_dir(at).unwrap() {
                 let path = entry.unwrap().path();
                 let name = path.strip_prefix(&root).unwrap().to_str().unwrap().to_owned();
-                if excluded.iter().any(|out| name.starts_with(out)) {
+                if exclusions.iter().any(|out| name.starts_with(out)) {
                     continue;
                 }
                 if path.is_dir() {
@@ -155,8 +155,8 @@ mod tests {
         paths
     }
 
-    fn paths(embedded: &[EmbeddedFile]) -> BTreeSet<String> {
-        embedded.iter().map(|(path, _)| (*path).to_owned()).collect()
+    fn paths(embedded_files: &[EmbeddedFile]) -> BTreeSet<String> {
+        embedded_files.iter().map(|(path, _)| (*path).to_owned()).collect()
     }
 
     #[test]

@@ -51,14 +51,14 @@ impl New {
         let deploy = DeployOptions { key_from, state_scope, ..DeployOptions::default() };
         let project = Project { name: self.name.clone(), language: self.lang, deploy };
         // Write to a sibling directory and rename it, so that creation is atomic.
-        let staging = tempfile::Builder::new()
+        let staging_dir = tempfile::Builder::new()
             .prefix(".shardloom-new-")
             .tempdir_in(".")
             .context("cannot create a project in the current directory")?;
-        write(staging.path(), &project, self.http)?;
-        fs::set_permissions(staging.path(), fs::Permissions::from_mode(0o755))
+        write(staging_dir.path(), &project, self.http)?;
+        fs::set_permissions(staging_dir.path(), fs::Permissions::from_mode(0o755))
             .context("cannot set the permissions of the project directory")?;
-        fs::rename(staging.path(), &directory).with_context(|| directory.display().to_string())?;
+        fs::rename(staging_dir.path(), &directory).with_context(|| directory.display().to_string())?;
         // For scripts, TypeScript is reported under the name of its SDK.
         let typescript = self.lang == Language::Typescript;
         let language = if typescript { Language::Javascript } else { self.lang };

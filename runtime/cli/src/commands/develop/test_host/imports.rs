@@ -49,9 +49,9 @@ pub(super) fn execute_import(
             state.set_timer(TimerName { key, name: &name }, due, now, method, body)?.map(|()| reply)?
         }
         "repeat-timer" => {
-            let [name, every, first, zone]: [String; 4] =
+            let [name, interval, first, zone]: [String; 4] =
                 [args.next()?, args.next()?, args.next()?, args.next()?];
-            let due = TimerSpec::Calendar(CalendarSpec { every: &every, first: &first, zone: &zone });
+            let due = TimerSpec::Calendar(CalendarSpec { every: &interval, first: &first, zone: &zone });
             let (method, body) = (args.next()?, args.bytes()?.into());
             state.set_timer(TimerName { key, name: &name }, due, now, method, body)?.map(|()| reply)?
         }

@@ -227,16 +227,19 @@ impl TestSession {
     /// Starts a query nested in the current call, and replies with the sender. Replies with no value if the
     /// test must answer the query itself.
     fn begin_query(&mut self, mut args: LineReader<'_>) -> anyhow::Result<LineBuilder> {
-        let from = self.call.as_ref().context("cannot send a query: no call is in progress")?.key.clone();
-        let (to, key) = (args.optional::<String>()?, args.next::<String>()?);
+        let sender_key =
+            self.call.as_ref().context("cannot send a query: no call is in progress")?.key.clone();
+        let (target_workload, key) = (args.optional::<String>()?, args.next::<String>()?);
         self.invocation_kind.check_allowed("ask")?;
         queries::check(&key, &args.next::<String>()?, &args.bytes()?)?;
-        let own = self.name.clone();
-        if let Some(to) = to.filter(|to| *to != own) {
-            let is_granted = |spec: &WorkloadSpec| spec.grants.iter().any(|grant| grant.allows_queries(&to));
+        let own_name = self.name.clone();
+        if let Some(target_workload) = target_workload.filter(|target_workload| *target_workload != own_name)
+        {
+            let is_granted =
+                |spec: &WorkloadSpec| spec.grants.iter().any(|grant| grant.allows_queries(&target_workload));
             if !self.spec().is_none_or(is_granted) {
                 let message = format!(
-                    "{own} is not allowed to query {to:?}: add \"ask:{to}\" to grants in shardloom.toml"
+                    "{own_name} is not allowed to query {target_workload:?}: add \"ask:{target_workload}\" to grants in shardloom.toml"
                 );
                 return Err(Rejection::NotGranted(message).into());
             }
@@ -244,8 +247,10 @@ impl TestSession {
         }
         self.parent_call = self.call.replace(self.host.start_call(&key)?);
         self.invocation_kind = InvocationKind::ObjectQuery;
-        Ok(LineBuilder::ok()
-            .optional(queries::sender(&QuerySource::Object(ObjectName { workload: own, key: from }))))
+        Ok(LineBuilder::ok().optional(queries::sender(&QuerySource::Object(ObjectName {
+            workload: own_name,
+            key: sender_key,
+        }))))
     }
 
     fn notify(&mut self, command: &str, mut args: LineReader<'_>) -> anyhow::Result<()> {
@@ -265,19 +270,20 @@ impl TestSession {
     }
 
     fn send(&mut self, mut args: LineReader<'_>) -> anyhow::Result<()> {
-        let (own, to) = (&self.name, args.optional::<String>()?);
-        let to = to.as_ref().unwrap_or(own);
-        let is_granted = |spec: &WorkloadSpec| spec.grants.iter().any(|grant| grant.allows_messages(to));
-        let known = match to == own || self.spec().is_none_or(is_granted) {
+        let (own_name, target_workload) = (&self.name, args.optional::<String>()?);
+        let target_workload = target_workload.as_ref().unwrap_or(own_name);
+        let is_granted =
+            |spec: &WorkloadSpec| spec.grants.iter().any(|grant| grant.allows_messages(target_workload));
+        let known = match target_workload == own_name || self.spec().is_none_or(is_granted) {
             true => Ok(0),
             false => Err(format!(
-                "{own} is not allowed to send to {to:?}: add \"call:{to}\" to grants in shardloom.toml"
+                "{own_name} is not allowed to send to {target_workload:?}: add \"call:{target_workload}\" to grants in shardloom.toml"
             )),
         };
         let call = self.call.as_mut().context("cannot send a message: no call is in progress")?;
         let (key, method, body) = (args.next()?, args.next()?, args.bytes()?.into());
-        let sent = SentMessage { from: call.key.clone(), to: key, method, body, known: 0 };
-        Ok(call.transaction.send(to, sent, known)??)
+        let sent_message = SentMessage { from: call.key.clone(), to: key, method, body, known: 0 };
+        Ok(call.transaction.send(target_workload, sent_message, known)??)
     }
 
     /// Executes an import. Outside of a call, the test reads and writes the values of the key that it called

@@ -85,15 +85,15 @@ impl SnapshotReceiver {
     /// # Cancel safety
     ///
     /// If the future is dropped before it completes, the snapshot is discarded.
-    pub(crate) async fn handle_request(&self, from: NodeId, body: &Bytes) -> Result<Bytes, EnvelopeError> {
+    pub(crate) async fn handle_request(&self, sender: NodeId, body: &Bytes) -> Result<Bytes, EnvelopeError> {
         let part: SnapshotPart = envelope::decode(MessageKind::Snapshot, body)?;
-        let verdict: PartVerdict = self.store_part(from, part).await;
+        let verdict: PartVerdict = self.store_part(sender, part).await;
         envelope::encode(MessageKind::SnapshotReply, &verdict)
     }
 
-    async fn store_part(&self, from: NodeId, part: SnapshotPart) -> PartVerdict {
+    async fn store_part(&self, sender: NodeId, part: SnapshotPart) -> PartVerdict {
         // The snapshot is out of the table in the meantime, so no other part of it is stored concurrently.
-        let mut snapshot = self.take_or_start(from, &part)?;
+        let mut snapshot = self.take_or_start(sender, &part)?;
         snapshot.digest.update(&part.rows);
         snapshot.unsynced_bytes +=
             part.rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
@@ -102,11 +102,11 @@ impl SnapshotReceiver {
             snapshot.unsynced_bytes = 0;
         }
         let (db, copy, rows) = (self.db.clone(), snapshot.side.copy, part.rows);
-        let stored = blocking(move || {
+        let store_task = blocking(move || {
             db.write_snapshot_rows(copy, rows)?;
             if sync { db.checkpoint().map(drop) } else { Ok(()) }
         });
-        stored.await.map_err(|error| error.to_string())?;
+        store_task.await.map_err(|error| error.to_string())?;
         match part.end {
             Some(end) => self.finish(snapshot, end).await,
             None => {
@@ -118,15 +118,17 @@ impl SnapshotReceiver {
         }
     }
 
-    fn take_or_start(&self, from: NodeId, part: &SnapshotPart) -> Result<IncomingSnapshot, String> {
+    fn take_or_start(&self, sender: NodeId, part: &SnapshotPart) -> Result<IncomingSnapshot, String> {
         let mut incoming = self.incoming();
-        let old = incoming.remove(&part.at.shard);
+        let previous_transfer = incoming.remove(&part.at.shard);
         if part.number > 0 {
             let next = |snapshot: &IncomingSnapshot| {
                 (snapshot.from, snapshot.at, snapshot.transfer, snapshot.next)
-                    == (from, part.at, part.transfer, part.number)
+                    == (sender, part.at, part.transfer, part.number)
             };
-            return old.filter(next).ok_or_else(|| "snapshot part arrived out of order".to_owned());
+            return previous_transfer
+                .filter(next)
+                .ok_or_else(|| "snapshot part arrived out of order".to_owned());
         }
         incoming.retain(|_, snapshot| snapshot.last_part_at.elapsed() < IDLE_TIMEOUT);
         if incoming.len() >= INCOMING_SNAPSHOTS_MAX {
@@ -137,7 +139,7 @@ impl SnapshotReceiver {
         }
         let copy = self.db.allocate_copy(part.at.shard);
         Ok(IncomingSnapshot {
-            from,
+            from: sender,
             at: part.at,
             transfer: part.transfer,
             next: 0,

@@ -77,15 +77,15 @@ impl SnapshotSender {
     ///
     /// Dropping the future aborts all transfers, and their receivers discard them.
     pub(crate) async fn run(mut self) {
-        let mut known: BTreeSet<(NodeId, ShardId)> = BTreeSet::new();
-        let mut waiting: VecDeque<SnapshotRequest> = VecDeque::new();
-        let mut sending: JoinSet<SnapshotRequest> = JoinSet::new();
+        let mut known_transfers: BTreeSet<(NodeId, ShardId)> = BTreeSet::new();
+        let mut queue: VecDeque<SnapshotRequest> = VecDeque::new();
+        let mut send_tasks: JoinSet<SnapshotRequest> = JoinSet::new();
         loop {
-            while sending.len() < SNAPSHOTS_IN_FLIGHT
-                && let Some(request) = waiting.pop_front()
+            while send_tasks.len() < SNAPSHOTS_IN_FLIGHT
+                && let Some(request) = queue.pop_front()
             {
                 let source = self.source.clone();
-                sending.spawn(async move {
+                send_tasks.spawn(async move {
                     source.send_and_log(request).await;
                     request
                 });
@@ -93,16 +93,16 @@ impl SnapshotSender {
             tokio::select! {
                 request = self.requests.recv() => {
                     let Some(request) = request else { return };
-                    let has_capacity = waiting.len() < SNAPSHOTS_WAITING_MAX;
-                    if has_capacity && known.insert((request.to, request.at.shard)) {
-                        waiting.push_back(request);
+                    let has_capacity = queue.len() < SNAPSHOTS_WAITING_MAX;
+                    if has_capacity && known_transfers.insert((request.to, request.at.shard)) {
+                        queue.push_back(request);
                     }
                 }
-                Some(sent) = sending.join_next(), if !sending.is_empty() => match sent {
-                    Ok(request) => drop(known.remove(&(request.to, request.at.shard))),
+                Some(sent) = send_tasks.join_next(), if !send_tasks.is_empty() => match sent {
+                    Ok(request) => drop(known_transfers.remove(&(request.to, request.at.shard))),
                     // The failed request is unknown, so forget all of them. The protocol will request them
                     // again.
-                    Err(_) => known.clear(),
+                    Err(_) => known_transfers.clear(),
                 }
             }
         }
@@ -136,9 +136,9 @@ impl SnapshotSource {
         let mut unsent = Vec::new();
         for number in 0.. {
             if unsent.is_empty() {
-                let Some(from) = start.take() else { break };
+                let Some(start_key) = start.take() else { break };
                 let (db, copy) = (self.db.clone(), current.copy);
-                (unsent, start) = blocking(move || read_part(&db, copy, from)).await?;
+                (unsent, start) = blocking(move || read_part(&db, copy, start_key)).await?;
             }
             let rows = take_rows(&mut unsent, self.rate_limiter.part_bytes());
             // Check after reading. No row of a copy is deleted while that copy is in use.
@@ -162,18 +162,18 @@ impl SnapshotSource {
     }
 
     /// Reports the position from which the log is needed, before the log can drop any later entry.
-    async fn start_transfer(&self, to: NodeId, at: ShardEpoch) -> CurrentCopy {
-        let _hold = self.unflushed.hold(at.shard).await;
-        let current = self.db.current(at.shard);
-        self.report(to, at, &current.meta, 0).await;
+    async fn start_transfer(&self, recipient: NodeId, shard_epoch: ShardEpoch) -> CurrentCopy {
+        let _hold = self.unflushed.hold(shard_epoch.shard).await;
+        let current = self.db.current(shard_epoch.shard);
+        self.report(recipient, shard_epoch, &current.meta, 0).await;
         current
     }
 
-    async fn report(&self, to: NodeId, at: ShardEpoch, meta: &ShardMeta, sent_bytes: u64) {
+    async fn report(&self, recipient: NodeId, shard_epoch: ShardEpoch, meta: &ShardMeta, sent_bytes: u64) {
         let whole_bytes = meta.bytes.values().sum::<u64>().max(sent_bytes);
         let transfer = SnapshotTransfer { base: meta.applied.position, sent_bytes, total_bytes: whole_bytes };
         // The shell is gone only when the node is shutting down.
-        let _ = self.events.send(StateEvent::Sent { to, at, transfer }).await;
+        let _ = self.events.send(StateEvent::Sent { to: recipient, at: shard_epoch, transfer }).await;
     }
 }
 
@@ -185,12 +185,12 @@ fn read_part(db: &StateDb, copy: StateCopy, mut start: Bytes) -> Result<PartRows
     while bytes < SNAPSHOT_PART_BYTES {
         let page = db.rows(copy, &start, SCAN_PAGE_ROWS)?;
         let last = page.last().map(|(key, _)| next_key(key));
-        let full = page.len() == SCAN_PAGE_ROWS;
+        let is_page_full = page.len() == SCAN_PAGE_ROWS;
         for (key, value) in page.into_iter().filter(|(key, _)| !is_meta(key)) {
             bytes += key.len() + value.len();
             rows.push((key, value));
         }
-        match last.filter(|_| full) {
+        match last.filter(|_| is_page_full) {
             Some(next) => start = next,
             None => return Ok((rows, None)),
         }
@@ -253,16 +253,17 @@ mod tests {
 
     #[test]
     fn part_overshoot_is_under_one_row() {
-        let all: Vec<(Bytes, Bytes)> = (0..50).map(|n| (vec![n].into(), vec![0; n.into()].into())).collect();
+        let all_rows: Vec<(Bytes, Bytes)> =
+            (0..50).map(|n| (vec![n].into(), vec![0; n.into()].into())).collect();
         for size in 1..1_400 {
-            let (mut unsent, mut sent) = (all.clone(), Vec::new());
+            let (mut unsent, mut sent_rows) = (all_rows.clone(), Vec::new());
             while !unsent.is_empty() {
                 let part = take_rows(&mut unsent, size);
                 let (_, before_last) = part.split_last().expect("a part has a row");
                 assert!(before_last.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() < size);
-                sent.extend(part);
+                sent_rows.extend(part);
             }
-            assert_eq!(sent, all);
+            assert_eq!(sent_rows, all_rows);
         }
     }
 }

@@ -46,26 +46,28 @@ fn last_cursor(headers: &HeaderMap) -> Option<ClientCursor> {
 }
 
 /// Subscribes a client and returns the event stream response.
-pub(crate) async fn open(stored: StoredRequest, headers: &HeaderMap, started: Instant) -> Response {
-    let (server, workload) = (Arc::clone(&stored.server), stored.target.workload.clone());
+pub(crate) async fn open(stored_request: StoredRequest, headers: &HeaderMap, started: Instant) -> Response {
+    let (server, workload) = (Arc::clone(&stored_request.server), stored_request.target.workload.clone());
     let respond = |result| respond(&server, &workload, result, None, started);
-    let after = last_cursor(headers);
-    let (subscription, answer) = match Subscription::open(stored, after).await.map_err(|result| *result) {
-        Ok(opened) => opened,
-        Err(result) if is_transient(&result) => {
-            let reason = result.as_ref().map_or_else(|problem| &*problem.detail, |_| "the workload is busy");
-            let text = format!(
-                ": {}\nretry: {}\n\n",
-                reason.replace(['\r', '\n'], " "),
-                rand::random_range(RETRY_MS)
-            );
-            return into_event_stream(respond(result), text.into());
-        }
-        Err(result) => return respond(result),
-    };
+    let resume_cursor = last_cursor(headers);
+    let (subscription, query_response) =
+        match Subscription::open(stored_request, resume_cursor).await.map_err(|result| *result) {
+            Ok(opened) => opened,
+            Err(result) if is_transient(&result) => {
+                let reason =
+                    result.as_ref().map_or_else(|problem| &*problem.detail, |_| "the workload is busy");
+                let text = format!(
+                    ": {}\nretry: {}\n\n",
+                    reason.replace(['\r', '\n'], " "),
+                    rand::random_range(RETRY_MS)
+                );
+                return into_event_stream(respond(result), text.into());
+            }
+            Err(result) => return respond(result),
+        };
     let mut first = format!("retry: {}\n", rand::random_range(RECONNECT_MS));
-    let state = answer.result.as_ref().map_or(&[][..], |reply| &reply.body);
-    match (after == Some(subscription.cursor()), str::from_utf8(state)) {
+    let state = query_response.result.as_ref().map_or(&[][..], |reply| &reply.body);
+    match (resume_cursor == Some(subscription.cursor()), str::from_utf8(state)) {
         // Send the ID in the same block: some clients forget their cursor at the end of a block without one.
         (true, _) => first.push_str(&format_heartbeat(subscription.cursor())),
         (false, Ok(state)) => write_event(&mut first, STATE, Some(subscription.cursor()), state),
@@ -82,7 +84,7 @@ pub(crate) async fn open(stored: StoredRequest, headers: &HeaderMap, started: In
         .map(move |text| in_flight.track_reply(text?.into()).ok())
         .take_while(|part| ready(part.is_some()));
     let parts = parts.filter_map(|part| ready(part.filter(|part| !part.is_empty()).map(Ok::<_, Infallible>)));
-    let mut response = into_event_stream(respond(Ok(answer)), Body::from_stream(parts));
+    let mut response = into_event_stream(respond(Ok(query_response)), Body::from_stream(parts));
     response.extensions_mut().insert(SubscriberResponse);
     response
 }

@@ -50,9 +50,10 @@ pub async fn handle_query(
         .await);
     }
     require_format_level(&server).await?;
-    let stored = StoredRequest::new(server, target, parts.headers);
-    let result = stored.call(CallKind::Query(Arc::new(QuerySource::Client)), None).await;
-    let mut response = respond(&stored.server, &stored.target.workload, result, Some(DEFAULT_TYPE), started);
+    let stored_request = StoredRequest::new(server, target, parts.headers);
+    let result = stored_request.call(CallKind::Query(Arc::new(QuerySource::Client)), None).await;
+    let mut response =
+        respond(&stored_request.server, &stored_request.target.workload, result, Some(DEFAULT_TYPE), started);
     response.headers_mut().entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     Ok(response)
 }
@@ -60,7 +61,7 @@ pub async fn handle_query(
 /// `POST /v1/workloads/{name}/ask`
 pub async fn query_all(
     State(server): State<Arc<NodeServer>>,
-    Authorized(by): Authorized,
+    Authorized(authorization): Authorized,
     PathParam(name): PathParam,
     RawQuery(options): RawQuery,
     body: Body,
@@ -68,13 +69,13 @@ pub async fn query_all(
     let (options, body): (AskQuery, _) =
         (parse_query(options.as_deref().unwrap_or_default())?, read_body(body).await?);
     object_scoped_workload(&server, &name)?;
-    let checked = queries::check("", &options.method, &body);
-    checked.map_err(|message| Problem::new(Code::BadRequest, message.to_string()))?;
+    let validation = queries::check("", &options.method, &body);
+    validation.map_err(|message| Problem::new(Code::BadRequest, message.to_string()))?;
     require_format_level(&server).await?;
     server
         .cluster
         .record_audit(
-            &by,
+            &authorization,
             format!("query the objects of {name} with method {:?}", options.method),
             None,
             None,

@@ -62,21 +62,26 @@ impl Drop for OpenSocketGuard {
     }
 }
 
-/// Serves a WebSocket until it closes. `buffered` holds the bytes read after the upgrade request, and `first`
+/// Serves a WebSocket until it closes. `buffered_bytes` holds the bytes read after the upgrade request, and `first`
 /// is the reply to that request.
-pub(crate) async fn serve(io: Box<dyn Duplex>, buffered: Bytes, subscription: Subscription, first: Bytes) {
+pub(crate) async fn serve(
+    io: Box<dyn Duplex>,
+    buffered_bytes: Bytes,
+    subscription: Subscription,
+    first: Bytes,
+) {
     let config = WebSocketConfig::default()
         .read_buffer_size(READ_BYTES)
         .max_frame_size(Some(MESSAGE_BYTES_MAX))
         .max_message_size(Some(MESSAGE_BYTES_MAX));
     let mut websocket =
-        ClientWebSocket::from_partially_read(io, buffered.into(), Role::Server, Some(config)).await;
-    let (stored, socket) = (Arc::clone(&subscription.request), SocketId(rand::random()));
-    stored.server.subscriptions.sockets().insert(socket);
-    let open = OpenSocketGuard(Arc::clone(&stored.server), socket);
-    let ((queue, messages), (replies, replied)) = (mpsc::channel(QUEUED_MAX), mpsc::channel(1));
+        ClientWebSocket::from_partially_read(io, buffered_bytes.into(), Role::Server, Some(config)).await;
+    let (stored_request, socket) = (Arc::clone(&subscription.request), SocketId(rand::random()));
+    stored_request.server.subscriptions.sockets().insert(socket);
+    let open = OpenSocketGuard(Arc::clone(&stored_request.server), socket);
+    let ((queue, messages), (replies, reply_receiver)) = (mpsc::channel(QUEUED_MAX), mpsc::channel(1));
     let relay_task = async move {
-        let close = match relay(&mut websocket, subscription, socket, first, queue, replied).await {
+        let close = match relay(&mut websocket, subscription, socket, first, queue, reply_receiver).await {
             Err(Error::Capacity(_)) => Some((CloseCode::Size, "message exceeds 64 KiB")),
             Err(Error::Protocol(_) | Error::Utf8(_)) => {
                 Some((CloseCode::Protocol, "protocol error (RFC 6455)"))
@@ -84,18 +89,18 @@ pub(crate) async fn serve(io: Box<dyn Duplex>, buffered: Bytes, subscription: Su
             ended => ended.unwrap_or_default(),
         };
         let frame = close.map(|(code, reason)| CloseFrame { code, reason: reason.into() });
-        let closed = async {
+        let close_handshake = async {
             let _ = websocket.close(frame).await;
             while let Some(Ok(_)) = websocket.next().await {}
         };
-        let _ = timeout(CLOSE_TIMEOUT, closed).await;
+        let _ = timeout(CLOSE_TIMEOUT, close_handshake).await;
     };
     let execute_task = async {
-        let is_watched = execute_messages(&stored, socket, messages, replies).await;
+        let is_watched = execute_messages(&stored_request, socket, messages, replies).await;
         // Unregister only after the last call: from here on, the owner may detect the close by itself.
         drop(open);
         if is_watched {
-            Box::pin(notify_closed(&stored.server, stored.object(), socket)).await;
+            Box::pin(notify_closed(&stored_request.server, stored_request.object(), socket)).await;
         }
     };
     tokio::join!(relay_task, execute_task);
@@ -109,7 +114,7 @@ async fn relay(
     socket: SocketId,
     first: Bytes,
     queue: mpsc::Sender<QueuedMessage>,
-    mut replied: mpsc::Receiver<Result<Bytes, CloseReason>>,
+    mut reply_receiver: mpsc::Receiver<Result<Bytes, CloseReason>>,
 ) -> Result<Option<CloseReason>, Error> {
     let in_flight = Arc::clone(&subscription.request.server.router.in_flight);
     let (mut updates, mut last_received) = (pin!(subscription.into_updates()), Instant::now());
@@ -131,7 +136,7 @@ async fn relay(
                     _ => {}
                 }
             }
-            Some(reply) = replied.recv() => match reply {
+            Some(reply) = reply_receiver.recv() => match reply {
                 Ok(reply) => send(websocket, reply).await?,
                 Err(close) => return Ok(Some(close)),
             },
@@ -159,28 +164,28 @@ async fn relay(
 /// Executes messages, including any still queued when the socket closes. Returns whether the object may need
 /// to be notified of the close.
 async fn execute_messages(
-    stored: &StoredRequest,
+    stored_request: &StoredRequest,
     socket: SocketId,
     mut messages: mpsc::Receiver<QueuedMessage>,
     replies: mpsc::Sender<Result<Bytes, CloseReason>>,
 ) -> bool {
     let mut context =
-        SocketContext { socket, node: stored.server.cluster.view().this_node, is_watched: false };
+        SocketContext { socket, node: stored_request.server.cluster.view().this_node, is_watched: false };
     while let Some(message) = messages.recv().await {
         let started = Instant::now();
         let result = match message {
             Ok((body, reservation)) => {
                 // The call makes its own reservation.
                 drop(reservation);
-                stored.call(CallKind::Socket(Arc::new(context)), Some(body)).await
+                stored_request.call(CallKind::Socket(Arc::new(context)), Some(body)).await
             }
             Err(problem) => Err(problem),
         };
-        record_metrics(&stored.server, &stored.target.workload, &result, started);
+        record_metrics(&stored_request.server, &stored_request.target.workload, &result, started);
         let reply = match result.and_then(|answer| answer.result.map_err(failure_problem)) {
             Ok(reply) => {
                 context.is_watched |= when_closed(&reply).is_some();
-                stored.server.router.in_flight.track_reply(reply.body).map_err(|_| RESTART)
+                stored_request.server.router.in_flight.track_reply(reply.body).map_err(|_| RESTART)
             }
             Err(problem) => error_reply(&problem),
         };

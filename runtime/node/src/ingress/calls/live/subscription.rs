@@ -190,40 +190,46 @@ struct AcceptedQuery {
 }
 
 impl Subscription {
-    /// Runs the client's query and subscribes. The subscription resumes at `after` if possible, and otherwise
+    /// Runs the client's query and subscribes. The subscription resumes at `resume_cursor` if possible, and otherwise
     /// starts right after the reply.
     pub(crate) async fn open(
-        stored: StoredRequest,
-        after: Option<ClientCursor>,
+        stored_request: StoredRequest,
+        resume_cursor: Option<ClientCursor>,
     ) -> Result<(Subscription, CallResponse), SubscribeFailure> {
-        let (server, reject) = (Arc::clone(&stored.server), |problem| Box::new(Err(problem)));
-        let checked = check_feed_key(&stored.target.key);
-        checked.map_err(|message| reject(Problem::new(Code::BadRequest, message.to_string())))?;
+        let (server, reject) = (Arc::clone(&stored_request.server), |problem| Box::new(Err(problem)));
+        let validation = check_feed_key(&stored_request.target.key);
+        validation.map_err(|message| reject(Problem::new(Code::BadRequest, message.to_string())))?;
         require_format_level(&server).await.map_err(reject)?;
         let permit = Arc::clone(&server.subscriptions.permits)
             .try_acquire_owned()
             .ok()
             .filter(|_| !is_unavailable(&server));
-        let full = "this node is not accepting subscribers: it is shutting down, is disconnected from the \
+        let rejection_message = "this node is not accepting subscribers: it is shutting down, is disconnected from the \
             cluster, or has reached `limits.followers_max`";
-        let permit = permit.ok_or_else(|| reject(Problem::new(Code::Overloaded, full)))?;
+        let permit = permit.ok_or_else(|| reject(Problem::new(Code::Overloaded, rejection_message)))?;
         server.metrics.subscribers.inc();
         let slot = SubscriberSlot { _permit: permit, server };
         // Register before running the query, so that notifications that overtake the reply are not lost.
-        let feed = slot.server.subscriptions.feed(stored.object());
-        let mut allowed =
-            run_query(&stored, &feed, after.map(|cursor| cursor.position), QueryInitiator::Client).await?;
-        if after.is_some_and(|cursor| {
-            cursor.position == allowed.subscriber.cursor() && cursor != client_cursor(&allowed.subscriber)
+        let feed = slot.server.subscriptions.feed(stored_request.object());
+        let mut query_response = run_query(
+            &stored_request,
+            &feed,
+            resume_cursor.map(|cursor| cursor.position),
+            QueryInitiator::Client,
+        )
+        .await?;
+        if resume_cursor.is_some_and(|cursor| {
+            cursor.position == query_response.subscriber.cursor()
+                && cursor != client_cursor(&query_response.subscriber)
         }) {
             // The topics have changed, so the client needs a new snapshot and its cursor.
-            allowed = run_query(&stored, &feed, None, QueryInitiator::Node).await?;
+            query_response = run_query(&stored_request, &feed, None, QueryInitiator::Node).await?;
         }
-        let AcceptedQuery { answer, subscriber: follower, authorization: leave } = allowed;
+        let AcceptedQuery { answer, subscriber: follower, authorization: leave } = query_response;
         let (next_heartbeat, alarm) = (Instant::now() + HEARTBEAT_INTERVAL, FeedWaiter::default());
         Ok((
             Subscription {
-                request: Arc::new(stored),
+                request: Arc::new(stored_request),
                 feed,
                 alarm,
                 subscriber: follower,
@@ -306,8 +312,8 @@ impl Subscription {
 
     /// Re-runs the query and returns the resulting update for the client, if any.
     async fn rerun_query(&mut self, reason: ReadOutcome) -> Option<SubscriptionUpdate> {
-        let after = (reason == ReadOutcome::Recheck).then(|| self.subscriber.cursor());
-        let query = run_query(&self.request, &self.feed, after, QueryInitiator::Node);
+        let resume_cursor = (reason == ReadOutcome::Recheck).then(|| self.subscriber.cursor());
+        let query = run_query(&self.request, &self.feed, resume_cursor, QueryInitiator::Node);
         let outcome = self.request.server.subscriptions.run_requery(&self.feed, query).await;
         let AcceptedQuery { answer, subscriber, authorization } = match outcome.map_err(|result| *result) {
             Ok(allowed) => allowed,
@@ -324,7 +330,7 @@ impl Subscription {
             Err(_) => return Some(SubscriptionUpdate::End(SubscriptionEnd::Rejected)),
         };
         (self.authorization, self.pending_stop) = (authorization, None);
-        if after != Some(subscriber.cursor()) {
+        if resume_cursor != Some(subscriber.cursor()) {
             self.subscriber = subscriber;
             return Some(SubscriptionUpdate::State(
                 self.cursor(),
@@ -362,16 +368,19 @@ fn is_unavailable(server: &NodeServer) -> bool {
 }
 
 async fn run_query(
-    stored: &StoredRequest,
+    stored_request: &StoredRequest,
     feed: &Feed,
-    after: Option<EventId>,
+    resume_cursor: Option<EventId>,
     initiator: QueryInitiator,
 ) -> Result<AcceptedQuery, SubscribeFailure> {
-    let (view, ephemeral_count) = (stored.server.cluster.view(), feed.chain().ephemeral_count());
-    let query =
-        QuerySource::Follower { node: view.this_node, after, is_again: initiator == QueryInitiator::Node };
-    let result = stored.call(CallKind::Query(Arc::new(query)), None).await;
-    let reply = result.as_ref().ok().and_then(|answer| answer.result.as_ref().ok());
+    let (view, ephemeral_count) = (stored_request.server.cluster.view(), feed.chain().ephemeral_count());
+    let query = QuerySource::Follower {
+        node: view.this_node,
+        after: resume_cursor,
+        is_again: initiator == QueryInitiator::Node,
+    };
+    let result = stored_request.call(CallKind::Query(Arc::new(query)), None).await;
+    let reply = result.as_ref().ok().and_then(|response| response.result.as_ref().ok());
     let Some(reply) = reply.filter(|reply| (200..300).contains(&reply.status)) else {
         return Err(Box::new(result));
     };
@@ -380,16 +389,18 @@ async fn run_query(
         let message = format!(
             "the reply of {:?} does not allow subscriptions: the handler must set the header {FEED_HEADER} \
              to a list of topics or *",
-            stored.target.method_or_path()
+            stored_request.target.method_or_path()
         );
         return Err(Box::new(Err(Problem::new(Code::BadRequest, message))));
     };
-    let answer = result.map_err(|problem| Box::new(Err(problem)))?;
-    *feed.shard() = Some(answer.location.shard);
-    let authorization =
-        (view.subscription_basis(&stored.target.workload), Instant::now() + stored.authorization_ttl());
+    let response = result.map_err(|problem| Box::new(Err(problem)))?;
+    *feed.shard() = Some(response.location.shard);
+    let authorization = (
+        view.subscription_basis(&stored_request.target.workload),
+        Instant::now() + stored_request.authorization_ttl(),
+    );
     Ok(AcceptedQuery {
-        answer,
+        answer: response,
         subscriber: Subscriber::new(position, topics, ephemeral_count),
         authorization,
     })

@@ -47,17 +47,17 @@ pub(crate) async fn open(
         Err(problem) => return problem.into_response(),
     };
     let (mut headers, workload) = (request.into_parts().0.headers, target.workload.clone());
-    let offered = extract_token(&mut headers);
-    let (subscription, answer) =
+    let offered_protocols = extract_token(&mut headers);
+    let (subscription, query_response) =
         match Subscription::open(StoredRequest::new(Arc::clone(&server), target, headers), None).await {
             Ok(opened) => opened,
             Err(result) => return respond(&server, &workload, *result, None, started),
         };
-    let first = answer.result.as_ref().map(|reply| reply.body.clone()).unwrap_or_default();
+    let first = query_response.result.as_ref().map(|reply| reply.body.clone()).unwrap_or_default();
     let Ok(first) = server.router.in_flight.track_reply(first) else {
         return Problem::new(Code::Overloaded, "too many unread replies on this node").into_response();
     };
-    let mut response = respond(&server, &workload, Ok(answer), None, started);
+    let mut response = respond(&server, &workload, Ok(query_response), None, started);
     (*response.status_mut(), *response.body_mut()) = (StatusCode::SWITCHING_PROTOCOLS, Body::empty());
     let headers = response.headers_mut();
     for name in [header::CONTENT_TYPE, header::CONTENT_ENCODING, header::SEC_WEBSOCKET_EXTENSIONS] {
@@ -66,7 +66,7 @@ pub(crate) async fn open(
     headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
     headers.insert(header::SEC_WEBSOCKET_ACCEPT, accept);
-    if offered.iter().any(|protocol| protocol == SUBPROTOCOL) {
+    if offered_protocols.iter().any(|protocol| protocol == SUBPROTOCOL) {
         headers.entry(header::SEC_WEBSOCKET_PROTOCOL).or_insert(HeaderValue::from_static(SUBPROTOCOL));
     }
     let handler = move |io, buffered| socket::serve(io, buffered, subscription, first).boxed();
@@ -104,37 +104,40 @@ fn is_origin_allowed(server: &NodeServer, version: &Workload, request: &Request,
     let (proxies, node_origins) =
         server.http.get().map(|http| (&http.trusted_proxies[..], &http.origins[..])).unwrap_or_default();
     let workload_origins = version.spec.origins.iter();
-    let mut allowed =
-        node_origins.iter().map(String::as_str).chain(workload_origins.map(|allowed| allowed.as_str()));
+    let mut allowed_origins = node_origins
+        .iter()
+        .map(String::as_str)
+        .chain(workload_origins.map(|allowed_origins| allowed_origins.as_str()));
     let host = ForwardingInfo::from_request(request, proxies).host;
     let host = host.as_deref().or(authority_of(request));
     let is_same_origin =
         origin.split_once("://").zip(host).is_some_and(|((_, from), host)| from.eq_ignore_ascii_case(host));
     // As in CORS, `*` does not cover requests with cookies.
     is_same_origin
-        || allowed.any(|allowed| {
-            allowed == origin || (allowed == "*" && !request.headers().contains_key(header::COOKIE))
+        || allowed_origins.any(|allowed_origins| {
+            allowed_origins == origin
+                || (allowed_origins == "*" && !request.headers().contains_key(header::COOKIE))
         })
 }
 
 /// Moves a token from the subprotocols to the `authorization` header, and returns the remaining subprotocols.
 fn extract_token(headers: &mut HeaderMap) -> Vec<String> {
     let lines = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|line| line.to_str().ok());
-    let offered = lines.flat_map(|line| line.split(',')).map(|protocol| protocol.trim().to_owned());
-    let (tokens, others): (Vec<String>, Vec<String>) =
-        offered.partition(|protocol| protocol.starts_with(BEARER_PREFIX));
+    let offered_protocols = lines.flat_map(|line| line.split(',')).map(|protocol| protocol.trim().to_owned());
+    let (tokens, other_protocols): (Vec<String>, Vec<String>) =
+        offered_protocols.partition(|protocol| protocol.starts_with(BEARER_PREFIX));
     let Some(token) = tokens.first().and_then(|token| token.strip_prefix(BEARER_PREFIX)) else {
-        return others;
+        return other_protocols;
     };
     headers.remove(header::SEC_WEBSOCKET_PROTOCOL);
-    let moved = [
+    let rewritten_headers = [
         (header::AUTHORIZATION, format!("Bearer {token}")),
-        (header::SEC_WEBSOCKET_PROTOCOL, others.join(", ")),
+        (header::SEC_WEBSOCKET_PROTOCOL, other_protocols.join(", ")),
     ];
-    for (name, value) in moved {
+    for (name, value) in rewritten_headers {
         if let Ok(value) = HeaderValue::try_from(value) {
             headers.insert(name, value);
         }
     }
-    others
+    other_protocols
 }

@@ -26,7 +26,7 @@ pub fn find(
     query: Option<&str>,
     headers: &HeaderMap,
 ) -> Result<String, Problem> {
-    let extracted = match key_from {
+    let extracted_key = match key_from {
         KeyFrom::OrRandom(part) => match extract(part, path, query, headers)? {
             Some(key) => Some(key),
             None => Some(fallback_key(headers)?),
@@ -40,7 +40,7 @@ pub fn find(
         }
         _ => extract(key_from, path, query, headers)?,
     };
-    extracted.ok_or_else(|| {
+    extracted_key.ok_or_else(|| {
         let message =
             format!("the request has no {key_from}, which this workload uses as the key (--key-from)");
         Problem::new(Code::BadRequest, message)
@@ -54,14 +54,14 @@ pub fn explicit_key(
     query: Option<&str>,
     headers: &HeaderMap,
 ) -> Result<Option<String>, Problem> {
-    let extracted = extract(key_from, path, query, headers)?;
-    let extracted = match key_from {
+    let extracted_key = extract(key_from, path, query, headers)?;
+    let extracted_key = match key_from {
         KeyFrom::FromResponse(_) => {
-            extracted.as_deref().and_then(session::split_key).map(|(_, key)| key.to_owned())
+            extracted_key.as_deref().and_then(session::split_key).map(|(_, key)| key.to_owned())
         }
-        _ => extracted,
+        _ => extracted_key,
     };
-    Ok(extracted.filter(|key| !key.is_empty()))
+    Ok(extracted_key.filter(|key| !key.is_empty()))
 }
 
 /// Returns the value of the request part that `key_from` selects, if present.
@@ -141,8 +141,8 @@ fn cookies(headers: &HeaderMap, name: &str) -> Result<Vec<String>, Problem> {
                 && pair_name.trim() == name
             {
                 let value = value.trim();
-                let quoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
-                values.push(quoted.unwrap_or(value).to_owned());
+                let unquoted_value = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
+                values.push(unquoted_value.unwrap_or(value).to_owned());
             }
         }
     }
@@ -160,14 +160,14 @@ mod tests {
 
     use super::*;
 
-    fn key(from: &str, target: &str, headers: &[(&'static str, &str)]) -> Result<String, Code> {
+    fn key(key_from: &str, target: &str, headers: &[(&'static str, &str)]) -> Result<String, Code> {
         let (path, query) = match target.split_once('?') {
             Some((path, query)) => (path, Some(query)),
             None => (target, None),
         };
         let headers =
             headers.iter().map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap()));
-        find(&from.parse().unwrap(), path, query, &headers.collect()).map_err(|problem| problem.code)
+        find(&key_from.parse().unwrap(), path, query, &headers.collect()).map_err(|problem| problem.code)
     }
 
     #[test]
@@ -200,8 +200,8 @@ mod tests {
         // Without a key suffix, each request starts a new session.
         assert_ne!(key_for("mine"), key_for("mine"));
         assert_eq!(key("cookie:s,from-response", "/", &[("cookie", "s=1; s=2")]), Err(Code::BadRequest));
-        let again = || key("cookie:s,from-response", "/", &[("idempotency-key", "again")]);
-        assert_eq!(again(), again());
+        let key_for_retry = || key("cookie:s,from-response", "/", &[("idempotency-key", "again")]);
+        assert_eq!(key_for_retry(), key_for_retry());
     }
 
     #[test]

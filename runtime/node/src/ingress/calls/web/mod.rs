@@ -54,12 +54,12 @@ pub async fn serve(State(server): State<Arc<NodeServer>>, mut request: Request) 
         .then(|| Box::new((target.clone(), request.headers().clone())));
     let workload = target.workload.clone();
     let session = session::strip_key(&target, request.headers_mut());
-    let executed = if version.streams() {
+    let call_result = if version.streams() {
         stream::execute(&server, &view, &version, target, request, started).await
     } else {
         calls::execute(&server, &view, target, request).await.map(|answer| (answer, None))
     };
-    let (result, body) = match executed {
+    let (result, body) = match call_result {
         Ok((answer, body)) => (Ok(answer), body),
         Err(problem) => (Err(problem), None),
     };
@@ -166,15 +166,15 @@ fn parse_target(server: &NodeServer, view: &View, request: &Request) -> Result<C
             format!("{WEB_PREFIX}{}", uri.path()[WEB_PREFIX.len()..].split('/').next().unwrap_or_default())
         }
     };
-    let trusted = server.http.get().map_or(&[][..], |http| &http.trusted_proxies);
-    let forwarding = ForwardingInfo::from_request(request, trusted);
-    let forwarded_host = forwarding.host.as_deref().and_then(|host| host.parse::<Authority>().ok());
+    let trusted_proxies = server.http.get().map_or(&[][..], |http| &http.trusted_proxies);
+    let forwarding_info = ForwardingInfo::from_request(request, trusted_proxies);
+    let forwarded_host = forwarding_info.host.as_deref().and_then(|host| host.parse::<Authority>().ok());
     let host = match forwarded_host {
         Some(host) => host.as_str().to_owned(),
         None => authority(request, view)?,
     };
-    let tls = forwarding.scheme == "https";
-    let forwarded_headers = forwarding.into_headers(&base, &host);
+    let tls = forwarding_info.scheme == "https";
+    let forwarded_headers = forwarding_info.into_headers(&base, &host);
     let http = HttpTarget { tls, authority: host, path_and_query };
     let key_from = workload.spec.http.as_ref().map(|http| http.key_from.clone());
     let method = request.method().as_str().to_owned();
@@ -194,15 +194,17 @@ fn parse_target(server: &NodeServer, view: &View, request: &Request) -> Result<C
 
 /// Returns the host that the request is addressed to.
 fn authority(request: &Request, view: &View) -> Result<String, Problem> {
-    let bad = |message: &str| Problem::new(Code::BadRequest, message);
+    let bad_request = |message: &str| Problem::new(Code::BadRequest, message);
     if let Some(authority) = request.uri().authority() {
         return Ok(authority.as_str().to_owned());
     }
     let Some(host) = request.headers().get(header::HOST) else {
         // HTTP/1.0 has no host header, so use this node's address.
-        let own = view.members.get(&view.this_node).filter(|_| request.version() < Version::HTTP_11);
-        return own.map(|own| own.http.clone()).ok_or_else(|| bad("a host header is required"));
+        let this_member = view.members.get(&view.this_node).filter(|_| request.version() < Version::HTTP_11);
+        return this_member
+            .map(|this_member| this_member.http.clone())
+            .ok_or_else(|| bad_request("a host header is required"));
     };
     let host = host.to_str().ok().and_then(|host| host.parse::<Authority>().ok());
-    host.map(|host| host.as_str().to_owned()).ok_or_else(|| bad("the host header is invalid"))
+    host.map(|host| host.as_str().to_owned()).ok_or_else(|| bad_request("the host header is invalid"))
 }

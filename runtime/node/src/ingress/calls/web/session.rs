@@ -67,25 +67,26 @@ impl Session {
 
 /// Replaces the value of a `name=value` cookie pair, if it has the given name.
 fn map_cookie(pair: &str, name: &str, value: impl Fn(&str) -> Option<String>) -> Option<String> {
-    let (given, old) = pair.split_once('=').filter(|(given, _)| given.trim() == name)?;
-    value(old.trim()).map(|new| format!("{given}={new}"))
+    let (cookie_name, old_value) =
+        pair.split_once('=').filter(|(cookie_name, _)| cookie_name.trim() == name)?;
+    value(old_value.trim()).map(|new| format!("{cookie_name}={new}"))
 }
 
-fn map_key_header(part: &KeyFrom, headers: &mut HeaderMap, new: impl Fn(&str) -> Option<String>) {
+fn map_key_header(part: &KeyFrom, headers: &mut HeaderMap, rewrite: impl Fn(&str) -> Option<String>) {
     if let KeyFrom::Header(name) = part
         && let Ok(name) = name.parse()
     {
-        map_header(headers, &name, new);
+        map_header(headers, &name, rewrite);
     }
 }
 
-/// Replaces each value of a header with the result of `new`. Values for which it returns `None` are kept.
-fn map_header(headers: &mut HeaderMap, name: &HeaderName, new: impl Fn(&str) -> Option<String>) {
+/// Replaces each value of a header with the result of `rewrite`. Values for which it returns `None` are kept.
+fn map_header(headers: &mut HeaderMap, name: &HeaderName, rewrite: impl Fn(&str) -> Option<String>) {
     let lines: Vec<HeaderValue> = headers.get_all(name).iter().cloned().collect();
     headers.remove(name);
     for line in lines {
-        let changed = std::str::from_utf8(line.as_bytes()).ok().and_then(&new);
-        headers.append(name.clone(), changed.and_then(|text| text.parse().ok()).unwrap_or(line));
+        let new_value = std::str::from_utf8(line.as_bytes()).ok().and_then(&rewrite);
+        headers.append(name.clone(), new_value.and_then(|text| text.parse().ok()).unwrap_or(line));
     }
 }
 
@@ -98,12 +99,12 @@ mod tests {
 
     const KEY: &str = "00112233445566ff";
 
-    fn target(from: &str) -> CallTarget {
+    fn target(key_from: &str) -> CallTarget {
         CallTarget {
             workload: "w".into(),
             key: KEY.into(),
             method: "GET".into(),
-            key_from: Some(from.parse().unwrap()),
+            key_from: Some(key_from.parse().unwrap()),
             http: None::<HttpTarget>,
             kind: CallKind::Call,
             forwarded_headers: Vec::new(),
@@ -117,12 +118,12 @@ mod tests {
 
     /// Returns the request as the component sees it, and the response as the caller sees it.
     fn round_trip(
-        from: &str,
+        key_from: &str,
         request: &[(&'static str, &str)],
         response: &[(&'static str, &str)],
     ) -> [HeaderMap; 2] {
         let (mut request, mut response) = (headers(request), headers(response));
-        if let Some(session) = strip_key(&target(from), &mut request) {
+        if let Some(session) = strip_key(&target(key_from), &mut request) {
             session.append_key(&mut response);
         }
         [request, response]
@@ -131,23 +132,26 @@ mod tests {
     #[test]
     fn key_is_hidden_from_component() {
         let carried = format!("s~1~{KEY}");
-        let from = "header:mcp-session-id,from-response";
+        let key_from = "header:mcp-session-id,from-response";
         let line = |value: &'static str| [("mcp-session-id", value)];
         let carried = [("mcp-session-id", carried.as_str())];
-        assert_eq!(round_trip(from, &carried, &line("s~1")), [headers(&line("s~1")), headers(&carried)]);
+        assert_eq!(round_trip(key_from, &carried, &line("s~1")), [headers(&line("s~1")), headers(&carried)]);
         let cookies = [("cookie", format!("a=b~{KEY}; sid=s~{KEY}; c"))];
         let cookies = cookies.each_ref().map(|(name, value)| (*name, value.as_str()));
-        let given = [
+        let cookie_headers = [
             ("set-cookie", "a=1; Path=/"),
             ("set-cookie", "sid=s; Path=/; HttpOnly"),
             ("set-cookie", "sid="),
         ];
-        let [request, response] = round_trip("cookie:sid,from-response", &cookies, &given);
+        let [request, response] = round_trip("cookie:sid,from-response", &cookies, &cookie_headers);
         assert_eq!(request["cookie"], format!("a=b~{KEY}; sid=s; c"));
         let lines: Vec<_> = response.get_all("set-cookie").iter().collect();
         assert_eq!(lines, ["a=1; Path=/", &format!("sid=s~{KEY}; Path=/; HttpOnly"), "sid="]);
         // Without `from-response`, values are unchanged.
-        assert_eq!(round_trip("cookie:sid", &cookies, &given), [headers(&cookies), headers(&given)]);
+        assert_eq!(
+            round_trip("cookie:sid", &cookies, &cookie_headers),
+            [headers(&cookies), headers(&cookie_headers)]
+        );
     }
 
     #[test]

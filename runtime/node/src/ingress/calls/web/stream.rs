@@ -63,7 +63,7 @@ pub(crate) async fn execute(
         guest_headers.push((header::CONTENT_LENGTH.as_str().to_owned(), bytes.to_string()));
     }
     let idle_max = Duration::from_millis(server.timings.body_idle_ms);
-    let (parts, received) = mpsc::channel(CHUNKS_MAX);
+    let (parts, part_receiver) = mpsc::channel(CHUNKS_MAX);
     let path_and_query = request.uri().path_and_query().map_or_else(String::new, ToString::to_string);
     let (head, body) = request.into_parts();
     let body = request_body(body, idle_max);
@@ -87,13 +87,13 @@ pub(crate) async fn execute(
         // The span ends with the response head.
         calls::end_span(span, &result);
     }
-    let answer = result?;
-    let body = bodies.is_taken().then(|| match &answer.result {
+    let call_response = result?;
+    let body = bodies.is_taken().then(|| match &call_response.result {
         // A Trailers-Only response: the client expects the stream to end with the head.
         Ok(head) if grpc::is_trailers_only(&head.headers) => Body::empty(),
-        _ => response_body(received, reservation, permit),
+        _ => response_body(part_receiver, reservation, permit),
     });
-    Ok((answer, body))
+    Ok((call_response, body))
 }
 
 /// Streams the request body. Fails if it stalls while the guest is waiting for it.
@@ -111,17 +111,17 @@ fn request_body(body: Body, idle_max: Duration) -> IncomingBody {
 
 /// Streams the guest's response body. Dropping it stops the guest.
 fn response_body(
-    received: mpsc::Receiver<BodyPart>,
+    part_receiver: mpsc::Receiver<BodyPart>,
     reservation: InFlightPermit,
     permit: Option<KeyPermit>,
 ) -> Body {
     let guards = (reservation, permit);
-    let parts = stream::try_unfold((received, guards), |(mut received, guards)| async move {
-        match received.recv().await {
-            Some(BodyPart::Data(bytes)) => Ok(Some((Frame::data(bytes), (received, guards)))),
+    let parts = stream::try_unfold((part_receiver, guards), |(mut part_receiver, guards)| async move {
+        match part_receiver.recv().await {
+            Some(BodyPart::Data(bytes)) => Ok(Some((Frame::data(bytes), (part_receiver, guards)))),
             Some(BodyPart::Trailers(fields)) => {
                 let trailers = headers::from_guest(fields, None);
-                Ok(Some((Frame::trailers(trailers), (received, guards))))
+                Ok(Some((Frame::trailers(trailers), (part_receiver, guards))))
             }
             Some(BodyPart::End) => Ok(None),
             None => Err(io::Error::other("the component did not finish its response")),
@@ -141,8 +141,8 @@ mod tests {
     async fn unfinished_response_fails_and_releases_reservation() {
         let in_flight = InFlightLimiter::new(1, RESERVED_BYTES, Gauge::default());
         for (last, is_complete) in [(Some(BodyPart::End), true), (None, false)] {
-            let (parts, received) = mpsc::channel(CHUNKS_MAX);
-            let body = response_body(received, in_flight.enter(RESERVED_BYTES).unwrap(), None);
+            let (parts, part_receiver) = mpsc::channel(CHUNKS_MAX);
+            let body = response_body(part_receiver, in_flight.enter(RESERVED_BYTES).unwrap(), None);
             parts.send(BodyPart::Data(Bytes::from_static(b"some"))).await.unwrap();
             if let Some(last) = last {
                 parts.send(last).await.unwrap();
@@ -156,9 +156,9 @@ mod tests {
 
     #[tokio::test]
     async fn stalled_request_body_fails() {
-        let stalled = Body::from_stream(stream::pending::<Result<Bytes, io::Error>>());
+        let stalled_body = Body::from_stream(stream::pending::<Result<Bytes, io::Error>>());
         let idle_max = Duration::from_millis(20);
-        let error = request_body(stalled, idle_max).collect().await.unwrap_err();
+        let error = request_body(stalled_body, idle_max).collect().await.unwrap_err();
         assert_eq!(error, BodyError::Idle(idle_max));
     }
 }

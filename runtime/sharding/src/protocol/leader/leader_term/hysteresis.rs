@@ -29,9 +29,9 @@ impl PlanInputs<'_> {
             plan_with_reasons(map, self.members, self.weights, settings, self.cooling_down)
         };
         if !is_rebalancing {
-            let planned = plan(settings);
-            if !has_rebalancing_moves(&planned) {
-                return planned;
+            let planned_changes = plan(settings);
+            if !has_rebalancing_moves(&planned_changes) {
+                return planned_changes;
             }
         }
         plan(&PlanSettings { threshold_percent: settings.threshold_percent / 2, ..*settings })

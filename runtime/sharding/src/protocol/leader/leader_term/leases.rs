@@ -45,14 +45,14 @@ impl LeaderTerm {
         &self,
         config: &LeaderConfig<R>,
         now: Time,
-        old: NodeId,
+        old_owner: NodeId,
         epoch: Epoch,
     ) -> bool {
-        let own_expired =
-            self.nodes.leases_expired_before(old, now, epoch) || !config.rules.holds(Rule::WaitForLease);
+        let own_expired = self.nodes.leases_expired_before(old_owner, now, epoch)
+            || !config.rules.holds(Rule::WaitForLease);
         let earlier_expired =
             self.grantor.earlier_leases_expired(now) || !config.rules.holds(Rule::WaitAfterElection);
-        self.nodes.sealed_through(old) >= epoch || (own_expired && earlier_expired)
+        self.nodes.sealed_through(old_owner) >= epoch || (own_expired && earlier_expired)
     }
 
     /// Writes the lease bound that this leader needs to the control log, if it differs from the current one.

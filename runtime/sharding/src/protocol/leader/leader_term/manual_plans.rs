@@ -54,19 +54,21 @@ impl ManualPlans {
         self.waiting.retain(|planned| is_valid(&planned.change));
     }
 
-    fn save(&mut self, saved: SavedPlan) {
-        self.saved.retain(|old| old.id != saved.id);
-        self.saved.push_back(saved);
+    fn save(&mut self, saved_plan: SavedPlan) {
+        self.saved.retain(|old| old.id != saved_plan.id);
+        self.saved.push_back(saved_plan);
         if self.saved.len() > SAVED_PLANS_MAX {
             self.saved.pop_front();
         }
     }
 
     /// Queues the moves whose shards are not queued yet.
-    fn enqueue(&mut self, planned: Vec<PlannedChange>) {
-        let waiting: BTreeSet<ShardId> = self.waiting.iter().map(|planned| planned.change.shard).collect();
-        self.waiting.extend(planned.into_iter().filter(|new| !waiting.contains(&new.change.shard)));
-        self.waiting.sort_unstable_by_key(|planned| planned.change.shard);
+    fn enqueue(&mut self, planned_changes: Vec<PlannedChange>) {
+        let waiting_shards: BTreeSet<ShardId> =
+            self.waiting.iter().map(|planned_changes| planned_changes.change.shard).collect();
+        self.waiting
+            .extend(planned_changes.into_iter().filter(|new| !waiting_shards.contains(&new.change.shard)));
+        self.waiting.sort_unstable_by_key(|planned_changes| planned_changes.change.shard);
     }
 }
 
@@ -81,8 +83,9 @@ impl LeaderTerm {
     ) -> Result<PlanPreview, PlanRejection> {
         let settings = config.settings.plan;
         let cooling_down = self.cooldowns.active(now, config.settings.timing.cool_down);
-        let (preview, saved) = self.build_preview(config, now, control, request, &settings, &cooling_down)?;
-        self.manual_plans.save(saved);
+        let (preview, saved_plan) =
+            self.build_preview(config, now, control, request, &settings, &cooling_down)?;
+        self.manual_plans.save(saved_plan);
         Ok(preview)
     }
 
@@ -94,20 +97,20 @@ impl LeaderTerm {
         control: &ShardControl,
         order: RebalanceOrder,
     ) -> Result<AcceptedPlan, PlanRejection> {
-        let saved = match order {
+        let saved_plan = match order {
             RebalanceOrder::Plan(id) => {
-                let saved = self.manual_plans.saved.iter().find(|saved| saved.id == id);
-                let saved = saved.ok_or(PlanRejection::UnknownPlan(id))?;
-                if let Some(assumption) = saved.assumption {
+                let saved_plan = self.manual_plans.saved.iter().find(|saved_plan| saved_plan.id == id);
+                let saved_plan = saved_plan.ok_or(PlanRejection::UnknownPlan(id))?;
+                if let Some(assumption) = saved_plan.assumption {
                     return Err(PlanRejection::Hypothetical(id, assumption));
                 }
                 let map = control.committed();
                 let eligible = EligibleNodes::new(map, &self.effective_members(config, now));
-                let is_valid = |planned: &PlannedChange| eligible.accepts(map, &planned.change);
-                if saved.map_digest != map_digest(control) || !saved.planned.iter().all(is_valid) {
+                let is_valid = |planned_change: &PlannedChange| eligible.accepts(map, &planned_change.change);
+                if saved_plan.map_digest != map_digest(control) || !saved_plan.planned.iter().all(is_valid) {
                     return Err(PlanRejection::MapChanged(id));
                 }
-                saved.clone()
+                saved_plan.clone()
             }
             RebalanceOrder::Now => {
                 let settings = PlanSettings { threshold_percent: 0, moves_max: None, ..config.settings.plan };
@@ -122,13 +125,16 @@ impl LeaderTerm {
                 .1
             }
         };
-        let accepted = AcceptedPlan { id: saved.id, moves: saved.planned.len() as u32 };
+        let accepted_plan = AcceptedPlan { id: saved_plan.id, moves: saved_plan.planned.len() as u32 };
         // Skip the backoff, because the operator may know that the obstacle is gone.
-        saved.planned.iter().for_each(|planned| self.moves.clear_backoff(planned.change.shard));
-        self.manual_plans.enqueue(saved.planned);
+        saved_plan
+            .planned
+            .iter()
+            .for_each(|planned_change| self.moves.clear_backoff(planned_change.change.shard));
+        self.manual_plans.enqueue(saved_plan.planned);
         self.last_scan.stale = true;
         self.last_scan.scanned_at = None;
-        Ok(accepted)
+        Ok(accepted_plan)
     }
 
     fn build_preview<R: Rules>(
@@ -145,35 +151,45 @@ impl LeaderTerm {
             let member = members.iter_mut().find(|member| member.replica.node == *node);
             member.ok_or(PlanRejection::UnknownNode(*node))?.status = MemberStatus::Draining;
         }
-        let simulated = add_simulated_nodes(&mut members, request.with_nodes)?;
+        let simulated_nodes = add_simulated_nodes(&mut members, request.with_nodes)?;
         let weights = request.weights.as_ref().unwrap_or(&config.weights);
         if request.weights.is_some() && weights.len() != control.committed().shard_count() as usize {
             return Err(PlanRejection::WrongWeights);
         }
         let before = self.projected_map(control).unwrap_or_else(|| control.committed().clone());
         let inputs = PlanInputs { members: &members, weights, cooling_down };
-        let mut planned = inputs.plan(&before, settings, self.is_rebalancing);
-        planned.retain(|planned| {
-            let shard = planned.change.shard;
+        let mut planned_changes = inputs.plan(&before, settings, self.is_rebalancing);
+        planned_changes.retain(|planned_changes| {
+            let shard = planned_changes.change.shard;
             control.pending(shard).is_none() && !self.is_planned(shard)
         });
-        let after = apply_plan(&before, &planned);
-        let (old, new) = (balance(&before, &members, weights), balance(&after, &members, weights));
-        let none = NodeBalance::default();
+        let after = apply_plan(&before, &planned_changes);
+        let (old_balance, new_balance) =
+            (balance(&before, &members, weights), balance(&after, &members, weights));
+        let empty_balance = NodeBalance::default();
         let forecast = |(node, after): (&NodeId, &NodeBalance)| NodeForecast {
             node: *node,
-            simulated: simulated.iter().position(|candidate| candidate == node).map(|index| index as u32 + 1),
-            before: old.get(node).copied().unwrap_or(none),
+            simulated: simulated_nodes
+                .iter()
+                .position(|candidate| candidate == node)
+                .map(|index| index as u32 + 1),
+            before: old_balance.get(node).copied().unwrap_or(empty_balance),
             after: *after,
         };
-        let removed = old.keys().filter(|node| !new.contains_key(node)).map(|node| (node, &none));
-        let mut nodes: Vec<NodeForecast> = new.iter().chain(removed).map(forecast).collect();
+        let removed_nodes = old_balance
+            .keys()
+            .filter(|node| !new_balance.contains_key(node))
+            .map(|node| (node, &empty_balance));
+        let mut nodes: Vec<NodeForecast> = new_balance.iter().chain(removed_nodes).map(forecast).collect();
         nodes.sort_unstable_by_key(|forecast| (forecast.simulated, forecast.node));
-        let id = PlanId::new(control, &planned);
+        let id = PlanId::new(control, &planned_changes);
         let preview = PlanPreview {
             id,
             assumption: request.assumption(),
-            moves: planned.iter().map(|planned| to_planned_move(control.committed(), planned)).collect(),
+            moves: planned_changes
+                .iter()
+                .map(|planned_changes| to_planned_move(control.committed(), planned_changes))
+                .collect(),
             nodes,
             in_progress: (self.moves.changes().count() + self.manual_plans.waiting.len()) as u32,
             cooling_down: cooling_down.len() as u32,
@@ -181,14 +197,23 @@ impl LeaderTerm {
         };
         Ok((
             preview,
-            SavedPlan { id, map_digest: map_digest(control), planned, assumption: request.assumption() },
+            SavedPlan {
+                id,
+                map_digest: map_digest(control),
+                planned: planned_changes,
+                assumption: request.assumption(),
+            },
         ))
     }
 
     /// Whether the shard has a running or requested move.
     fn is_planned(&self, shard: ShardId) -> bool {
-        let ordered = self.manual_plans.waiting.iter().map(|planned| planned.change.shard);
-        self.moves.changes().map(|change| change.shard).chain(ordered).any(|planned| planned == shard)
+        let requested_shards = self.manual_plans.waiting.iter().map(|planned| planned.change.shard);
+        self.moves
+            .changes()
+            .map(|change| change.shard)
+            .chain(requested_shards)
+            .any(|planned| planned == shard)
     }
 }
 
@@ -205,9 +230,9 @@ fn add_simulated_nodes(members: &mut Vec<Member>, count: u32) -> Result<Vec<Node
         .collect();
     let sum: u64 = live.iter().map(|capacity| u64::from(*capacity)).sum();
     let capacity = sum.checked_div(live.len() as u64).unwrap_or(1).max(1) as u32;
-    let mut simulated = Vec::new();
+    let mut simulated_nodes = Vec::new();
     let mut next_id = u64::MAX;
-    while simulated.len() < count as usize {
+    while simulated_nodes.len() < count as usize {
         let node = NodeId(next_id);
         next_id -= 1;
         if members.iter().any(|member| member.replica.node == node) {
@@ -218,15 +243,15 @@ fn add_simulated_nodes(members: &mut Vec<Member>, count: u32) -> Result<Vec<Node
         let zone = zones.into_iter().min_by_key(|zone| (in_zone(*zone), *zone)).unwrap_or_default();
         let replica = Replica { node, disk: DiskId(node.0) };
         members.push(Member { replica, capacity, zone, status: MemberStatus::Live });
-        simulated.push(node);
+        simulated_nodes.push(node);
     }
-    Ok(simulated)
+    Ok(simulated_nodes)
 }
 
 /// Returns the map that results from the plan.
-fn apply_plan(before: &ShardMap, planned: &[PlannedChange]) -> ShardMap {
+fn apply_plan(before: &ShardMap, planned_changes: &[PlannedChange]) -> ShardMap {
     let mut map = before.clone();
-    for PlannedChange { change, .. } in planned {
+    for PlannedChange { change, .. } in planned_changes {
         // This fails only for changes that the control log also rejects.
         let _ = map.assign(change.shard, change.base, Some(change.owner), &change.replicas);
     }
@@ -234,13 +259,17 @@ fn apply_plan(before: &ShardMap, planned: &[PlannedChange]) -> ShardMap {
 }
 
 fn to_planned_move(committed: &ShardMap, PlannedChange { change, reason }: &PlannedChange) -> PlannedMove {
-    let old: Vec<Replica> = committed.replicas(change.shard).collect();
+    let old_replicas: Vec<Replica> = committed.replicas(change.shard).collect();
     PlannedMove {
         shard: change.shard,
         from: committed.owner(change.shard),
         to: change.owner,
-        gains: change.replicas.iter().filter(|new| !old.contains(new)).map(|new| new.node).collect(),
-        loses: old.iter().filter(|old| !change.replicas.contains(old)).map(|old| old.node).collect(),
+        gains: change.replicas.iter().filter(|new| !old_replicas.contains(new)).map(|new| new.node).collect(),
+        loses: old_replicas
+            .iter()
+            .filter(|old_replicas| !change.replicas.contains(old_replicas))
+            .map(|old_replicas| old_replicas.node)
+            .collect(),
         reason: *reason,
     }
 }

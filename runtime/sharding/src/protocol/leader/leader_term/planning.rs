@@ -34,7 +34,7 @@ impl LeaderTerm {
         let cooling_down = self.cooldowns.active(now, timing.cool_down);
         let settings = self.automatic_settings(config);
         let inputs = PlanInputs { members: &members, weights: &config.weights, cooling_down: &cooling_down };
-        let planned = inputs.plan(control.committed(), &settings, self.is_rebalancing);
+        let planned_changes = inputs.plan(control.committed(), &settings, self.is_rebalancing);
         let live = std::mem::take(&mut self.last_scan.live);
         let nodes = &self.nodes;
         let is_live =
@@ -49,25 +49,26 @@ impl LeaderTerm {
             let is_orphaned = owner.is_none_or(|owner| !is_live(owner));
             let pending = control.pending(shard);
             let survivors = survivors(control.committed().replicas(shard), &is_live, is_lost);
-            let held = || control.committed().replicas(shard);
-            let reachable = held().filter(|replica| is_live(*replica)).count();
-            if reachable < held().len() && reachable < write_quorum(held().len()) {
+            let committed_replicas = || control.committed().replicas(shard);
+            let reachable = committed_replicas().filter(|replica| is_live(*replica)).count();
+            if reachable < committed_replicas().len() && reachable < write_quorum(committed_replicas().len())
+            {
                 unavailable.push(shard);
             }
             if fault.is_none() && pending.is_none() && !is_orphaned && survivors.is_none() {
                 continue;
             }
-            let failover = ShardFailover::new(control, shard, &planned, fault, survivors, &eligible);
+            let failover = ShardFailover::new(control, shard, &planned_changes, fault, survivors, &eligible);
             if !failover.can_seal(&is_live) {
                 unavailable.push(shard);
                 continue;
             }
             let should_replace = pending
                 .is_some_and(|pending| self.should_replace_proposal(config, now, shard, pending, &is_live));
-            let needed = fault.is_some()
+            let is_needed = fault.is_some()
                 || should_replace
                 || (pending.is_none() && (is_orphaned || failover.survivors.is_some()));
-            if !needed || !self.retries.may_retry(shard, now, timing) {
+            if !is_needed || !self.retries.may_retry(shard, now, timing) {
                 continue;
             }
             let is_last_resort = |node: NodeId| nodes.is_full(node) || config.is_excluded(node);
@@ -76,7 +77,7 @@ impl LeaderTerm {
                     self.retries.record_attempt(shard, now, fault);
                     self.owner_faults.remove(&shard);
                     self.moves.supersede(shard);
-                    self.takeovers.record_proposal(control, &change, &planned);
+                    self.takeovers.record_proposal(control, &change, &planned_changes);
                     urgent.push(change);
                 }
                 None if fault.is_none() => unavailable.push(shard),
@@ -95,32 +96,33 @@ impl LeaderTerm {
         self.moves.prune(is_live);
         if urgent.is_empty() {
             let can_move = |change: &Change| {
-                let old = control.committed().owner_replica(change.shard);
-                let new = change.replicas.iter().find(|replica| replica.node == change.owner);
+                let old_owner = control.committed().owner_replica(change.shard);
+                let new_owner = change.replicas.iter().find(|replica| replica.node == change.owner);
                 control.pending(change.shard).is_none()
                     && change.base == control.committed().epoch(change.shard)
-                    && old.is_some_and(is_live)
-                    && new.is_some_and(|new| is_live(*new))
+                    && old_owner.is_some_and(is_live)
+                    && new_owner.is_some_and(|new_owner| is_live(*new_owner))
             };
             if !self.manual_plans.waiting().is_empty() {
                 let eligible = EligibleNodes::new(control.committed(), &members);
                 self.manual_plans
                     .prune(|change| can_move(change) && eligible.accepts(control.committed(), change));
             }
-            let planned = match self.projected_map(control) {
+            let planned_changes = match self.projected_map(control) {
                 Some(map) => inputs.plan(&map, &settings, self.is_rebalancing),
-                None => planned,
+                None => planned_changes,
             };
-            self.is_rebalancing = has_rebalancing_moves(&planned);
-            let requested = self.manual_plans.waiting().iter();
-            let is_requested =
-                |shard: ShardId| requested.clone().any(|requested| requested.change.shard == shard);
-            let mut moves: Vec<PlannedChange> = requested.clone().cloned().collect();
-            let automatic = planned
+            self.is_rebalancing = has_rebalancing_moves(&planned_changes);
+            let requested_moves = self.manual_plans.waiting().iter();
+            let is_requested = |shard: ShardId| {
+                requested_moves.clone().any(|requested_moves| requested_moves.change.shard == shard)
+            };
+            let mut moves: Vec<PlannedChange> = requested_moves.clone().cloned().collect();
+            let automatic = planned_changes
                 .into_iter()
                 .filter(|candidate| can_move(&candidate.change) && !is_requested(candidate.change.shard));
             moves.extend(automatic);
-            moves.sort_by_key(|planned| planned.reason.priority());
+            moves.sort_by_key(|planned_changes| planned_changes.reason.priority());
             self.moves.set_queue(moves);
         }
         urgent
@@ -135,10 +137,11 @@ impl LeaderTerm {
             // This fails only for changes that the control log also rejects. The shard then stays unchanged.
             let _ = map.assign(shard, map.epoch(shard), owner, replicas);
         };
-        let requested = self.manual_plans.waiting().iter().map(|requested| &requested.change);
+        let requested_changes =
+            self.manual_plans.waiting().iter().map(|requested_changes| &requested_changes.change);
         self.moves
             .changes()
-            .chain(requested)
+            .chain(requested_changes)
             .for_each(|change| assign(change.shard, Some(change.owner), &change.replicas));
         control
             .pending_proposals()
@@ -184,34 +187,36 @@ impl LeaderTerm {
         let Some(round) = self.rounds.get(shard).filter(|round| round.epoch == pending.epoch) else {
             return false;
         };
-        let Some(since) = round.since else { return false };
+        let Some(start_time) = round.since else { return false };
         if round.committing || round.confirmed {
             return false;
         }
         let Some(owner) = pending.owner else { return true };
         let renewal_overdue = now.since(self.nodes.last_renewal(owner)) >= timing.ack_wait;
         let seal_overdue = renewal_overdue
-            && now.since(since) >= timing.ack_wait
+            && now.since(start_time) >= timing.ack_wait
             && self.nodes.sealed_through(owner) < pending.epoch;
         let lacks_quorum = count_live(&pending.replicas, is_live) < write_quorum(pending.replicas.len());
         let owner_down = !pending.replicas.iter().any(|replica| replica.node == owner && is_live(*replica));
         owner_down
             || seal_overdue
             || lacks_quorum
-            || now.since(since) >= self.retries.proposal_timeout(shard, timing)
+            || now.since(start_time) >= self.retries.proposal_timeout(shard, timing)
     }
 
     /// Returns the members as the planner sees them: their status in the control state, adjusted for nodes
     /// that are unreachable, shutting down or full.
     pub(super) fn effective_members<R: Rules>(&self, config: &LeaderConfig<R>, now: Time) -> Vec<Member> {
         let timing = &config.settings.timing;
-        let replaced = self.nodes.replaced(&config.members, now, timing);
+        let replaced_nodes = self.nodes.replaced(&config.members, now, timing);
         let adjust = |member: &Member| {
             let node = member.replica.node;
             let since_renewal = now.since(self.nodes.last_renewal(node));
             let status = match member.status {
                 MemberStatus::Lost => MemberStatus::Lost,
-                _ if since_renewal >= timing.replica_grace || replaced.contains(&node) => MemberStatus::Lost,
+                _ if since_renewal >= timing.replica_grace || replaced_nodes.contains(&node) => {
+                    MemberStatus::Lost
+                }
                 _ if since_renewal >= timing.lease => MemberStatus::Unreachable,
                 MemberStatus::Live | MemberStatus::Quarantined | MemberStatus::Ineligible
                     if self.nodes.is_leaving(node) =>

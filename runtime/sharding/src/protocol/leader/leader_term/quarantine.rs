@@ -63,8 +63,8 @@ fn may_quarantine<R: Rules>(config: &LeaderConfig<R>, node: NodeId) -> bool {
     let active = config.members.iter();
     let active =
         active.filter(|member| !matches!(member.status, MemberStatus::Draining | MemberStatus::Lost));
-    let quarantined = config.quarantined().count();
+    let quarantined_count = config.quarantined().count();
     let is_candidate =
         |member: &Member| member.replica.node == node && member.status != MemberStatus::Quarantined;
-    active.clone().any(is_candidate) && may_be_quarantined(quarantined + 1, active.count())
+    active.clone().any(is_candidate) && may_be_quarantined(quarantined_count + 1, active.count())
 }

@@ -121,15 +121,15 @@ fn stalled_move_backs_off_and_alerts() {
         if take_learn_requests(&mut out) == [0] {
             start_times.push(at);
         }
-        let reported = moves.stalled_moves(second(at));
-        assert_eq!(reported.len(), usize::from(at >= 130), "at {at}");
+        let reported_moves = moves.stalled_moves(second(at));
+        assert_eq!(reported_moves.len(), usize::from(at >= 130), "at {at}");
     }
     // Each attempt stalls for a minute, followed by a backoff of 10, 20, 40 seconds and so on.
     assert_eq!(start_times, [0, 70, 150, 250, 390, 610]);
-    let reported = moves.stalled_moves(second(900));
-    let [stalled] = &reported[..] else { panic!("{reported:?}") };
-    assert_eq!((stalled.shard, stalled.to, stalled.stalls), (ShardId(0), NodeId(1), 6));
-    assert_eq!((&stalled.gains[..], stalled.reason), (&[NodeId(4)][..], Reason::LevelsReplicas));
+    let reported_moves = moves.stalled_moves(second(900));
+    let [stalled_move] = &reported_moves[..] else { panic!("{reported_moves:?}") };
+    assert_eq!((stalled_move.shard, stalled_move.to, stalled_move.stalls), (ShardId(0), NodeId(1), 6));
+    assert_eq!((&stalled_move.gains[..], stalled_move.reason), (&[NodeId(4)][..], Reason::LevelsReplicas));
     // A move that is no longer needed, or has succeeded, raises no alarm.
     moves.set_queue(Vec::new());
     assert_eq!(moves.stalled_moves(second(900)), []);
@@ -194,8 +194,8 @@ fn committed_and_superseded_moves_end() {
     control.apply_commit(Term(1), Term(1), Epoch(2), &[ShardId(0)]);
     assert_eq!(moves.handle_applied(&control, ShardId(0)), Some(Reason::LevelsReplicas));
     assert_eq!(moves.counters().totals().done, 1);
-    let other = change(&control, 1, [2, 1, 3]);
-    control.apply_propose(3, &[other]);
+    let other_change = change(&control, 1, [2, 1, 3]);
+    control.apply_propose(3, &[other_change]);
     moves.handle_applied(&control, ShardId(1));
     assert_eq!((moves.counters().totals().replaced, moves.changes().count()), (1, 0));
 }

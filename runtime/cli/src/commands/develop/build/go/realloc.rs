@@ -31,7 +31,7 @@ pub(super) fn add(module: &[u8]) -> anyhow::Result<Vec<u8>> {
     let mut declared = vec![1];
     info.types.encode(&mut declared);
 
-    let mut added = Module::new();
+    let mut new_module = Module::new();
     for payload in Parser::new(0).parse_all(module) {
         let Some((id, range)) = payload?.as_section() else { continue };
         let addition = [
@@ -43,11 +43,13 @@ pub(super) fn add(module: &[u8]) -> anyhow::Result<Vec<u8>> {
         let addition = addition.into_iter().find(|(section, _)| *section as u8 == id);
         let data = &module[range];
         match addition {
-            Some((_, addition)) => added.section(&RawSection { id, data: &merge_sections(data, addition)? }),
-            None => added.section(&RawSection { id, data }),
+            Some((_, addition)) => {
+                new_module.section(&RawSection { id, data: &merge_sections(data, addition)? })
+            }
+            None => new_module.section(&RawSection { id, data }),
         };
     }
-    Ok(added.finish())
+    Ok(new_module.finish())
 }
 
 /// The facts about a module that are needed to add a function.
@@ -75,8 +77,10 @@ impl ModuleInfo {
                 Payload::DataSection(segments) => {
                     for segment in segments {
                         let segment = segment?;
-                        let marked = segment.data.windows(MARKER.len()).position(|part| part == MARKER);
-                        if let (Some(at), DataKind::Active { offset_expr, .. }) = (marked, segment.kind)
+                        let marker_offset =
+                            segment.data.windows(MARKER.len()).position(|part| part == MARKER);
+                        if let (Some(at), DataKind::Active { offset_expr, .. }) =
+                            (marker_offset, segment.kind)
                             && let Operator::I32Const { value } = offset_expr.get_operators_reader().read()?
                         {
                             info.arena_address = Some(u32::try_from(value)? + u32::try_from(at)?);
@@ -91,28 +95,28 @@ impl ModuleInfo {
 }
 
 /// Returns the contents of a module's section.
-fn section(module: &[u8], wanted: SectionId) -> anyhow::Result<&[u8]> {
+fn section(module: &[u8], section_id: SectionId) -> anyhow::Result<&[u8]> {
     for payload in Parser::new(0).parse_all(module) {
         if let Some((id, range)) = payload?.as_section()
-            && id == wanted as u8
+            && id == section_id as u8
         {
             return Ok(&module[range]);
         }
     }
-    anyhow::bail!("the module has no {wanted:?} section")
+    anyhow::bail!("the module has no {section_id:?} section")
 }
 
 /// Concatenates the entries of two sections of the same kind. Each section starts with its entry count.
-fn merge_sections(first: &[u8], more: &[u8]) -> anyhow::Result<Vec<u8>> {
+fn merge_sections(first: &[u8], second: &[u8]) -> anyhow::Result<Vec<u8>> {
     let read_count = |section| {
         let mut reader = wasmparser::BinaryReader::new(section, 0);
         anyhow::Ok((reader.read_var_u32()?, reader.original_position()))
     };
-    let ((first_count, first_at), (more_count, more_at)) = (read_count(first)?, read_count(more)?);
+    let ((first_count, first_at), (more_count, more_at)) = (read_count(first)?, read_count(second)?);
     ensure!(more_count == 1, "expected exactly one function to add to the module");
-    let mut all = Vec::with_capacity(first.len() + more.len());
-    (first_count + more_count).encode(&mut all);
-    all.extend_from_slice(&first[first_at..]);
-    all.extend_from_slice(&more[more_at..]);
-    Ok(all)
+    let mut merged_bytes = Vec::with_capacity(first.len() + second.len());
+    (first_count + more_count).encode(&mut merged_bytes);
+    merged_bytes.extend_from_slice(&first[first_at..]);
+    merged_bytes.extend_from_slice(&second[more_at..]);
+    Ok(merged_bytes)
 }
