@@ -41,6 +41,8 @@ impl Check {
         }
         step::cargo(["test", "--locked", "--package", "shardloom-tidy"]).run()?;
         step::cargo(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]).run()?;
+        // Test targets enable the `failpoints` feature, so only this run checks the code that users build.
+        step::cargo(["clippy", "--workspace", "--locked", "--", "-D", "warnings"]).run()?;
         for manifest in SDK_MANIFESTS {
             let lint = ["clippy", "--manifest-path", manifest, "--target-dir", SDK_TARGET];
             let strictly = ["--all-targets", "--locked", "--", "-D", "warnings"];

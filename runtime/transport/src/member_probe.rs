@@ -45,6 +45,7 @@ pub async fn detect_expected_member(
     let (open, port_freed) = oneshot::channel();
     let socket = Arc::new(InstrumentedSocket {
         inner,
+        #[cfg(feature = "failpoints")]
         partitions: Arc::default(),
         counters: Arc::default(),
         _close_signal: open,
