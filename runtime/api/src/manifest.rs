@@ -70,9 +70,9 @@ impl<'de> Visitor<'de> for ManifestVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Manifest, A::Error> {
-        let mut splitter = FieldSplitter { map, seen: Vec::new(), rest: Manifest::default() };
+        let mut splitter = FieldSplitter { map, seen_fields: Vec::new(), rest: Manifest::default() };
         let spec = WorkloadSpec::deserialize(MapAccessDeserializer::new(&mut splitter))?;
-        if !splitter.seen.contains(&COMPONENT) {
+        if !splitter.seen_fields.contains(&COMPONENT) {
             return Err(Error::missing_field(COMPONENT));
         }
         Ok(Manifest { spec, ..splitter.rest })
@@ -95,7 +95,7 @@ impl<'de> Visitor<'de> for ManifestVisitor {
 /// Forwards the spec's fields as they arrive, stores the two extra fields, and rejects all others.
 struct FieldSplitter<A> {
     map: A,
-    seen: Vec<&'static str>,
+    seen_fields: Vec<&'static str>,
     rest: Manifest,
 }
 
@@ -106,10 +106,10 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for FieldSplitter<A> {
         while let Some(key) = self.map.next_key::<String>()? {
             let known_name = FIELD_NAMES.iter().find(|name| **name == key);
             let name = *known_name.ok_or_else(|| Error::unknown_field(&key, &FIELD_NAMES))?;
-            if self.seen.contains(&name) {
+            if self.seen_fields.contains(&name) {
                 return Err(Error::duplicate_field(name));
             }
-            self.seen.push(name);
+            self.seen_fields.push(name);
             match name {
                 CANARY => self.rest.canary = self.map.next_value()?,
                 REQUIRE_LABELS => self.rest.require_labels = self.map.next_value()?,

@@ -2,11 +2,11 @@
 
 /// Declares a string-valued enum. A value that only newer nodes know is deserialized as `Unknown`.
 macro_rules! string_enum {
-    ($(#[$about:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $word:literal,)+ }) => {
+    ($(#[$about:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $serialized_name:literal,)+ }) => {
         $(#[$about])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
         pub enum $name {
-            $($(#[$doc])* #[serde(rename = $word)] $variant,)+
+            $($(#[$doc])* #[serde(rename = $serialized_name)] $variant,)+
             /// A value that this build does not know.
             #[default]
             #[serde(other, rename = "unknown")]
@@ -17,7 +17,7 @@ macro_rules! string_enum {
             /// Returns the serialized name.
             pub const fn name(self) -> &'static str {
                 match self {
-                    $($name::$variant => $word,)+
+                    $($name::$variant => $serialized_name,)+
                     $name::Unknown => "unknown",
                 }
             }
@@ -35,7 +35,7 @@ macro_rules! string_enum {
             }
 
             fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
-                schemars::json_schema!({ "type": "string", "enum": [$($word),+] })
+                schemars::json_schema!({ "type": "string", "enum": [$($serialized_name),+] })
             }
         }
     };
@@ -43,7 +43,7 @@ macro_rules! string_enum {
 
 /// Declares a string newtype whose allowed values are defined in another crate.
 macro_rules! string_newtype {
-    ($(#[$about:meta])* $name:ident, $words:expr) => {
+    ($(#[$about:meta])* $name:ident, $serialized_names:expr) => {
         $(#[$about])*
         #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
         #[serde(transparent)]
@@ -67,7 +67,7 @@ macro_rules! string_newtype {
             }
 
             fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
-                schemars::json_schema!({ "type": "string", "enum": $words })
+                schemars::json_schema!({ "type": "string", "enum": $serialized_names })
             }
         }
     };
@@ -75,7 +75,7 @@ macro_rules! string_newtype {
 
 /// Implements `JsonSchema` for an existing enum from the list of its serialized names.
 macro_rules! impl_enum_schema {
-    ($name:ident, $words:expr) => {
+    ($name:ident, $serialized_names:expr) => {
         impl schemars::JsonSchema for $name {
             fn inline_schema() -> bool {
                 true
@@ -86,7 +86,7 @@ macro_rules! impl_enum_schema {
             }
 
             fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
-                schemars::json_schema!({ "type": "string", "enum": $words })
+                schemars::json_schema!({ "type": "string", "enum": $serialized_names })
             }
         }
     };

@@ -25,7 +25,7 @@ const TLS_ALERT: u8 = 21;
 #[derive(Clone)]
 pub(crate) struct Agents {
     /// The certificates from `--ca-cert`.
-    trusted: Option<TlsConfig>,
+    tls_config: Option<TlsConfig>,
     plain: Agent,
     /// Created on first use of HTTPS, because loading the system CAs takes longer than most commands.
     https: Arc<OnceLock<[Agent; 2]>>,
@@ -39,7 +39,7 @@ impl Agents {
     pub(crate) fn new(ca_file: Option<&Path>) -> Result<Agents, ClientError> {
         let tls_config = ca_file.map(tls_config_from_pem).transpose()?;
         Ok(Agents {
-            trusted: tls_config,
+            tls_config,
             plain: agent(TlsConfig::default(), None),
             https: Default::default(),
             local: None,
@@ -64,7 +64,7 @@ impl Agents {
             Some((local, agent)) if local == server => agent,
             _ if !server.starts_with("https://") => &self.plain,
             _ => {
-                let tls_config = || self.trusted.clone().unwrap_or_else(system_tls_config);
+                let tls_config = || self.tls_config.clone().unwrap_or_else(system_tls_config);
                 let build = || [agent(tls_config(), None), agent(tls_config(), proxy())];
                 &self.https.get_or_init(build)[usize::from(!is_loopback(server))]
             }

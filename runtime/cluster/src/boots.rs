@@ -23,7 +23,7 @@ pub struct BootTracker {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct BootRecord {
-    renewed: Option<(Boot, Time)>,
+    last_renewal: Option<(Boot, Time)>,
     /// The boot that is shutting down, and the time of its first announcement.
     stopping: Option<(Boot, Time)>,
 }
@@ -31,7 +31,7 @@ struct BootRecord {
 impl BootRecord {
     fn stopping_since(self) -> Option<Time> {
         let (stopping_boot, announced_at) = self.stopping?;
-        self.renewed.is_none_or(|(boot, _)| boot <= stopping_boot).then_some(announced_at)
+        self.last_renewal.is_none_or(|(boot, _)| boot <= stopping_boot).then_some(announced_at)
     }
 }
 
@@ -47,7 +47,7 @@ impl BootTracker {
     }
 
     pub fn record_renewal(&self, node: NodeId, boot: Boot) {
-        self.lock_nodes().entry(node).or_default().renewed = Some((boot, clock::now()));
+        self.lock_nodes().entry(node).or_default().last_renewal = Some((boot, clock::now()));
     }
 
     /// Records that this boot is shutting down.
@@ -61,7 +61,7 @@ impl BootTracker {
 
     /// Returns the node's live boot, if any.
     pub fn live_boot(&self, node: NodeId) -> Option<Boot> {
-        let (boot, renewed_at) = self.lock_nodes().get(&node)?.renewed?;
+        let (boot, renewed_at) = self.lock_nodes().get(&node)?.last_renewal?;
         (clock::now().since(renewed_at) < self.lease).then_some(boot)
     }
 

@@ -71,9 +71,9 @@ impl AuditLog {
             self.entries.get(position).map(|entry| entry.at_unix_ms).filter(|time_at| *time_at > 0)
         };
         let before = next.checked_sub(1);
-        let is_itself = before.is_some_and(|position| self.entries[position].index == index);
+        let is_exact_match = before.is_some_and(|position| self.entries[position].index == index);
         let before = before.and_then(time_at);
-        (before, if is_itself { before } else { time_at(next) })
+        (before, if is_exact_match { before } else { time_at(next) })
     }
 
     /// Returns the number of entries evicted to make space for newer ones.

@@ -3,11 +3,12 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-static PROCESS_POOL: MemoryPool = MemoryPool { used: AtomicU64::new(0), bytes_max: AtomicU64::new(u64::MAX) };
+static PROCESS_POOL: MemoryPool =
+    MemoryPool { used_bytes: AtomicU64::new(0), bytes_max: AtomicU64::new(u64::MAX) };
 
 #[derive(Debug)]
 struct MemoryPool {
-    used: AtomicU64,
+    used_bytes: AtomicU64,
     bytes_max: AtomicU64,
 }
 
@@ -40,7 +41,10 @@ impl MemoryReservation {
     pub(crate) fn grow(&mut self, bytes: u64) -> Result<(), u64> {
         let bytes_max = self.pool.bytes_max.load(Ordering::Relaxed);
         let try_add = |used: u64| used.checked_add(bytes).filter(|used| *used <= bytes_max);
-        self.pool.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, try_add).map_err(|_| bytes_max)?;
+        self.pool
+            .used_bytes
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, try_add)
+            .map_err(|_| bytes_max)?;
         self.bytes += bytes;
         Ok(())
     }
@@ -48,13 +52,13 @@ impl MemoryReservation {
 
 impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.pool.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.pool.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
 impl MemoryPool {
     fn is_low(&self) -> bool {
-        self.used.load(Ordering::Relaxed) > self.bytes_max.load(Ordering::Relaxed) / 4 * 3
+        self.used_bytes.load(Ordering::Relaxed) > self.bytes_max.load(Ordering::Relaxed) / 4 * 3
     }
 }
 
@@ -64,7 +68,8 @@ mod tests {
 
     #[test]
     fn reservations_share_pool_and_release() {
-        static POOL: MemoryPool = MemoryPool { used: AtomicU64::new(0), bytes_max: AtomicU64::new(100) };
+        static POOL: MemoryPool =
+            MemoryPool { used_bytes: AtomicU64::new(0), bytes_max: AtomicU64::new(100) };
         let reserve = || MemoryReservation { pool: &POOL, bytes: 0 };
         let (mut first, mut second) = (reserve(), reserve());
         assert_eq!((first.grow(60), second.grow(60), second.grow(30)), (Ok(()), Err(100), Ok(())));

@@ -49,7 +49,7 @@ struct WaitQueue<T> {
 /// The right to use a CPU. Dropping it passes it to the next waiter.
 #[derive(Debug)]
 struct CpuPermit {
-    since: Instant,
+    acquired_at: Instant,
 }
 
 impl Drop for CpuPermit {
@@ -57,7 +57,7 @@ impl Drop for CpuPermit {
         // Send outside the lock: if the waiter is gone, the permit is dropped and this function runs again.
         let next = SCHEDULER.queue().next();
         if let Some(next) = next {
-            let _ = next.send(CpuPermit { since: Instant::now() });
+            let _ = next.send(CpuPermit { acquired_at: Instant::now() });
         }
     }
 }
@@ -119,7 +119,7 @@ impl Scheduler {
         let waiter = {
             let mut queue = self.queue();
             if queue.try_acquire() {
-                return Some(CpuPermit { since: Instant::now() });
+                return Some(CpuPermit { acquired_at: Instant::now() });
             }
             queue.wait(rank)
         };
@@ -146,7 +146,7 @@ impl TimeSlice {
         self.yielding.store(true, Ordering::Relaxed);
         tokio::task::yield_now().await;
         self.yielding.store(false, Ordering::Relaxed);
-        if self.lock_permit().as_ref().is_some_and(|current| current.since.elapsed() < TIME_SLICE_MAX) {
+        if self.lock_permit().as_ref().is_some_and(|current| current.acquired_at.elapsed() < TIME_SLICE_MAX) {
             return;
         }
         self.release();

@@ -95,13 +95,19 @@ struct LogStream {
     line_bytes_max: usize,
     partial_line: Arc<Mutex<Vec<u8>>>,
     /// Whether the task has yielded since the last write to this stream.
-    yielded: bool,
+    has_yielded: bool,
 }
 
 impl LogStream {
     fn new(context: &'static str, log: &InstanceLog, limits: &Limits) -> LogStream {
         let line_bytes_max = (limits.log_line_bytes as usize).max(1);
-        LogStream { context, log: log.clone(), line_bytes_max, partial_line: Arc::default(), yielded: true }
+        LogStream {
+            context,
+            log: log.clone(),
+            line_bytes_max,
+            partial_line: Arc::default(),
+            has_yielded: true,
+        }
     }
 
     fn append(&self, bytes: &[u8]) {
@@ -187,8 +193,8 @@ impl AsyncWrite for LogStream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.yielded = !self.yielded;
-        if self.yielded {
+        self.has_yielded = !self.has_yielded;
+        if self.has_yielded {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }

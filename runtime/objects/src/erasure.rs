@@ -27,7 +27,7 @@ use crate::{object, replies, sockets};
 const STEP: (usize, usize) = (500, 128 << 10);
 
 /// Returns the write with which a call requests its object's erasure.
-pub fn request_write(key: &str) -> Write {
+pub fn marker_write(key: &str) -> Write {
     Write { key: marker_row(key), value: Some(Bytes::new()) }
 }
 
@@ -65,13 +65,13 @@ pub struct Erasure<'a> {
     key: &'a str,
     /// All rows before this one are removed. Resuming here avoids scanning tombstones that are not yet
     /// flushed.
-    from: Bytes,
+    resume_key: Bytes,
 }
 
 impl<'a> Erasure<'a> {
     /// Starts or resumes an object's erasure, which may have started on another node.
     pub fn new(key: &'a str) -> Erasure<'a> {
-        Erasure { key, from: Bytes::new() }
+        Erasure { key, resume_key: Bytes::new() }
     }
 
     /// Whether any steps remain.
@@ -87,13 +87,13 @@ impl<'a> Erasure<'a> {
             return Err(StateError::new("an erasure marker is corrupt"));
         };
         for rows in erased_ranges(key, u64::from_be_bytes(*message)) {
-            let start = rows.start.max(self.from.clone());
+            let start = rows.start.max(self.resume_key.clone());
             if start >= rows.end {
                 continue;
             }
             let page = view.scan_keys(&start, Some(&rows.end), STEP.0, STEP.1)?;
             let Some((last, _)) = page.last() else { continue };
-            self.from = next_key(last);
+            self.resume_key = next_key(last);
             let pending_delta = if last[0] == PENDING { -(page.len() as isize) } else { 0 };
             let writes = page.into_iter().map(|(key, _)| Write { key, value: None }).collect();
             return Ok(Some(InboxUpdate { writes, pending_delta }));

@@ -5,7 +5,7 @@
 //! | first byte | followed by | used by |
 //! |---|---|---|
 //! | `0x00` | the guest's key | `shardloom:shard/store` |
-//! | `0x01` | length of the bucket name (1 byte), the name, the guest's key | `wasi:keyvalue`, both drafts |
+//! | `0x01` | length of the bucket name (1 byte), the name, the guest's key | `wasi:keyvalue` 0.2.0-draft and draft2 |
 //! | `0x02` to `0x0f` | idempotency records, [timers](crate::timers), [messages](crate::messages), [TTLs](crate::expiry), and parts of large values | the server; not accessible through these interfaces |
 //! | `0x10` | an object's key, `0x00`, and a key as in the first two rows | the object, in object scope |
 //!

@@ -21,14 +21,14 @@ pub trait StateView: Send + Sync {
     /// Reads the value of a key. An error aborts the call.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError>;
 
-    /// Reads up to `rows` rows in `start..end`, in order, stopping after the row that brings keys and values
-    /// to at least `bytes`. A page that reaches neither limit is the last. An error aborts the call.
+    /// Reads up to `max_rows` rows in `start..end`, in order, stopping after the row that brings keys and values
+    /// to at least `max_bytes`. A page that reaches neither limit is the last. An error aborts the call.
     fn scan(
         &self,
         start: &[u8],
         end: Option<&[u8]>,
-        rows: usize,
-        bytes: usize,
+        max_rows: usize,
+        max_bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError>;
 
     /// Like [`StateView::scan`], for callers that need only keys. Large values may be omitted.
@@ -36,10 +36,10 @@ pub trait StateView: Send + Sync {
         &self,
         start: &[u8],
         end: Option<&[u8]>,
-        rows: usize,
-        bytes: usize,
+        max_rows: usize,
+        max_bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        self.scan(start, end, rows, bytes)
+        self.scan(start, end, max_rows, max_bytes)
     }
 
     /// Returns the total size of all keys and values, for the quota. Every write calls this, so it must not

@@ -16,18 +16,18 @@ const PAGE_MIN: (usize, usize) = (64, 64 << 10);
 /// The state as a call sees it while a sweep is in progress.
 pub struct UnexpiredView {
     inner: Arc<dyn StateView>,
-    until: u64,
+    expired_until: u64,
 }
 
 impl UnexpiredView {
     /// Creates a view that hides values that expire at or before `cutoff`.
     pub fn new(inner: Arc<dyn StateView>, cutoff: u64) -> UnexpiredView {
-        UnexpiredView { inner, until: cutoff }
+        UnexpiredView { inner, expired_until: cutoff }
     }
 
     fn is_expired(&self, key: &[u8]) -> Result<bool, StateError> {
         let expires = if is_value(key) { self.inner.get(&ttl_row(key))? } else { None };
-        Ok(expires.as_deref().and_then(decode_expiry).is_some_and(|time| time <= self.until))
+        Ok(expires.as_deref().and_then(decode_expiry).is_some_and(|time| time <= self.expired_until))
     }
 
     fn scan_by(

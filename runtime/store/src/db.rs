@@ -4,14 +4,14 @@
 //! So every value carries our own checksum, and the database has a summary record with the number of entries
 //! and the sum of their checksums. The summary is updated in the same batch as the entries, and verified
 //! against all of them at every start. That detects entries that sled lost or mixed up. A rollback to an
-//! older consistent state is detected by the checkpoint count. If rows belong to groups, each group has its
-//! own counters, so that only the damaged groups are lost (`counters`).
+//! older consistent state is detected by the checkpoint count. Rows that share a key prefix can form a group.
+//! Each group has its own counters, so that only the damaged groups are lost (`counters`).
 //!
 //! ```text
 //! sled key                                     sled value
 //! table name, 0, key                           crc32 of key and value (4), value
 //! table name, 1, key bytes (4), key, n (4)     the same, of chunk n of a large value (`large`)
-//! "tallies", 0, group                          the same: entries (8), sum of their checksums (8)
+//! "tallies", 0, group                          crc32 (4), entries (8), sum of their checksums (8)
 //! 0, "shardloom"                               magic "SLOOMTAB", format version (4), length of name (4), name,
 //!                                              checkpoints (8), entries (8), sum of their checksums (8), crc32 (4)
 //! ```
@@ -126,8 +126,8 @@ impl Db {
     /// Makes all earlier writes durable, and returns the incremented checkpoint count. Blocks on disk I/O.
     /// After an error, the writes may or may not be durable.
     ///
-    /// Store the count in a register of the write-ahead log: a database that opens with a lower count has
-    /// lost data.
+    /// Persist the count in a WAL register (a small durable value): a database that opens with a lower
+    /// count has lost data.
     pub fn checkpoint(&self) -> Result<u64, DbError> {
         let dir = &self.inner.dir;
         let mut metadata = self.inner.lock();
@@ -148,36 +148,36 @@ impl Db {
         self.reserve_space_with_headroom(space, bytes, 0)
     }
 
-    /// Like [`Db::reserve_space`], but preallocates `reserve` more bytes for
+    /// Like [`Db::reserve_space`], but preallocates `headroom_bytes` more bytes for
     /// [`Db::reserve_space_for_removals`].
     pub fn reserve_space_with_headroom(
         &self,
         space: &DiskSpace,
         bytes: u64,
-        reserve: u64,
+        headroom_bytes: u64,
     ) -> Result<(), DbError> {
-        let needed_bytes = bytes + reserve;
+        let needed_bytes = bytes + headroom_bytes;
         if self.preallocated_bytes()? >= needed_bytes {
             return Ok(());
         }
         let target_bytes = [needed_bytes + bytes, needed_bytes]
             .into_iter()
-            .find(|target_bytes| space.has_reserve(*target_bytes));
+            .find(|target_bytes| space.leaves_wal_reserve(*target_bytes));
         self.preallocate(target_bytes)
     }
 
-    /// Preallocates space for changes that free more than they use, here or in the log. They may use the
-    /// reserve, and then any space that the write-ahead log does not need next.
+    /// Preallocates space for changes that free more than they use, in this database or in the log.
+    /// They may use the headroom, then any space that the write-ahead log does not need for its next write.
     pub fn reserve_space_for_removals(
         &self,
         space: &DiskSpace,
         bytes: u64,
-        reserve: u64,
+        headroom_bytes: u64,
     ) -> Result<(), DbError> {
-        let result = self.reserve_space_with_headroom(space, bytes, reserve);
+        let result = self.reserve_space_with_headroom(space, bytes, headroom_bytes);
         match result {
             Err(error) if error.is_no_space() && self.preallocated_bytes()? < bytes => {
-                self.preallocate(Some(bytes).filter(|bytes| space.has_last_reserve(*bytes)))
+                self.preallocate(Some(bytes).filter(|bytes| space.leaves_minimum_wal_space(*bytes)))
             }
             Err(error) if error.is_no_space() => Ok(()),
             result => result,

@@ -2,7 +2,8 @@
 //! databases, which can be rebuilt from the log or from peers.
 //!
 //! This crate treats all data as opaque bytes, and must not know about Raft, the shard map or workloads. Logs
-//! are identified by number, registers by slot and tables by name.
+//! are identified by number and tables by name. Registers, which are small durable values in the write-ahead
+//! log, are identified by slot.
 //!
 //! In reading order:
 //! - [`exit`]: process exit codes for disk errors;

@@ -1,7 +1,7 @@
 //! Tracks free disk space, and whether it is enough to accept more work.
 //!
 //! The two watermarks provide hysteresis, so that a node does not flap between full and not full. Work that
-//! was already accepted is written to the space below the low watermark. [`DiskSpace::has_reserve`] checks
+//! was already accepted is written to the space below the low watermark. [`DiskSpace::leaves_wal_reserve`] checks
 //! how much of that space is left for work that can wait.
 
 use std::io;
@@ -57,11 +57,11 @@ struct DiskSpaceInner {
     full: AtomicBool,
     /// The time at which the disk became full, in milliseconds after `opened`.
     full_since_ms: AtomicU64,
-    opened: Instant,
+    opened_at: Instant,
     /// A write ran out of space, whatever the file system reports.
     log_out_of_space: AtomicBool,
     /// There is not even enough space for deletions.
-    exhausted: AtomicBool,
+    is_exhausted: AtomicBool,
 }
 
 impl DiskSpace {
@@ -73,9 +73,9 @@ impl DiskSpace {
             free: AtomicU64::new(0),
             full: AtomicBool::new(false),
             full_since_ms: AtomicU64::new(0),
-            opened: Instant::now(),
+            opened_at: Instant::now(),
             log_out_of_space: AtomicBool::new(false),
-            exhausted: AtomicBool::new(false),
+            is_exhausted: AtomicBool::new(false),
         };
         let space = DiskSpace { inner: Arc::new(inner) };
         space.refresh()?;
@@ -98,7 +98,7 @@ impl DiskSpace {
     /// Records whether the write-ahead log has space for its next segment.
     pub fn set_log_space(&self, log_space: LogSpace) {
         self.inner.log_out_of_space.store(log_space != LogSpace::Enough, Ordering::Release);
-        self.inner.exhausted.store(log_space == LogSpace::Exhausted, Ordering::Release);
+        self.inner.is_exhausted.store(log_space == LogSpace::Exhausted, Ordering::Release);
         if log_space != LogSpace::Enough {
             self.inner.set_full(true);
         }
@@ -116,24 +116,24 @@ impl DiskSpace {
 
     /// Returns whether work that frees space can be accepted, even though the disk is full.
     pub fn accepts_removals(&self) -> bool {
-        !self.inner.exhausted.load(Ordering::Acquire)
+        !self.inner.is_exhausted.load(Ordering::Acquire)
     }
 
     /// Returns how long the disk has been full, or `None` if it is not full.
     pub fn full_for(&self) -> Option<Duration> {
         let full_since = Duration::from_millis(self.inner.full_since_ms.load(Ordering::Acquire));
-        self.is_full().then(|| self.inner.opened.elapsed().saturating_sub(full_since))
+        self.is_full().then(|| self.inner.opened_at.elapsed().saturating_sub(full_since))
     }
 
     /// Returns whether `bytes` can be written now without using the log's reserve. Blocks on disk I/O.
-    pub fn has_reserve(&self, bytes: u64) -> bool {
+    pub fn leaves_wal_reserve(&self, bytes: u64) -> bool {
         let reserve_bytes = LOG_RESERVE_BYTES.min(self.inner.marks.low_bytes / 2);
         self.refresh().is_ok_and(|report| report.free_bytes >= reserve_bytes.saturating_add(bytes))
     }
 
     /// Returns whether `bytes` can be written by work that frees space, while leaving space for the log's
     /// next segment. Blocks on disk I/O.
-    pub fn has_last_reserve(&self, bytes: u64) -> bool {
+    pub fn leaves_minimum_wal_space(&self, bytes: u64) -> bool {
         let reserve_bytes = LAST_RESERVE_BYTES.min(self.inner.marks.low_bytes / 4);
         self.refresh().is_ok_and(|report| report.free_bytes >= reserve_bytes.saturating_add(bytes))
     }
@@ -157,7 +157,7 @@ impl DiskSpace {
 impl DiskSpaceInner {
     fn set_full(&self, is_full: bool) {
         if is_full && !self.full.load(Ordering::Acquire) {
-            self.full_since_ms.store(self.opened.elapsed().as_millis() as u64, Ordering::Release);
+            self.full_since_ms.store(self.opened_at.elapsed().as_millis() as u64, Ordering::Release);
         }
         self.full.store(is_full, Ordering::Release);
     }

@@ -319,7 +319,7 @@ impl Wal {
     }
 
     /// Returns whether `bytes` fit in the log's reserve and leave enough of it for essential records.
-    pub fn has_reserve(&self, bytes: u64) -> bool {
+    pub fn leaves_wal_reserve(&self, bytes: u64) -> bool {
         let core = &self.inner.core;
         core.lock().segment_free_bytes >= bytes + core.options.segment_bytes / ESSENTIAL_FRACTION
     }

@@ -47,7 +47,7 @@ pub(crate) struct ServerState {
 #[derive(Default)]
 pub(crate) struct RejectionLog {
     last_logged: Option<Instant>,
-    suppressed: u64,
+    suppressed_count: u64,
 }
 
 impl ServerState {
@@ -92,10 +92,10 @@ impl ServerState {
     pub(crate) fn log_rejection(&self, address: SocketAddr, reason: &str) {
         let mut rejections = self.rejections.lock();
         if rejections.last_logged.is_some_and(|logged| logged.elapsed() < REJECTION_LOG_INTERVAL) {
-            rejections.suppressed += 1;
+            rejections.suppressed_count += 1;
             return;
         }
-        tracing::warn!(target: LOG_TARGET, %address, reason, others = rejections.suppressed, "rejected peer connection");
-        *rejections = RejectionLog { last_logged: Some(Instant::now()), suppressed: 0 };
+        tracing::warn!(target: LOG_TARGET, %address, reason, others = rejections.suppressed_count, "rejected peer connection");
+        *rejections = RejectionLog { last_logged: Some(Instant::now()), suppressed_count: 0 };
     }
 }

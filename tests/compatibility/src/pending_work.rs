@@ -10,11 +10,12 @@ use shardloom_harness::{ClusterOptions, artefacts, until};
 
 use crate::record::{NODES, pack_backup, pack_nodes};
 
-/// The subdirectory of a recording that holds this cluster. Builds without messages have none.
+/// The subdirectory of a recording that holds this cluster.
+/// Recordings from versions that predate messaging do not have it.
 pub const PENDING_WORK: &str = "under-way";
 /// The number of keys per workload, and the number of lines sent to each.
 const KEYS: usize = 8;
-const LINES: usize = 5;
+const MESSAGES_PER_KEY: usize = 5;
 const WORKLOADS: [&str; 3] = ["billing", "shop", "rooms"];
 const OBJECT_SCOPE: [&str; 2] = ["--state-scope", "object"];
 
@@ -39,8 +40,8 @@ pub fn record_pending_work(destination: &Path) -> Result<()> {
         let call = |workload, method, body: &str| {
             cluster.call(0, workload, &key, method, body.as_bytes())?.ensure_ok()
         };
-        call("shop", "chain", &format!("{next} {LINES}"))?;
-        for line in 1..=LINES {
+        call("shop", "chain", &format!("{next} {MESSAGES_PER_KEY}"))?;
+        for line in 1..=MESSAGES_PER_KEY {
             call("shop", "send", &format!("billing {next} note {line}"))?;
         }
         cluster.cli(&["send", "shop", &key, "--method", "add", "--body", "7"])?;
@@ -56,14 +57,14 @@ pub fn record_pending_work(destination: &Path) -> Result<()> {
 }
 
 /// Resumes all workloads, and waits until every message and timer has taken effect exactly once and in order.
-pub fn verify_pending_work(line: &CommandLine) -> Result<()> {
-    let run = |args: &[&str]| line.run(args);
+pub fn verify_pending_work(cli: &CommandLine) -> Result<()> {
+    let run = |args: &[&str]| cli.run(args);
     let guest_path = artefacts::guest("posted")?.display().to_string();
     until("room for messages", READY_TIMEOUT, || {
         run(&[&["deploy", &guest_path, "--name", "billing"], &OBJECT_SCOPE[..]].concat())
     })?;
     WORKLOADS.iter().try_for_each(|workload| run(&["resume", workload]).map(drop))?;
-    let lines: String = (1..=LINES).map(|line| format!("{line}\n")).collect();
+    let lines: String = (1..=MESSAGES_PER_KEY).map(|line| format!("{line}\n")).collect();
     let expected = [
         ("shop", "notes", "", lines.trim()),
         ("billing", "notes", "", lines.trim()),

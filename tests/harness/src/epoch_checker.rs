@@ -12,7 +12,7 @@ use crate::http::Reply;
 #[derive(Default)]
 pub struct EpochChecker {
     owners: BTreeMap<(u32, u64), String>,
-    seen: BTreeMap<u32, Vec<EpochSample>>,
+    samples: BTreeMap<u32, Vec<EpochSample>>,
 }
 
 /// The timing and epoch of one reply from one shard.
@@ -27,11 +27,11 @@ impl EpochChecker {
     /// Records a reply, unless it has no shard headers. Fails if another node has replied for the same shard
     /// and epoch.
     pub fn record(&mut self, reply: &Reply) -> Result<()> {
-        let Some(stamp) = reply.owner_stamp() else { return Ok(()) };
+        let Some(stamp) = reply.owner_and_epoch() else { return Ok(()) };
         let first = self.owners.entry((stamp.shard, stamp.epoch)).or_insert_with(|| stamp.node.clone());
         ensure!(*first == stamp.node, "{first} has answered under the same epoch: {stamp:?}");
         let sample = EpochSample { sent: reply.sent, answered: reply.received, epoch: stamp.epoch };
-        self.seen.entry(stamp.shard).or_default().push(sample);
+        self.samples.entry(stamp.shard).or_default().push(sample);
         Ok(())
     }
 
@@ -41,21 +41,21 @@ impl EpochChecker {
             let first = self.owners.entry((shard, epoch)).or_insert_with(|| node.clone());
             ensure!(*first == node, "{first} and {node} both answered for shard {shard} under epoch {epoch}");
         }
-        for (shard, samples) in other.seen {
-            self.seen.entry(shard).or_default().extend(samples);
+        for (shard, samples) in other.samples {
+            self.samples.entry(shard).or_default().extend(samples);
         }
         Ok(())
     }
 
     /// Returns the number of recorded replies.
     pub fn count(&self) -> usize {
-        self.seen.values().map(Vec::len).sum()
+        self.samples.values().map(Vec::len).sum()
     }
 
     /// Checks that no request was served under an older epoch than a reply that arrived before the request
     /// was sent.
     pub fn verify(&self) -> Result<()> {
-        for (shard, samples) in &self.seen {
+        for (shard, samples) in &self.samples {
             let mut requests = samples.clone();
             requests.sort_by_key(|sample| sample.sent);
             let mut by_reply_time = samples.clone();

@@ -57,7 +57,7 @@ impl Reply {
     }
 
     /// Returns the node, shard and epoch from the headers, if all are present.
-    pub fn owner_stamp(&self) -> Option<OwnerStamp> {
+    pub fn owner_and_epoch(&self) -> Option<OwnerStamp> {
         Some(OwnerStamp {
             node: Some(self.header("shardloom-node")).filter(|node| !node.is_empty())?.to_owned(),
             shard: self.header("shardloom-shard").parse().ok()?,

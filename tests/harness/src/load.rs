@@ -155,8 +155,8 @@ impl<'a> CounterLoad<'a> {
         counter: &mut CounterState,
         report: &mut LoadReport,
     ) -> Result<()> {
-        let writes = sequence % 2 == 1;
-        let (method, body) = if writes { ("add", "1") } else { ("get", "") };
+        let is_write = sequence % 2 == 1;
+        let (method, body) = if is_write { ("add", "1") } else { ("get", "") };
         let node = &self.nodes[sequence / 3 % self.nodes.len()];
         let path = call_path(self.workload, &counter.key, method);
         let started = Instant::now();
@@ -169,32 +169,32 @@ impl<'a> CounterLoad<'a> {
             Ok(reply) => {
                 thread::sleep(PAUSE_AFTER_FAILURE);
                 let is_unknown = reply.text().contains("\"unknown\"");
-                counter.unknown += u64::from(writes && is_unknown);
+                counter.unknown += u64::from(is_write && is_unknown);
                 report.failures.push(format!("{method} through {node}: {} {}", reply.status, reply.text()));
                 return Ok(());
             }
             Err(error) => {
                 thread::sleep(PAUSE_AFTER_FAILURE);
-                counter.unknown += u64::from(writes);
+                counter.unknown += u64::from(is_write);
                 report.failures.push(format!("{method} through {node}: {error:#}"));
                 return Ok(());
             }
         };
         report.epochs.record(&reply)?;
-        let minimum = counter.total + u64::from(writes);
+        let minimum = counter.total + u64::from(is_write);
         let actual: Option<u64> = reply.text().trim().parse().ok();
         match actual {
             Some(actual) if (minimum..=minimum + counter.unknown).contains(&actual) => {
                 counter.total = actual;
                 counter.unknown = 0;
                 report.calls += 1;
-                report.writes += u64::from(writes);
+                report.writes += u64::from(is_write);
             }
             _ => {
-                let owner_stamp = reply.owner_stamp();
+                let owner_and_epoch = reply.owner_and_epoch();
                 let expected = format!("{minimum}, or up to {} more", counter.unknown);
                 report.violations.push(format!(
-                    "{method} {} returned {:?}, expected {expected} ({owner_stamp:?})",
+                    "{method} {} returned {:?}, expected {expected} ({owner_and_epoch:?})",
                     counter.key,
                     reply.text()
                 ));

@@ -23,8 +23,8 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::orphans;
 use crate::tool::{run, run_with_input};
 
-/// Test networks are allocated from 10.OCTET.0.0/16.
-const OCTET: u8 = 213;
+/// Test networks are allocated from 10.SECOND_OCTET.0.0/16.
+const SECOND_OCTET: u8 = 213;
 /// The host part of the bridge's address.
 const BRIDGE_HOST: u8 = 254;
 /// The number of subnets tried.
@@ -39,7 +39,7 @@ pub struct Namespaces {
     /// The prefix of the names of all namespaces and interfaces.
     name: String,
     /// The third octet of the addresses.
-    network: u8,
+    subnet_octet: u8,
     nodes: Vec<usize>,
 }
 
@@ -72,7 +72,7 @@ impl Cut {
         match self {
             Cut::OneWay { from, to } => (to, format!("ip saddr {} counter drop", network.address(from))),
             Cut::Loss { to, percent } => {
-                // Clients are exempt. Their kernel would only retransmit the lost packets.
+                // Do not drop client packets: that would only slow down the requests of the test.
                 let bridge = network.host(BRIDGE_HOST);
                 (to, format!("ip saddr != {bridge} numgen random mod 100 < {percent} counter drop"))
             }
@@ -89,10 +89,12 @@ impl Namespaces {
         orphans::sweep_networks();
         let (name, pid) = (orphans::network(COUNT.fetch_add(1, Ordering::Relaxed)), std::process::id());
         let routes = run("ip", &["-4", "route", "show", "table", "all"])?;
-        let is_free = |network: &u8| !routes.contains(&format!("10.{OCTET}.{network}."));
-        let network = (0..TRIES_MAX).map(|attempt| (pid as u8).wrapping_add(attempt)).find(is_free);
-        let Some(network) = network else { bail!("no network in 10.{OCTET}.0.0/16 is free") };
-        let namespaces = Self { name, network, nodes: Vec::new() };
+        let is_free = |subnet_octet: &u8| !routes.contains(&format!("10.{SECOND_OCTET}.{subnet_octet}."));
+        let subnet_octet = (0..TRIES_MAX).map(|attempt| (pid as u8).wrapping_add(attempt)).find(is_free);
+        let Some(subnet_octet) = subnet_octet else {
+            bail!("no network in 10.{SECOND_OCTET}.0.0/16 is free")
+        };
+        let namespaces = Self { name, subnet_octet, nodes: Vec::new() };
         namespaces.create_bridge()?;
         Ok(namespaces)
     }
@@ -127,7 +129,7 @@ impl Namespaces {
     }
 
     fn host(&self, host: u8) -> Ipv4Addr {
-        Ipv4Addr::new(10, OCTET, self.network, host)
+        Ipv4Addr::new(10, SECOND_OCTET, self.subnet_octet, host)
     }
 
     /// Returns the name of a node's namespace.
@@ -223,9 +225,9 @@ mod tests {
 
     #[test]
     fn cut_adds_rule_at_receiver() {
-        let network = Namespaces { name: "sl0-0".to_owned(), network: 7, nodes: Vec::new() };
-        let way = Cut::OneWay { from: 0, to: 2 }.rule(&network);
-        assert_eq!(way, (2, "ip saddr 10.213.7.1 counter drop".to_owned()));
+        let network = Namespaces { name: "sl0-0".to_owned(), subnet_octet: 7, nodes: Vec::new() };
+        let one_way_rule = Cut::OneWay { from: 0, to: 2 }.rule(&network);
+        assert_eq!(one_way_rule, (2, "ip saddr 10.213.7.1 counter drop".to_owned()));
         let (receiver, loss) = Cut::Loss { to: 1, percent: 10 }.rule(&network);
         assert!(receiver == 1 && loss.ends_with("numgen random mod 100 < 10 counter drop"), "{loss}");
     }

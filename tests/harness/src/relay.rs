@@ -46,9 +46,9 @@ pub enum Direction {
 
 struct HeldPacket {
     socket: Arc<UdpSocket>,
-    to: SocketAddr,
+    destination: SocketAddr,
     bytes: Vec<u8>,
-    queued: Instant,
+    queued_at: Instant,
 }
 
 /// A queue for each peer and direction that is being held.
@@ -66,7 +66,7 @@ struct RelayState {
     /// The peer to which the node's packets are dropped.
     blocked_peer: Mutex<Option<IpAddr>>,
     lost: AtomicU64,
-    held: Mutex<HoldQueues>,
+    hold_queues: Mutex<HoldQueues>,
     /// Inbound bytes per second, or 0 for no limit.
     rate: AtomicU64,
     stop: AtomicBool,
@@ -96,7 +96,7 @@ impl Relay {
             node,
             blocked_peer,
             lost: lost_count,
-            held: held_packets,
+            hold_queues: held_packets,
             rate,
             stop,
         });
@@ -130,7 +130,7 @@ impl Relay {
     /// Delivers the held packets that were queued before `time`. The hold continues.
     pub fn release_older(&self, peer: IpAddr, direction: Direction, time: Instant) {
         if let Some(queue) = self.shared.held().get_mut(&(peer, direction)) {
-            let older = queue.partition_point(|packet| packet.queued < time);
+            let older = queue.partition_point(|packet| packet.queued_at < time);
             deliver(queue.drain(..older).as_slice());
         }
     }
@@ -148,7 +148,7 @@ fn deliver(packets: &[HeldPacket]) -> usize {
     let mut delivered_count = 0;
     for burst in packets.chunks(BURST_PACKETS) {
         for packet in burst {
-            delivered_count += usize::from(packet.socket.send_to(&packet.bytes, packet.to).is_ok());
+            delivered_count += usize::from(packet.socket.send_to(&packet.bytes, packet.destination).is_ok());
         }
         thread::sleep(BURST_PAUSE);
     }
@@ -170,7 +170,7 @@ impl RelayState {
     }
 
     fn held(&self) -> MutexGuard<'_, HoldQueues> {
-        self.held.lock()
+        self.hold_queues.lock()
     }
 
     fn send_or_hold(
@@ -185,9 +185,9 @@ impl RelayState {
             if queue.len() < HELD_PACKETS_MAX {
                 queue.push(HeldPacket {
                     socket: Arc::clone(socket),
-                    to: destination,
+                    destination,
                     bytes: bytes.to_vec(),
-                    queued: Instant::now(),
+                    queued_at: Instant::now(),
                 });
             }
             return;
@@ -302,7 +302,7 @@ mod tests {
             receiver.set_nonblocking(false).unwrap();
             receiver.set_read_timeout(Some(timeout)).unwrap();
 
-            let second = relay.shared.held()[&(advertised_address.ip(), direction)][1].queued;
+            let second = relay.shared.held()[&(advertised_address.ip(), direction)][1].queued_at;
             relay.release_older(advertised_address.ip(), direction, second);
             assert_eq!(relay.release(advertised_address.ip(), direction), 2);
             sender.send_to(&[3], destination).unwrap();

@@ -1,6 +1,5 @@
-//! Simulates the resources that a workload's objects share: rows of their shard, such as the next message
-//! number in the production [`inbox`], and instances, which retain what they have read and also run calls of
-//! other shards.
+//! Simulates two things that objects share: shard-wide rows, such as the next message number in the
+//! production [`inbox`], and guest instances, which cache reads and are reused across shards.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +30,7 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     let mut random = Random::new(seed);
     // The log entries, each with a unique number and the rows after it.
     let (mut log, mut committed, mut epoch) = (vec![(0, MemoryState::default())], 0, Epoch(1));
-    let mut next = 0;
+    let mut last_entry_number = 0;
     // The batch that each object's call is about to write.
     let mut batches: [Option<Vec<Write>>; OBJECTS as usize] = Default::default();
     // The last entry that the instance has read, and the entries that callers on other shards have observed.
@@ -42,9 +41,10 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
         match random.range(0, 9) {
             0..=4 => {
                 let object = random.range(0, OBJECTS - 1) as usize;
-                let is_free = batches.iter().all(Option::is_none) || !rules.holds(Rule::SharedRowsInTurn);
+                let may_start_batch =
+                    batches.iter().all(Option::is_none) || !rules.holds(Rule::SharedRowsInTurn);
                 let Some(batch) = batches[object].take() else {
-                    batches[object] = is_free.then(|| enqueue_batch(rows));
+                    batches[object] = may_start_batch.then(|| enqueue_batch(rows));
                     continue;
                 };
                 let mut rows = rows.clone();
@@ -56,9 +56,9 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
                         log.len()
                     )));
                 }
-                next += 1;
-                log.push((next, rows));
-                last_read = Some((epoch, next));
+                last_entry_number += 1;
+                log.push((last_entry_number, rows));
+                last_read = Some((epoch, last_entry_number));
             }
             5 | 6 => committed = random.range(committed, *newest),
             7 | 8 => {

@@ -45,7 +45,7 @@ pub(crate) fn find_keys(cluster: &Cluster, ingress: usize, victim: &str) -> Resu
         let stamp = cluster
             .call(ingress, WORKLOAD, &key, "get", b"")?
             .ensure_ok()?
-            .owner_stamp()
+            .owner_and_epoch()
             .context("no owner stamp")?;
         by_shard.entry(stamp.shard).or_insert((stamp.node == victim, key));
         if count(&by_shard, true) >= KEYS && count(&by_shard, false) >= KEYS {

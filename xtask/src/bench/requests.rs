@@ -113,7 +113,7 @@ fn find_keys(cluster: &Cluster, id: &str) -> Result<(Vec<String>, Vec<String>)> 
         let stamp = cluster
             .call(0, WORKLOAD, &key, "get", b"")?
             .ensure_ok()?
-            .owner_stamp()
+            .owner_and_epoch()
             .context("no owner stamp")?;
         if shards.insert(stamp.shard) {
             let group = if stamp.node == id { &mut local } else { &mut remote };

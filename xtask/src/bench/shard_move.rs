@@ -123,7 +123,7 @@ impl MoveBench {
                 let path = call_path(WORKLOAD, &format!("{LARGE}:{key}"), "put");
                 let put = http.request("POST", format!("{node}{path}")).body(value(key));
                 let reply = put.send()?.ensure_ok()?;
-                shard = reply.owner_stamp().context("no reply has an owner stamp")?.shard;
+                shard = reply.owner_and_epoch().context("no reply has an owner stamp")?.shard;
             }
             Ok(shard)
         })?;

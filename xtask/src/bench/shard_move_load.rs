@@ -125,7 +125,7 @@ fn other_tenants(nodes: &[String], shard: u32) -> Result<Vec<String>> {
         let tenant = format!("small-{number}");
         let path = call_path(WORKLOAD, &format!("{tenant}:probe"), "put");
         let reply = http.request("POST", format!("{}{path}", nodes[0])).body(b"x").send()?.ensure_ok()?;
-        if reply.owner_stamp().is_some_and(|stamp| stamp.shard != shard) {
+        if reply.owner_and_epoch().is_some_and(|stamp| stamp.shard != shard) {
             tenants.push(tenant);
         }
         if tenants.len() == WRITERS {

@@ -192,7 +192,7 @@ pub(crate) fn call(
                 .with_context(|| format!("unexpected reply {:?}", reply.text()))?;
             return Ok(WordCount {
                 total,
-                stamp: reply.owner_stamp().context("the reply does not identify its node")?,
+                stamp: reply.owner_and_epoch().context("the reply does not identify its node")?,
             });
         }
         if !is_retryable(&reply) || Instant::now() >= end {

@@ -54,7 +54,7 @@ pub(super) struct RunResults {
     pub(super) counters: LoadReport,
     pub(super) record: SharedReport,
     pub(super) summary: SharedStats,
-    pub(super) stored: DurableCallStats,
+    pub(super) durable_calls: DurableCallStats,
     /// `None` if the nodes start on an older build.
     pub(super) feed_stats: Option<LiveStats>,
     /// Details of the fault that its kind does not imply.
@@ -185,7 +185,7 @@ impl FaultRun<'_> {
             counters,
             record,
             summary,
-            stored: durable_results,
+            durable_calls: durable_results,
             feed_stats,
             details,
             admin_stats,
@@ -249,7 +249,7 @@ impl RunResults {
 
     pub(super) fn format_line(&self) -> String {
         let SharedStats { operations, writes, pending, keys, longest_gap: gap } = self.summary;
-        let DurableCallStats { payments, lines, runs } = self.stored;
+        let DurableCallStats { payments, lines, runs } = self.durable_calls;
         let admin_stats = self.admin_stats.map(|stats| stats.to_string()).unwrap_or_default();
         let feed_stats = self.feed_stats.map(|feed_stats| format!("{feed_stats}; ")).unwrap_or_default();
         let delay = self.delay.as_ref().map(|evidence| evidence.summary().to_string()).unwrap_or_default();

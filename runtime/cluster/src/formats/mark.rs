@@ -51,7 +51,7 @@ impl FormatMark {
             }
         };
         if level > highest() {
-            return Err(NewerBuildError { what: "this data", level: Some(level) }.into());
+            return Err(NewerBuildError { subject: "this data", level: Some(level) }.into());
         }
         let files = [path, copy];
         if let (MarkFile::Damaged, _) | (_, MarkFile::Damaged) = (primary, secondary) {

@@ -35,13 +35,13 @@ pub fn highest() -> FormatLevel {
 /// The error for data that was written by a newer build.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{what} was written by a newer build (formats {}): start the newer binary; this build supports \
+    "{subject} was written by a newer build (formats {}): start the newer binary; this build supports \
      up to {}",
     describe_level(*level), highest()
 )]
 pub struct NewerBuildError {
     /// A description of the data.
-    pub what: &'static str,
+    pub subject: &'static str,
     /// The data's format level, if known.
     pub level: Option<FormatLevel>,
 }
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn newer_build_error_suggests_fix() {
-        let error = NewerBuildError { what: "this data", level: Some(FormatLevel(3)) }.to_string();
+        let error = NewerBuildError { subject: "this data", level: Some(FormatLevel(3)) }.to_string();
         assert!(
             error.starts_with(
                 "this data was written by a newer build (formats level 3): start the newer binary"

@@ -21,7 +21,7 @@ pub struct AddressTracker {
     watch: FreshnessMonitor,
     identity: SharedIdentity,
     gossip: crate::gossip::GossipListener,
-    persisted: BTreeMap<NodeId, Addresses>,
+    persisted_addresses: BTreeMap<NodeId, Addresses>,
 }
 
 impl AddressTracker {
@@ -36,7 +36,15 @@ impl AddressTracker {
     ) -> AddressTracker {
         let gossip = gossip.listener();
         let persisted_peers = identity.lock().known_peers();
-        AddressTracker { applied, peers, tokens, watch, identity, gossip, persisted: persisted_peers }
+        AddressTracker {
+            applied,
+            peers,
+            tokens,
+            watch,
+            identity,
+            gossip,
+            persisted_addresses: persisted_peers,
+        }
     }
 
     /// Runs until the node stops. Fails if the disk fails or the node was removed from the cluster.
@@ -74,10 +82,10 @@ impl AddressTracker {
         self.peers.set_members(&peer_of(&members));
         self.peers.set_gossip(&peer_of(&self.gossip.addresses()));
         let other_members: BTreeMap<_, _> = members.into_iter().filter(|(node, _)| *node != me).collect();
-        if other_members != self.persisted {
+        if other_members != self.persisted_addresses {
             let save_result = self.identity.lock().save_peers(&other_members);
             match save_result {
-                Ok(()) => self.persisted = other_members,
+                Ok(()) => self.persisted_addresses = other_members,
                 // The addresses are only hints. They are written once there is free space.
                 Err(ClusterError::Db(error)) if error.is_no_space() => {}
                 Err(error) => return Err(error),

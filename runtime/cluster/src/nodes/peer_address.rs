@@ -20,7 +20,7 @@ pub(crate) struct PeerAddresses {
     /// The address from gossip.
     pub(crate) gossip: Option<String>,
     /// The resolved addresses of the current name. The first is dialed next.
-    resolved: VecDeque<SocketAddr>,
+    resolved_addresses: VecDeque<SocketAddr>,
     /// The index of the next name to try.
     next: usize,
     /// The start of the current pass over the names.
@@ -31,7 +31,7 @@ pub(crate) struct PeerAddresses {
 impl PeerAddresses {
     /// Returns the address to dial, if one is known without a DNS lookup.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
-        self.resolved.front().copied()
+        self.resolved_addresses.front().copied()
     }
 
     /// Returns the candidate names, starting with the next one to resolve. `seeds` are not specific to this
@@ -63,7 +63,7 @@ impl PeerAddresses {
         let names = self.all_names(seeds);
         if let Some(index) = names.iter().position(|candidate| candidate == name) {
             self.next = (index + 1) % names.len();
-            self.resolved = addresses.collect();
+            self.resolved_addresses = addresses.collect();
         }
     }
 
@@ -85,13 +85,13 @@ impl PeerAddresses {
         if self.address() != Some(address) {
             return false;
         }
-        let is_last = self.resolved.len() == 1 && self.next == 0;
+        let is_last = self.resolved_addresses.len() == 1 && self.next == 0;
         if !is_last {
-            self.resolved.pop_front();
+            self.resolved_addresses.pop_front();
             return false;
         }
         if self.round.is_none_or(|round| now.duration_since(round) >= ROUND_MIN) {
-            self.resolved.clear();
+            self.resolved_addresses.clear();
             self.round = Some(now);
         }
         !std::mem::replace(&mut self.unreachable, true)

@@ -29,7 +29,7 @@ struct LedgerState {
     /// Whether this process cast that vote.
     voted_here: bool,
     /// Heartbeats sent before this time are ignored, because the clock has stalled since.
-    since: Time,
+    started_at: Time,
     /// The leaders that this node has heard from, including itself.
     last_heard: LastHeartbeats,
 }
@@ -41,7 +41,7 @@ impl HeartbeatLedger {
             acknowledged: BTreeMap::new(),
             vote: None,
             voted_here: false,
-            since: Time(0),
+            started_at: Time(0),
             last_heard: LastHeartbeats::new(now),
         };
         HeartbeatLedger { me, state: Mutex::new(state) }
@@ -54,7 +54,7 @@ impl HeartbeatLedger {
     /// Records that `peer` acknowledged an append of `term` that was sent at `sent_at`.
     pub fn acknowledge(&self, peer: NodeId, term: u64, sent_at: Time) {
         let mut state = self.lock();
-        if sent_at < state.since {
+        if sent_at < state.started_at {
             return;
         }
         let row = state.acknowledged.entry(peer).or_insert((term, sent_at));
@@ -112,7 +112,7 @@ impl HeartbeatLedger {
     pub fn record_stall(&self, now: Time) {
         let mut state = self.lock();
         state.acknowledged.clear();
-        state.since = now;
+        state.started_at = now;
     }
 
     /// Returns the latest time such that a majority of each voter set has acknowledged an append of `term`

@@ -152,7 +152,7 @@ fn decode<T: DeserializeOwned>(magic: [u8; 4], bytes: &[u8]) -> Result<T, LogDec
         Some((head, body)) => {
             let level = FormatLevel(1 + u32::from(head[4] - VERSION));
             if level > highest() {
-                return Err(NewerBuildError { what: "the Raft log", level: Some(level) }.into());
+                return Err(NewerBuildError { subject: "the Raft log", level: Some(level) }.into());
             }
             body
         }
@@ -347,7 +347,7 @@ mod tests {
         let newer_level = FormatLevel(LEVEL.0 + 1);
         let bytes = encode_entry(&entry(newer_level)).unwrap();
         let newer_result = decode::<Entry>(ENTRY_MAGIC, &bytes);
-        let newer = NewerBuildError { what: "the Raft log", level: Some(newer_level) };
+        let newer = NewerBuildError { subject: "the Raft log", level: Some(newer_level) };
         assert!(matches!(newer_result, Err(LogDecodeError::Newer(found)) if found == newer));
         let damaged_result = decode::<Entry>(ENTRY_MAGIC, b"SLce\x02\xff");
         assert!(matches!(damaged_result, Err(LogDecodeError::Body(_))), "damage is no newer build");

@@ -125,7 +125,7 @@ enum RpcDecodeError {
 
 /// Distinguishes RPCs from a newer build from malformed messages.
 fn check_readable(rpc: Result<RaftRpc, EnvelopeError>) -> Result<RaftRpc, RpcDecodeError> {
-    let newer = |level| RpcDecodeError::Newer(NewerBuildError { what: "a Raft message", level });
+    let newer = |level| RpcDecodeError::Newer(NewerBuildError { subject: "a Raft message", level });
     match rpc {
         Err(EnvelopeError::Body { .. }) => Err(newer(None)),
         Err(error) => Err(RpcDecodeError::Other(error)),

@@ -231,7 +231,7 @@ impl SnapshotStore {
         }
         let level = FormatLevel(1 + u32::from(header[4] - VERSION));
         if level > highest() {
-            return Err(NewerBuildError { what: "the control state snapshot", level: Some(level) }.into());
+            return Err(NewerBuildError { subject: "the control state snapshot", level: Some(level) }.into());
         }
         if header[5..] != crc32fast::hash(body).to_le_bytes() {
             return Err(SnapshotError::Damaged);
@@ -278,7 +278,7 @@ mod tests {
         assert!(matches!(SnapshotStore::decode(&bytes), Err(SnapshotError::OlderVersion { .. })));
         bytes[4] = VERSION + LEVEL.0 as u8;
         let newer =
-            NewerBuildError { what: "the control state snapshot", level: Some(FormatLevel(LEVEL.0 + 1)) };
+            NewerBuildError { subject: "the control state snapshot", level: Some(FormatLevel(LEVEL.0 + 1)) };
         assert!(matches!(SnapshotStore::decode(&bytes), Err(SnapshotError::Newer(error)) if error == newer));
     }
 

@@ -5,21 +5,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Whether this node may vote and stand for election.
 #[derive(Debug)]
 pub struct VotingRight {
-    granted: AtomicBool,
+    is_granted: AtomicBool,
 }
 
 impl VotingRight {
     /// If `is_granted` is false, the node must wait for [`crate::voting::candidacy`] to grant the right.
     pub fn new(is_granted: bool) -> VotingRight {
-        VotingRight { granted: AtomicBool::new(is_granted) }
+        VotingRight { is_granted: AtomicBool::new(is_granted) }
     }
 
     /// Returns whether the node may vote and stand for election.
     pub fn is_held(&self) -> bool {
-        self.granted.load(Ordering::Acquire)
+        self.is_granted.load(Ordering::Acquire)
     }
 
     pub(crate) fn grant(&self) {
-        self.granted.store(true, Ordering::Release);
+        self.is_granted.store(true, Ordering::Release);
     }
 }

@@ -40,7 +40,7 @@ pub enum NotServing {
 struct ServingRow {
     /// The epoch under which the shard is served, or 0 if it is not served.
     epoch: AtomicU64,
-    held: AtomicBool,
+    is_held: AtomicBool,
     calls: AtomicU32,
 }
 
@@ -91,7 +91,7 @@ impl ServingTable {
     fn check_admission(&self, row: &ServingRow, epoch: Epoch) -> Result<(), NotServing> {
         if epoch == Epoch(0) {
             Err(NotServing::NotOwner)
-        } else if row.held.load(Ordering::SeqCst) {
+        } else if row.is_held.load(Ordering::SeqCst) {
             Err(NotServing::HandingOver)
         } else if !self.lease_live() && !SKIPS_EPOCH_CHECK {
             Err(NotServing::NoLease)
@@ -160,13 +160,13 @@ impl ServingTable {
     pub(crate) fn stop(&self, shard: ShardId) {
         if let Some(row) = self.row(shard) {
             row.epoch.store(0, Ordering::SeqCst);
-            row.held.store(false, Ordering::SeqCst);
+            row.is_held.store(false, Ordering::SeqCst);
         }
     }
 
     pub(crate) fn hold(&self, shard: ShardId, is_held: bool) {
         if let Some(row) = self.row(shard) {
-            row.held.store(is_held, Ordering::SeqCst);
+            row.is_held.store(is_held, Ordering::SeqCst);
         }
     }
 
@@ -217,7 +217,7 @@ impl CallPermit {
 impl Drop for CallPermit {
     fn drop(&mut self) {
         let Some(row) = self.table.row(self.shard) else { return };
-        if row.calls.fetch_sub(1, Ordering::SeqCst) == 1 && row.held.load(Ordering::SeqCst) {
+        if row.calls.fetch_sub(1, Ordering::SeqCst) == 1 && row.is_held.load(Ordering::SeqCst) {
             self.table.idle.notify_one();
         }
     }

@@ -26,7 +26,7 @@ pub(crate) async fn watch(space: DiskSpace, wal: Wal) {
         tick.tick().await;
         let (monitor, log) = (space.clone(), wal.clone());
         let check = blocking(move || {
-            monitor.set_log_space(match (log.is_disk_full(), log.has_reserve(0)) {
+            monitor.set_log_space(match (log.is_disk_full(), log.leaves_wal_reserve(0)) {
                 (false, _) => LogSpace::Enough,
                 (true, true) => LogSpace::Scarce,
                 (true, false) => LogSpace::Exhausted,

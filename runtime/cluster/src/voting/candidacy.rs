@@ -28,7 +28,7 @@ use crate::raft::{Raft, SharedAppliedState};
 /// Keeps a readmitted node out of elections until it may take part.
 pub struct ElectionGate {
     me: NodeId,
-    awaited: DiskId,
+    awaited_disk: DiskId,
     disk: DiskId,
     raft: Raft,
     applied: Arc<SharedAppliedState>,
@@ -48,7 +48,7 @@ impl ElectionGate {
         identity: SharedIdentity,
         voting_right: Arc<VotingRight>,
     ) -> ElectionGate {
-        ElectionGate { me, awaited: awaited_disk, disk, raft, applied, identity, voting_right }
+        ElectionGate { me, awaited_disk, disk, raft, applied, identity, voting_right }
     }
 
     /// Waits until the node may vote and campaign, and then enables both.
@@ -87,6 +87,6 @@ impl ElectionGate {
     fn is_readmission_applied(&self) -> bool {
         let applied = self.applied.read();
         let member = applied.control.as_ref().and_then(|state| state.members.get(&self.me));
-        member.is_some_and(|member| [self.awaited, self.disk].contains(&member.disk))
+        member.is_some_and(|member| [self.awaited_disk, self.disk].contains(&member.disk))
     }
 }

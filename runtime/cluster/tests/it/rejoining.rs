@@ -42,7 +42,7 @@ async fn join_and_drop_reply(options: &ClusterOptions) {
     net.close().await;
 }
 
-async fn wait_for_newest_level(cluster: &SharedRuntimeCluster) {
+async fn wait_for_latest_format_level(cluster: &SharedRuntimeCluster) {
     let check = || match cluster.handle(0).applied().level() {
         LEVEL => Ok(()),
         level => Err(level.to_string()),
@@ -53,7 +53,7 @@ async fn wait_for_newest_level(cluster: &SharedRuntimeCluster) {
 async fn check_join_retry(new_token: bool) {
     let mut cluster = SharedRuntimeCluster::new(8, 1);
     cluster.add_node().await;
-    wait_for_newest_level(&cluster).await;
+    wait_for_latest_format_level(&cluster).await;
     let (index, first) = (cluster.reserve_node(), cluster.token().await);
     join_and_drop_reply(&cluster.options(index, cluster.join_mode(first.clone()))).await;
     let token = if new_token { cluster.token().await } else { first };
@@ -136,7 +136,7 @@ async fn pending_node_gets_no_certificate() {
     *join_policy = JoinPolicy::Manual;
     let first = cluster.reserve_node();
     cluster.start_node(first, mode).await;
-    wait_for_newest_level(&cluster).await;
+    wait_for_latest_format_level(&cluster).await;
     let (newcomer, token) = (cluster.reserve_node(), cluster.token().await);
     let options = cluster.options(newcomer, cluster.join_mode(token));
     let mut join_future = pin!(join_and_drop_reply(&options));

@@ -23,8 +23,8 @@ async fn timers_are_scoped_to_key() {
     let time = Arc::new(AtomicU64::new(1_000));
     let (fixture, state) = (Fixture { clock: manual_clock(&time), ..Fixture::new() }, TestState::default());
     let mut instance = fixture.instance("timed").await;
-    for (key, set) in [("a", "tea +500 add 1"), ("a", "cup @77 add 2"), ("b", "tea *250 add 3")] {
-        assert_eq!(state.call_ok(&mut instance, key, "set", set).await, "ok");
+    for (key, timer_spec) in [("a", "tea +500 add 1"), ("a", "cup @77 add 2"), ("b", "tea *250 add 3")] {
+        assert_eq!(state.call_ok(&mut instance, key, "set", timer_spec).await, "ok");
     }
     assert_eq!(state.call_ok(&mut instance, "a", "timers", "").await, "cup 77 add 2\ntea 1500 add 1");
     assert_eq!(state.call_ok(&mut instance, "b", "timers", "").await, "tea 1250 add 3");
@@ -45,17 +45,17 @@ async fn invalid_timers_are_rejected() {
     let limits = Limits { value_bytes: 10, ..relaxed_limits() };
     let mut instance = fixture.instance_with_limits("timed", limits).await;
     let long_text = "k".repeat(513);
-    for (key, set, message) in [
+    for (key, timer_spec, message) in [
         ("a", " +5 add 1", "1 to 255 bytes"),
         ("a", "tea *99 add 1", "at least 100 ms"),
         ("a", "tea +5 add 12345678901", "value_bytes"),
         (&*long_text, "tea +5 add 1", "at most 512"),
         ("a\0b", "tea +5 add 1", "zero byte"),
     ] {
-        let failure = state.call_err(&mut instance, key, "set", set).await;
+        let failure = state.call_err(&mut instance, key, "set", timer_spec).await;
         assert!(
             matches!(&failure, Failure::Invalid(actual) if actual.contains(message)),
-            "{set}: {failure:?}"
+            "{timer_spec}: {failure:?}"
         );
     }
     assert_eq!(state.call_ok(&mut instance, "a", "timers", "").await, "");

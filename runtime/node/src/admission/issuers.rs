@@ -47,7 +47,7 @@ pub(super) struct IssuerCache(Mutex<HashMap<String, Arc<Issuer>>>);
 
 #[derive(Debug, Default)]
 struct Issuer {
-    cached: Mutex<Option<CachedKeys>>,
+    cached_keys: Mutex<Option<CachedKeys>>,
     /// When the last fetch started. Locked during a fetch, so that there is one at a time.
     last_fetch: tokio::sync::Mutex<Option<Instant>>,
 }
@@ -55,14 +55,14 @@ struct Issuer {
 #[derive(Debug, Clone)]
 struct CachedKeys {
     keys: Arc<JwkSet>,
-    fetched: Instant,
+    fetched_at: Instant,
 }
 
 impl Issuer {
     /// Returns the cached keys if they are younger than `age_max`.
     fn keys(&self, age_max: Duration) -> Option<Arc<JwkSet>> {
-        let cached_keys = self.cached.lock().clone()?;
-        (cached_keys.fetched.elapsed() < age_max).then_some(cached_keys.keys)
+        let cached_keys = self.cached_keys.lock().clone()?;
+        (cached_keys.fetched_at.elapsed() < age_max).then_some(cached_keys.keys)
     }
 
     /// Fetches the keys, unless a fetch started within [`FETCH_INTERVAL_MIN`] before this call.
@@ -75,8 +75,8 @@ impl Issuer {
         let fetched_at = *last_fetch.insert(Instant::now());
         match fetch(address).await {
             Ok(keys) => {
-                let cached_keys = CachedKeys { keys: Arc::new(keys), fetched: fetched_at };
-                *self.cached.lock() = Some(cached_keys);
+                let cached_keys = CachedKeys { keys: Arc::new(keys), fetched_at };
+                *self.cached_keys.lock() = Some(cached_keys);
             }
             Err(error) => {
                 tracing::warn!(
@@ -192,11 +192,9 @@ mod tests {
         let address = format!("http://{}", listener.local_addr().unwrap());
         let keys = json!({ "keys": [{ "kty": "RSA", "kid": "known", "n": "AQAB", "e": "AQAB" }] });
         let keys = Arc::new(serde_json::from_value(keys).unwrap());
-        let cached_keys = Mutex::new(Some(CachedKeys { keys, fetched: Instant::now() - age }));
+        let cached_keys = Mutex::new(Some(CachedKeys { keys, fetched_at: Instant::now() - age }));
         let issuers = IssuerCache::default();
-        issuers
-            .entries()
-            .insert(address.clone(), Arc::new(Issuer { cached: cached_keys, ..Issuer::default() }));
+        issuers.entries().insert(address.clone(), Arc::new(Issuer { cached_keys, ..Issuer::default() }));
         (listener, address, issuers)
     }
 

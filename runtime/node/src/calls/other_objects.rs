@@ -72,7 +72,8 @@ impl ObjectGateway for GuestEgress {
         let rows = WorkloadState::new(Arc::clone(&state), object.workload.as_str().into());
         let Ok(Some(feed_head)) = feed::head(&rows, &object.key) else { return };
         let gate_position = feed::ephemeral_event_gate(AllRules, state.last());
-        let commit = CommitBarrier { at: (shard, epoch), upto: gate_position, committed: state.committed() };
+        let commit =
+            CommitBarrier { shard_epoch: (shard, epoch), upto: gate_position, committed: state.committed() };
         self.subscriptions.notify(
             object,
             FeedNotification::Hint(EphemeralEvent { after: feed_head, event }),

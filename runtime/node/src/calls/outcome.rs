@@ -28,7 +28,7 @@ pub struct CallLocation {
     /// The workload version that ran.
     pub version: u64,
     /// Whether the guest ran for this request, or a stored reply was replayed.
-    pub given: ReplySource,
+    pub reply_source: ReplySource,
 }
 
 /// The outcome of a call in a shard task.
@@ -187,7 +187,7 @@ pub fn replay(status: IdempotencyStatus, epoch: Epoch) -> Option<CallOutcome> {
 pub fn to_wire(result: Result<CallResponse, Problem>) -> CallReply {
     match result {
         Ok(CallResponse { location, result: answer }) => {
-            let CallLocation { epoch, version, given, .. } = location;
+            let CallLocation { epoch, version, reply_source: given, .. } = location;
             CallReply::Ran { epoch, version, given, answer }
         }
         Err(Problem {

@@ -19,7 +19,7 @@ pub struct AuditedReads(Mutex<BTreeMap<String, ReadWindow>>);
 
 #[derive(Debug, Clone, Copy)]
 struct ReadWindow {
-    since: Instant,
+    started_at: Instant,
     detailed: u32,
     last_summary: Option<Instant>,
 }
@@ -46,9 +46,9 @@ impl AuditedReads {
 
     fn record(&self, author: &str, now: Instant) -> ReadAuditKind {
         let mut windows = self.0.lock();
-        windows.retain(|_, window| now.duration_since(window.since) < WINDOW);
+        windows.retain(|_, window| now.duration_since(window.started_at) < WINDOW);
         let window = windows.entry(author.to_owned()).or_insert(ReadWindow {
-            since: now,
+            started_at: now,
             detailed: 0,
             last_summary: None,
         });

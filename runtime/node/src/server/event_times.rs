@@ -28,7 +28,7 @@ const UNCERTAINTY_MS_MAX: u64 = 10_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct EventRecord {
     index: u64,
-    at: u64,
+    time_ms: u64,
     after: u64,
 }
 
@@ -52,7 +52,7 @@ impl EventTimes {
         let text = fs::read_to_string(&file).unwrap_or_default();
         let mut records: VecDeque<EventRecord> = text.lines().filter_map(parse_line).collect();
         records.drain(..records.len().saturating_sub(RECORDS_MAX));
-        let up_to_date_at = records.back().map_or(0, |last| last.at);
+        let up_to_date_at = records.back().map_or(0, |last| last.time_ms);
         // After a truncated last line, rewrite the whole file so that the next line is not appended to it.
         let lines = if text.ends_with('\n') { text.lines().count() } else { usize::MAX };
         let saved = (records.back().map_or(0, |last| last.index), lines);
@@ -72,7 +72,7 @@ impl EventTimes {
             let earliest = state.up_to_date_at;
             state.records.extend(events.iter().map(|(index, _)| EventRecord {
                 index: *index,
-                at: now,
+                time_ms: now,
                 after: earliest,
             }));
             if events.len() < EVENT_BATCH_SIZE {
@@ -128,7 +128,7 @@ impl EventTimes {
 
 /// Returns the best estimate of the time, and whether it is only an upper bound.
 fn estimate_time(time_range: EntryTimeRange, record: Option<EventRecord>) -> Option<(u64, bool)> {
-    let latest = [time_range.latest, record.map(|record| record.at)].into_iter().flatten().min()?;
+    let latest = [time_range.latest, record.map(|record| record.time_ms)].into_iter().flatten().min()?;
     let earliest =
         [time_range.earliest, record.map(|record| record.after)].into_iter().flatten().max().unwrap_or(0);
     // The clocks of two nodes may differ.
@@ -137,12 +137,12 @@ fn estimate_time(time_range: EntryTimeRange, record: Option<EventRecord>) -> Opt
 
 fn parse_line(line: &str) -> Option<EventRecord> {
     let mut numbers = line.split(' ').map(|number| number.parse::<u64>().ok());
-    let record = EventRecord { index: numbers.next()??, at: numbers.next()??, after: numbers.next()?? };
+    let record = EventRecord { index: numbers.next()??, time_ms: numbers.next()??, after: numbers.next()?? };
     numbers.next().is_none().then_some(record)
 }
 
-fn format_line(EventRecord { index, at, after }: &EventRecord) -> String {
-    format!("{index} {at} {after}\n")
+fn format_line(EventRecord { index, time_ms, after }: &EventRecord) -> String {
+    format!("{index} {time_ms} {after}\n")
 }
 
 fn replace(file: &Path, text: &str) -> io::Result<()> {
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     fn record(index: u64, latest: u64, earliest: u64) -> EventRecord {
-        EventRecord { index, at: latest, after: earliest }
+        EventRecord { index, time_ms: latest, after: earliest }
     }
 
     #[test]

@@ -103,11 +103,11 @@ async fn interrupted_call_reruns_on_new_owner() {
     cluster.client(0).deploy("counter").await;
     let key = key_owned_by(&cluster, 0);
     let state = cluster.state(shard(&key));
-    for (entry_node, next, total) in [(0, 1, "5"), (0, 0, "10"), (1, 0, "15")] {
+    for (entry_node, new_owner, total) in [(0, 1, "5"), (0, 0, "10"), (1, 0, "15")] {
         let (client, resume) = (cluster.client(entry_node), state.delay_next_write());
         let (reply, ()) = tokio::join!(client.call("counter", &key, "add", b"5"), async {
             until("the call is about to write", || state.is_delaying()).await;
-            cluster.hand_over(shard(&key), next).await;
+            cluster.hand_over(shard(&key), new_owner).await;
             drop(resume);
         });
         assert_eq!((reply.status, reply.text()), (200, total));
@@ -387,8 +387,8 @@ async fn call_waits_for_failover() {
     // The window before the leader proposes a new owner is too short to hit with a real call.
     let mut view = View::clone(&cluster.view(0));
     view.members.get_mut(&cluster.handle(1).me()).unwrap().live = false;
-    let travel = HopState { epoch: Epoch(0), hops: 0 };
-    assert_eq!(route(&view.shard(shard(&key), None), travel), Route::Wait);
+    let hop_state = HopState { epoch: Epoch(0), hops: 0 };
+    assert_eq!(route(&view.shard(shard(&key), None), hop_state), Route::Wait);
     cluster.cut_off(1);
     until("the owner is silent", || !cluster.view(0).is_live(cluster.handle(1).me())).await;
     let reply = cluster.client(0).call("word-count", &key, "add", b"").await;
@@ -397,7 +397,7 @@ async fn call_waits_for_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unstarted_call_survives_forgotten_ids() {
+async fn queued_call_runs_after_dedup_records_expire() {
     let cluster = TestCluster::start(2).await;
     let (client, key) = (cluster.client(0), key_owned_by(&cluster, 1));
     client.deploy("counter").await;

@@ -17,30 +17,30 @@ pub(super) struct BitWriter<'a> {
     out: &'a mut Vec<u8>,
     bits: u32,
     word: u64,
-    filled: u32,
+    filled_bits: u32,
 }
 
 impl<'a> BitWriter<'a> {
     pub(super) fn new(out: &'a mut Vec<u8>, fields: usize, bits: u32) -> BitWriter<'a> {
         out.reserve(packed_bytes(fields, bits));
-        BitWriter { out, bits, word: 0, filled: 0 }
+        BitWriter { out, bits, word: 0, filled_bits: 0 }
     }
 
     /// Appends one field, which must fit in the width.
     #[inline]
     pub(super) fn put(&mut self, field: u64) {
-        self.word |= field << (self.filled & 63);
-        self.filled += self.bits;
-        if self.filled >= u64::BITS {
+        self.word |= field << (self.filled_bits & 63);
+        self.filled_bits += self.bits;
+        if self.filled_bits >= u64::BITS {
             self.out.extend_from_slice(&self.word.to_le_bytes());
-            self.filled -= u64::BITS;
+            self.filled_bits -= u64::BITS;
             // Carry over the high bits that did not fit, if any.
-            self.word = if self.filled == 0 { 0 } else { field >> (self.bits - self.filled) };
+            self.word = if self.filled_bits == 0 { 0 } else { field >> (self.bits - self.filled_bits) };
         }
     }
 
     pub(super) fn finish(self) {
-        if self.filled > 0 {
+        if self.filled_bits > 0 {
             self.out.extend_from_slice(&self.word.to_le_bytes());
         }
     }

@@ -124,7 +124,7 @@ fn apply_chains(draft: &mut Draft<'_>, shards: &[u32]) -> bool {
 #[derive(Clone, Copy)]
 struct ChainLink {
     shard: u32,
-    from: Peer,
+    source: Peer,
 }
 
 /// Searches breadth-first from all overloaded nodes for one with spare capacity. Failing that, searches from
@@ -175,7 +175,7 @@ fn search(
                     continue;
                 }
                 is_visited[usize::from(to)] = true;
-                links[usize::from(to)] = Some(ChainLink { shard, from });
+                links[usize::from(to)] = Some(ChainLink { shard, source: from });
                 if is_target(to) && draft.owner_loads.can_accept(to, draft.weights.get(shard)) {
                     let chain = trace_chain(&links, to);
                     if improves_balance(draft, &chain) {
@@ -194,7 +194,7 @@ fn trace_chain(links: &[Option<ChainLink>], end: Peer) -> Vec<(u32, Peer)> {
     let mut current_peer = end;
     while let Some(link) = links[usize::from(current_peer)] {
         chain.push((link.shard, current_peer));
-        current_peer = link.from;
+        current_peer = link.source;
     }
     chain.reverse();
     chain

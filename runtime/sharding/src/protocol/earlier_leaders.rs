@@ -16,7 +16,7 @@ use super::timing::Time;
 #[derive(Clone, Copy, Debug)]
 pub struct LastHeartbeats {
     newest: Term,
-    at: Time,
+    recorded_at: Time,
     /// Time of the last heartbeat from a term before `newest`.
     earlier: Time,
 }
@@ -25,18 +25,18 @@ impl LastHeartbeats {
     /// Creates the record for a process that starts at `now`. The previous process may have received
     /// heartbeats until then.
     pub fn new(now: Time) -> LastHeartbeats {
-        LastHeartbeats { newest: Term(0), at: now, earlier: now }
+        LastHeartbeats { newest: Term(0), recorded_at: now, earlier: now }
     }
 
     /// Records a heartbeat of `term`. Call this before the heartbeat can be accepted, so that no acknowledged
     /// heartbeat is missed.
     pub fn record(&mut self, term: Term, now: Time) {
         if term > self.newest {
-            (self.newest, self.earlier) = (term, self.at);
+            (self.newest, self.earlier) = (term, self.recorded_at);
         }
         // A heartbeat from an older term is rejected.
         if term == self.newest {
-            self.at = now;
+            self.recorded_at = now;
         }
     }
 
@@ -44,7 +44,7 @@ impl LastHeartbeats {
     /// this only on a voter that follows `term`, because such a voter rejects heartbeats from earlier terms.
     pub fn before(&self, term: Term) -> Option<Time> {
         match term.cmp(&self.newest) {
-            std::cmp::Ordering::Greater => Some(self.at),
+            std::cmp::Ordering::Greater => Some(self.recorded_at),
             std::cmp::Ordering::Equal => Some(self.earlier),
             std::cmp::Ordering::Less => None,
         }

@@ -76,16 +76,16 @@ pub struct LeaseGrant {
 pub struct NodeLease {
     boot: Boot,
     /// The lease length in this node's configuration.
-    configured: Duration,
+    configured_duration: Duration,
     /// The length of the most recently granted lease.
     last_length: Duration,
     /// When a new leader appeared, if it has not granted a lease yet.
     new_leader_at: Option<Time>,
     number: u64,
-    sent: VecDeque<(u64, Time)>,
+    sent_renewals: VecDeque<(u64, Time)>,
     /// Grants that take effect once their proposal is applied, as (expiry, proposal).
     waiting: VecDeque<(Time, Epoch)>,
-    until: Time,
+    expires_at: Time,
 }
 
 impl NodeLease {
@@ -93,23 +93,23 @@ impl NodeLease {
     pub fn new(boot: Boot, timing: &Timing) -> NodeLease {
         NodeLease {
             boot,
-            configured: timing.lease,
+            configured_duration: timing.lease,
             last_length: timing.lease.min(IMPLICIT_TIMING.lease),
             new_leader_at: None,
             number: 0,
-            sent: VecDeque::new(),
+            sent_renewals: VecDeque::new(),
             waiting: VecDeque::new(),
-            until: Time(0),
+            expires_at: Time(0),
         }
     }
 
     /// Records a renewal that is sent now, and returns its sequence number.
     pub fn renew(&mut self, now: Time) -> u64 {
         self.number += 1;
-        if self.sent.len() == TRACKED_RENEWALS_MAX {
-            self.sent.pop_front();
+        if self.sent_renewals.len() == TRACKED_RENEWALS_MAX {
+            self.sent_renewals.pop_front();
         }
-        self.sent.push_back((self.number, now));
+        self.sent_renewals.push_back((self.number, now));
         self.number
     }
 
@@ -133,13 +133,15 @@ impl NodeLease {
     /// lease was extended.
     pub fn handle_grant<R: Rules>(&mut self, rules: R, grant: LeaseGrant, applied: Epoch) -> bool {
         let LeaseGrant { boot, number, proposal, lease } = grant;
-        let Some((_, sent)) = self.sent.iter().find(|(sent, _)| *sent == number && boot == self.boot) else {
+        let Some((_, sent)) =
+            self.sent_renewals.iter().find(|(sent, _)| *sent == number && boot == self.boot)
+        else {
             return false;
         };
         self.new_leader_at = None;
         self.last_length = match rules.holds(Rule::LeaseAsGranted) {
-            true => lease.unwrap_or(self.configured.min(IMPLICIT_TIMING.lease)),
-            false => self.configured,
+            true => lease.unwrap_or(self.configured_duration.min(IMPLICIT_TIMING.lease)),
+            false => self.configured_duration,
         };
         let expiry = *sent + self.last_length;
         if proposal > applied && rules.holds(Rule::GrantAfterApply) {
@@ -161,27 +163,27 @@ impl NodeLease {
     }
 
     fn extend(&mut self, expiry: Time) -> bool {
-        let is_extended = expiry > self.until;
-        self.until = self.until.max(expiry);
+        let is_extended = expiry > self.expires_at;
+        self.expires_at = self.expires_at.max(expiry);
         is_extended
     }
 
     /// Accounts for a machine pause of length `pause` that the clock did not count. Renewals become that much
     /// older, and leases expire that much sooner.
     pub fn deduct_pause(&mut self, pause: Duration) {
-        self.sent.iter_mut().for_each(|(_, sent)| *sent = *sent - pause);
+        self.sent_renewals.iter_mut().for_each(|(_, sent)| *sent = *sent - pause);
         self.waiting.iter_mut().for_each(|(until, _)| *until = *until - pause);
-        self.until = self.until - pause;
+        self.expires_at = self.expires_at - pause;
     }
 
     /// Returns the expiry time. The node may serve strictly before it.
     pub fn until(&self) -> Time {
-        self.until
+        self.expires_at
     }
 
     /// Whether the node may serve now.
     pub fn is_live(&self, now: Time) -> bool {
-        now < self.until
+        now < self.expires_at
     }
 
     /// Asserts the lease's invariants in debug builds. `applied` is the newest applied proposal.

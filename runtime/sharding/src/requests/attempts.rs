@@ -27,34 +27,34 @@ pub struct ClockReading {
 pub struct PeerClock {
     reading: ClockReading,
     /// Local time at which the reading arrived.
-    received: Time,
+    received_at: Time,
 }
 
 impl PeerClock {
     /// Starts from a reading that arrived at local time `now`.
     pub fn new(reading: ClockReading, now: Time) -> PeerClock {
-        PeerClock { reading, received: now }
+        PeerClock { reading, received_at: now }
     }
 
     /// Adds a reading that arrived at local time `now`. A delayed one does not lower the bound.
     pub fn update(&mut self, reading: ClockReading, now: Time) {
         let known_bound = self.earliest(now);
         let is_better = known_bound.incarnation != reading.incarnation || known_bound.time < reading.time;
-        *self = PeerClock::new(if is_better { reading } else { known_bound }, now.max(self.received));
+        *self = PeerClock::new(if is_better { reading } else { known_bound }, now.max(self.received_at));
     }
 
     /// Returns the earliest time that the peer's clock can show at local time `at`.
     pub fn earliest(&self, at: Time) -> ClockReading {
-        let time = match at >= self.received {
-            true => self.reading.time + subtract_drift_margin(at - self.received),
-            false => self.reading.time - add_drift_margin(self.received - at),
+        let time = match at >= self.received_at {
+            true => self.reading.time + subtract_drift_margin(at - self.received_at),
+            false => self.reading.time - add_drift_margin(self.received_at - at),
         };
         ClockReading { time, ..self.reading }
     }
 
     /// Returns the time since the last update.
     pub fn age(&self, now: Time) -> Duration {
-        now - self.received
+        now - self.received_at
     }
 }
 

@@ -24,7 +24,7 @@ const PROCESS_BYTES: usize = 20;
 
 impl RequestHistory {
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(10 + PROCESS_BYTES * self.processes.len() + 3 * self.stored);
+        let mut out = Vec::with_capacity(10 + PROCESS_BYTES * self.processes.len() + 3 * self.stored_count);
         out.extend([MAGIC, VERSION]);
         out.extend(self.evicted_upto.to_le_bytes());
         let mut processes: Vec<(&u64, &ProcessHistory)> = self.processes.iter().collect();
@@ -44,9 +44,9 @@ impl RequestHistory {
 
     /// Evicts requests until the encoding takes at most `bytes_max` bytes, or no requests are left.
     pub fn shrink_to_bytes(&mut self, bytes_max: usize) {
-        self.shrink(self.stored, |_| ());
-        while self.stored > 0 && self.encode().len() > bytes_max {
-            self.shrink(self.stored - 1, |_| ());
+        self.shrink(self.stored_count, |_| ());
+        while self.stored_count > 0 && self.encode().len() > bytes_max {
+            self.shrink(self.stored_count - 1, |_| ());
         }
     }
 
@@ -68,7 +68,7 @@ impl RequestHistory {
                 executed.push_back((number, Position(0)));
             }
             history.count += 1;
-            history.stored += count;
+            history.stored_count += count;
             let process = ProcessHistory { known_from, executed, last_active: history.count };
             history.processes.insert(process_id, process);
         }

@@ -44,7 +44,7 @@ pub struct RequestHistory {
     /// The number of requests recorded so far.
     pub(super) count: u64,
     /// The number of requests currently stored.
-    pub(super) stored: usize,
+    pub(super) stored_count: usize,
 }
 
 impl RequestHistory {
@@ -58,12 +58,12 @@ impl RequestHistory {
         let open = number >= process.known_from;
         if open {
             match process.insert(number, position) {
-                None => self.stored += 1,
+                None => self.stored_count += 1,
                 Some(before) if before != position => forget(before),
                 Some(_) => {}
             }
         }
-        self.stored -= process.forget_below(id.open_from(), &mut forget);
+        self.stored_count -= process.forget_below(id.open_from(), &mut forget);
         open
     }
 
@@ -71,19 +71,19 @@ impl RequestHistory {
     /// evicted from the process that has the most, so that a busy node does not displace the requests of
     /// others.
     pub fn shrink(&mut self, requests_max: usize, mut forget: impl FnMut(Position)) {
-        while self.stored > requests_max {
+        while self.stored_count > requests_max {
             let largest = self.processes.values_mut().max_by_key(|process| process.executed.len());
             let Some(process) = largest else { return };
             let last = process.executed.len().div_ceil(EVICTION_DIVISOR) - 1;
             let new_floor = process.executed[last].0 + 1;
-            self.stored -= process.forget_below(new_floor, &mut forget);
+            self.stored_count -= process.forget_below(new_floor, &mut forget);
         }
         while self.processes.len() > PROCESSES_MAX {
             let idlest = self.processes.iter().min_by_key(|(_, process)| process.last_active);
             let Some(idlest) = idlest.map(|(process_id, _)| *process_id) else { return };
             if let Some(mut process) = self.processes.remove(&idlest) {
                 self.evicted_upto = self.evicted_upto.max(process.newest());
-                self.stored -= process.forget_below(u64::MAX, &mut forget);
+                self.stored_count -= process.forget_below(u64::MAX, &mut forget);
             }
         }
     }
@@ -181,7 +181,7 @@ mod tests {
         }
         history.shrink(100, |_| ());
         assert_eq!(history.status(retried_request), RequestStatus::Executed(Position(1)));
-        assert!(history.stored <= 2, "finished requests are dropped");
+        assert!(history.stored_count <= 2, "finished requests are dropped");
         first.end(retried_request);
         assert_eq!(record(&mut history, first.begin(200_000), 100_000), [1]);
         assert_eq!(
@@ -204,7 +204,7 @@ mod tests {
             record(&mut history, busy.begin(at), at);
             history.shrink(100, |_| ());
         }
-        assert!(history.stored <= 100);
+        assert!(history.stored_count <= 100);
         assert_eq!(history.status(first), RequestStatus::Forgotten);
         assert_eq!(
             history.status(slow),

@@ -93,7 +93,7 @@ impl RowGrouping {
 pub(super) struct GroupCounters {
     pub(super) grouping: RowGrouping,
     /// The counters as stored in the database.
-    pub(super) stored: BTreeMap<Vec<u8>, RowCounters>,
+    pub(super) stored_counters: BTreeMap<Vec<u8>, RowCounters>,
     /// Groups whose contents differ from what was written.
     pub(super) damaged: BTreeSet<Vec<u8>>,
 }
@@ -104,7 +104,7 @@ pub(super) struct ScanCounters {
     /// The counters computed from each group's rows.
     pub(super) groups: BTreeMap<Vec<u8>, RowCounters>,
     /// The counters stored in the database.
-    pub(super) stored: BTreeMap<Vec<u8>, RowCounters>,
+    pub(super) stored_counters: BTreeMap<Vec<u8>, RowCounters>,
     /// The counters of all rows outside any group.
     pub(super) ungrouped: RowCounters,
     /// Groups that have a row with an invalid checksum.
@@ -125,13 +125,16 @@ impl ScanCounters {
         if summary == Some(self.total()) && damaged_groups.is_empty() {
             return damaged_groups;
         }
-        let is_mismatched =
-            |group: &&Vec<u8>| self.groups.get(*group).copied().unwrap_or_default() != self.stored[*group];
-        damaged_groups.extend(self.stored.keys().filter(is_mismatched).cloned());
-        let uncounted_groups = || self.groups.iter().filter(|(group, _)| !self.stored.contains_key(*group));
-        let stored_total = self.stored.values().fold(self.ungrouped, |sum, counters| sum.plus(*counters));
+        let is_mismatched = |group: &&Vec<u8>| {
+            self.groups.get(*group).copied().unwrap_or_default() != self.stored_counters[*group]
+        };
+        damaged_groups.extend(self.stored_counters.keys().filter(is_mismatched).cloned());
+        let uncounted_groups =
+            || self.groups.iter().filter(|(group, _)| !self.stored_counters.contains_key(*group));
+        let stored_total =
+            self.stored_counters.values().fold(self.ungrouped, |sum, counters| sum.plus(*counters));
         // A row with a damaged key may belong to another group.
-        let has_lost_group = self.corrupt.iter().any(|group| !self.stored.contains_key(group));
+        let has_lost_group = self.corrupt.iter().any(|group| !self.stored_counters.contains_key(group));
         if has_lost_group
             || summary
                 != Some(uncounted_groups().fold(stored_total, |sum, (_, counters)| sum.plus(*counters)))
@@ -156,7 +159,7 @@ mod tests {
         };
         ScanCounters {
             groups: map(groups),
-            stored: map(stored_counters),
+            stored_counters: map(stored_counters),
             ungrouped: row_counters(2, 9),
             corrupt: BTreeSet::new(),
         }

@@ -38,7 +38,7 @@ impl DbMetadata {
     }
 
     fn group_counters(&self, group: &[u8]) -> Option<RowCounters> {
-        self.counters.as_ref().and_then(|counters| counters.stored.get(group)).copied()
+        self.counters.as_ref().and_then(|counters| counters.stored_counters.get(group)).copied()
     }
 
     /// Returns the checksum that a row was counted with. It is not verified in a damaged group, whose rows
@@ -86,10 +86,10 @@ impl DbMetadata {
         let Some(counters) = &mut self.counters else { return };
         for (group, row_counters) in update.groups {
             if row_counters == RowCounters::default() {
-                counters.stored.remove(&group);
+                counters.stored_counters.remove(&group);
                 counters.damaged.remove(&group);
             } else {
-                counters.stored.insert(group, row_counters);
+                counters.stored_counters.insert(group, row_counters);
             }
         }
     }

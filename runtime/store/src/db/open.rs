@@ -198,7 +198,7 @@ fn rebuild_from_intact_rows(
     let rescue = DbRescue::find_leaves(file, SEGMENT_BYTES, &scan).map_err(DbError::io("read", dir))?;
     let bytes = rescue.bytes;
     tracing::error!(target: LOG_TARGET, dir = %dir.display(), bytes, "database is damaged; copying the intact rows");
-    if !recovery.space.has_reserve(COPY_FACTOR * rescue.bytes + COPY_BYTES) {
+    if !recovery.space.leaves_wal_reserve(COPY_FACTOR * rescue.bytes + COPY_BYTES) {
         return Err(DbError::NoSpace { dir: dir.to_path_buf() });
     }
     let new_db = replace(dir, staging_dir, OldDbAction::Keep, |new_db| {
@@ -214,7 +214,8 @@ fn rebuild_from_intact_rows(
 fn should_compact(dir: &Path, bytes: u64, space: &DiskSpace) -> Result<bool, DbError> {
     let file = dir.join(SLED_FILE).metadata().map_err(DbError::io("stat", dir))?.len();
     let waste = if space.is_full() { WASTE_FULL_BYTES } else { WASTE_BYTES };
-    Ok(file > WASTE_FACTOR * bytes + waste && space.has_last_reserve(COPY_FACTOR * bytes + COPY_BYTES))
+    Ok(file > WASTE_FACTOR * bytes + waste
+        && space.leaves_minimum_wal_space(COPY_FACTOR * bytes + COPY_BYTES))
 }
 
 /// The result of reading a whole database.
@@ -247,7 +248,7 @@ impl DbScan {
                 let counters_group = grouping.and_then(|grouping| grouping.counters_group(&key));
                 let row_counters = counters_group
                     .and_then(|group| Some((group, RowCounters::decode(&stored[CRC_BYTES..])?)));
-                count.stored.extend(row_counters);
+                count.stored_counters.extend(row_counters);
                 continue;
             };
             let crc = stored.first_chunk().map_or(0, |crc| u32::from_le_bytes(*crc));
@@ -275,11 +276,11 @@ impl DbScan {
             ..DbSummary::new(name)
         });
         let (mut batch, mut has_changed) = (sled::Batch::default(), false);
-        let (mut ungrouped_counters, mut group_counters) = (count.ungrouped, count.stored.clone());
-        let groups = count.groups.keys().chain(count.stored.keys());
+        let (mut ungrouped_counters, mut group_counters) = (count.ungrouped, count.stored_counters.clone());
+        let groups = count.groups.keys().chain(count.stored_counters.keys());
         for group in groups.collect::<std::collections::BTreeSet<_>>() {
             let actual = count.groups.get(group).copied().unwrap_or_default();
-            let stored_counters = count.stored.get(group).copied();
+            let stored_counters = count.stored_counters.get(group).copied();
             let row_counters = match stored_counters.filter(|stored_counters| *stored_counters != actual) {
                 _ if !damaged_groups.contains(group) => actual,
                 Some(stored_counters) => stored_counters,
@@ -312,7 +313,8 @@ impl DbScan {
             run_sled(dir, "write", || sled.apply_batch(batch))?;
         }
         let groups = damaged_groups.iter().map(|group| Bytes::copy_from_slice(group)).collect();
-        let counters = Some(GroupCounters { grouping, stored: group_counters, damaged: damaged_groups });
+        let counters =
+            Some(GroupCounters { grouping, stored_counters: group_counters, damaged: damaged_groups });
         let metadata = DbMetadata { summary, counters, bytes: bytes as i64 };
         Ok(RecoveredDb { db: Db::new(dir, sled, metadata), damaged: groups })
     }

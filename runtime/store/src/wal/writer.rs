@@ -64,7 +64,7 @@ pub(crate) struct WalWriter {
 #[derive(Debug)]
 struct GatherWindow {
     /// The time after which waiting no longer pays off.
-    until: Instant,
+    deadline: Instant,
     /// The number of records to wait for: the size of the last batch, plus the records that arrived while it
     /// was written.
     records: usize,
@@ -75,7 +75,7 @@ struct GatherWindow {
 struct PendingBatch {
     records: Vec<PendingRecord>,
     cost: usize,
-    upto: WriteSeq,
+    last_seq: WriteSeq,
     relocated: u64,
     /// Segments below this number are deleted once the batch is durable.
     floor: Option<u32>,
@@ -84,7 +84,7 @@ struct PendingBatch {
 impl WalWriter {
     pub(crate) fn new(core: Arc<WalCore>, segment: Arc<Segment>, end: u64, next_sequence: u64) -> WalWriter {
         let next = NextSegment::Unprepared { not_before: None };
-        let gather = GatherWindow { until: Instant::now(), records: 1 };
+        let gather = GatherWindow { deadline: Instant::now(), records: 1 };
         let (cleaner, buffer) = (SegmentCleaner::default(), Vec::new());
         WalWriter { core, segment, end, next_sequence, next, cleaner, buffer, gather }
     }
@@ -142,7 +142,7 @@ impl WalWriter {
                 }
                 state = core.lock();
             }
-            let wait = self.gather.until.saturating_duration_since(Instant::now());
+            let wait = self.gather.deadline.saturating_duration_since(Instant::now());
             if !state.queue.is_empty()
                 && state.queue.len() < self.gather.records
                 && !wait.is_zero()
@@ -184,7 +184,7 @@ impl WalWriter {
         PendingBatch {
             records,
             cost: std::mem::take(&mut state.queue_cost),
-            upto: state.submitted,
+            last_seq: state.submitted,
             relocated: relocated_count,
             floor,
         }
@@ -269,11 +269,11 @@ impl WalWriter {
         state.stats.written_bytes += self.buffer.len() as u64;
         state.stats.sync_us += sync.as_micros() as u64;
         let deadline = Instant::now() + (sync / GATHER_FRACTION).min(GATHER_DELAY_MAX);
-        self.gather = GatherWindow { until: deadline, records: batch.records.len() + state.queue.len() };
+        self.gather = GatherWindow { deadline, records: batch.records.len() + state.queue.len() };
         let idle = state.queue.is_empty();
         drop(state);
         core.queue_permits.add_permits(batch.cost);
-        core.durability.send_replace(DurabilityState::Durable(batch.upto));
+        core.durability.send_replace(DurabilityState::Durable(batch.last_seq));
         if idle {
             self.write_mark()?;
         }

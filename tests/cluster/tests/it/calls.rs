@@ -33,7 +33,7 @@ fn calls_run_only_on_owner() {
                 let reply = cluster.call(ingress, "words", &key, "", b"")?.ensure_ok()?;
                 witness.record(&reply)?;
                 ensure!(reply.text().trim() == round.to_string(), "{key}, round {round}: {}", reply.text());
-                let stamp = reply.owner_stamp().context("the reply has no owner stamp")?;
+                let stamp = reply.owner_and_epoch().context("the reply has no owner stamp")?;
                 ensure!(owners.get(&stamp.shard) == Some(&stamp.node), "{stamp:?} is not the owner");
                 ensure!(!reply.header("shardloom-workload-version").is_empty(), "no version in the reply");
             }

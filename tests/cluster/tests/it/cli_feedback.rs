@@ -14,7 +14,7 @@ use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
-use crate::upgrades::wait_for_newest_level;
+use crate::upgrades::wait_for_latest_format_level;
 
 /// How long a command may go without output. The documented limit is two seconds, and the rest is slack for a
 /// busy machine.
@@ -61,9 +61,9 @@ fn at_terminal(cluster: &Cluster, args: &[&str], input: &str) -> Result<(bool, S
 }
 
 #[test]
-fn change_skips_a_paused_server() {
+fn write_command_skips_paused_server() {
     with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
-        wait_for_newest_level(cluster)?;
+        wait_for_latest_format_level(cluster)?;
         let leader = cluster.leader()?;
         let paused_node = (leader + 1) % 3;
         cluster.pause(paused_node)?;
@@ -132,16 +132,16 @@ fn logs_names_unreachable_node() {
 
         // A logged-in user who specifies only the dead node.
         let home = cluster.directory().join("home");
-        let user = |servers: Vec<String>, args: &[&str]| -> Result<Command> {
+        let command_as_user = |servers: Vec<String>, args: &[&str]| -> Result<Command> {
             let mut command = CommandLine { servers, ..cluster.command_line() }.command(args)?;
             command.env("XDG_CONFIG_HOME", &home).env_remove("SHARDLOOM_ADMIN_TOKEN");
             Ok(command)
         };
         let other_urls = (0..3).filter(|node| *node != dead_node).map(|node| cluster.url(node, "")).collect();
-        let mut login = user(other_urls, &["login"])?.stdin(Stdio::piped()).spawn()?;
+        let mut login = command_as_user(other_urls, &["login"])?.stdin(Stdio::piped()).spawn()?;
         login.stdin.take().context("no standard input")?.write_all(cluster.token().as_bytes())?;
         ensure!(login.wait()?.success(), "the login failed");
-        let output = user(vec![cluster.url(dead_node, "")], &["logs"])?.output()?;
+        let output = command_as_user(vec![cluster.url(dead_node, "")], &["logs"])?.output()?;
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(output.status.success() && stderr.contains(&format!("node {id} is unreachable")), "{stderr}");
         Ok(())
@@ -163,7 +163,7 @@ fn event_times(cluster: &Cluster, node: usize) -> Result<Vec<(u64, u64, bool)>> 
             ensure!(
                 event["at"]
                     .as_str()
-                    .is_some_and(|time_ms| time_ms.starts_with("20") && time_ms.ends_with('Z')),
+                    .is_some_and(|timestamp| timestamp.starts_with("20") && timestamp.ends_with('Z')),
                 "{event}"
             );
             Ok((event["index"].as_u64().context("no index")?, time_ms, event["at_is_latest"] == true))
@@ -239,18 +239,21 @@ fn risky_drain_warns_and_prompts() {
         cluster.deploy("counter", "counter", &[])?;
         let node = (cluster.leader()? + 1) % 3;
         let id = cluster.id_of(node)?;
-        let loss = "one more failure can stop the cluster";
+        let expected_warning = "one more failure can stop the cluster";
         let state = |cluster: &Cluster| -> Result<NodeState> {
             let nodes = cluster.status(cluster.first_running()?)?.nodes;
             Ok(nodes.into_iter().find(|node| node.id == id).context("the node is no longer a member")?.state)
         };
         let (is_success, screen) = at_terminal(cluster, &["node", "drain", &id], "no\n")?;
-        ensure!(!is_success && screen.contains(loss) && screen.contains("nothing was changed"), "{screen}");
+        ensure!(
+            !is_success && screen.contains(expected_warning) && screen.contains("nothing was changed"),
+            "{screen}"
+        );
         ensure!(state(cluster)? == NodeState::Live, "the node was drained anyway");
 
         let output = cluster.cli_output(&["node", "drain", &id, "--wait", "0"])?;
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(output.status.success() && stderr.contains(loss), "{stderr}");
+        ensure!(output.status.success() && stderr.contains(expected_warning), "{stderr}");
         ensure!(state(cluster)? == NodeState::Draining, "{}", state(cluster)?);
         Ok(())
     });
@@ -259,7 +262,7 @@ fn risky_drain_warns_and_prompts() {
 #[test]
 fn deletion_warns_of_messages_and_timers() {
     with_cluster(ClusterOptions::new(1), |cluster| {
-        wait_for_newest_level(cluster)?;
+        wait_for_latest_format_level(cluster)?;
         cluster.deploy("posted", "accounts", &["--state-scope", "object"])?;
         cluster.call(0, "accounts", "ada", "order", b"bob 20")?.ensure_ok()?;
         for key in ["bob", "eve"] {

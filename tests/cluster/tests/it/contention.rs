@@ -41,7 +41,8 @@ fn keys_of(cluster: &Cluster, owner: usize, count: usize) -> Result<Vec<String>>
     let mut keys = Vec::new();
     for number in 0.. {
         let key = format!("k{number}");
-        let stamp = cluster.call(owner, "echo", &key, "", b"")?.owner_stamp().context("no owner stamp")?;
+        let stamp =
+            cluster.call(owner, "echo", &key, "", b"")?.owner_and_epoch().context("no owner stamp")?;
         if stamp.node == id {
             keys.push(key);
         }

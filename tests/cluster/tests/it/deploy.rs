@@ -142,7 +142,7 @@ fn new_node_runs_existing_workloads() {
                 let reply = cluster
                     .call(new_node, "words", &format!("k{key}"), "", b"")
                     .and_then(|reply| reply.ensure_ok());
-                reply.ok().and_then(|reply| reply.owner_stamp()).is_some_and(|stamp| stamp.node == id)
+                reply.ok().and_then(|reply| reply.owner_and_epoch()).is_some_and(|stamp| stamp.node == id)
             });
             ensure!(has_answered, "the new node has served no calls");
             Ok(())

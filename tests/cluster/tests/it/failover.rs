@@ -108,7 +108,7 @@ fn suspended_owner_never_serves_old_epoch() {
                 let reply =
                     cluster.call(survivors[key % 2], "words", &format!("k{key}"), "", b"")?.ensure_ok()?;
                 ensure!(
-                    reply.owner_stamp().is_some_and(|stamp| stamp.node != id),
+                    reply.owner_and_epoch().is_some_and(|stamp| stamp.node != id),
                     "the paused node served the call"
                 );
                 witness.record(&reply)

@@ -7,7 +7,7 @@ use serde_json::Value;
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 
-use crate::upgrades::wait_for_newest_level;
+use crate::upgrades::wait_for_latest_format_level;
 
 /// Timeout for shards to move.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,7 +29,7 @@ fn wait_for_owners(cluster: &Cluster, owners: &[&str]) -> Result<()> {
 #[test]
 fn required_label_restricts_owners() {
     with_cluster(ClusterOptions::new(2), |cluster| {
-        wait_for_newest_level(cluster)?;
+        wait_for_latest_format_level(cluster)?;
         let label_flags = ["--require-label", "disk=nvme"];
         let deploy_error = cluster
             .deploy("counter", "counter", &label_flags)

@@ -96,7 +96,8 @@ fn call(cluster: &Cluster, method: &str, body: &str) -> Result<Reply> {
 }
 
 fn owner(cluster: &Cluster) -> Result<usize> {
-    cluster.index_of(&call(cluster, "get", "")?.owner_stamp().context("the reply has no owner stamp")?.node)
+    cluster
+        .index_of(&call(cluster, "get", "")?.owner_and_epoch().context("the reply has no owner stamp")?.node)
 }
 
 fn wait_for(subscribers: &mut [Subscriber], count: u64) -> Result<()> {

@@ -15,7 +15,7 @@ use shardloom_harness::http::call_path;
 use shardloom_harness::relay::Relay;
 use shardloom_harness::{ClusterOptions, HttpClient, until};
 
-use crate::upgrades::wait_for_newest_level;
+use crate::upgrades::wait_for_latest_format_level;
 
 const WORKLOAD: &str = "counter";
 /// Default number of runs: one per scenario.
@@ -50,7 +50,7 @@ fn lost_reply_call_executes_once() {
     with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
         cluster.deploy("counter", WORKLOAD, &[])?;
         // Prevent the repeatedly killed owner from being quarantined.
-        wait_for_newest_level(cluster)?;
+        wait_for_latest_format_level(cluster)?;
         cluster.cli(&["settings", "set", "flap_limit=0"])?;
         let owner = (cluster.leader()? + 1) % 3;
         let relay = Relay::install(cluster, owner)?;
@@ -128,7 +128,7 @@ fn keys_of_one_shard(cluster: &Cluster, owner: usize, run: usize) -> Result<Vec<
         let stamp = cluster
             .call(owner, WORKLOAD, &key, "get", b"")?
             .ensure_ok()?
-            .owner_stamp()
+            .owner_and_epoch()
             .context("no owner stamp")?;
         if stamp.node != id {
             continue;

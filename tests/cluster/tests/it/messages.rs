@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
-use crate::upgrades::wait_for_newest_level;
+use crate::upgrades::wait_for_latest_format_level;
 
 /// Number of accounts that pay each other, spread over all shards.
 const ACCOUNTS: usize = 24;
@@ -62,7 +62,7 @@ fn wait_for_balances(cluster: &Cluster, expected: &[i64]) -> Result<()> {
 fn exactly_once_and_ordered_despite_crashes() {
     for scope in ["object", "shard"] {
         with_cluster(options(), |cluster| {
-            wait_for_newest_level(cluster)?;
+            wait_for_latest_format_level(cluster)?;
             cluster.deploy("posted", "w", &["--state-scope", scope])?;
             let mut expected = vec![0; ACCOUNTS];
             for victim in 0..cluster.size() {
@@ -95,7 +95,7 @@ fn exactly_once_and_ordered_despite_crashes() {
 #[test]
 fn restore_delivers_each_payment_once() {
     with_cluster(options(), |cluster| {
-        wait_for_newest_level(cluster)?;
+        wait_for_latest_format_level(cluster)?;
         cluster.deploy("posted", "w", &["--state-scope", "object"])?;
         let backup = cluster.directory().join("backup").display().to_string();
         let mut expected = vec![0; ACCOUNTS];
@@ -108,7 +108,7 @@ fn restore_delivers_each_payment_once() {
         })?;
         wait_for_balances(cluster, &expected)?;
         with_cluster(options(), |other| {
-            wait_for_newest_level(other)?;
+            wait_for_latest_format_level(other)?;
             other.cli(&["restore", &backup])?;
             other.cli(&["resume", "w"])?;
             // Payments that were debited but not yet credited arrive, and none arrives twice. If only the

@@ -7,7 +7,7 @@ use serde_json::Value;
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
-use crate::upgrades::wait_for_newest_level;
+use crate::upgrades::wait_for_latest_format_level;
 
 /// Number of keys. Several share each shard.
 const OBJECTS: usize = 60;
@@ -47,7 +47,7 @@ const ROWS: usize = 800;
 #[test]
 fn large_object_is_listed_in_pages() {
     with_cluster(options(), |cluster| {
-        wait_for_newest_level(cluster)?;
+        wait_for_latest_format_level(cluster)?;
         cluster.deploy("scripted", "carts", &["--state-scope", "object"])?;
         // The object key prefixes each row. At its maximum length, it is a third of the bytes read.
         let key = "k".repeat(512);
@@ -77,7 +77,7 @@ fn large_object_is_listed_in_pages() {
 #[test]
 fn object_state_survives_crash_and_restore() {
     with_cluster(options(), |cluster| {
-        wait_for_newest_level(cluster)?;
+        wait_for_latest_format_level(cluster)?;
         cluster.deploy("scripted", "carts", &["--state-scope", "object"])?;
         for (number, key) in keys().iter().enumerate() {
             let script = format!("set owner {key}\nadd sum {number}");
@@ -101,7 +101,7 @@ fn object_state_survives_crash_and_restore() {
             }
         }
         with_cluster(options(), |other| {
-            wait_for_newest_level(other)?;
+            wait_for_latest_format_level(other)?;
             other.cli(&["restore", &backups[0]])?;
             check_objects(other)?;
             other.cli(&["undeploy", "carts", "--delete-state"])?;

@@ -129,7 +129,7 @@ fn client(
                 totals[sequence % KEYS]
             );
             totals[sequence % KEYS] = total;
-            let stamp = reply.owner_stamp().context("the reply has no owner stamp")?;
+            let stamp = reply.owner_and_epoch().context("the reply has no owner stamp")?;
             report.shards.insert(key.clone(), u64::from(stamp.shard));
             progress.answered.fetch_add(1, Ordering::Relaxed);
             CallResult::Version(reply.header("shardloom-workload-version").parse()?)

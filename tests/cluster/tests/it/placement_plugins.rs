@@ -18,7 +18,7 @@ fn shards_of(cluster: &Cluster, tenant: &str) -> Result<BTreeSet<u32>> {
         .map(|key| {
             let reply =
                 cluster.call(key % 3, "tenants", &format!("{tenant}:item-{key}"), "", b"")?.ensure_ok()?;
-            Ok(reply.owner_stamp().context("the reply has no owner stamp")?.shard)
+            Ok(reply.owner_and_epoch().context("the reply has no owner stamp")?.shard)
         })
         .collect()
 }
@@ -187,7 +187,7 @@ fn transfer_within_tenant_is_atomic() {
             let transfer_reply =
                 call(round % 3, key, "transfer", r#"{"from": "ann", "to": "bob", "amount": 10}"#)?
                     .ensure_ok()?;
-            shards.insert(transfer_reply.owner_stamp().context("no owner stamp")?.shard);
+            shards.insert(transfer_reply.owner_and_epoch().context("no owner stamp")?.shard);
             let (ann, bob) = (90 - 10 * round, 10 + 10 * round);
             ensure!(
                 transfer_reply.text() == format!(r#"{{"ann":{ann},"bob":{bob}}}"#),
@@ -203,7 +203,7 @@ fn transfer_within_tenant_is_atomic() {
         ensure!(balances.text() == r#"{"ann":0,"bob":100}"#, "{}", balances.text());
 
         // After the owner dies, both accounts fail over together.
-        let owner = cluster.index_of(&balances.owner_stamp().context("no owner stamp")?.node)?;
+        let owner = cluster.index_of(&balances.owner_and_epoch().context("no owner stamp")?.node)?;
         cluster.kill(owner)?;
         let other_node = (owner + 1) % 3;
         let balances = cluster.wait("the next owner", REBALANCE_TIMEOUT, |cluster| {
@@ -215,7 +215,7 @@ fn transfer_within_tenant_is_atomic() {
         cluster.deploy("bank", "apart", &[])?;
         let shard = |key: &str| {
             let reply = cluster.call(other_node, "apart", key, "balances", b"")?.ensure_ok()?;
-            Ok::<u32, anyhow::Error>(reply.owner_stamp().context("no owner stamp")?.shard)
+            Ok::<u32, anyhow::Error>(reply.owner_and_epoch().context("no owner stamp")?.shard)
         };
         ensure!(
             shard("acme:ann")? != shard("acme:bob")?,
@@ -265,8 +265,11 @@ fn hot_keys(cluster: &Cluster, owner: &str) -> Result<Vec<String>> {
     let mut by_shard = BTreeMap::new();
     for key in 0..400 {
         let key = format!("hot-{key}");
-        let stamp =
-            cluster.call(0, "busy", &key, "ok", b"")?.ensure_ok()?.owner_stamp().context("no owner stamp")?;
+        let stamp = cluster
+            .call(0, "busy", &key, "ok", b"")?
+            .ensure_ok()?
+            .owner_and_epoch()
+            .context("no owner stamp")?;
         if stamp.node == owner {
             by_shard.insert(stamp.shard, key);
         }
@@ -284,7 +287,7 @@ fn load(cluster: &Cluster, keys: &[String]) -> Result<BTreeMap<String, u32>> {
     for _ in 0..5 {
         for key in keys {
             let reply = cluster.call(0, "busy", key, "slow", b"20")?.ensure_ok()?;
-            *calls.entry(reply.owner_stamp().context("no owner stamp")?.node).or_default() += 1;
+            *calls.entry(reply.owner_and_epoch().context("no owner stamp")?.node).or_default() += 1;
         }
     }
     Ok(calls)

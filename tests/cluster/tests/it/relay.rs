@@ -9,7 +9,7 @@ use shardloom_harness::cluster::with_cluster;
 use shardloom_harness::namespaces::Cut;
 use shardloom_harness::network::Network;
 
-use crate::upgrades::wait_for_newest_level;
+use crate::upgrades::wait_for_latest_format_level;
 
 /// Timeout for any step on a loaded machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -22,7 +22,7 @@ fn calls_relay_around_partition() {
     let options = Network::namespaces()
         .and_then(|network| Ok(ClusterOptions { network, shards: 12, ..ClusterOptions::new(3)? }));
     with_cluster(options, |cluster| {
-        wait_for_newest_level(cluster)?;
+        wait_for_latest_format_level(cluster)?;
         cluster.deploy("counter", "w", &[])?;
         let leader = cluster.leader()?;
         let (ingress, owner) = ((leader + 1) % 3, (leader + 2) % 3);

@@ -39,7 +39,7 @@ fn holders(cluster: &Cluster) -> Result<[usize; 2]> {
 fn call_counter(cluster: &Cluster, node: usize, method: &str, key: usize) -> Result<(u32, String)> {
     cluster.wait("a reply", HEAL_TIMEOUT, |cluster| {
         let reply = cluster.call(node, "counter", &format!("k{key}"), method, b"1")?.ensure_ok()?;
-        Ok((reply.owner_stamp().context("no owner stamp")?.shard, reply.text()))
+        Ok((reply.owner_and_epoch().context("no owner stamp")?.shard, reply.text()))
     })
 }
 

@@ -169,7 +169,7 @@ fn fill(cluster: &Cluster, ingress: usize, round: usize) -> Result<u32> {
     let mut shard = None;
     for key in 0..LARGE_VALUES {
         let reply = cluster.call(ingress, "kv", &large_key(key), "put", &value(key, round))?.ensure_ok()?;
-        shard = reply.owner_stamp().map(|stamp| stamp.shard);
+        shard = reply.owner_and_epoch().map(|stamp| stamp.shard);
     }
     shard.context("no reply has an owner stamp")
 }

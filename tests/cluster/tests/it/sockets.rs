@@ -10,7 +10,7 @@ use shardloom_harness::live::{LiveLoad, WORKLOAD};
 use shardloom_harness::wait::FatalError;
 use shardloom_harness::{ClusterOptions, until};
 
-use crate::upgrades::wait_for_newest_level;
+use crate::upgrades::wait_for_latest_format_level;
 
 /// The deadline of each wait, generous for a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -34,7 +34,7 @@ fn join(cluster: &Cluster, node: usize, room: &str) -> Result<(Socket, String)> 
 #[test]
 fn socket_survives_failover_and_closes_once() {
     with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
-        wait_for_newest_level(cluster)?;
+        wait_for_latest_format_level(cluster)?;
         LiveLoad::deploy(cluster)?;
         let room = find_room(cluster, 0, "room")?;
         let (mut survivor, first) = join(cluster, 1, &room)?;

@@ -22,7 +22,7 @@ fn check_response(cluster: &Cluster, path: &str, body: &str, status: u16, text: 
             (reply.status, reply.text().as_str()) == (status, text),
             "{path} through node {ingress}: {reply:?}"
         );
-        ensure!(reply.owner_stamp().is_some(), "{path}: the reply has no owner stamp: {reply:?}");
+        ensure!(reply.owner_and_epoch().is_some(), "{path}: the reply has no owner stamp: {reply:?}");
     }
     Ok(())
 }

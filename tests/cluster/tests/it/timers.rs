@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
-use crate::upgrades::wait_for_newest_level;
+use crate::upgrades::wait_for_latest_format_level;
 
 /// The number of keys, each with a timer that reschedules itself. Several share each shard.
 const CHAINS: usize = 40;
@@ -45,7 +45,7 @@ fn wait_for_runs(cluster: &Cluster, chains: usize, at_least: u32) -> Result<()> 
 fn timers_fire_once_despite_crashes() {
     for scope in ["object", "shard"] {
         with_cluster(options(), |cluster| {
-            wait_for_newest_level(cluster)?;
+            wait_for_latest_format_level(cluster)?;
             cluster.deploy("timed", "w", &["--state-scope", scope])?;
             // In shard scope, the keys of a shard would share one counter.
             let chains = if scope == "object" { CHAINS } else { 1 };
@@ -85,14 +85,14 @@ fn timers_fire_once_despite_crashes() {
 #[test]
 fn restored_timers_stay_paused_until_resumed() {
     with_cluster(options(), |cluster| {
-        wait_for_newest_level(cluster)?;
+        wait_for_latest_format_level(cluster)?;
         cluster.deploy("timed", "w", &["--state-scope", "object"])?;
         cluster.cli(&["pause", "w"])?;
         call(cluster, "a", "set", "late @1 add 1")?;
         let backup = cluster.directory().join("backup").display().to_string();
         cluster.cli(&["backup", &backup])?;
         with_cluster(options(), |other| {
-            wait_for_newest_level(other)?;
+            wait_for_latest_format_level(other)?;
             other.cli(&["restore", &backup])?;
             let timers = other.cli(&["timers", "w"])?;
             ensure!(timers.contains("late") && timers.contains("shardloom resume w"), "{timers}");

@@ -12,7 +12,7 @@ use shardloom_harness::capability::Capability;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::failing_sync::FailingSync;
 
-use crate::upgrades::wait_for_newest_level;
+use crate::upgrades::wait_for_latest_format_level;
 
 /// The deadline of each wait, generous for a loaded machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
@@ -73,7 +73,7 @@ fn hung_disk_fails_over() {
     }
     with_cluster(options(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
-        wait_for_newest_level(cluster)?;
+        wait_for_latest_format_level(cluster)?;
         cluster.cli(&["settings", "set", "flap_limit=0"])?;
         let mut disks = Vec::new();
         for index in 0..3 {

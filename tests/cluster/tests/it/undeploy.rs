@@ -88,7 +88,7 @@ fn key_per_shard(cluster: &Cluster) -> Result<Vec<String>> {
         }
         let key = format!("k{number}");
         let reply = cluster.call(0, "scripted", &key, "", b"get nothing")?.ensure_ok()?;
-        keys.entry(reply.owner_stamp().context("no owner stamp")?.shard).or_insert(key);
+        keys.entry(reply.owner_and_epoch().context("no owner stamp")?.shard).or_insert(key);
     }
     Ok(keys.into_values().collect())
 }

@@ -92,7 +92,7 @@ fn wait_for_level(cluster: &Cluster, level: u64) -> Result<()> {
 }
 
 /// Waits until all nodes report this build's format level.
-pub(crate) fn wait_for_newest_level(cluster: &Cluster) -> Result<()> {
+pub(crate) fn wait_for_latest_format_level(cluster: &Cluster) -> Result<()> {
     wait_for_level(cluster, NEWEST)
 }
 
@@ -153,7 +153,7 @@ fn rolling_upgrade_fails_no_call() {
                 }
                 ensure!(formats(cluster, node)?["level"] == OLDER, "the format level was raised too early");
             }
-            wait_for_newest_level(cluster)?;
+            wait_for_latest_format_level(cluster)?;
             deploy(cluster, "last")?;
             progress.wait_for_calls(CALLS_BETWEEN)
         })?;
@@ -209,13 +209,13 @@ fn crashes_during_upgrade_fail_no_call() {
                 restart_and_wait(cluster, node)?;
                 progress.wait_for_calls(CALLS_BETWEEN)?;
             }
-            wait_for_newest_level(cluster)?;
+            wait_for_latest_format_level(cluster)?;
             cluster.kill(1)?;
             restart_and_wait(cluster, 1)?;
             progress.wait_for_calls(CALLS_BETWEEN)
         })?;
         println!("{report:?}");
-        wait_for_newest_level(cluster)
+        wait_for_latest_format_level(cluster)
     });
 }
 
@@ -245,7 +245,7 @@ fn mixed_builds_deliver_exactly_once() {
                 })?;
                 cluster.wait_until_settled(WAIT_TIMEOUT)?;
             }
-            wait_for_newest_level(cluster)
+            wait_for_latest_format_level(cluster)
         })?;
         println!("{stats:?}");
         ensure!(stats.payments > 0, "no payment was made");
@@ -301,13 +301,13 @@ fn builds_read_each_others_snapshots() {
                 cluster.terminate(node)?;
                 start_newer(cluster, node)?;
             }
-            wait_for_newest_level(cluster)
+            wait_for_latest_format_level(cluster)
         })?;
         println!("{report:?}");
         // Also test a snapshot at the newest format level.
         write_entries(cluster, 0)?;
         wipe(cluster, third)?;
-        wait_for_newest_level(cluster)
+        wait_for_latest_format_level(cluster)
     });
 }
 

@@ -36,7 +36,7 @@ impl ClusterSimulation {
             let node = &self.nodes[id];
             let Some(process) = node.process.as_ref().filter(|_| node.paused.is_none()) else { return false };
             process.served.contains_key(&shard)
-                && !process.held.contains(&shard)
+                && !process.held_shards.contains(&shard)
                 && self.reply_clock(*id) < process.lease_until
         };
         let candidates: Vec<NodeId> = self.nodes.keys().copied().filter(is_serving).collect();
@@ -75,7 +75,7 @@ impl ClusterSimulation {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         let disk = &node.disk.shards[shard.index()];
         let pending_read =
-            PendingRead { last: disk.last(), seen: disk.visible_values(), invoked: invocation };
+            PendingRead { last: disk.last(), seen_values: disk.visible_values(), invoked: invocation };
         let Some(served_shard) = node.process.as_mut().and_then(|process| process.served.get_mut(&shard))
         else {
             return Ok(());
@@ -116,7 +116,7 @@ impl ClusterSimulation {
             self.oracle.check_write(shard_epoch, id, position, write.id, write.invoked)?;
         }
         for read in reads {
-            self.oracle.check_read(shard_epoch, id, &read.seen, read.invoked)?;
+            self.oracle.check_read(shard_epoch, id, &read.seen_values, read.invoked)?;
         }
         Ok(())
     }

@@ -29,7 +29,7 @@ pub(super) struct PendingRead {
     /// The last position that the read saw.
     pub(super) last: Position,
     /// The values that the read saw.
-    pub(super) seen: Vec<EntryValue>,
+    pub(super) seen_values: Vec<EntryValue>,
     /// The client's knowledge at the time of the call.
     pub(super) invoked: Invocation,
 }
@@ -60,7 +60,7 @@ pub(super) struct NodeProcess {
     /// The shards that this process serves.
     pub(super) served: BTreeMap<ShardId, ServedShard>,
     /// The shards that are on hold.
-    pub(super) held: BTreeSet<ShardId>,
+    pub(super) held_shards: BTreeSet<ShardId>,
     /// When the lease expires.
     pub(super) lease_until: Time,
     /// An election victory, to be reported once the log is applied up to this index.

@@ -89,21 +89,21 @@ impl ClusterSimulation {
                 self.log_trace(|| format!("{id} stops serving shard {} under {}", shard.shard, shard.epoch));
                 if let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) {
                     process.served.remove(&shard.shard);
-                    process.held.remove(&shard.shard);
+                    process.held_shards.remove(&shard.shard);
                 }
             }
             NodeCommand::Drain { shards } => {
                 let boot = self.nodes[&id].boot;
                 let delay = self.random.range(0, 150) * MS;
                 if let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) {
-                    process.held.extend(shards.iter().copied());
+                    process.held_shards.extend(shards.iter().copied());
                 }
                 self.queue.push(self.now + delay, ClusterEvent::Drained(id, boot, shards));
             }
             NodeCommand::Resume { shards } => {
                 if let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) {
                     shards.iter().for_each(|shard| {
-                        process.held.remove(shard);
+                        process.held_shards.remove(shard);
                     });
                 }
             }
@@ -192,7 +192,7 @@ impl ClusterSimulation {
         let visible_values = node.disk.shards[shard.shard.index()].visible_values();
         if let Some(process) = node.process.as_mut() {
             process.served.insert(shard.shard, ServedShard { epoch: shard.epoch, ..ServedShard::default() });
-            process.held.remove(&shard.shard);
+            process.held_shards.remove(&shard.shard);
         }
         self.oracle.check_serving(shard, id, &visible_values)
     }

@@ -219,7 +219,7 @@ impl ClusterSimulation {
             applying: false,
             syncing: false,
             served: BTreeMap::new(),
-            held: BTreeSet::new(),
+            held_shards: BTreeSet::new(),
             lease_until: Time(0),
             election_won: None,
             leader_term: None,

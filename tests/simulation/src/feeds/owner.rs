@@ -40,7 +40,7 @@ type PreparedBatch = (Vec<Write>, Option<FeedNotification>);
 struct PendingQuery {
     client: usize,
     number: u64,
-    after: Option<EventId>,
+    last_event_id: Option<EventId>,
     /// The state, once it has been read. The inner value is `None` for a banned client.
     read: Option<Option<Vec<u64>>>,
 }
@@ -80,7 +80,7 @@ impl FeedOwner {
     }
 
     pub(super) fn start_query(&mut self, client: usize, number: u64, last_event_id: Option<EventId>) {
-        self.queries.push(PendingQuery { client, number, after: last_event_id, read: None });
+        self.queries.push(PendingQuery { client, number, last_event_id, read: None });
     }
 
     /// Sends an ephemeral event from the running call, with the event count and the balance.
@@ -141,7 +141,7 @@ impl FeedOwner {
     /// Advances one query, which either reads the state or obtains its cursor.
     pub(super) fn advance_query(&mut self, which: usize) -> Result<(), Violation> {
         let Some(index) = which.checked_rem(self.queries.len()) else { return Ok(()) };
-        let PendingQuery { client, number, after, .. } = self.queries[index];
+        let PendingQuery { client, number, last_event_id: after, .. } = self.queries[index];
         let Some(state) = self.queries[index].read.take() else {
             let is_banned = client == 0 && !read_list(self.log.rows(), BANS).is_empty();
             self.queries[index].read = Some((!is_banned).then(|| read_list(self.log.rows(), NUMBERS)));

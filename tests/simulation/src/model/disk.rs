@@ -83,7 +83,7 @@ impl DiskContents {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct ModelDisk {
     /// The contents including unsynced writes.
-    pub(super) newest: DiskContents,
+    pub(super) including_unsynced: DiskContents,
     pub(super) durable: DiskContents,
     pub(super) queue: Vec<QueuedWrite>,
     pub(super) seq: u64,
@@ -106,7 +106,7 @@ impl ModelDisk {
             Record::Truncate { base, .. } => QueuedWrite::Truncate(*base),
             Record::Drop { .. } => QueuedWrite::Drop,
         };
-        self.newest.apply(&queued_write);
+        self.including_unsynced.apply(&queued_write);
         self.queue.push(queued_write);
     }
 
@@ -124,7 +124,7 @@ impl ModelDisk {
             self.durable.apply(&queued);
         }
         self.seq = 0;
-        self.newest.clone_from(&self.durable);
+        self.including_unsynced.clone_from(&self.durable);
     }
 
     /// Returns the shard as a node would load it at startup.

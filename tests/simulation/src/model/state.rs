@@ -26,7 +26,7 @@ pub(super) enum ControlEntry {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Observations {
     /// The position and epoch at which each write was first acknowledged, or 0 if it has not been.
-    pub(super) acked_at: [(u8, u8); WRITES],
+    pub(super) ack_position_and_epoch: [(u8, u8); WRITES],
     /// The newest epoch with an acknowledgement.
     pub(super) newest_epoch: u8,
     /// The node that acknowledged writes in each epoch.

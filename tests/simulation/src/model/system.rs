@@ -163,7 +163,7 @@ impl Model {
         snapshot: &[CompactEntry],
     ) {
         let cells = |node: &ModelNode, previous: Position, last: Position| -> Vec<CompactEntry> {
-            let cells = &node.disk.newest.cells;
+            let cells = &node.disk.including_unsynced.cells;
             cells.get(previous.0 as usize..last.0 as usize).map(<[CompactEntry]>::to_vec).unwrap_or_default()
         };
         match effect {
@@ -238,8 +238,12 @@ impl Model {
             ShardEffect::Apply(upto) => {
                 let node = state.node_mut(id);
                 let have = node.state.len();
-                let new_cells =
-                    node.disk.newest.cells.get(have..upto.0 as usize).map(<[CompactEntry]>::to_vec);
+                let new_cells = node
+                    .disk
+                    .including_unsynced
+                    .cells
+                    .get(have..upto.0 as usize)
+                    .map(<[CompactEntry]>::to_vec);
                 node.state.extend(new_cells.unwrap_or_default());
             }
             ShardEffect::Discard(_)

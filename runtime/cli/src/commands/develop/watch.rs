@@ -30,7 +30,7 @@ pub struct ProjectWatcher {
 /// A failed deploy that will be retried.
 #[derive(Debug, PartialEq, Eq)]
 struct DeployRetry {
-    at: Instant,
+    retry_at: Instant,
     pause: Duration,
     component: PathBuf,
     /// The last error printed, used to suppress repeats.
@@ -47,7 +47,7 @@ impl DeployRetry {
     ) -> DeployRetry {
         let pause =
             previous_retry.map_or(BACKOFF_MIN, |previous_retry| (previous_retry.pause * 2).min(BACKOFF_MAX));
-        DeployRetry { at: now + pause, pause, component: component.to_owned(), last_error: message }
+        DeployRetry { retry_at: now + pause, pause, component: component.to_owned(), last_error: message }
     }
 }
 
@@ -78,7 +78,7 @@ impl ProjectWatcher {
                 Ok(component) => self.deploy(client, &component, None),
                 Err(error) => self.print_error(&format!("{error:#}")),
             }
-        } else if let Some(retry) = self.retry.take_if(|retry| retry.at <= Instant::now()) {
+        } else if let Some(retry) = self.retry.take_if(|retry| retry.retry_at <= Instant::now()) {
             self.deploy(client, &retry.component, Some(&retry));
         }
     }
@@ -171,7 +171,7 @@ mod tests {
     fn retry_backs_off() {
         let now = Instant::now();
         let mut retry = DeployRetry::schedule(None, now, Path::new("g.wasm"), "why".into());
-        assert_eq!(retry.at, now + BACKOFF_MIN);
+        assert_eq!(retry.retry_at, now + BACKOFF_MIN);
         for _ in 0..10 {
             let next = DeployRetry::schedule(Some(&retry), now, Path::new("g.wasm"), "why".into());
             assert!(next.pause > retry.pause || next.pause == BACKOFF_MAX);
@@ -225,7 +225,7 @@ mod tests {
         let retry = watch.retry.as_mut().expect("the deploy must be retried");
         assert!(retry.last_error.contains("nobody leads"), "{}", retry.last_error);
         // Skip the backoff.
-        retry.at = Instant::now();
+        retry.retry_at = Instant::now();
         watch.poll(&client);
         assert_eq!(watch.retry, None);
         watch.poll(&client);

@@ -51,7 +51,11 @@ impl Shell {
             NodeCommand::LeaseUntil(until) => self.parts.serving.set_lease(until),
             NodeCommand::SendSnapshot { to, shard } => {
                 // The core retries if the queue is full.
-                let _ = self.parts.state.snapshots.try_send(SnapshotRequest { to, at: shard });
+                let _ = self
+                    .parts
+                    .state
+                    .snapshots
+                    .try_send(SnapshotRequest { recipient: to, shard_epoch: shard });
             }
             NodeCommand::DiscardSnapshot { snapshot } => self.discard_snapshot(snapshot),
             NodeCommand::Sequenced { shard, position } => {

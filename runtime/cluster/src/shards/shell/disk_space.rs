@@ -50,7 +50,8 @@ impl Shell {
 
     /// Returns whether entries may be written although there is no space for the log's next segment.
     fn fits_reserve(&self, entries: &[Entry]) -> bool {
-        entries.is_empty() || (all_free_space(entries) && self.parts.wal.has_reserve(payload_bytes(entries)))
+        entries.is_empty()
+            || (all_free_space(entries) && self.parts.wal.leaves_wal_reserve(payload_bytes(entries)))
     }
 
     /// Strips the entries that the log would reject from a message. They go unacknowledged and are resent
@@ -79,7 +80,7 @@ impl Shell {
         let bytes = submissions.iter().map(|submission| submission.batch.len() as u64).sum();
         !self.parts.wal.is_disk_full()
             || (submissions.iter().all(|submission| frees_space(&submission.batch))
-                && self.parts.wal.has_reserve(bytes))
+                && self.parts.wal.leaves_wal_reserve(bytes))
     }
 
     /// Discards batches that were sequenced before the log was known to be full. Their shards are abandoned

@@ -33,7 +33,7 @@ pub(super) struct WriterQueue {
     progress: Notify,
     delayed: AtomicU64,
     rejected: AtomicU64,
-    warned: Mutex<Option<Instant>>,
+    warned_at: Mutex<Option<Instant>>,
 }
 
 impl WriterQueue {
@@ -59,7 +59,7 @@ impl WriterQueue {
     }
 
     pub(super) fn stats(&self, bytes: u64) -> BacklogStats {
-        let warned = *self.warned.lock();
+        let warned = *self.warned_at.lock();
         BacklogStats {
             bytes,
             delayed: self.delayed.load(Ordering::Relaxed),
@@ -70,7 +70,7 @@ impl WriterQueue {
     }
 
     fn warn(&self) {
-        let mut warned = self.warned.lock();
+        let mut warned = self.warned_at.lock();
         if warned.is_none_or(|at| at.elapsed() >= WARNING_PERIOD) {
             *warned = Some(Instant::now());
             tracing::warn!("writes arrive faster than the database stores them: throttling writers");

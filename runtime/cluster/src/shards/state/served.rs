@@ -44,7 +44,7 @@ pub(crate) struct Submission {
 /// has a single writer.
 #[derive(Debug)]
 pub struct ServedState {
-    at: ShardEpoch,
+    shard_epoch: ShardEpoch,
     copy: StateCopy,
     db: Arc<StateDb>,
     unflushed: Arc<Unflushed>,
@@ -93,7 +93,7 @@ impl ServedState {
             #[cfg(feature = "failpoints")]
             delay: None,
         });
-        (ServedState { at: shard_epoch, copy, db, unflushed, submit, log, committed, inner }, sender)
+        (ServedState { shard_epoch, copy, db, unflushed, submit, log, committed, inner }, sender)
     }
 
     fn inner(&self) -> MutexGuard<'_, ServedInner> {
@@ -107,7 +107,7 @@ impl ServedState {
 
     /// Returns the shard, and the epoch in which it is served.
     pub fn at(&self) -> ShardEpoch {
-        self.at
+        self.shard_epoch
     }
 
     /// Returns the value of a key, including all earlier writes. May block on disk I/O.
@@ -192,7 +192,7 @@ impl ServedState {
 
     /// Returns the reply to a call, if the log still has the call's batch at position `position`.
     fn logged_reply(&self, request: u128, position: Position) -> Option<Bytes> {
-        let entry = self.log.read(self.at.shard, position, position, BATCH_BYTES_MAX).ok()?.pop()?;
+        let entry = self.log.read(self.shard_epoch.shard, position, position, BATCH_BYTES_MAX).ok()?.pop()?;
         let LoggedBatch { batch, .. } = LoggedBatch::decode(entry.batch?).ok()?;
         batch.reply.filter(|_| batch.request == request)
     }
@@ -238,7 +238,7 @@ impl ServedState {
         }
         // On a full disk, flushes may be stuck, and only the removals that get this far can resolve that.
         let bytes = batch.encoded_bytes() as u64;
-        if !self.db.space().is_full() && !self.unflushed.admit(self.at.shard, bytes).await {
+        if !self.db.space().is_full() && !self.unflushed.admit(self.shard_epoch.shard, bytes).await {
             return Err(BatchWriteError::Backlog);
         }
         #[cfg(feature = "failpoints")]
@@ -251,7 +251,7 @@ impl ServedState {
             let mut inner = self.served_inner().map_err(|_| BatchWriteError::NotServed)?;
             if !condition(inner.last) {
                 drop(inner);
-                self.unflushed.refund(self.at.shard, bytes);
+                self.unflushed.refund(self.shard_epoch.shard, bytes);
                 return Err(BatchWriteError::Conflict);
             }
             // If the rows have changed, the growth is stale, so compute it again.
@@ -271,7 +271,7 @@ impl ServedState {
             }
             _ => BatchWriteError::NotServed,
         })?;
-        Ok(Submission { at: self.at, batch: Arc::from(&encoded_batch[..]) })
+        Ok(Submission { at: self.shard_epoch, batch: Arc::from(&encoded_batch[..]) })
     }
 
     /// Recomputes the size of a workload's state, and logs a correction if the recorded size differs. Builds
@@ -358,10 +358,10 @@ impl ServedState {
     /// it. Cancel safe.
     pub async fn freeze(&self) -> Result<FrozenState, StateError> {
         // Hold off flushes, so that no row is missed while it moves from the overlay to the database.
-        let hold = self.unflushed.hold(self.at.shard).await;
+        let hold = self.unflushed.hold(self.shard_epoch.shard).await;
         let inner = self.served_inner()?;
         // The log of a served shard ends with an entry of this epoch, which is its barrier or a later entry.
-        let tail = Tail { stamp: self.at.epoch, position: inner.last };
+        let tail = Tail { stamp: self.shard_epoch.epoch, position: inner.last };
         let rows = inner.overlay.rows();
         drop(inner);
         Ok(FrozenState::new(tail, self.db.clone(), self.copy, rows, hold))

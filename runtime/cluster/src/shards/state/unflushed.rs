@@ -16,7 +16,7 @@ use super::limits::StateOptions;
 #[derive(Clone, Copy, Debug, Default)]
 struct ShardLag {
     /// The position up to which the log may be flushed.
-    upto: Position,
+    last_position: Position,
     /// The bytes logged since the last flush.
     bytes: u64,
     /// The part of `bytes` that this node wrote as the shard's owner.
@@ -41,8 +41,8 @@ struct UnflushedInner {
     /// The sum of all `owned_bytes` in `shards` and `flushing`.
     owned_bytes: u64,
     /// The time since which there have been unflushed writes.
-    since: Option<Instant>,
-    held: BTreeMap<ShardId, u32>,
+    unflushed_since: Option<Instant>,
+    hold_counts: BTreeMap<ShardId, u32>,
     /// The shards of the current round, each with its owned bytes that are not stored yet.
     flushing: BTreeMap<ShardId, u64>,
     /// The shards whose state was replaced or dropped since the current round started. The round's
@@ -161,7 +161,7 @@ impl Unflushed {
     pub(crate) fn record_applied(&self, shard: ShardId, applied_position: Position) {
         let mut inner = self.inner();
         let lag = inner.shards.entry(shard).or_default();
-        lag.upto = applied_position.max(lag.upto);
+        lag.last_position = applied_position.max(lag.last_position);
         let frees = lag.frees_upto > Position(0);
         let first = inner.start_timer();
         drop(inner);
@@ -202,26 +202,28 @@ impl Unflushed {
     /// Returns the flusher's next action.
     pub(crate) fn next_action(&self, now: Instant) -> FlushAction {
         let mut inner = self.inner();
-        let is_overdue = inner.since.is_some_and(|since| now >= since + self.options.flush_every);
+        let is_overdue = inner.unflushed_since.is_some_and(|since| now >= since + self.options.flush_every);
         let should_flush_all =
             is_overdue || inner.bytes >= self.options.flush_total_bytes || inner.is_backlogged(&self.options);
-        let UnflushedInner { shards, held: held_shards, .. } = &*inner;
+        let UnflushedInner { shards, hold_counts: held_shards, .. } = &*inner;
         let is_due = |(shard, lag): &(&ShardId, &ShardLag)| {
             (should_flush_all || lag.is_large(&self.options))
-                && lag.upto > Position(0)
+                && lag.last_position > Position(0)
                 && !held_shards.contains_key(shard)
         };
         let due: Vec<(ShardId, ShardLag)> =
             shards.iter().filter(is_due).map(|(shard, lag)| (*shard, *lag)).collect();
         if is_overdue {
-            inner.since = Some(now);
+            inner.unflushed_since = Some(now);
         }
         if due.is_empty() {
-            let held_shards = &inner.held;
+            let held_shards = &inner.hold_counts;
             let garbage = inner.garbage.iter().filter(|copy| !held_shards.contains_key(&copy.shard));
             let garbage: Vec<StateCopy> = garbage.copied().collect();
             return match garbage.is_empty() {
-                true => FlushAction::Wait(inner.since.map(|since| since + self.options.flush_every)),
+                true => {
+                    FlushAction::Wait(inner.unflushed_since.map(|since| since + self.options.flush_every))
+                }
                 false => FlushAction::Delete(garbage),
             };
         }
@@ -229,15 +231,18 @@ impl Unflushed {
             inner.shards.remove(shard);
             *inner.flushing.entry(*shard).or_default() += lag.owned_bytes;
             inner.bytes -= lag.bytes;
-            if lag.frees_upto > lag.upto {
-                inner.shards.insert(*shard, ShardLag { upto: Position(0), bytes: 0, owned_bytes: 0, ..*lag });
+            if lag.frees_upto > lag.last_position {
+                inner.shards.insert(
+                    *shard,
+                    ShardLag { last_position: Position(0), bytes: 0, owned_bytes: 0, ..*lag },
+                );
             }
         }
         inner.replaced.clear();
         if inner.shards.is_empty() {
-            inner.since = None;
+            inner.unflushed_since = None;
         }
-        FlushAction::Flush(due.into_iter().map(|(shard, lag)| (shard, lag.upto)).collect())
+        FlushAction::Flush(due.into_iter().map(|(shard, lag)| (shard, lag.last_position)).collect())
     }
 
     /// Ends the current round.
@@ -262,7 +267,7 @@ impl Unflushed {
     /// If the future is dropped before it completes, the hold is released.
     pub(crate) async fn hold(self: &Arc<Self>, shard: ShardId) -> FlushHold {
         let mut rounds = self.rounds.subscribe();
-        *self.inner().held.entry(shard).or_default() += 1;
+        *self.inner().hold_counts.entry(shard).or_default() += 1;
         self.writers.wake();
         let hold = FlushHold { unflushed: self.clone(), shard };
         while self.inner().flushing.contains_key(&shard) {
@@ -280,7 +285,7 @@ impl UnflushedInner {
         let ready = self
             .shards
             .iter()
-            .filter(|(shard, lag)| lag.upto > Position(0) && !self.held.contains_key(shard));
+            .filter(|(shard, lag)| lag.last_position > Position(0) && !self.hold_counts.contains_key(shard));
         ready.map(|(_, lag)| lag.owned_bytes).chain(self.flushing.values().copied()).sum()
     }
 
@@ -290,8 +295,8 @@ impl UnflushedInner {
     }
 
     fn start_timer(&mut self) -> bool {
-        let first = self.since.is_none();
-        self.since.get_or_insert_with(Instant::now);
+        let first = self.unflushed_since.is_none();
+        self.unflushed_since.get_or_insert_with(Instant::now);
         first
     }
 }
@@ -313,10 +318,10 @@ impl FlushHold {
 impl Drop for FlushHold {
     fn drop(&mut self) {
         let mut inner = self.unflushed.inner();
-        if let Some(count) = inner.held.get_mut(&self.shard) {
+        if let Some(count) = inner.hold_counts.get_mut(&self.shard) {
             *count -= 1;
             if *count == 0 {
-                inner.held.remove(&self.shard);
+                inner.hold_counts.remove(&self.shard);
             }
         }
         drop(inner);

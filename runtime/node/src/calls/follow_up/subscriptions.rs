@@ -34,7 +34,7 @@ pub struct Subscriptions {
 /// The commit that a notification waits for.
 #[derive(Debug)]
 pub struct CommitBarrier {
-    pub at: (ShardId, Epoch),
+    pub shard_epoch: (ShardId, Epoch),
     /// The log position that must be committed.
     pub upto: Position,
     /// The current commit position.

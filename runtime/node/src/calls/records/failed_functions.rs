@@ -25,7 +25,7 @@ struct FunctionFailure {
     calls: u64,
     key: String,
     reason: String,
-    at: Instant,
+    failed_at: Instant,
 }
 
 /// The shard functions that recently failed on this node, with at most one entry per workload.
@@ -39,7 +39,7 @@ impl FailedFunctions {
         let mut failures = self.0.lock();
         let calls = failures
             .get(&workload.name)
-            .filter(|failure| failure.function == function && failure.at.elapsed() < ALARM_TTL)
+            .filter(|failure| failure.function == function && failure.failed_at.elapsed() < ALARM_TTL)
             .map_or(0, |failure| failure.calls);
         if calls == 0 {
             tracing::warn!(
@@ -54,7 +54,7 @@ impl FailedFunctions {
             calls: calls + 1,
             key: truncate_key(key),
             reason: reason.to_owned(),
-            at: Instant::now(),
+            failed_at: Instant::now(),
         };
         failures.insert(workload.name.clone(), failure);
     }
@@ -64,14 +64,14 @@ impl FailedFunctions {
         let mut failures = self.0.lock();
         failures.retain(|workload, failure| {
             let deployed_function = view.workloads.get(workload).map(|workload| workload.spec.shard_function);
-            failure.at.elapsed() < ALARM_TTL && deployed_function == Some(failure.function)
+            failure.failed_at.elapsed() < ALARM_TTL && deployed_function == Some(failure.function)
         });
         let alarm = |(workload, failure): (&String, &FunctionFailure)| FunctionAlarm {
             workload: workload.clone(),
             calls: failure.calls,
             key: failure.key.clone(),
             reason: failure.reason.clone(),
-            seconds_ago: u32::try_from(failure.at.elapsed().as_secs()).unwrap_or(u32::MAX),
+            seconds_ago: u32::try_from(failure.failed_at.elapsed().as_secs()).unwrap_or(u32::MAX),
         };
         failures.iter().map(alarm).collect()
     }

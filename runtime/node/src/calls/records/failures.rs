@@ -35,7 +35,7 @@ struct LineRate {
     second: u64,
     lines: u32,
     /// The number of lines dropped since the last one was written.
-    dropped: u64,
+    dropped_lines: u64,
 }
 
 /// A failed call, message or timer.
@@ -169,11 +169,11 @@ impl FailureLog {
             rate.lines = 0;
         }
         if rate.lines == UNREFERENCED_PER_S_MAX {
-            rate.dropped += 1;
+            rate.dropped_lines += 1;
             return None;
         }
         rate.lines += 1;
-        Some(std::mem::take(&mut rate.dropped))
+        Some(std::mem::take(&mut rate.dropped_lines))
     }
 }
 

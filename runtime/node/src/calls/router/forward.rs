@@ -228,7 +228,13 @@ impl<'a> ForwardAttempt<'a> {
         }
         match reply {
             CallReply::Ran { epoch, version, given, answer } => {
-                let location = CallLocation { node: owner.node, shard: owner.shard, epoch, version, given };
+                let location = CallLocation {
+                    node: owner.node,
+                    shard: owner.shard,
+                    epoch,
+                    version,
+                    reply_source: given,
+                };
                 RouteStep::Done(Ok(CallResponse { location, result: answer }))
             }
             CallReply::Bounded { detail, retry_after_s, epoch } => {

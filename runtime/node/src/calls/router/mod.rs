@@ -588,7 +588,7 @@ async fn dispatch(
     stages::yield_if_busy().await;
     match result {
         Ok(Ok(CallOutcome::Ran { epoch, version, given, answer })) => RouteStep::Done(Ok(CallResponse {
-            location: CallLocation { node, shard, epoch, version, given },
+            location: CallLocation { node, shard, epoch, version, reply_source: given },
             result: answer,
         })),
         Ok(Ok(CallOutcome::NotRun)) => RouteStep::RetryLater,

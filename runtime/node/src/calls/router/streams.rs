@@ -253,7 +253,7 @@ pub(super) fn redirect_to_owner(
         body: Bytes::new(),
     };
     let call_location =
-        CallLocation { node, shard, epoch, version: workload.version, given: ReplySource::Now };
+        CallLocation { node, shard, epoch, version: workload.version, reply_source: ReplySource::Now };
     Ok(CallResponse { location: call_location, result: Ok(reply) })
 }
 

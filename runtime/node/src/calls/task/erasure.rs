@@ -23,7 +23,7 @@ impl AuthorizedCall<'_> {
             Ok(has_data) => GuestReply { body: has_data.to_string().into(), ..empty_reply() },
             Err(error) => return self.read_failure(error),
         };
-        let changes = CallChanges { writes: vec![erasure::request_write(key)], ..CallChanges::default() };
+        let changes = CallChanges { writes: vec![erasure::marker_write(key)], ..CallChanges::default() };
         let write_result = self.write(changes, &reply).await;
         let write_result = self.check_not_deleted(write_result);
         self.complete(write_result, Ok(Ok(reply)))
@@ -57,10 +57,10 @@ pub(super) async fn finish(cx: &CallContext<'_>) -> Result<bool, ShardWriteError
         cx.wait_for_commit(cx.handle.state.last()).await?;
         let mut shared_rows = cx.handle.lock_shared_rows().await;
         let Some(step) = erasure.step(&*cx.handle.view, cx.cluster_time_ms_or_zero())? else { break };
-        let growth = cx.handle.view.quota_exempt_growth(&stored_reply_writes(&step.writes))?;
+        let growth = cx.handle.view.quota_exempt_growth(&idempotency_record_writes(&step.writes))?;
         let changes = CallChanges {
             writes: shared_rows.track_change(&*cx.handle.view, step)?,
-            is_auxiliary: true,
+            is_internal_write: true,
             ..CallChanges::default()
         };
         cx.write(changes, &empty_reply()).await.inspect_err(|_| shared_rows.invalidate_counts())?;
@@ -70,7 +70,7 @@ pub(super) async fn finish(cx: &CallContext<'_>) -> Result<bool, ShardWriteError
 }
 
 /// Returns the writes to idempotency records, which do not count towards the quota.
-pub(super) fn stored_reply_writes(writes: &[Write]) -> Vec<Write> {
+pub(super) fn idempotency_record_writes(writes: &[Write]) -> Vec<Write> {
     let is_reply = |write: &&Write| write.key.first().is_some_and(|kind| replies::KINDS.contains(kind));
     writes.iter().filter(is_reply).cloned().collect()
 }

@@ -60,7 +60,7 @@ async fn expire(cx: &CallContext<'_>) -> Result<Option<u64>, ShardWriteError> {
         }
         let hidden_until = step.hidden_until;
         let writes = if may_leave_some { step.into_writes() } else { step.removals };
-        let changes = CallChanges { writes, is_auxiliary: true, ..CallChanges::default() };
+        let changes = CallChanges { writes, is_internal_write: true, ..CallChanges::default() };
         cx.write(changes, &empty_reply()).await?;
         if may_leave_some {
             return Ok(hidden_until);

@@ -33,10 +33,10 @@ pub struct GatedReply {
     pub reply: oneshot::Sender<CallOutcome>,
     pub log_effect: LogEffect,
     /// The log position that must be committed first.
-    pub upto: Position,
+    pub position: Position,
     pub tracker: CallTracker,
     /// When the result reached the gate.
-    pub since: Instant,
+    pub gated_at: Instant,
 }
 
 /// Whether a call has appended to the log.
@@ -134,9 +134,9 @@ impl OutputGate {
         let Some(committed) = &mut self.committed else { return self.abandon_all() };
         let commit_position = *committed.borrow_and_update();
         let initial_len = self.waiting.len();
-        while let Some(gated) = self.waiting.pop_front_if(|gated| gated.upto <= commit_position) {
+        while let Some(gated) = self.waiting.pop_front_if(|gated| gated.position <= commit_position) {
             if let Some(commit_latency) = &self.commit_latency {
-                commit_latency.record(gated.since.elapsed());
+                commit_latency.record(gated.gated_at.elapsed());
             }
             gated.release();
         }

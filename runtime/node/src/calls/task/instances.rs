@@ -40,13 +40,13 @@ struct IdleInstance<I> {
     instance: I,
     revision: WorkloadRevision,
     observed: ObservedState,
-    since: Instant,
+    idle_since: Instant,
 }
 
 /// The shard state that an instance may have cached in its memory.
 #[derive(Clone, Debug)]
 pub struct ObservedState {
-    pub at: ShardEpoch,
+    pub shard_epoch: ShardEpoch,
     /// The newest write that the instance could have seen.
     pub upto: Position,
     /// The shard's commit position.
@@ -58,7 +58,7 @@ impl ObservedState {
         // Check this before the position, so that a commit between the two reads is not missed.
         let is_over = self.committed.has_changed().is_err();
         let is_committed = *self.committed.borrow() >= self.upto;
-        InstanceMemory { source: self.at, is_committed, is_epoch_over: is_over }
+        InstanceMemory { source: self.shard_epoch, is_committed, is_epoch_over: is_over }
             .reusability(AllRules, shard_epoch)
     }
 }
@@ -136,7 +136,7 @@ impl<I> InstancePool<I> {
         instance: I,
         observed_state: ObservedState,
     ) {
-        let idle = IdleInstance { instance, revision, observed: observed_state, since: Instant::now() };
+        let idle = IdleInstance { instance, revision, observed: observed_state, idle_since: Instant::now() };
         if let Some(pool) = self.workloads().get_mut(workload) {
             pool.idle.push_back(idle);
         }
@@ -153,7 +153,7 @@ impl<I> InstancePool<I> {
         let mut discarded_instances = Vec::new();
         self.workloads().retain(|workload, pool| {
             let is_retained = is_deployed(workload);
-            let expired_count = pool.idle.partition_point(|idle| idle.since.elapsed() >= IDLE_TIMEOUT);
+            let expired_count = pool.idle.partition_point(|idle| idle.idle_since.elapsed() >= IDLE_TIMEOUT);
             discarded_instances
                 .extend(pool.idle.drain(..if is_retained { expired_count } else { pool.idle.len() }));
             // Running and waiting calls hold references to the semaphores.
@@ -193,7 +193,8 @@ mod tests {
     }
 
     fn put(instances: &InstancePool<char>, instance: char, position: u64, log: &watch::Sender<Position>) {
-        let observed_state = ObservedState { at: HERE, upto: Position(position), committed: log.subscribe() };
+        let observed_state =
+            ObservedState { shard_epoch: HERE, upto: Position(position), committed: log.subscribe() };
         instances.put("w", revision(1), instance, observed_state);
     }
 

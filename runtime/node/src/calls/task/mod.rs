@@ -307,9 +307,9 @@ impl ShardTask {
             outcome,
             reply: call.reply,
             log_effect,
-            upto,
+            position: upto,
             tracker,
-            since: gated_at,
+            gated_at,
         };
         abandoned_count + released_count + self.gate.push(gated_reply)
     }

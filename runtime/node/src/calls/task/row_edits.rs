@@ -12,7 +12,7 @@ use shardloom_protocol::objects::RowChanges;
 use shardloom_protocol::workload::StateScope;
 
 use super::call::AuthorizedCall;
-use super::erasure::stored_reply_writes;
+use super::erasure::idempotency_record_writes;
 use super::gate::LogEffect;
 use super::reply::CallCompletion;
 use super::reply::empty_reply;
@@ -45,7 +45,8 @@ impl AuthorizedCall<'_> {
         let change: SharedRowsChange<'_> = Box::new(|view, shared_rows| {
             let shared_update = replace_shared(view, key, &shared, now)?;
             let shared_update = shared_update.ok_or_else(|| ShardWriteError::TooLarge(too_many.into()))?;
-            growth = self.handle.view.quota_exempt_growth(&stored_reply_writes(&shared_update.writes))?;
+            growth =
+                self.handle.view.quota_exempt_growth(&idempotency_record_writes(&shared_update.writes))?;
             Ok(shared_rows.track_change(view, shared_update)?)
         });
         let change = Some(change).filter(|_| !shared.is_empty());

@@ -293,7 +293,7 @@ impl ShardTask {
     pub(super) fn return_instance(&mut self, workload: &Workload, handle: &StateHandle, position: Position) {
         let Some(warm) = self.warm.take() else { return };
         let observed_state = ObservedState {
-            at: ShardEpoch { shard: self.shard, epoch: handle.epoch },
+            shard_epoch: ShardEpoch { shard: self.shard, epoch: handle.epoch },
             upto: position,
             committed: handle.state.committed(),
         };

@@ -51,7 +51,7 @@ pub(super) struct CallChanges<'a> {
     /// shards with full outboxes for each other would deadlock.
     pub(super) is_stored: bool,
     /// Whether the changes are separate from the call, so that the log does not mark the call as executed.
-    pub(super) is_auxiliary: bool,
+    pub(super) is_internal_write: bool,
 }
 
 /// Computes writes from the workload's rows on the shard, while holding the shared rows lock.
@@ -109,7 +109,7 @@ impl CallContext<'_> {
             if needs_lock || self.call.is_enqueue { WriteOrder::Any } else { WriteOrder::BetweenQueries };
         if changes.idempotent.is_none() && changes.shared.is_none() && receivers.is_empty() && !publishes {
             let writes = with_index_rows(self.handle, changes.writes)?;
-            let stored_reply = (!changes.is_auxiliary).then(|| encode_for_log(reply));
+            let stored_reply = (!changes.is_internal_write).then(|| encode_for_log(reply));
             return self.submit(to_changes(writes), stored_reply, order).await;
         }
         let mut shared_rows = self.handle.lock_shared_rows().await;
@@ -184,7 +184,7 @@ impl CallContext<'_> {
             let object = ObjectName { workload: self.call.workload.name.clone(), key: self.key().to_owned() };
             let gate_position = feed::event_gate(AllRules, self.handle.state.last());
             let commit = CommitBarrier {
-                at: (self.handle.shard, self.handle.epoch),
+                shard_epoch: (self.handle.shard, self.handle.epoch),
                 upto: gate_position,
                 committed: self.handle.state.committed(),
             };

@@ -31,7 +31,7 @@ pub(super) struct ClusterAddresses(Mutex<BTreeMap<String, ResolvedHost>>);
 #[derive(Debug)]
 struct ResolvedHost {
     addresses: Vec<IpAddr>,
-    since: Instant,
+    resolved_at: Instant,
 }
 
 impl ClusterAddresses {
@@ -46,7 +46,7 @@ impl ClusterAddresses {
                 && self
                     .lock()
                     .get(*host)
-                    .is_none_or(|resolved_host| resolved_host.since.elapsed() >= CACHE_TTL)
+                    .is_none_or(|resolved_host| resolved_host.resolved_at.elapsed() >= CACHE_TTL)
         };
         let due: Vec<&String> = hosts.iter().filter(is_due).collect();
         let semaphores = [lookups];
@@ -56,8 +56,8 @@ impl ClusterAddresses {
         for (host, lookup_results) in due.into_iter().zip(lookup_results) {
             let resolved_host = resolved_hosts.entry(host.clone());
             let resolved_host = resolved_host
-                .or_insert_with(|| ResolvedHost { addresses: Vec::new(), since: Instant::now() });
-            resolved_host.since = Instant::now();
+                .or_insert_with(|| ResolvedHost { addresses: Vec::new(), resolved_at: Instant::now() });
+            resolved_host.resolved_at = Instant::now();
             match lookup_results {
                 Ok(Ok(lookup_results)) => {
                     resolved_host.addresses =
@@ -99,7 +99,7 @@ mod tests {
             resolved_addresses.contains(&ip("10.0.0.1")) && resolved_addresses.contains(&ip("127.0.0.1")),
             "{resolved_addresses:?}"
         );
-        let stale = ResolvedHost { addresses: vec![ip("10.0.0.2")], since: Instant::now() - CACHE_TTL };
+        let stale = ResolvedHost { addresses: vec![ip("10.0.0.2")], resolved_at: Instant::now() - CACHE_TTL };
         cluster_addresses.lock().insert("gone.invalid".to_owned(), stale);
         assert!(
             cluster_addresses.resolve_all(&hosts, &lookups).await.contains(&ip("10.0.0.2")),

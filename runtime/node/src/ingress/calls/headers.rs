@@ -143,7 +143,7 @@ pub fn add_location(headers: &mut HeaderMap, location: &CallLocation, view: &Vie
     headers.insert(SHARD, HeaderValue::from(location.shard.0));
     add_epoch(headers, location.epoch);
     headers.insert(VERSION, HeaderValue::from(location.version));
-    if location.given == ReplySource::Before {
+    if location.reply_source == ReplySource::Before {
         headers.insert(REPLAYED, HeaderValue::from_static("true"));
     }
 }

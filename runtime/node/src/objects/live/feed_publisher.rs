@@ -45,7 +45,7 @@ pub async fn run(server: Arc<NodeServer>) {
     loop {
         tokio::select! {
             Some(pending) = incoming.recv() => {
-                let of_shard = shards.entry(pending.commit.at).or_default();
+                let of_shard = shards.entry(pending.commit.shard_epoch).or_default();
                 if of_shard.is_empty() {
                     commits.push(wait_for_commit(&pending));
                 }
@@ -81,7 +81,7 @@ fn wait_for_commit(
     pending: &PendingNotification,
 ) -> impl Future<Output = ((ShardId, Epoch), Option<Position>)> + use<> {
     let (shard_epoch, gate_position, committed) =
-        (pending.commit.at, pending.commit.upto, pending.commit.committed.clone());
+        (pending.commit.shard_epoch, pending.commit.upto, pending.commit.committed.clone());
     async move { (shard_epoch, wait_for_position(committed, gate_position).await) }
 }
 

@@ -31,7 +31,7 @@ const BACKOFF_RESET_DELAY: Duration = Duration::from_secs(1_800);
 struct MoveBackoff {
     stalls: u32,
     last: Time,
-    to: NodeId,
+    target: NodeId,
     gains: Vec<NodeId>,
     reason: Reason,
 }
@@ -72,7 +72,7 @@ impl MoveBackoffs {
         let backoff = MoveBackoff {
             stalls,
             last: now,
-            to: running_move.change.owner,
+            target: running_move.change.owner,
             gains: running_move.gains.iter().map(|gain| gain.node).collect(),
             reason: running_move.reason,
         };
@@ -102,7 +102,7 @@ impl MoveBackoffs {
         reported_shards
             .map(|(shard, backoff)| StalledMove {
                 shard: *shard,
-                to: backoff.to,
+                to: backoff.target,
                 gains: backoff.gains.clone(),
                 reason: backoff.reason,
                 stalls: backoff.stalls,

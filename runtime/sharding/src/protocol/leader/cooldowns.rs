@@ -22,7 +22,7 @@ type MemberKey = (Replica, u32, Zone, MemberStatus);
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cooldowns {
     /// Shards moved under the current weights. They may move again, so that rebalancing can finish.
-    moved: BTreeMap<ShardId, Time>,
+    moved_at: BTreeMap<ShardId, Time>,
     /// Shards moved under earlier weights.
     cooling_down: BTreeMap<ShardId, Time>,
     member_keys: Vec<MemberKey>,
@@ -36,24 +36,24 @@ impl Cooldowns {
         keys.sort_unstable_by_key(|(replica, ..)| *replica);
         if keys != self.member_keys {
             self.member_keys = keys;
-            self.moved.clear();
+            self.moved_at.clear();
             self.cooling_down.clear();
         }
     }
 
     /// Records that a shard has been rebalanced.
     pub(super) fn record_move(&mut self, shard: ShardId, now: Time) {
-        self.moved.insert(shard, now);
+        self.moved_at.insert(shard, now);
     }
 
     /// Starts the cooldown of all moved shards, because the weights have changed.
     pub(super) fn handle_new_weights(&mut self) {
-        self.cooling_down.append(&mut self.moved);
+        self.cooling_down.append(&mut self.moved_at);
     }
 
     /// Returns the shards that are cooling down, and drops expired entries.
     pub(super) fn active(&mut self, now: Time, cool_down: Duration) -> BTreeSet<ShardId> {
-        self.moved.retain(|_, moved| now.since(*moved) < cool_down);
+        self.moved_at.retain(|_, moved| now.since(*moved) < cool_down);
         self.cooling_down.retain(|_, moved| now.since(*moved) < cool_down);
         self.cooling_down.keys().copied().collect()
     }

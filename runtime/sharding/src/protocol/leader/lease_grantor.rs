@@ -19,7 +19,7 @@ pub(super) struct LeaseGrantor {
     quorum_acked: Option<Time>,
     /// The bound in the control log. `since` is when this leader learned of it.
     bound: LeaseBound,
-    since: Time,
+    started_at: Time,
     /// Time of the last request to write a new bound.
     requested_at: Option<Time>,
 }
@@ -58,7 +58,7 @@ impl LeaseGrantor {
             earlier_lease_bound,
             quorum_acked: None,
             bound,
-            since: now,
+            started_at: now,
             requested_at: None,
         }
     }
@@ -87,7 +87,7 @@ impl LeaseGrantor {
     /// Updates the bound from the control log.
     pub(super) fn set_bound(&mut self, now: Time, bound: LeaseBound) {
         if self.bound != bound {
-            (self.bound, self.since, self.requested_at) = (bound, now, None);
+            (self.bound, self.started_at, self.requested_at) = (bound, now, None);
         }
     }
 
@@ -116,7 +116,7 @@ impl LeaseGrantor {
             // The bound must also cover leases that were granted without a length.
             None => needed_bound.max(LeaseBound::needed(&implicit_timing(timing))),
             Some(ms) => {
-                let has_expired = now.since(self.since) >= add_drift_margin(from_ms(ms))
+                let has_expired = now.since(self.started_at) >= add_drift_margin(from_ms(ms))
                     || !rules.holds(Rule::BoundOutlasted);
                 Some(needed_bound)
                     .filter(|needed_bound| *needed_bound > ms || *needed_bound < ms && has_expired)?

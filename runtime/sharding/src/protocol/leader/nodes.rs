@@ -12,7 +12,7 @@ use super::super::timing::{Time, Timing};
 
 #[derive(Clone, Debug)]
 struct NodeRecord {
-    renewed: Time,
+    renewed_at: Time,
     boot: Boot,
     disk: Option<DiskId>,
     sealed_through: Epoch,
@@ -27,22 +27,22 @@ struct NodeRecord {
 /// The leader's view of all nodes.
 #[derive(Clone, Debug)]
 pub(super) struct NodeTracker {
-    since: Time,
+    started_at: Time,
     records: BTreeMap<NodeId, NodeRecord>,
     /// When each member joined. For members from before this term, that is the start of the term.
-    joined: BTreeMap<NodeId, Time>,
+    joined_at: BTreeMap<NodeId, Time>,
 }
 
 impl NodeTracker {
     /// Creates an empty tracker. Each node has half a lease period to report.
     pub(super) fn new(now: Time) -> NodeTracker {
-        NodeTracker { since: now, records: BTreeMap::new(), joined: BTreeMap::new() }
+        NodeTracker { started_at: now, records: BTreeMap::new(), joined_at: BTreeMap::new() }
     }
 
     fn record_mut(&mut self, node: NodeId) -> &mut NodeRecord {
-        let start_time = self.since;
+        let start_time = self.started_at;
         self.records.entry(node).or_insert_with(|| NodeRecord {
-            renewed: start_time,
+            renewed_at: start_time,
             boot: Boot(0),
             disk: None,
             sealed_through: Epoch(0),
@@ -68,7 +68,7 @@ impl NodeTracker {
     /// Records a renewal and the disk that holds the node's logs.
     pub(super) fn record_renewal(&mut self, node: NodeId, now: Time, disk: DiskId) {
         let record = self.record_mut(node);
-        record.renewed = now;
+        record.renewed_at = now;
         record.disk = Some(disk);
     }
 
@@ -123,7 +123,7 @@ impl NodeTracker {
 
     /// Returns the time of the node's last renewal, or else the start of this term.
     pub(super) fn last_renewal(&self, node: NodeId) -> Time {
-        self.records.get(&node).map_or(self.since, |record| record.renewed)
+        self.records.get(&node).map_or(self.started_at, |record| record.renewed_at)
     }
 
     /// Whether the node has renewed within one lease period. A node that has not renewed in this term gets
@@ -136,9 +136,9 @@ impl NodeTracker {
 
     /// Records when new members joined.
     pub(super) fn track_members(&mut self, members: &[Member], now: Time) {
-        let join_time = if self.joined.is_empty() { self.since } else { now };
-        let entry = |node: NodeId| (node, self.joined.get(&node).copied().unwrap_or(join_time));
-        self.joined = members.iter().map(|member| entry(member.replica.node)).collect();
+        let join_time = if self.joined_at.is_empty() { self.started_at } else { now };
+        let entry = |node: NodeId| (node, self.joined_at.get(&node).copied().unwrap_or(join_time));
+        self.joined_at = members.iter().map(|member| entry(member.replica.node)).collect();
     }
 
     /// Returns the unreachable members that have a replacement, which is a node that joined after their last
@@ -150,14 +150,14 @@ impl NodeTracker {
             members.iter().partition(|member| now.since(last_renewal(member)) >= timing.lease);
         // A member that has not renewed since it joined has no replicas to replace.
         absent.retain(|member| {
-            self.joined.get(&member.replica.node).is_some_and(|at| *at <= last_renewal(member))
+            self.joined_at.get(&member.replica.node).is_some_and(|at| *at <= last_renewal(member))
         });
         let mut replaced_nodes = BTreeSet::new();
         for new in present {
             let accepts_replicas = matches!(new.status, MemberStatus::Live | MemberStatus::Ineligible)
                 && new.capacity > 0
                 && !self.is_full(new.replica.node);
-            let Some(join_time) = self.joined.get(&new.replica.node).filter(|_| accepts_replicas) else {
+            let Some(join_time) = self.joined_at.get(&new.replica.node).filter(|_| accepts_replicas) else {
                 continue;
             };
             let candidates = absent

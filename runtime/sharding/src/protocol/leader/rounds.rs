@@ -18,7 +18,7 @@ use super::outbox::LeaderOutbox;
 pub(super) struct Round {
     pub(super) epoch: Epoch,
     /// When this leader first saw the proposal applied. `None` while it has only received seals.
-    pub(super) since: Option<Time>,
+    pub(super) started_at: Option<Time>,
     seals: SmallVec<[Seal; 3]>,
     /// All live nodes have sealed, or the wait for them has timed out.
     may_recover: bool,
@@ -34,7 +34,7 @@ impl Round {
     fn new(epoch: Epoch) -> Round {
         Round {
             epoch,
-            since: None,
+            started_at: None,
             seals: SmallVec::new(),
             may_recover: false,
             recover_sent_at: None,
@@ -79,8 +79,8 @@ impl Rounds {
             *round = Round::new(*epoch);
             self.awaiting_old_owner.remove(&shard);
         }
-        if round.epoch == *epoch && round.since.is_none() {
-            round.since = Some(now);
+        if round.epoch == *epoch && round.started_at.is_none() {
+            round.started_at = Some(now);
             self.awaiting_seals.entry(*epoch).or_insert((now, Vec::new())).1.push(shard);
         }
     }

@@ -30,7 +30,7 @@ pub(super) struct Connection {
     stream: Stream,
     bytes: Vec<u8>,
     /// The length of the received part of `bytes`.
-    filled: usize,
+    filled_bytes: usize,
     last_used: Instant,
 }
 
@@ -62,7 +62,7 @@ impl Connection {
         };
         let timed_out = |_| format!("connection timed out after {} s", CONNECT_TIMEOUT.as_secs());
         let stream = timeout(CONNECT_TIMEOUT, connect).await.map_err(timed_out)??;
-        Ok(Connection { stream, bytes: vec![0; BUFFER_BYTES], filled: 0, last_used: Instant::now() })
+        Ok(Connection { stream, bytes: vec![0; BUFFER_BYTES], filled_bytes: 0, last_used: Instant::now() })
     }
 
     /// Returns whether the connection is reusable: it has not been idle too long, and the node has not closed
@@ -92,7 +92,7 @@ impl Connection {
             },
         };
         write_result.map_err(|error| error.to_string())?;
-        self.filled = 0;
+        self.filled_bytes = 0;
         let head = self.read_head(is_head_request).await?;
         self.read_body(&head).await?;
         self.last_used = Instant::now();
@@ -101,7 +101,7 @@ impl Connection {
 
     /// Returns the failure described by the last response.
     pub(super) fn failure(&self, head: &ResponseHead) -> CallFailure {
-        CallFailure::from_response(head, self.bytes.get(head.bytes..self.filled).unwrap_or_default())
+        CallFailure::from_response(head, self.bytes.get(head.bytes..self.filled_bytes).unwrap_or_default())
     }
 
     /// Returns the advertised address of the node that ran the last call.
@@ -114,23 +114,23 @@ impl Connection {
         loop {
             self.read().await?;
             while let Some(head) =
-                parse_head(self.bytes.get(..self.filled).unwrap_or_default(), is_head_request)?
+                parse_head(self.bytes.get(..self.filled_bytes).unwrap_or_default(), is_head_request)?
             {
                 if head.status >= 200 {
                     return Ok(head);
                 }
                 // Skip a 1xx interim response. The final response follows.
-                self.bytes.copy_within(head.bytes..self.filled, 0);
-                self.filled -= head.bytes;
+                self.bytes.copy_within(head.bytes..self.filled_bytes, 0);
+                self.filled_bytes -= head.bytes;
             }
-            if self.filled > HEAD_BYTES_MAX {
+            if self.filled_bytes > HEAD_BYTES_MAX {
                 return Err("the response headers are too large".into());
             }
         }
     }
 
     async fn read_body(&mut self, head: &ResponseHead) -> Result<(), String> {
-        let received_bytes = self.filled - head.bytes;
+        let received_bytes = self.filled_bytes - head.bytes;
         match head.body {
             BodyFraming::Length(length) => {
                 let excess_data = || "unexpected data after the response body".to_owned();
@@ -138,7 +138,7 @@ impl Connection {
                     length.checked_sub(received_bytes as u64).ok_or_else(excess_data)?;
                 while remaining_bytes > 0 {
                     if length > BUFFERED_BYTES_MAX {
-                        self.filled = head.bytes;
+                        self.filled_bytes = head.bytes;
                     }
                     remaining_bytes =
                         remaining_bytes.checked_sub(self.read().await? as u64).ok_or_else(excess_data)?;
@@ -146,17 +146,18 @@ impl Connection {
             }
             BodyFraming::Chunked => {
                 let mut offset = head.bytes;
-                while end_of_chunks(self.bytes.get(..self.filled).unwrap_or_default(), &mut offset)?.is_none()
+                while end_of_chunks(self.bytes.get(..self.filled_bytes).unwrap_or_default(), &mut offset)?
+                    .is_none()
                 {
-                    if self.filled > CHUNKED_BYTES_MAX {
+                    if self.filled_bytes > CHUNKED_BYTES_MAX {
                         return Err("the chunked response body is too large".into());
                     }
                     self.read().await?;
                 }
             }
             BodyFraming::UntilClosed => loop {
-                if (self.filled - head.bytes) as u64 > BUFFERED_BYTES_MAX {
-                    self.filled = head.bytes;
+                if (self.filled_bytes - head.bytes) as u64 > BUFFERED_BYTES_MAX {
+                    self.filled_bytes = head.bytes;
                 }
                 if self.read_some().await? == 0 {
                     break;
@@ -175,16 +176,16 @@ impl Connection {
     }
 
     async fn read_some(&mut self) -> Result<usize, String> {
-        if self.filled == self.bytes.len() {
+        if self.filled_bytes == self.bytes.len() {
             self.bytes.resize(self.bytes.len() * 2, 0);
         }
-        let free_space = self.bytes.get_mut(self.filled..).unwrap_or_default();
+        let free_space = self.bytes.get_mut(self.filled_bytes..).unwrap_or_default();
         let read_result = match &mut self.stream {
             Stream::Plain(stream) => stream.read(free_space).await,
             Stream::Tls(stream) => stream.read(free_space).await,
         };
         let count = read_result.map_err(|error| error.to_string())?;
-        self.filled += count;
+        self.filled_bytes += count;
         Ok(count)
     }
 }

@@ -22,7 +22,7 @@ pub(crate) struct SnapshotPart {
 /// The trailer that is used to verify a complete snapshot.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotEnd {
-    /// The meta record.
+    /// The encoded `ShardMeta`, which includes the last applied log position.
     pub(crate) meta: Bytes,
     /// The number of rows, excluding the meta record.
     pub(crate) rows: u64,

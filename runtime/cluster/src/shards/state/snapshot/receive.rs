@@ -44,8 +44,8 @@ impl Drop for SideCopy {
 
 #[derive(Debug)]
 struct IncomingSnapshot {
-    from: NodeId,
-    at: ShardEpoch,
+    sender: NodeId,
+    shard_epoch: ShardEpoch,
     transfer: u64,
     /// The number of the next expected part.
     next: u32,
@@ -123,7 +123,7 @@ impl SnapshotReceiver {
         let previous_transfer = incoming.remove(&part.at.shard);
         if part.number > 0 {
             let next = |snapshot: &IncomingSnapshot| {
-                (snapshot.from, snapshot.at, snapshot.transfer, snapshot.next)
+                (snapshot.sender, snapshot.shard_epoch, snapshot.transfer, snapshot.next)
                     == (sender, part.at, part.transfer, part.number)
             };
             return previous_transfer
@@ -139,8 +139,8 @@ impl SnapshotReceiver {
         }
         let copy = self.db.allocate_copy(part.at.shard);
         Ok(IncomingSnapshot {
-            from: sender,
-            at: part.at,
+            sender,
+            shard_epoch: part.at,
             transfer: part.transfer,
             next: 0,
             digest: RowDigest::default(),
@@ -160,8 +160,12 @@ impl SnapshotReceiver {
         self.wal.submit(vec![record]).await.map_err(|error| error.to_string())?;
         // From here on, the protocol decides whether the copy is used or deleted.
         snapshot.side.unflushed = None;
-        let event =
-            StateEvent::Arrived { from: snapshot.from, at: snapshot.at, base, snapshot: copy.snapshot_id() };
+        let event = StateEvent::Arrived {
+            from: snapshot.sender,
+            at: snapshot.shard_epoch,
+            base,
+            snapshot: copy.snapshot_id(),
+        };
         self.events.send(event).await.map_err(|_| "the node is shutting down".to_owned())
     }
 }

@@ -32,9 +32,9 @@ use crate::shards::seals::Seals;
 /// A request to send a snapshot to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotRequest {
-    pub(crate) to: NodeId,
+    pub(crate) recipient: NodeId,
     /// The shard and its epoch.
-    pub(crate) at: ShardEpoch,
+    pub(crate) shard_epoch: ShardEpoch,
 }
 
 /// Sends requested snapshots. A repeated request for a transfer in progress is ignored.
@@ -94,12 +94,12 @@ impl SnapshotSender {
                 request = self.requests.recv() => {
                     let Some(request) = request else { return };
                     let has_capacity = queue.len() < SNAPSHOTS_WAITING_MAX;
-                    if has_capacity && known_transfers.insert((request.to, request.at.shard)) {
+                    if has_capacity && known_transfers.insert((request.recipient, request.shard_epoch.shard)) {
                         queue.push_back(request);
                     }
                 }
                 Some(sent) = send_tasks.join_next(), if !send_tasks.is_empty() => match sent {
-                    Ok(request) => drop(known_transfers.remove(&(request.to, request.at.shard))),
+                    Ok(request) => drop(known_transfers.remove(&(request.recipient, request.shard_epoch.shard))),
                     // The failed request is unknown, so forget all of them. The protocol will request them
                     // again.
                     Err(_) => known_transfers.clear(),
@@ -111,7 +111,7 @@ impl SnapshotSender {
 
 impl SnapshotSource {
     async fn send_and_log(&self, request: SnapshotRequest) {
-        let SnapshotRequest { to, at: ShardEpoch { shard, epoch } } = request;
+        let SnapshotRequest { recipient: to, shard_epoch: ShardEpoch { shard, epoch } } = request;
         let started = Instant::now();
         match self.send(request).await {
             Ok(bytes) => {
@@ -128,7 +128,10 @@ impl SnapshotSource {
     /// Sends one snapshot, and returns the number of bytes sent. Flushes continue during the transfer, so
     /// each row is from the start of the transfer or later. The receiver starts from the initial meta record,
     /// and replays the entries since then.
-    async fn send(&self, SnapshotRequest { to, at }: SnapshotRequest) -> Result<usize, SnapshotSendError> {
+    async fn send(
+        &self,
+        SnapshotRequest { recipient: to, shard_epoch: at }: SnapshotRequest,
+    ) -> Result<usize, SnapshotSendError> {
         let current = self.start_transfer(to, at).await;
         let random = getrandom::u64().map_err(|error| StateError::Random(error.to_string()));
         let (transfer, mut digest) = (random?, RowDigest::default());

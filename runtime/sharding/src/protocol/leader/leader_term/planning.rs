@@ -187,7 +187,7 @@ impl LeaderTerm {
         let Some(round) = self.rounds.get(shard).filter(|round| round.epoch == pending.epoch) else {
             return false;
         };
-        let Some(start_time) = round.since else { return false };
+        let Some(start_time) = round.started_at else { return false };
         if round.committing || round.confirmed {
             return false;
         }
