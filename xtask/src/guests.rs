@@ -138,8 +138,8 @@ fn build_example(
 ) -> Result<Option<PathBuf>> {
     match build(&out).with_context(|| format!("building examples/{name}"))? {
         BuildStatus::Component => Ok(Some(out)),
-        BuildStatus::Missing(what) => {
-            eprintln!("examples/{name} is left out: {what}");
+        BuildStatus::Missing(reason) => {
+            eprintln!("examples/{name} is left out: {reason}");
             Ok(None)
         }
     }

@@ -83,7 +83,7 @@ impl LogLevel {
     ];
 
     pub fn from_name(name: &str) -> Option<LogLevel> {
-        Some(LogLevel::ALL.iter().find(|(known, _)| *known == name)?.1)
+        Some(LogLevel::ALL.iter().find(|(level_name, _)| *level_name == name)?.1)
     }
 }
 

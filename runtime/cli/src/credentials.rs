@@ -50,7 +50,7 @@ struct CredentialsFile {
 
 impl Credential {
     fn has_server(&self, canonical_server: &str) -> bool {
-        self.servers.iter().any(|known| canonical_url(known) == canonical_server)
+        self.servers.iter().any(|saved_url| canonical_url(saved_url) == canonical_server)
     }
 }
 

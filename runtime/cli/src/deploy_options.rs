@@ -143,8 +143,8 @@ impl DeployOptions {
         let mut merged_json = serde_json::to_value(self)?;
         for (name, value) in serde_json::Map::deserialize(serde_json::to_value(overrides)?)? {
             match (&mut merged_json[name], value) {
-                (Value::Array(list), Value::Array(more)) => list.extend(more),
-                (Value::Object(table), Value::Object(more)) => table.extend(more),
+                (Value::Array(list), Value::Array(additions)) => list.extend(additions),
+                (Value::Object(table), Value::Object(additions)) => table.extend(additions),
                 (slot, value) => *slot = value,
             }
         }

@@ -66,8 +66,8 @@ mod tests {
         for several in ["3f", "10.0.0.2", "3f0"] {
             assert!(lookup(several).unwrap_err().contains("matches several nodes"), "{several}");
         }
-        for none in ["", "web", "10.0.0.1:1", "b"] {
-            assert!(lookup(none).unwrap_err().contains("shardloom nodes"), "{none}");
+        for selector in ["", "web", "10.0.0.1:1", "b"] {
+            assert!(lookup(selector).unwrap_err().contains("shardloom nodes"), "{selector}");
         }
     }
 }

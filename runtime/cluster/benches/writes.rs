@@ -34,7 +34,7 @@ async fn run_caller(state: Arc<ServedState>, caller: u32, deadline: Instant) -> 
         let key = format!("key {caller} {}", number % 100);
         let batch = test_cluster::batch(u128::from(number), &[(&key, Some(&value))]);
         let position = state.write(&batch).await.unwrap();
-        committed.wait_for(|reached| *reached >= position).await.unwrap();
+        committed.wait_for(|commit_position| *commit_position >= position).await.unwrap();
         latencies.push(started.elapsed());
     }
     latencies
@@ -71,7 +71,7 @@ async fn fill(cluster: &TestCluster) {
                 state.write(&batch).await.unwrap();
             }
             let (last, mut committed) = (state.last(), state.committed());
-            committed.wait_for(|reached| *reached >= last).await.unwrap();
+            committed.wait_for(|commit_position| *commit_position >= last).await.unwrap();
         });
     }
     tasks.join_all().await;

@@ -54,7 +54,7 @@ impl BootTracker {
     pub fn record_stopping(&self, node: NodeId, boot: Boot) {
         let mut nodes = self.lock_nodes();
         let stop_record = &mut nodes.entry(node).or_default().stopping;
-        if stop_record.is_none_or(|(known, _)| known < boot) {
+        if stop_record.is_none_or(|(recorded_boot, _)| recorded_boot < boot) {
             *stop_record = Some((boot, clock::now()));
         }
     }

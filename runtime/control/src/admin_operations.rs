@@ -267,12 +267,12 @@ impl AdminOperations {
 
     /// Returns the reason why an operation ended, if it is still retained.
     pub fn end_reason(&self, id: u64) -> Option<EndReason> {
-        self.ended().find(|ended| ended.operation.id == id).map(|ended| ended.ending)
+        self.ended().find(|record| record.operation.id == id).map(|record| record.ending)
     }
 
     /// Returns the index at which a retained operation last released its lock on a workload, or 0.
     pub(crate) fn unlocked_at(&self, name: &str) -> u64 {
-        self.ended().rev().find(|ended| ended.operation.kind.locks(name)).map_or(0, |ended| ended.index)
+        self.ended().rev().find(|record| record.operation.kind.locks(name)).map_or(0, |record| record.index)
     }
 
     /// Checks that no operation locks a workload, so that an entry outside any operation may change it.
@@ -331,7 +331,7 @@ impl AdminOperations {
             conversion.original = None;
         }
         let names =
-            |table: &Self| table.ended().map(|ended| ended.operation.kind.workloads().len()).sum::<usize>();
+            |table: &Self| table.ended().map(|record| record.operation.kind.workloads().len()).sum::<usize>();
         while self.ended.len() >= ENDED_MAX || names(self) > ENDED_NAMES_MAX {
             self.ended.pop_front();
         }

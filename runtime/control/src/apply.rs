@@ -33,18 +33,18 @@ impl ControlState {
             invocation: Invocation::default(),
         };
         let outcome = match (&mut *state, &command) {
-            (None, ControlCommand::Found(founding)) => {
-                let initial = state.insert(ControlState::bootstrap(index, (**founding).clone()));
-                initial.record_event(index, Event::Founded { shard_count: founding.shard_count });
+            (None, ControlCommand::Found(bootstrap)) => {
+                let initial = state.insert(ControlState::bootstrap(index, (**bootstrap).clone()));
+                initial.record_event(index, Event::Founded { shard_count: bootstrap.shard_count });
                 Ok(ControlOutcome::Done)
             }
             (None, _) => Err(ControlRejection::NotFounded),
             (Some(state), command) => state.execute(command, &mut context),
         };
-        if let (Some(state), Some((attribution, at_unix_ms)), Some((what, digest))) =
+        if let (Some(state), Some((attribution, at_unix_ms)), Some((summary, digest))) =
             (state, attribution, command.operation().audit_summary())
         {
-            state.audit.add(AuditEntry::new(index, attribution, at_unix_ms, what, digest, &outcome));
+            state.audit.add(AuditEntry::new(index, attribution, at_unix_ms, summary, digest, &outcome));
         }
         (outcome, context.changed)
     }

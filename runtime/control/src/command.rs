@@ -77,7 +77,7 @@ pub enum ControlCommand {
 impl ControlCommand {
     pub(crate) fn operation(&self) -> &dyn Operation {
         match self {
-            ControlCommand::Found(founding) => &**founding,
+            ControlCommand::Found(bootstrap) => &**bootstrap,
             ControlCommand::AddMember(operation) => operation,
             ControlCommand::UpdateMember(operation) => operation,
             ControlCommand::SetStanding(operation) => operation,
@@ -107,7 +107,7 @@ impl ControlCommand {
             ControlCommand::DeleteState(operation) => operation,
             ControlCommand::Restore(change) => &**change,
             ControlCommand::BoundLeases(operation) => operation,
-            ControlCommand::Join(joining) => &**joining,
+            ControlCommand::Join(join) => &**join,
             ControlCommand::SetReachable(operation) => operation,
             ControlCommand::SetMovable(operation) => operation,
             ControlCommand::MoveKeys(operation) => &**operation,

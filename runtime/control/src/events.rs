@@ -276,7 +276,7 @@ impl Event {
     fn range_count(&self) -> usize {
         match self {
             Event::ShardsProposed { shards, .. } | Event::ShardsRepaired { shards, .. } => shards.len(),
-            Event::ShardsMoved { moves, .. } => moves.iter().map(|moved| moved.shards.len()).sum(),
+            Event::ShardsMoved { moves, .. } => moves.iter().map(|shard_move| shard_move.shards.len()).sum(),
             _ => 0,
         }
     }
@@ -326,7 +326,7 @@ impl EventRing {
 
     /// Returns up to `limit` events after `index`, oldest first.
     pub fn after(&self, index: u64, limit: usize) -> EventPage {
-        let first = self.events.partition_point(|(at, _)| *at <= index);
+        let first = self.events.partition_point(|(event_index, _)| *event_index <= index);
         EventPage {
             gap: (index < self.dropped_to).then_some(self.dropped_to),
             events: self.events.range(first..).take(limit).cloned().collect(),

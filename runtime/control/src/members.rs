@@ -121,7 +121,8 @@ impl ControlState {
         let is_member = |node: NodeId| self.members.contains_key(&node);
         let map = self.shards.committed();
         let is_assigned = |replica: &Replica| {
-            change.shard.0 < map.shard_count() && map.replicas(change.shard).any(|held| held == *replica)
+            change.shard.0 < map.shard_count()
+                && map.replicas(change.shard).any(|member_replica| member_replica == *replica)
         };
         let is_known = |replica: &Replica| is_member(replica.node) || is_assigned(replica);
         self.level() < features::MEMBER_CHECKS

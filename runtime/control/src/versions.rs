@@ -139,7 +139,7 @@ pub fn check_canary(
     candidate: &WorkloadSpec,
 ) -> Result<(), VersionError> {
     let key_from = |spec: &WorkloadSpec| spec.http.as_ref().map(|http| http.key_from.clone());
-    let moves = |what| Err(VersionError::MovesKeys { name: name.to_owned(), what });
+    let moves = |setting| Err(VersionError::MovesKeys { name: name.to_owned(), what: setting });
     if current.shard_function != candidate.shard_function {
         return moves("the shard function");
     }

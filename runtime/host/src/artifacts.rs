@@ -166,7 +166,7 @@ impl Artifacts {
         files.sort_unstable_by(|a, b| b.cmp(a));
         let mut budget = function_cache::BYTES_MAX;
         files.retain(|(bytes, _)| *bytes <= component_bytes.saturating_mul(function_cache::SIZE_RATIO_MAX));
-        files.retain(|(bytes, _)| budget.checked_sub(*bytes).map(|left| budget = left).is_some());
+        files.retain(|(bytes, _)| budget.checked_sub(*bytes).map(|remaining| budget = remaining).is_some());
         Ok(files.into_iter().take(function_cache::FILES_MAX).map(|(_, path)| path).collect())
     }
 

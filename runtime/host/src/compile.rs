@@ -93,7 +93,7 @@ impl CompileRunner {
         functions: Vec<PathBuf>,
     ) -> Result<CompileOutput, CompileError> {
         let _permit =
-            self.permits.acquire().await.map_err(|closed| CompileError::Child(io::Error::other(closed)))?;
+            self.permits.acquire().await.map_err(|error| CompileError::Child(io::Error::other(error)))?;
         match tokio::time::timeout(self.limits.timeout, self.run_child(component, functions)).await {
             Ok(result) => result,
             Err(_) => Err(CompileError::Limit(format!(

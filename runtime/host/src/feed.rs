@@ -47,7 +47,7 @@ impl Guest {
 }
 
 fn to_feed_result(result: Result<Result<(), Rejection>, TransactionClosed>) -> Result<(), FeedError> {
-    result.map_err(|closed| FeedError::Refused(closed.to_string()))?.map_err(|rejection| match rejection {
+    result.map_err(|error| FeedError::Refused(error.to_string()))?.map_err(|rejection| match rejection {
         Rejection::Invalid(message) => FeedError::Invalid(message),
         Rejection::NotGranted(message) => FeedError::Refused(message),
         Rejection::TooLarge(_) | Rejection::Quota(_) => FeedError::TooLarge(rejection.to_string()),

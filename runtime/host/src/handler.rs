@@ -163,10 +163,9 @@ impl HandlerInstance {
                 instances_max()
             ))
         })?;
-        let InstanceContext { info: place, config, log, outgoing, clock, recipients, gateway, spans } =
-            context;
+        let InstanceContext { info, config, log, outgoing, clock, recipients, gateway, spans } = context;
         let guest = Guest {
-            info: place,
+            info,
             config,
             log: InstanceLog::new(log),
             limiter: StoreLimiter::new(limits),

@@ -47,7 +47,7 @@ impl Guest {
         &self,
         operation: impl FnOnce(&mut Transaction) -> Result<T, StateError>,
     ) -> BucketResult<T> {
-        Ok(self.transaction.with(operation)?.map_err(|closed| closed.to_string()))
+        Ok(self.transaction.with(operation)?.map_err(|error| error.to_string()))
     }
 
     fn get_value(&mut self, bucket: &Resource<Bucket>, key: &str) -> BucketResult<Option<Bytes>> {

@@ -75,19 +75,19 @@ impl LogFilter {
     /// `default` also applies unless the value sets a global level or names a target of Shardloom.
     fn parse(value: &str, default: &str) -> LogFilter {
         let (mut directives, mut problems, mut needs_default) = (Vec::new(), Vec::new(), true);
-        for given in value.split(',').map(str::trim).filter(|given| !given.is_empty()) {
-            let directive = match given.rsplit_once('=') {
+        for entry in value.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+            let directive = match entry.rsplit_once('=') {
                 Some((target, level)) => format!("{target}={}", canonical_level(level)),
-                None => canonical_level(given).to_owned(),
+                None => canonical_level(entry).to_owned(),
             };
             if directive.parse::<Directive>().is_err() {
-                problems.push(format!("ignoring invalid directive {given:?}"));
+                problems.push(format!("ignoring invalid directive {entry:?}"));
                 continue;
             }
             if directive.parse::<LevelFilter>().is_ok() || directive.starts_with("shardloom") {
                 needs_default = false;
             } else if !directive.contains(['=', ':', '[']) {
-                problems.push(format!("{given:?} is not a level, so it is treated as a target"));
+                problems.push(format!("{entry:?} is not a level, so it is treated as a target"));
             }
             directives.push(directive);
         }
@@ -175,9 +175,9 @@ fn write_out(receiver: &Receiver<LogQueueItem>, bytes: &AtomicUsize, mut out: im
                 // If the reader is gone, only the lines are lost.
                 let _ = out.write_all(&line);
             }
-            LogQueueItem::Flush(done) => {
+            LogQueueItem::Flush(done_tx) => {
                 let _ = out.flush();
-                let _ = done.try_send(());
+                let _ = done_tx.try_send(());
             }
         }
         let dropped_count = DROPPED.get();

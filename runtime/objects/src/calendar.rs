@@ -199,9 +199,9 @@ mod tests {
 
     #[test]
     fn accepts_alternative_spellings() {
-        for every in ["1 day", " 1 Day ", "day", "1d", "P1D"] {
+        for interval in ["1 day", " 1 Day ", "day", "1d", "P1D"] {
             for first in ["03:00", "3:00", "03:00:00", "2030-01-01T03:00", " 2030-1-1 3:00 "] {
-                assert_due_times(every, first, " europe/berlin", &["2030-01-16 02:00"]);
+                assert_due_times(interval, first, " europe/berlin", &["2030-01-16 02:00"]);
             }
         }
     }
@@ -214,8 +214,8 @@ mod tests {
         for first in ["", "25:00", "2030-02-30", "30-01-01", "2030-01-01T03:00Z", "03:00+02:00", "1.2.2030"] {
             assert!(parse_error("1 day", first, "UTC").contains("invalid start time"));
         }
-        for every in ["", "5", "0 days", "-1 day", "often"] {
-            assert!(parse_error(every, "03:00", "UTC").contains("invalid interval"));
+        for interval in ["", "5", "0 days", "-1 day", "often"] {
+            assert!(parse_error(interval, "03:00", "UTC").contains("invalid interval"));
         }
         assert!(parse_error("1 day 12 hours", "03:00", "UTC").contains("mixes"));
         assert!(parse_error("99ms", "03:00", "UTC").contains("100 ms"));

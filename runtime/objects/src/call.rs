@@ -238,10 +238,12 @@ fn check_name(name: &str) -> Result<(), String> {
     }
 }
 
-pub(crate) fn check_method(of: &str, method: &str) -> Result<(), String> {
+pub(crate) fn check_method(subject: &str, method: &str) -> Result<(), String> {
     match method.len() {
         0..=METHOD_BYTES_MAX => Ok(()),
-        bytes => Err(format!("the method of a {of} must be at most {METHOD_BYTES_MAX} bytes, got {bytes}")),
+        bytes => {
+            Err(format!("the method of a {subject} must be at most {METHOD_BYTES_MAX} bytes, got {bytes}"))
+        }
     }
 }
 

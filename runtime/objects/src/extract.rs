@@ -214,16 +214,16 @@ fn removals(
     ranges: [Range<Bytes>; 2],
 ) -> Result<Option<BTreeMap<Bytes, Option<Bytes>>>, StateError> {
     let (mut writes, mut bytes) = (BTreeMap::new(), 0);
-    for mut left in ranges {
+    for mut range in ranges {
         while let page @ [.., (last, _)] =
-            &view.scan_keys(&left.start, Some(&left.end), PAGE_ROWS, usize::MAX)?[..]
+            &view.scan_keys(&range.start, Some(&range.end), PAGE_ROWS, usize::MAX)?[..]
         {
             bytes += page.iter().map(|(row, _)| row.len() as u64).sum::<u64>();
             if bytes > ENTRY_BYTES_MAX {
                 return Ok(None);
             }
             writes.extend(page.iter().map(|(row, _)| (row.clone(), None)));
-            left.start = next_key(last);
+            range.start = next_key(last);
         }
     }
     Ok(Some(writes))

@@ -60,10 +60,11 @@ pub fn accept_delivery(
     let channel = Channel { workload: &delivery.from, shard: delivery.from_shard, origin: delivery.origin };
     let mark = view.get(&channel.mark())?.as_deref().and_then(MessageName::from_bytes);
     let (mut new_messages, mut last) = (Vec::new(), None);
-    for (name, sent) in delivery.messages.iter().filter(|(name, _)| name.is_new(rules, mark)) {
+    for (name, message) in delivery.messages.iter().filter(|(name, _)| name.is_new(rules, mark)) {
         last = Some(name);
-        new_messages
-            .extend(Some(decode(sent)?).filter(&is_wanted).map(|sent| to_incoming(&delivery.from, sent)));
+        new_messages.extend(
+            Some(decode(message)?).filter(&is_wanted).map(|message| to_incoming(&delivery.from, message)),
+        );
     }
     debug_assert!(
         !rules.holds(Rule::MessageArrivesOnce) || last.is_none_or(|name| Some(*name) > mark),

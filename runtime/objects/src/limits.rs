@@ -85,13 +85,13 @@ impl WriteLimits {
     }
 
     pub(crate) fn check_sizes(&self, key: &[u8], value: &[u8]) -> Result<(), Rejection> {
-        for (what, bytes, name, max) in [
+        for (label, bytes, name, max) in [
             ("key", key.len(), "key_bytes", self.key_bytes),
             ("value", value.len(), "value_bytes", self.value_bytes),
         ] {
             if bytes as u64 > u64::from(max) {
                 return Err(Rejection::TooLarge(format!(
-                    "the {what} has {bytes} bytes; {name} allows {max}"
+                    "the {label} has {bytes} bytes; {name} allows {max}"
                 )));
             }
         }

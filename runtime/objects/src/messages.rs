@@ -294,11 +294,14 @@ mod tests {
     fn channel_ranges_are_disjoint() {
         let other_channel = Channel { origin: u64::MAX, ..CHANNEL };
         let next = Channel { shard: ShardId(4), ..CHANNEL };
-        let of = |channel: Channel<'_>| {
+        let ranges_contain = |channel: Channel<'_>| {
             [CHANNEL.rows(OUTBOX), CHANNEL.rows_of_all_origins(OUTBOX)]
                 .map(|rows| rows.contains(&channel.row(name())))
         };
-        assert_eq!([CHANNEL, other_channel, next].map(of), [[true, true], [false, true], [false, false]]);
+        assert_eq!(
+            [CHANNEL, other_channel, next].map(ranges_contain),
+            [[true, true], [false, true], [false, false]]
+        );
     }
 
     #[test]

@@ -247,14 +247,14 @@ pub fn split_values(
     let mut remaining_bytes = total_bytes(&writes)
         + manifests.keys().map(|manifest| manifest.len() + MANIFEST_OVERHEAD_BYTES).sum::<usize>();
     let mut largest: Vec<usize> = (0..writes.len())
-        .filter(|at| {
-            is_value(&writes[*at].key)
-                && value_bytes(&writes[*at]) > writes[*at].key.len() + MANIFEST_OVERHEAD_BYTES
+        .filter(|index| {
+            is_value(&writes[*index].key)
+                && value_bytes(&writes[*index]) > writes[*index].key.len() + MANIFEST_OVERHEAD_BYTES
         })
         .collect();
-    largest.sort_by_key(|at| std::cmp::Reverse(value_bytes(&writes[*at])));
-    for at in largest {
-        let write = &mut writes[at];
+    largest.sort_by_key(|index| std::cmp::Reverse(value_bytes(&writes[*index])));
+    for index in largest {
+        let write = &mut writes[index];
         let bytes = value_bytes(write);
         if bytes <= PART_BYTES && remaining_bytes <= UNSPLIT_BYTES_MAX {
             break;

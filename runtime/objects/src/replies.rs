@@ -128,7 +128,7 @@ impl IdempotentCall {
         let (_, key) = request.headers.iter().find(|(name, _)| name == HEADER)?;
         let name = digest(&[request.key.as_bytes(), key.as_bytes()]);
         let header_values = |name: &str| {
-            let matching_headers = request.headers.iter().filter(|(given, _)| given == name);
+            let matching_headers = request.headers.iter().filter(|(header_name, _)| header_name == name);
             matching_headers.map(|(_, value)| value.as_str()).collect::<Vec<_>>().join("\n")
         };
         let credentials = ["authorization", "cookie"].map(header_values);

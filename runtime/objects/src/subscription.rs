@@ -223,7 +223,7 @@ impl Subscriber {
                 continue;
             }
             let (call, index) = match (self.partial_call.take(), cache.link_after(self.cursor)) {
-                (Some(within), _) => within,
+                (Some(partial_call), _) => partial_call,
                 (None, Some(Some(call))) => (Arc::clone(call), 0),
                 (None, Some(None)) => return ReadOutcome::Gap,
                 (None, None) => {

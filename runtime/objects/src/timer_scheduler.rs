@@ -242,7 +242,9 @@ impl TimerScheduler {
 
     fn enqueue_due(&mut self, now: u64) {
         while let Some((_, target)) = self.wakeups.first().filter(|(wakeup, _)| *wakeup <= now).cloned() {
-            match self.update_cursors(&target, |cursors| cursors.retry.take_if(|(at, _)| *at <= now)) {
+            match self
+                .update_cursors(&target, |cursors| cursors.retry.take_if(|(due_time, _)| *due_time <= now))
+            {
                 Some((_, row)) => {
                     let is_early = self.update_cursors(&target, |cursors| {
                         cursors.rewind(row);

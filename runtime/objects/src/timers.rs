@@ -116,11 +116,11 @@ impl Timer {
             return Some(Timer { schedule, trouble: last_error, later: self.recurrence(), ..self });
         }
         match (&self.later, schedule.every) {
-            (Some(Recurrence::Regular(regular)), Some(every)) => {
+            (Some(Recurrence::Regular(regular)), Some(interval_ms)) => {
                 // Advance to the next regular due time.
                 let interval_offset =
-                    (i128::from(now) - i128::from(*regular)).rem_euclid(every.max(1).into());
-                schedule.due = Some(now.saturating_add(every - interval_offset as u64));
+                    (i128::from(now) - i128::from(*regular)).rem_euclid(interval_ms.max(1).into());
+                schedule.due = Some(now.saturating_add(interval_ms - interval_offset as u64));
                 return Some(Timer { schedule, trouble: last_error, later: None, ..self });
             }
             (Some(Recurrence::Calendar(calendar)), _) => {

@@ -332,7 +332,7 @@ impl Transaction {
             writes.extend((!self.entries.is_empty()).then(|| stage_entries(&self.entries)));
             let time = |time: u64| Some(Bytes::copy_from_slice(&time.to_be_bytes()));
             let expires = self.expires.iter();
-            writes.extend(expires.map(|(key, at)| Write { key: ttl_row(key), value: time(*at) }));
+            writes.extend(expires.map(|(key, expiry)| Write { key: ttl_row(key), value: time(*expiry) }));
             writes.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         }
         writes

@@ -53,7 +53,7 @@ impl ShardConditions {
         ];
         shard_reasons
             .into_iter()
-            .filter(|(holds, _)| *holds)
+            .filter(|(applies, _)| *applies)
             .map(|(_, wait)| wait)
             .fold(own_reason, WaitReason::min)
     }

@@ -211,7 +211,7 @@ impl KeyLimit {
         let own = match self.each {
             None => 0,
             Some(None) => rest.len(),
-            Some(Some(end)) => rest.find(end).map_or(rest.len(), |at| at + end.len_utf8()),
+            Some(Some(end)) => rest.find(end).map_or(rest.len(), |offset| offset + end.len_utf8()),
         };
         Some(&key[..self.begin.len() + own])
     }

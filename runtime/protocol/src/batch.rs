@@ -150,8 +150,8 @@ impl WriteBatch {
     }
 }
 
-fn too_long<E>(field: &'static str, of: &(impl AsRef<[u8]> + ?Sized)) -> impl FnOnce(E) -> BatchError {
-    let bytes = of.as_ref().len();
+fn too_long<E>(field: &'static str, value: &(impl AsRef<[u8]> + ?Sized)) -> impl FnOnce(E) -> BatchError {
+    let bytes = value.as_ref().len();
     move |_| BatchError::TooLong { what: field, bytes }
 }
 

@@ -66,7 +66,7 @@ impl GuestRequest {
 /// Whether the method and headers form a CORS preflight request. Any client may send one, so the component's
 /// writes are discarded.
 pub fn is_preflight(method: &str, headers: &[(String, String)]) -> bool {
-    let has_header = |wanted| headers.iter().any(|(name, _)| name == wanted);
+    let has_header = |header_name| headers.iter().any(|(name, _)| name == header_name);
     method == "OPTIONS" && has_header("origin") && has_header("access-control-request-method")
 }
 
@@ -95,7 +95,7 @@ impl GuestReply {
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers
             .iter()
-            .find(|(given, _)| given.eq_ignore_ascii_case(name))
+            .find(|(header_name, _)| header_name.eq_ignore_ascii_case(name))
             .map(|(_, value)| value.as_str())
     }
 }

@@ -234,7 +234,7 @@ impl ShardFileDecoder {
         header.advance(MAGIC.len());
         match header.get_u8() {
             VERSION => {}
-            found if found > VERSION => return Err(ShardFileError::NewerVersion { found }),
+            version if version > VERSION => return Err(ShardFileError::NewerVersion { found: version }),
             _ => return Err(ShardFileError::Malformed),
         }
         let shard = ShardId(header.get_u32_le());
@@ -331,12 +331,12 @@ mod tests {
                 "cut at {cut}"
             );
         }
-        for at in 0..intact_file.len() {
+        for offset in 0..intact_file.len() {
             let mut altered_file = intact_file.clone();
-            altered_file[at] ^= 1;
+            altered_file[offset] ^= 1;
             let parts = decode(&altered_file, 8);
             let has_end = parts.is_ok_and(|parts| matches!(parts.last(), Some(ShardFilePart::End(_))));
-            assert!(!has_end, "byte {at} is another, and nobody noticed");
+            assert!(!has_end, "byte {offset} is another, and nobody noticed");
         }
         assert_eq!(decode(&[&intact_file[..], b"x"].concat(), 8), Err(ShardFileError::Malformed));
         let mut newer = intact_file;

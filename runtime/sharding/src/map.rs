@@ -249,8 +249,8 @@ pub(crate) fn canonical_order<'a>(
     };
     ordered_replicas.copy_from_slice(replicas);
     ordered_replicas.sort_unstable();
-    if let Some(twice) = ordered_replicas.windows(2).find(|pair| pair[0].node == pair[1].node) {
-        return Err(AssignError::TwoReplicasOnNode { shard, node: twice[0].node });
+    if let Some(duplicate) = ordered_replicas.windows(2).find(|pair| pair[0].node == pair[1].node) {
+        return Err(AssignError::TwoReplicasOnNode { shard, node: duplicate[0].node });
     }
     if let Some(owner) = owner {
         let index = ordered_replicas.iter().position(|replica| replica.node == owner);

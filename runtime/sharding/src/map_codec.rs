@@ -179,8 +179,8 @@ fn decode_checked_rows<const C: usize>(
     epochs: &NumberReader<'_>,
 ) -> Result<Vec<MapRow>, CodecError> {
     let mut rows = vec![MapRow::UNSET; shard_count];
-    for (at, row) in rows.iter_mut().enumerate() {
-        let (Some(epoch), Some(shape)) = (epochs.at(at), row_reader.row(at, &mut row.replicas)) else {
+    for (index, row) in rows.iter_mut().enumerate() {
+        let (Some(epoch), Some(shape)) = (epochs.at(index), row_reader.row(index, &mut row.replicas)) else {
             return Err(CodecError::Invalid { what: "malformed owners, replicas or epochs" });
         };
         row.epoch = Epoch(epoch);
@@ -245,8 +245,8 @@ fn min_max(numbers: impl Iterator<Item = u64>) -> RangeInclusive<u64> {
 
 /// Checks the constraints across changes. Each individual change is checked when it is encoded.
 fn check(sorted_changes: &[&Change]) -> Result<(), AssignError> {
-    if let Some(twice) = sorted_changes.windows(2).find(|pair| pair[0].shard == pair[1].shard) {
-        return Err(AssignError::ShardTwice { shard: twice[0].shard });
+    if let Some(duplicate) = sorted_changes.windows(2).find(|pair| pair[0].shard == pair[1].shard) {
+        return Err(AssignError::ShardTwice { shard: duplicate[0].shard });
     }
     match sorted_changes.last() {
         Some(last) if last.shard.0 >= SHARD_COUNT_MAX => {
@@ -286,16 +286,16 @@ fn read_changes<const C: usize>(
     let rows = RowReader::<C>::new(table, count, packed_rows);
     let mut changes = Vec::with_capacity(count);
     let mut min = 0;
-    for at in 0..count {
-        let index = at as u64;
-        let shard_offset = shards.at(at)?;
+    for row_index in 0..count {
+        let index = row_index as u64;
+        let shard_offset = shards.at(row_index)?;
         if shard_offset < min || shard_offset + index >= u64::from(SHARD_COUNT_MAX) {
             return None;
         }
         min = shard_offset;
-        let base = Epoch(bases.at(at)?);
+        let base = Epoch(bases.at(row_index)?);
         let mut slots = [Slot::NONE; REPLICAS_MAX];
-        let shape = rows.row(at, &mut slots).filter(|shape| shape.owned)?;
+        let shape = rows.row(row_index, &mut slots).filter(|shape| shape.owned)?;
         let replica = |slot: &Slot| table[slot.index()];
         let owner = replica(&slots[0]).node;
         let replicas = slots[..usize::from(shape.count)].iter().map(replica).collect();

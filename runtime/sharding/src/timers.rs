@@ -84,7 +84,7 @@ impl Schedule {
     /// than its period, or [`BACKOFF_INITIAL_MS`] if the period is shorter.
     fn backoff_ms(&self, tries: u32) -> u64 {
         let delay_ms = BACKOFF_INITIAL_MS << (tries - 1).min(TRIES_MAX);
-        self.every.map_or(delay_ms, |every| delay_ms.min(every.max(BACKOFF_INITIAL_MS)))
+        self.every.map_or(delay_ms, |interval_ms| delay_ms.min(interval_ms.max(BACKOFF_INITIAL_MS)))
     }
 
     /// Returns the schedule after a run, or `None` if the timer is finished.
@@ -200,8 +200,8 @@ mod tests {
 
     #[test]
     fn backoff_is_capped_at_period() {
-        for (every, longest) in [(100, 1_000), (1_000, 1_000), (5_000, 5_000), (86_400_000, 256_000)] {
-            let mut timer = Schedule::repeated(0, every);
+        for (interval_ms, longest) in [(100, 1_000), (1_000, 1_000), (5_000, 5_000), (86_400_000, 256_000)] {
+            let mut timer = Schedule::repeated(0, interval_ms);
             let mut backoffs = Vec::new();
             for _ in 1..TRIES_MAX {
                 let now = timer.due.unwrap();
@@ -212,7 +212,7 @@ mod tests {
             assert_eq!(
                 (backoffs[0], backoffs.iter().max()),
                 (BACKOFF_INITIAL_MS, Some(&longest)),
-                "every {every} ms"
+                "every {interval_ms} ms"
             );
         }
     }

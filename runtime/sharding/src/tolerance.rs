@@ -317,7 +317,7 @@ mod tests {
             ("aabbc", 5, 2, ""),
             ("abc", 1, 0, "abc"),
         ] {
-            let candidate = |at| Candidate { zone: &zones[at..=at], stores_replicas: true };
+            let candidate = |index| Candidate { zone: &zones[index..=index], stores_replicas: true };
             let nodes: Vec<Candidate<'_>> = (0..zones.len()).map(candidate).collect();
             let tolerance = Topology::projected(&nodes, replicas).tolerance();
             assert_eq!(

@@ -336,9 +336,9 @@ impl Table {
         let (mut update, mut batch) = (metadata.begin_update(), sled::Batch::default());
         update.clear_group(&metadata, group);
         let (mut rows, mut bytes) = (sled.scan_prefix(self.full_key(group)), 0);
-        while let Some((full_key, stored)) = run_sled(dir, "read", || rows.next().transpose())? {
-            bytes += full_key.len() + stored.len();
-            match verify_crc(dir, &full_key, &stored) {
+        while let Some((full_key, stored_value)) = run_sled(dir, "read", || rows.next().transpose())? {
+            bytes += full_key.len() + stored_value.len();
+            match verify_crc(dir, &full_key, &stored_value) {
                 Ok(crc) => update.add(&metadata, &full_key, crc),
                 Err(_) => batch.remove(full_key),
             }
@@ -385,11 +385,11 @@ impl Table {
         let dir = &self.inner.dir;
         let (mut entries, mut page) = (self.inner.sled().range(keys), Vec::new());
         while page.len() < limit
-            && let Some((full_key, stored)) = run_sled(dir, "read", || entries.next().transpose())?
+            && let Some((full_key, stored_value)) = run_sled(dir, "read", || entries.next().transpose())?
         {
-            verify_crc(dir, &full_key, &stored)?;
+            verify_crc(dir, &full_key, &stored_value)?;
             let key = Bytes::copy_from_slice(&full_key[self.name.len() + 1..]);
-            page.push((key, Bytes::copy_from_slice(&stored[CRC_BYTES..])));
+            page.push((key, Bytes::copy_from_slice(&stored_value[CRC_BYTES..])));
         }
         Ok(page)
     }

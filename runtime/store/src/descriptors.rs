@@ -18,7 +18,7 @@ pub(crate) fn open_with_retry<T>(mut open: impl FnMut() -> io::Result<T>) -> io:
             Err(error) if is_out_of_files(&error) && started.elapsed() < WAIT_TIMEOUT => {
                 thread::sleep(RETRY_INTERVAL)
             }
-            opened => return opened,
+            result => return result,
         }
     }
 }

@@ -75,9 +75,9 @@ impl ThreadMeters {
 impl ThreadMeter {
     fn read(&mut self) -> ThreadUsage {
         let mut usage = std::mem::take(&mut self.usage);
-        if let Some(since) = &mut self.awake_since {
+        if let Some(awake_since) = &mut self.awake_since {
             let now = Instant::now();
-            usage.awake += now - std::mem::replace(since, now);
+            usage.awake += now - std::mem::replace(awake_since, now);
         }
         if !usage.awake.is_zero()
             && let Some(total) = self.schedstat.as_ref().and_then(read_cpu_wait)
@@ -91,8 +91,8 @@ impl ThreadMeter {
 /// Records that this thread is idle.
 pub(crate) fn on_park() {
     with_current_meter(|meter| {
-        if let Some(since) = meter.awake_since.take() {
-            meter.usage.awake += since.elapsed();
+        if let Some(awake_since) = meter.awake_since.take() {
+            meter.usage.awake += awake_since.elapsed();
         }
     });
 }

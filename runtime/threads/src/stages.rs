@@ -31,8 +31,8 @@ pub async fn yield_if_busy() {
     if ThreadKind::current() == ThreadKind::Single {
         return;
     }
-    if let Some(left) = SKIPS_LEFT.get().checked_sub(1) {
-        return SKIPS_LEFT.set(left);
+    if let Some(remaining) = SKIPS_LEFT.get().checked_sub(1) {
+        return SKIPS_LEFT.set(remaining);
     }
     let mut has_queued = false;
     poll_fn(|context| {

@@ -90,7 +90,7 @@ async fn fifty_nodes(ca: &ClusterCa) {
     }
     let after_bind = resident_mib();
     let started = Instant::now();
-    for (hub, connected) in [(1, "one to all, all to one"), (NODES, "all to all")] {
+    for (hub, topology) in [(1, "one to all, all to one"), (NODES, "all to all")] {
         let mut callers = JoinSet::new();
         for from in 0..NODES {
             for to in 0..NODES {
@@ -119,7 +119,7 @@ async fn fifty_nodes(ca: &ClusterCa) {
         }
         callers.join_all().await;
         println!(
-            "{NODES} nodes, connected {connected}: {:.1} MiB, {:.2} s since the first dial",
+            "{NODES} nodes, connected {topology}: {:.1} MiB, {:.2} s since the first dial",
             resident_mib() - initial_mib,
             started.elapsed().as_secs_f64()
         );

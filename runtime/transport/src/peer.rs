@@ -117,8 +117,8 @@ impl RemotePeer {
         deadline: Instant,
         dial: impl Fn(DialAttempt) -> Result<(), TransportError>,
     ) -> Result<Arc<PeerLink>, TransportError> {
-        if let ConnectionState::Up(at, link) = &*self.state.borrow()
-            && *at == address
+        if let ConnectionState::Up(current_address, link) = &*self.state.borrow()
+            && *current_address == address
         {
             return Ok(Arc::clone(link));
         }
@@ -131,10 +131,12 @@ impl RemotePeer {
                 // with a different address may have newer information, and dials it. A caller that has waited
                 // accepts the dial's result. Otherwise callers with two addresses would replace each other's
                 // dials forever.
-                ConnectionState::Up(at, link) if has_waited || at == address => return Ok(link),
+                ConnectionState::Up(current_address, link) if has_waited || current_address == address => {
+                    return Ok(link);
+                }
                 ConnectionState::Down { error, .. } if has_waited => return Err(error),
-                ConnectionState::Down { address: at, until, error, .. }
-                    if at == address && until > Instant::now() =>
+                ConnectionState::Down { address: current_address, until, error, .. }
+                    if current_address == address && until > Instant::now() =>
                 {
                     return Err(TransportError::BackingOff {
                         node: self.node,
@@ -171,8 +173,9 @@ impl RemotePeer {
         let mut attempt = None;
         self.state.send_if_modified(|state| {
             let failures = match state {
-                ConnectionState::Dialling(DialAttempt { address: at, .. }) | ConnectionState::Up(at, _)
-                    if *at == address =>
+                ConnectionState::Dialling(DialAttempt { address: current_address, .. })
+                | ConnectionState::Up(current_address, _)
+                    if *current_address == address =>
                 {
                     return false;
                 }

@@ -77,9 +77,9 @@ mod tests {
 
     #[test]
     fn concatenated_files_keep_all_blocks() {
-        for between in ["", "\n", "\u{feff}", "text of people\n"] {
-            let joined_pem = format!("{}{between}{BLOCK}", BLOCK.trim_end());
-            assert_eq!(read(joined_pem.as_bytes()), format!("{NORMALIZED}{NORMALIZED}"), "{between:?}");
+        for separator in ["", "\n", "\u{feff}", "text of people\n"] {
+            let joined_pem = format!("{}{separator}{BLOCK}", BLOCK.trim_end());
+            assert_eq!(read(joined_pem.as_bytes()), format!("{NORMALIZED}{NORMALIZED}"), "{separator:?}");
         }
     }
 

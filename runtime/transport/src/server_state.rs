@@ -91,7 +91,7 @@ impl ServerState {
     /// Logs a rejected connection, subject to a rate limit.
     pub(crate) fn log_rejection(&self, address: SocketAddr, reason: &str) {
         let mut rejections = self.rejections.lock();
-        if rejections.last_logged.is_some_and(|logged| logged.elapsed() < REJECTION_LOG_INTERVAL) {
+        if rejections.last_logged.is_some_and(|logged_at| logged_at.elapsed() < REJECTION_LOG_INTERVAL) {
             rejections.suppressed_count += 1;
             return;
         }

@@ -176,8 +176,10 @@ fn reject(reason: String) -> Error {
 /// Checks that a certificate belongs to a node of this cluster, and returns the node's ID.
 fn verify_node_id(cluster: ClusterId, certificate: &CertificateDer<'_>) -> Result<NodeId, Error> {
     match certificate_ids(certificate) {
-        Some((named, node)) if named == cluster => Ok(node),
-        Some((named, _)) => Err(reject(format!("the certificate belongs to cluster {named}, not {cluster}"))),
+        Some((cert_cluster, node)) if cert_cluster == cluster => Ok(node),
+        Some((cert_cluster, _)) => {
+            Err(reject(format!("the certificate belongs to cluster {cert_cluster}, not {cluster}")))
+        }
         None => Err(reject("the certificate is not a node certificate".to_owned())),
     }
 }

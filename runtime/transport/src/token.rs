@@ -145,7 +145,7 @@ impl FromStr for JoinToken {
         };
         let mut values = Vec::with_capacity(TOKEN_LETTERS);
         for letter in letters.chars() {
-            let value = ALPHABET.iter().position(|known| *known as char == letter.to_ascii_lowercase());
+            let value = ALPHABET.iter().position(|symbol| *symbol as char == letter.to_ascii_lowercase());
             values.push(value.ok_or(TokenError::Character(letter))? as u64);
         }
         if values.len() != TOKEN_LETTERS {
@@ -196,11 +196,11 @@ mod tests {
     #[test]
     fn every_single_typo_is_detected() {
         let text = token().to_string();
-        for at in 5..text.len() {
+        for index in 5..text.len() {
             for letter in ALPHABET {
                 let mut bytes = text.clone().into_bytes();
-                if bytes[at] != *letter {
-                    bytes[at] = *letter;
+                if bytes[index] != *letter {
+                    bytes[index] = *letter;
                     let typo = String::from_utf8(bytes).unwrap();
                     assert_eq!(typo.parse::<JoinToken>(), Err(TokenError::Checksum), "{typo}");
                 }

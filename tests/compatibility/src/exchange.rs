@@ -101,7 +101,10 @@ pub fn find_regressions(before: &Exchange, now: &Exchange) -> Vec<String> {
     }
     let stable_fields = if before.path == OPENAPI_PATH { &[][..] } else { &STABLE_FIELDS };
     compare("", &before.reply, &now.reply, Some(stable_fields), &mut regressions);
-    regressions.into_iter().map(|what| format!("{} {}: {what}", before.method, before.path)).collect()
+    regressions
+        .into_iter()
+        .map(|regression| format!("{} {}: {regression}", before.method, before.path))
+        .collect()
 }
 
 /// `stable_fields` names the fields that must keep their value. It is `None` when two different entries are

@@ -31,7 +31,7 @@ fn decode(file: &[u8], read_bytes: usize) -> Option<(ShardFileHeader, Vec<StateR
         decoder.feed(piece);
         while let Some(part) = decoder.next_part().ok()? {
             match part {
-                ShardFilePart::Header(found) => header = Some(found),
+                ShardFilePart::Header(file_header) => header = Some(file_header),
                 ShardFilePart::Row(row) => rows.push(row),
                 ShardFilePart::End(count) => assert_eq!(count, rows.len() as u64),
             }

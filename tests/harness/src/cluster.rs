@@ -119,11 +119,11 @@ impl Cluster {
             ensure!(view.iter().all(|shard| shard.state == ShardState::Served), "not all shards are served");
             check_voter_count(&self.status(self.first_running()?)?)?;
             match &previous_view {
-                Some((since, same)) if *same == view => {
+                Some((stable_since, last_view)) if *last_view == view => {
                     ensure!(
-                        since.elapsed() >= SETTLED,
+                        stable_since.elapsed() >= SETTLED,
                         "the map has been stable for only {:?}",
-                        since.elapsed()
+                        stable_since.elapsed()
                     );
                     Ok(())
                 }

@@ -26,10 +26,10 @@ pub(crate) fn network(count: u32) -> String {
 /// Unmounts the file systems of dead processes.
 pub(crate) fn sweep_mounts() {
     let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
-    for at in mounts.lines().filter_map(|line| line.split_whitespace().nth(1)) {
-        if at.split('/').any(|name| is_orphan(name, DIRECTORY_PREFIX)) {
+    for mount_point in mounts.lines().filter_map(|line| line.split_whitespace().nth(1)) {
+        if mount_point.split('/').any(|name| is_orphan(name, DIRECTORY_PREFIX)) {
             // Best effort.
-            let _ = run("umount", &["-l", at]);
+            let _ = run("umount", &["-l", mount_point]);
         }
     }
 }

@@ -41,8 +41,8 @@ impl Sites {
             // The leader is listed twice.
             ensure!(voters.len() == VOTERS + 1, "the voters are {voters:?}");
             match &previous_voters {
-                Some((since, same)) if *same == voters => {
-                    ensure!(since.elapsed() >= SETTLED, "the voters changed recently")
+                Some((stable_since, last_voters)) if *last_voters == voters => {
+                    ensure!(stable_since.elapsed() >= SETTLED, "the voters changed recently")
                 }
                 _ => {
                     previous_voters = Some((Instant::now(), voters.clone()));

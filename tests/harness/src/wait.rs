@@ -25,7 +25,7 @@ pub fn until<T>(description: &str, timeout: Duration, mut condition: impl FnMut(
     let deadline = Instant::now() + timeout;
     loop {
         match condition() {
-            Ok(found) => return Ok(found),
+            Ok(value) => return Ok(value),
             Err(error) if error.is::<FatalError>() => {
                 return Err(error.context(format!("while waiting for {description}")));
             }

@@ -123,7 +123,7 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<usize, Violation> {
         sim.tick = tick;
         sim.inject();
         (0..sim.calls.len()).for_each(|call| sim.route(call));
-        while let Some(due) = sim.events.iter().position(|(at, _)| *at <= tick) {
+        while let Some(due) = sim.events.iter().position(|(due_tick, _)| *due_tick <= tick) {
             let (_, event) = sim.events.swap_remove(due);
             sim.handle(event)?;
         }

@@ -165,8 +165,8 @@ impl FeedSimulation {
             FeedPacket::CatchUp(node, cursor, catch_up) => {
                 self.chains[node].handle_poll_reply(cursor, catch_up);
             }
-            FeedPacket::Reply(at, number, reply) => {
-                let client = &mut self.clients[at];
+            FeedPacket::Reply(client_index, number, reply) => {
+                let client = &mut self.clients[client_index];
                 if client.pending_query.take_if(|pending_query| *pending_query == number).is_none() {
                     return Ok(());
                 }
@@ -177,7 +177,7 @@ impl FeedSimulation {
                 if client.last_cursor.replace(cursor) != Some(cursor) {
                     (client.received, client.subscriber) = (state, None);
                 }
-                let ephemeral_count = self.chains[at % NODES].ephemeral_count();
+                let ephemeral_count = self.chains[client_index % NODES].ephemeral_count();
                 client
                     .subscriber
                     .get_or_insert_with(|| Subscriber::new(cursor, Topics::parse("*"), ephemeral_count));

@@ -128,7 +128,7 @@ impl MessageSimulation {
         let messages_before = self.sender.committed_state().messages.clone();
         self.sender.fail_over(self.random.range(at_least, self.sender.last().0));
         self.optional
-            .extend(messages_before.iter().filter(|sent| !self.sender.state().messages.contains(sent)));
+            .extend(messages_before.iter().filter(|message| !self.sender.state().messages.contains(message)));
         self.take_ownership();
     }
 
@@ -172,7 +172,9 @@ impl MessageSimulation {
                 let log = &mut self.receivers[shard];
                 let last_kept = self.random.range(log.committed, log.last().0);
                 log.fail_over(last_kept);
-                self.replies.retain(|(_, of, after)| of.0 as usize != shard || after.0 <= last_kept);
+                self.replies.retain(|(_, reply_shard, after)| {
+                    reply_shard.0 as usize != shard || after.0 <= last_kept
+                });
             }
             192.. if has_operator => self.run_operator_action(),
             _ => {}
@@ -208,7 +210,7 @@ impl MessageSimulation {
             made_progress |= self.process_message(to, RunOutcome::Done)?;
         }
         self.receivers.iter_mut().chain([&mut self.sender]).for_each(|log| while log.commit() {});
-        (0..self.pending.len()).rev().try_for_each(|at| self.advance(at, true))?;
+        (0..self.pending.len()).rev().try_for_each(|index| self.advance(index, true))?;
         Ok(made_progress)
     }
 

@@ -78,8 +78,8 @@ impl QuerySimulation {
         let (other_object, is_enabled) = (1 - object, |rule| self.rules.holds(rule));
         let other_log = &self.logs[other_object];
         self.calls[object] = match (self.calls[object].clone(), &self.calls[other_object]) {
-            (CallPhase::Querying, theirs)
-                if is_enabled(Rule::AsksWaitForNoCall) || matches!(theirs, CallPhase::None) =>
+            (CallPhase::Querying, other_phase)
+                if is_enabled(Rule::AsksWaitForNoCall) || matches!(other_phase, CallPhase::None) =>
             {
                 CallPhase::Reading(read_list(other_log.rows(), ROWS[0]))
             }
@@ -89,12 +89,12 @@ impl QuerySimulation {
             (CallPhase::Reading(reply), _) => {
                 CallPhase::Answered(reply, reply_gate(self.rules, other_log.last()))
             }
-            (CallPhase::Answered(reply, upto), _) if upto <= other_log.committed() => {
+            (CallPhase::Answered(reply, gate_position), _) if gate_position <= other_log.committed() => {
                 self.replies[other_object] = reply;
                 CallPhase::Writing
             }
-            (CallPhase::Writing, theirs)
-                if !matches!(theirs, CallPhase::Reading(_)) || !is_enabled(Rule::WholeCalls) =>
+            (CallPhase::Writing, other_phase)
+                if !matches!(other_phase, CallPhase::Reading(_)) || !is_enabled(Rule::WholeCalls) =>
             {
                 self.last_number += 1;
                 let log = &mut self.logs[object];

@@ -76,12 +76,12 @@ fn referenced_paths(text: &str, module: &ModulePath) -> BTreeSet<ModulePath> {
     let code = without_tests_and_comments(text);
     let mut paths = BTreeSet::new();
     for (start, base) in [("crate::", Vec::new()), ("self::", module.clone()), ("super::", parent(module))] {
-        for (at, _) in code.match_indices(start) {
-            let previous_char = code[..at].chars().next_back();
+        for (offset, _) in code.match_indices(start) {
+            let previous_char = code[..offset].chars().next_back();
             if previous_char.is_some_and(|c| c.is_alphanumeric() || c == '_' || c == ':' || c == '$') {
                 continue;
             }
-            collect_paths(&code[at + start.len()..], base.clone(), &mut paths);
+            collect_paths(&code[offset + start.len()..], base.clone(), &mut paths);
         }
     }
     paths
@@ -115,17 +115,17 @@ fn collect_paths(rest: &str, mut base: ModulePath, paths: &mut BTreeSet<ModulePa
 /// Splits a list into its items, up to the closing brace.
 fn items(list: &str) -> Vec<&str> {
     let (mut depth, mut start, mut items) = (0_i32, 0, Vec::new());
-    for (at, c) in list.char_indices() {
+    for (offset, c) in list.char_indices() {
         match c {
             '{' => depth += 1,
             '}' if depth == 0 => {
-                items.push(&list[start..at]);
+                items.push(&list[start..offset]);
                 return items;
             }
             '}' => depth -= 1,
             ',' if depth == 0 => {
-                items.push(&list[start..at]);
-                start = at + 1;
+                items.push(&list[start..offset]);
+                start = offset + 1;
             }
             _ => {}
         }

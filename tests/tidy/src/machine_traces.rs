@@ -35,8 +35,8 @@ pub fn traces(tree: &Tree) -> Vec<String> {
 /// Returns whether `line` contains a path that starts with `start`, as opposed to containing it in the
 /// middle.
 fn contains_path(line: &str, start: &str) -> bool {
-    line.match_indices(start).any(|(at, _)| {
-        let previous_char = line[..at].chars().next_back();
+    line.match_indices(start).any(|(offset, _)| {
+        let previous_char = line[..offset].chars().next_back();
         previous_char.is_none_or(|c| !c.is_alphanumeric() && !"_-.~}*/".contains(c))
     })
 }

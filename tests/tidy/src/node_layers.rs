@@ -18,8 +18,9 @@ pub fn misplaced(tree: &Tree) -> Vec<String> {
     let mut violations: Vec<String> =
         unlisted_modules.map(|module| format!("{SOURCE}lib.rs: the table lacks {module}")).collect();
     for (module, used) in cycles::top_level(tree, SOURCE) {
-        let is_above =
-            |other_module: &&String| row_index(other_module).is_some_and(|at| Some(at) < row_index(&module));
+        let is_above = |other_module: &&String| {
+            row_index(other_module).is_some_and(|row| Some(row) < row_index(&module))
+        };
         violations.extend(
             used.iter()
                 .filter(is_above)

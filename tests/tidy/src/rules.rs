@@ -24,7 +24,7 @@ pub fn mismatches(tree: &Tree) -> Vec<String> {
     let describe_missing =
         |variants: &BTreeSet<RuleVariant>, file: &str, other_file: &str, variant: &RuleVariant| {
             let (rule, name) = variant;
-            let same_name = variants.iter().find(|(_, known)| known == name);
+            let same_name = variants.iter().find(|(_, rule_name)| rule_name == name);
             let instead = same_name.map_or(String::new(), |(rule, _)| format!(", but under rule {rule}"));
             format!("{file} does not have `{name}` under rule {rule}{instead}: {other_file} has it there")
         };

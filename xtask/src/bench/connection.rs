@@ -53,7 +53,7 @@ impl Connection {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let lines = std::str::from_utf8(&self.head).ok()?.split("\r\n");
         let mut pairs = lines.filter_map(|line| line.split_once(':'));
-        pairs.find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
+        pairs.find(|(header_name, _)| header_name.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
     }
 
     fn read_head(&mut self) -> Result<()> {

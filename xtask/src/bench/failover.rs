@@ -76,7 +76,7 @@ impl Failover {
         let mut cluster = start_cluster(self.shards)?;
         let mut results = Vec::new();
         for case in [FailoverCase::Owner, FailoverCase::Leader, FailoverCase::Halt] {
-            if self.case.is_some_and(|only| only != case) {
+            if self.case.is_some_and(|selected_case| selected_case != case) {
                 continue;
             }
             let mut outcome = FailoverStats::default();

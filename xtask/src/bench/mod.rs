@@ -76,7 +76,7 @@ impl Bench {
             Benchmark::Messages(messages) => messages.run(),
             Benchmark::Followers(followers) => followers.run(),
             Benchmark::Questions(questions) => questions.run(),
-            Benchmark::Move(moving) => moving.run(),
+            Benchmark::Move(shard_move) => shard_move.run(),
             Benchmark::Placement(placement) => placement.run(),
             Benchmark::Fifty => {
                 step::cargo(["bench", "--locked", "--package", "shardloom-cluster", "--bench", "fifty"]).run()

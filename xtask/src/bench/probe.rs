@@ -38,7 +38,7 @@ pub(crate) struct ProbeKeys {
 pub(crate) fn find_keys(cluster: &Cluster, ingress: usize, victim: &str) -> Result<ProbeKeys> {
     let mut by_shard: BTreeMap<u32, (bool, String)> = BTreeMap::new();
     let count = |by_shard: &BTreeMap<u32, (bool, String)>, of_victim| {
-        by_shard.values().filter(|(own, _)| *own == of_victim).count()
+        by_shard.values().filter(|(is_on_victim, _)| *is_on_victim == of_victim).count()
     };
     for number in 0..CANDIDATES_MAX {
         let key = format!("probe-{number}");
@@ -53,7 +53,10 @@ pub(crate) fn find_keys(cluster: &Cluster, ingress: usize, victim: &str) -> Resu
         }
     }
     let keys = |of_victim| {
-        let keys = by_shard.values().filter(|(own, _)| *own == of_victim).map(|(_, key)| key.clone());
+        let keys = by_shard
+            .values()
+            .filter(|(is_on_victim, _)| *is_on_victim == of_victim)
+            .map(|(_, key)| key.clone());
         keys.take(KEYS).collect::<Vec<_>>()
     };
     let groups = ProbeKeys { victims: keys(true), others: keys(false) };
@@ -73,10 +76,14 @@ impl ProbeResults {
     /// Returns the longest time that any of these keys went without a reply, between `from` and `end`.
     pub(crate) fn longest_gap(&self, keys: std::ops::Range<usize>, from: Instant, end: Instant) -> Duration {
         let gaps = self.reply_times[keys].iter().map(|reply_times| {
-            let previous_reply = reply_times.iter().rev().find(|at| **at <= from).copied().unwrap_or(from);
-            let later = reply_times.iter().filter(|at| **at > from).copied().chain([end]);
+            let previous_reply =
+                reply_times.iter().rev().find(|time| **time <= from).copied().unwrap_or(from);
+            let later = reply_times.iter().filter(|time| **time > from).copied().chain([end]);
             let mut last = previous_reply;
-            later.map(|at| at.duration_since(std::mem::replace(&mut last, at))).max().unwrap_or_default()
+            later
+                .map(|time| time.duration_since(std::mem::replace(&mut last, time)))
+                .max()
+                .unwrap_or_default()
         });
         gaps.max().unwrap_or_default()
     }

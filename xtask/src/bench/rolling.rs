@@ -154,8 +154,8 @@ fn run_client(nodes: &[String], number: usize, stop: &AtomicBool) -> Result<Clie
 /// Returns the longest gap between replies during a restart.
 fn longest_pause(reply_times: &[Instant], restart: &Restart) -> Duration {
     let restart_replies: Vec<&Instant> =
-        reply_times.iter().filter(|at| (restart.started..=restart.end).contains(*at)).collect();
+        reply_times.iter().filter(|time| (restart.started..=restart.end).contains(*time)).collect();
     let gaps = restart_replies.windows(2).map(|pair| pair[1].duration_since(*pair[0]));
-    let first = restart_replies.first().map_or(restart.end, |at| **at).duration_since(restart.started);
+    let first = restart_replies.first().map_or(restart.end, |time| **time).duration_since(restart.started);
     gaps.chain([first]).max().unwrap_or_default()
 }

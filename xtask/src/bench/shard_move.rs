@@ -150,15 +150,17 @@ impl MoveBench {
         resident_before: u64,
     ) -> Result<()> {
         let (mut pauses, mut durations) = (Samples::default(), Samples::default());
-        for moved in moves {
-            pauses.add(results.longest_pause(moved.started, moved.end));
-            durations.add(moved.end - moved.started);
+        for shard_move in moves {
+            pauses.add(results.longest_pause(shard_move.started, shard_move.end));
+            durations.add(shard_move.end - shard_move.started);
         }
         let baseline_samples: Samples = results.other_latencies(baseline).collect();
-        let busy: Samples =
-            moves.iter().flat_map(|moved| results.other_latencies(moved.started..moved.end)).collect();
-        let bytes = moves.iter().map(|moved| moved.bytes).max().unwrap_or_default();
-        let resident = moves.iter().map(|moved| moved.resident_bytes_max).max().unwrap_or_default();
+        let busy: Samples = moves
+            .iter()
+            .flat_map(|shard_move| results.other_latencies(shard_move.started..shard_move.end))
+            .collect();
+        let bytes = moves.iter().map(|shard_move| shard_move.bytes).max().unwrap_or_default();
+        let resident = moves.iter().map(|shard_move| shard_move.resident_bytes_max).max().unwrap_or_default();
         if self.json {
             let value = json!({
                 "moves": moves.len(), "bytes": bytes, "resident_bytes_before": resident_before, "resident_bytes_max": resident,

@@ -134,7 +134,7 @@ fn go(style: WorkloadStyle, _: &Toolchain, source: &Path) -> Result<GuestBuild> 
 fn to_guest_build(status: BuildStatus, path: PathBuf) -> GuestBuild {
     match status {
         BuildStatus::Component => GuestBuild::Component(path),
-        BuildStatus::Missing(what) => GuestBuild::Missing(what),
+        BuildStatus::Missing(reason) => GuestBuild::Missing(reason),
     }
 }
 

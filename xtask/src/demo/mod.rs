@@ -93,7 +93,7 @@ fn start() -> Result<Cluster> {
         binary: None,
         flags: Vec::new(),
         bootstrap_flags: Vec::new(),
-        progress: Box::new(move |what| progress_spinner.set_message(what.to_owned())),
+        progress: Box::new(move |message| progress_spinner.set_message(message.to_owned())),
     };
     let cluster = Cluster::start_with(options);
     spinner.finish_and_clear();

@@ -54,9 +54,9 @@ pub(crate) fn add_all(
     let mut calls = BTreeMap::new();
     let total = words(text).count();
     let started = Instant::now();
-    call_all(nodes, "add", words(text), total, is_interrupted, |_, counted| {
+    call_all(nodes, "add", words(text), total, is_interrupted, |_, word_count| {
         completed_calls.fetch_add(1, Ordering::Relaxed);
-        *calls.entry(counted.stamp.node).or_default() += 1;
+        *calls.entry(word_count.stamp.node).or_default() += 1;
     })?;
     let seconds = started.elapsed().as_secs_f64();
     println!("{total} calls in {seconds:.1} s ({:.0} calls/s)", total as f64 / seconds);
@@ -71,8 +71,8 @@ pub(crate) fn read_all(
 ) -> Result<BTreeMap<String, WordCount>> {
     let mut word_counts = BTreeMap::new();
     let words = expected.keys().cloned();
-    call_all(nodes, "get", words, expected.len(), is_interrupted, |word, counted| {
-        word_counts.insert(word, counted);
+    call_all(nodes, "get", words, expected.len(), is_interrupted, |word, word_count| {
+        word_counts.insert(word, word_count);
     })?;
     Ok(word_counts)
 }
@@ -114,10 +114,10 @@ fn call_all(
         let mut failure = None;
         for answer in result_receiver {
             match answer {
-                Ok((word, counted)) => {
+                Ok((word, word_count)) => {
                     count += 1;
                     bar.inc(1);
-                    on_reply(word, counted);
+                    on_reply(word, word_count);
                 }
                 Err(error) => {
                     has_failed.store(true, Ordering::Relaxed);

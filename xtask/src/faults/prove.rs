@@ -72,10 +72,10 @@ pub(super) fn prove(faults: &Faults, broken: BrokenGuarantee, seed: u64) -> Resu
         let results =
             run.execute(&mut cluster).with_context(|| format!("run {number}, seed {}", run.seed))?;
         eprintln!("run {number}, seed {}: {}", run.seed, results.format_line());
-        if let Err(found) =
+        if let Err(violation) =
             results.record.verify_linearizable().and_then(|()| results.counters.verify_safety())
         {
-            println!("{} is caught in run {number}, seed {}: {found:#}", broken.name(), run.seed);
+            println!("{} is caught in run {number}, seed {}: {violation:#}", broken.name(), run.seed);
             return Ok(());
         }
     }

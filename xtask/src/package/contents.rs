@@ -55,8 +55,8 @@ fn component(name: &str) -> Result<Vec<u8>> {
 fn split_pages(manual: &str) -> Result<Vec<(String, String)>> {
     let start_offsets: Vec<usize> = manual
         .match_indices(PAGE_START)
-        .map(|(at, _)| at)
-        .filter(|at| *at == 0 || manual.as_bytes()[at - 1] == b'\n')
+        .map(|(offset, _)| offset)
+        .filter(|offset| *offset == 0 || manual.as_bytes()[offset - 1] == b'\n')
         .collect();
     ensure!(!start_offsets.is_empty(), "the binary prints no manual");
     let end_offsets = start_offsets.iter().skip(1).copied().chain([manual.len()]);

@@ -351,9 +351,9 @@ fn unready_pod_blocks_rollout() -> Result<()> {
     let Some(mut release) = Release::with_five_nodes("chart-rollout")? else { return Ok(()) };
     let new_image = "nodes=5,image.tag=2";
     // The highest pod is replaced first, and a cluster without a ready pod has nothing to lose.
-    for down in [&[][..], &[4], &[0, 1, 2, 3, 4]] {
-        release.set_pods_down(down);
-        release.upgrade(new_image).with_context(|| format!("{down:?} are down"))?;
+    for down_pods in [&[][..], &[4], &[0, 1, 2, 3, 4]] {
+        release.set_pods_down(down_pods);
+        release.upgrade(new_image).with_context(|| format!("{down_pods:?} are down"))?;
     }
     let manifests = release.upgrade("nodes=5")?;
     release.set_pods_down(&[]);

@@ -105,7 +105,7 @@ impl CertificateRenewer {
         loop {
             index.borrow_and_update();
             let wait = match self.advance().await {
-                Ok(waits) => waits,
+                Ok(delay) => delay,
                 Err(ClusterError::Db(error)) if error.is_no_space() => {
                     tracing::warn!("waiting for disk space to store this node's new certificate");
                     WaitFor::Retry

@@ -71,7 +71,7 @@ impl LevelRaiser {
         let proven_nodes = builds.into_keys().collect();
         let command =
             ControlCommand::RaiseLevel(RaiseLevel { level, proven: proven_nodes }).by(Author::Node(self.me));
-        match self.raft.client_write(with_timestamp(command)).await.map(|written| written.data.outcome) {
+        match self.raft.client_write(with_timestamp(command)).await.map(|response| response.data.outcome) {
             Ok(Ok(_)) => {
                 tracing::info!(target: LOG_TARGET, %level, "raised the format level now that all nodes support it");
             }

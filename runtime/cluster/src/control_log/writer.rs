@@ -168,7 +168,7 @@ impl ControlWriter {
         let voters = metrics.membership_config.membership().get_joint_config();
         let acked_at = self.ledger.quorum_sent_at(metrics.current_term, voters, now);
         let missed_max = Duration::from_millis(self.raft.config().heartbeat_interval) * HEARTBEATS_MISSED_MAX;
-        acked_at.is_some_and(|sent| now.since(sent) <= missed_max)
+        acked_at.is_some_and(|sent_at| now.since(sent_at) <= missed_max)
     }
 
     /// Rejects a command that some node cannot read yet. The local state may be stale, but the level only

@@ -101,15 +101,15 @@ impl DiscoveryRounds {
             if let Some(entries) = chosen_entries {
                 return Ok(DiscoveryOutcome::New(entries.clone()));
             }
-            for (node, at, answer) in responses {
+            for (node, address, answer) in responses {
                 match answer {
                     DiscoveryResponse::Stranger(member, promised) => {
                         present.promised = present.promised.max(promised);
                         present.unjoined.insert(node, *member);
-                        present.addresses.extend(at.map(|at| (node, at)));
+                        present.addresses.extend(address.map(|address| (node, address)));
                     }
                     DiscoveryResponse::Member => {
-                        if let Some(outcome) = self.request_token(at, &resolved_seeds.addresses).await {
+                        if let Some(outcome) = self.request_token(address, &resolved_seeds.addresses).await {
                             return Ok(outcome);
                         }
                         // Never bootstrap while a cluster exists.
@@ -245,8 +245,11 @@ impl DiscoveryRounds {
             }
             _ => false,
         };
-        let clones =
-            same_id.iter().filter(|(.., response)| is_clone(response)).filter_map(|(_, at, _)| *at).collect();
+        let clones = same_id
+            .iter()
+            .filter(|(.., response)| is_clone(response))
+            .filter_map(|(_, address, _)| *address)
+            .collect();
         responses.extend(own_response.map(|own_response| (self.me, None, own_response)));
         (responses, clones)
     }
@@ -287,9 +290,12 @@ impl DiscoveryRounds {
         addresses: &BTreeSet<SocketAddr>,
         request: &DiscoveryRequestBody,
     ) -> Vec<NodeResponse> {
-        let responses = join_all(addresses.iter().map(|at| self.send(*at, request, RESPONSE_TIMEOUT))).await;
+        let responses =
+            join_all(addresses.iter().map(|address| self.send(*address, request, RESPONSE_TIMEOUT))).await;
         let responses = responses.into_iter().zip(addresses);
-        responses.filter_map(|(answer, at)| answer.map(|(node, answer)| (node, Some(*at), answer))).collect()
+        responses
+            .filter_map(|(answer, address)| answer.map(|(node, answer)| (node, Some(*address), answer)))
+            .collect()
     }
 
     async fn send(

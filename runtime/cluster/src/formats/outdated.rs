@@ -14,9 +14,9 @@ pub struct OutdatedSignal {
 impl OutdatedSignal {
     /// Records the error, unless one is already set.
     pub fn set(&self, newer: NewerBuildError) {
-        self.found.send_if_modified(|found| {
-            let first = found.is_none();
-            found.get_or_insert(newer);
+        self.found.send_if_modified(|current_error| {
+            let first = current_error.is_none();
+            current_error.get_or_insert(newer);
             first
         });
     }

@@ -52,7 +52,7 @@ fn level_10_encoding_is_stable() {
     let encodings = level_2::apply_and_encode(&mut state, commands(restore));
     let decoded_state = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap();
     let table = decoded_state.control.unwrap().admin_operations;
-    let endings: Vec<EndReason> = table.ended().map(|ended| ended.ending).collect();
+    let endings: Vec<EndReason> = table.ended().map(|record| record.ending).collect();
     let expected = [
         EndReason::Completed,
         EndReason::Completed,

@@ -41,7 +41,7 @@ pub fn handle_request(ledger: &HeartbeatLedger, body: &Bytes) -> Result<Bytes, E
     let LastHeardRequest { term } = envelope::decode(MessageKind::LastHeard, body)?;
     let ms = ledger
         .last_heard_before(term)
-        .map(|heard| u64::try_from(clock::now().since(heard).as_millis()).unwrap_or(u64::MAX));
+        .map(|heard_at| u64::try_from(clock::now().since(heard_at).as_millis()).unwrap_or(u64::MAX));
     envelope::encode(MessageKind::LastHeardReply, &LastHeardResponse { ms })
 }
 

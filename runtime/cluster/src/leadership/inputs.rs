@@ -132,7 +132,7 @@ impl LeaderDriver {
         }
         let term = Term(metrics.current_term);
         let is_leader = metrics.state == ServerState::Leader;
-        if self.elected.is_some_and(|elected| !is_leader || elected != term) {
+        if self.elected.is_some_and(|elected_term| !is_leader || elected_term != term) {
             self.elected = None;
             self.unavailable.clear();
             changes.events.push(LeaderEvent::Deposed);

@@ -355,7 +355,7 @@ impl PendingEvictions {
     pub fn contains(&self, node: NodeId) -> bool {
         let now = clock::now();
         let mut last_request = self.lock();
-        last_request.retain(|_, at| now.since(*at) < EVICTION_TTL);
+        last_request.retain(|_, requested_at| now.since(*requested_at) < EVICTION_TTL);
         last_request.contains_key(&node)
     }
 

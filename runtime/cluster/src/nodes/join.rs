@@ -261,10 +261,10 @@ pub async fn rejoin(
         match verdict {
             Some(Ok(vote)) => return Ok(vote),
             Some(Err(JoinRejection::Removed)) => return Err(ClusterError::Removed { node }),
-            Some(Err(JoinRejection::Never(why)))
+            Some(Err(JoinRejection::Never(reason)))
                 if rejected_since.get_or_insert_with(Instant::now).elapsed() >= PERMANENT_REJECTION_WAIT =>
             {
-                return Err(ClusterError::LogsLost { why });
+                return Err(ClusterError::LogsLost { why: reason });
             }
             Some(Err(JoinRejection::Duplicate)) if start.elapsed() >= DUPLICATE_WAIT => {
                 return Err(ClusterError::DuplicateNode { node });
@@ -313,7 +313,7 @@ async fn send_to_all(peers: &Peers, body: &Bytes) -> Option<AttachResponse> {
             Some(Err(rejection @ JoinRejection::Never(_))) => last = Some(Err(rejection)),
             Some(Err(JoinRejection::NotNow(_))) if matches!(last, Some(Err(JoinRejection::Never(_)))) => {}
             Some(Err(rejection @ JoinRejection::NotNow(_))) => last = Some(Err(rejection)),
-            Some(settled) => return Some(settled),
+            Some(outcome) => return Some(outcome),
             None => {}
         }
     }

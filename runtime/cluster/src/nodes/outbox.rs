@@ -57,7 +57,7 @@ impl Outbox {
 async fn deliver(peers: Arc<Peers>, node: NodeId, class: TrafficClass, mut queue: mpsc::Receiver<Bytes>) {
     let mut cooldown_until: Option<Instant> = None;
     while let Some(body) = queue.recv().await {
-        if cooldown_until.is_some_and(|until| Instant::now() < until) {
+        if cooldown_until.is_some_and(|deadline| Instant::now() < deadline) {
             continue;
         }
         cooldown_until = match peers.send(node, class, body, Instant::now() + SEND_TIMEOUT).await {

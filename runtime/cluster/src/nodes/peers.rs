@@ -169,7 +169,7 @@ impl Peers {
         let mut last = PeerError::NoAddress(node);
         for name in names {
             let looked_up = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(&name)).await;
-            let looked_up = looked_up.unwrap_or_else(|late| Err(late.into()));
+            let looked_up = looked_up.unwrap_or_else(|timeout| Err(timeout.into()));
             let resolved_addresses: Vec<SocketAddr> = match looked_up.map(Iterator::collect) {
                 Ok(resolved_addresses) => resolved_addresses,
                 Err(error) => {

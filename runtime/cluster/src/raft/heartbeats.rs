@@ -64,14 +64,15 @@ impl HeartbeatLedger {
     /// Returns the send time of the newest append of `term` that `peer` has acknowledged.
     pub fn last_sent(&self, peer: NodeId, term: u64) -> Option<Time> {
         let state = self.lock();
-        state.acknowledged.get(&peer).filter(|(in_term, _)| *in_term == term).map(|(_, sent)| *sent)
+        state.acknowledged.get(&peer).filter(|(in_term, _)| *in_term == term).map(|(_, sent_at)| *sent_at)
     }
 
     /// Records this node's vote. Must be called before any other node learns of it.
     pub fn vote(&self, term: u64, candidate: NodeId, clock: impl FnOnce() -> Time) {
         let mut state = self.lock();
         // The node may have been leader until now, counting itself in the quorum. See `quorum_sent_at`.
-        if let Some((led, _)) = state.vote.filter(|(voted, voted_for)| *voted_for == self.me && *voted < term)
+        if let Some((led, _)) =
+            state.vote.filter(|(vote_term, voted_for)| *voted_for == self.me && *vote_term < term)
         {
             // Read the clock under the lock, because the node may have counted itself until the lock was
             // taken.
@@ -104,7 +105,7 @@ impl HeartbeatLedger {
     /// one.
     pub fn last_heard_before(&self, term: Term) -> Option<Time> {
         let state = self.lock();
-        let follows = state.vote.is_some_and(|(voted, _)| voted >= term.0);
+        let follows = state.vote.is_some_and(|(vote_term, _)| vote_term >= term.0);
         state.last_heard.before(term).filter(|_| follows)
     }
 
@@ -122,7 +123,7 @@ impl HeartbeatLedger {
         let state = self.lock();
         quorum_ack_time(AllRules, voters, |voter| match state.acknowledged.get(&voter) {
             _ if voter == self.me => (state.vote == Some((term, self.me))).then_some(now),
-            Some(&(in_term, sent)) if in_term == term => Some(sent),
+            Some(&(in_term, sent_at)) if in_term == term => Some(sent_at),
             _ => None,
         })
     }

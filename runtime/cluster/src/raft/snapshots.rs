@@ -118,7 +118,7 @@ impl SnapshotStore {
 
     /// Records that a durable snapshot covers the log up to `index`.
     pub fn mark_covered(&self, index: u64) {
-        self.covered.send_modify(|covered| *covered = covered.map(|known| known.max(index)));
+        self.covered.send_modify(|covered| *covered = covered.map(|previous| previous.max(index)));
     }
 
     /// Records that a snapshot write failed, which is about to stop Raft.

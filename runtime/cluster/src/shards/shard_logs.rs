@@ -194,9 +194,9 @@ impl ShardLogs {
         for entry in entries {
             position = position.next();
             if let EntryBody::Batch(batch) = &entry.body
-                && let freed @ 1.. = LoggedBatch::freed_bytes(batch)
+                && let freed_bytes @ 1.. = LoggedBatch::freed_bytes(batch)
             {
-                self.unflushed.record_freed(shard, position, freed);
+                self.unflushed.record_freed(shard, position, freed_bytes);
             }
             let payload = log_entries::encode(entry);
             bytes += payload.len();

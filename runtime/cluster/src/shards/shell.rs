@@ -414,39 +414,37 @@ impl Shell {
 
     fn execute_leader_command(&mut self, command: LeaderCommand) {
         match command {
-            LeaderCommand::Propose { write_id: ticket, changes } => {
+            LeaderCommand::Propose { write_id, changes } => {
                 tracing::info!(shards = changes.len(), "proposing shard map changes");
                 match encode_changes(&changes) {
                     Ok(changes) => {
                         let absent = self.absent_members();
                         self.write(
-                            ticket,
+                            write_id,
                             ControlCommand::Propose(Propose { changes: changes.into(), absent }),
                         );
                     }
                     Err(error) => {
                         tracing::error!(%error, "cannot encode shard map changes");
-                        self.leader_step(LeaderEvent::Written { write_id: ticket });
+                        self.leader_step(LeaderEvent::Written { write_id });
                     }
                 }
             }
-            LeaderCommand::Commit { write_id: ticket, epoch, term, shards } => {
+            LeaderCommand::Commit { write_id, epoch, term, shards } => {
                 tracing::debug!(%epoch, shards = shards.len(), "committing");
-                self.write(ticket, ControlCommand::Commit(Commit { epoch, term, shards }));
+                self.write(write_id, ControlCommand::Commit(Commit { epoch, term, shards }));
             }
             // Skipped until every node can read the entry. The core retries.
             LeaderCommand::SetLeaseBound { .. } if self.parts.applied.level() < FormatLevel(4) => {}
-            LeaderCommand::SetLeaseBound { write_id: ticket, term, ms } => {
+            LeaderCommand::SetLeaseBound { write_id, term, ms } => {
                 tracing::info!(ms, "maximum lease duration changed");
-                self.write(ticket, ControlCommand::BoundLeases(BoundLeases { term, ms }));
+                self.write(write_id, ControlCommand::BoundLeases(BoundLeases { term, ms }));
             }
             // No node is quarantined until every node can read the entry.
-            LeaderCommand::Quarantine { write_id: ticket, .. }
-                if self.parts.applied.level() < FormatLevel(2) =>
-            {
-                self.leader_step(LeaderEvent::Written { write_id: ticket });
+            LeaderCommand::Quarantine { write_id, .. } if self.parts.applied.level() < FormatLevel(2) => {
+                self.leader_step(LeaderEvent::Written { write_id });
             }
-            LeaderCommand::Quarantine { write_id: ticket, node, outages, window } => {
+            LeaderCommand::Quarantine { write_id, node, outages, window } => {
                 tracing::warn!(%node, outages, "quarantining node after repeated failures");
                 let reason = format!(
                     "became unreachable or restarted {outages} times within {}",
@@ -454,7 +452,7 @@ impl Shell {
                 );
                 let command =
                     ControlCommand::Quarantine(Quarantine { node, reason }).by(Author::Node(self.parts.me));
-                self.write(ticket, with_timestamp(command));
+                self.write(write_id, with_timestamp(command));
             }
             LeaderCommand::Send { to, message } => self.send(to, PeerMessage::FromLeader(message)),
             LeaderCommand::Alarm(alarm) => self.parts.driver.handle_alarm(alarm),
@@ -462,14 +460,14 @@ impl Shell {
     }
 
     /// Writes a command if every node can read it. Otherwise the core retries later.
-    fn write(&mut self, ticket: WriteId, command: ControlCommand) {
+    fn write(&mut self, write_id: WriteId, command: ControlCommand) {
         let (needs, active) = (command.level(), self.parts.applied.read().level());
         if needs > active {
             tracing::info!(
                 %needs, %active,
                 "deferring a Raft entry until all nodes support its format level"
             );
-            return self.leader_step(LeaderEvent::Written { write_id: ticket });
+            return self.leader_step(LeaderEvent::Written { write_id });
         }
         let (raft, pause) = (self.parts.raft.clone(), self.parts.pause.clone());
         self.writes.spawn(async move {
@@ -477,7 +475,7 @@ impl Shell {
             if let Err(error) = raft.client_write(command).await {
                 tracing::info!(%error, "leader cannot commit a Raft entry");
             }
-            ticket
+            write_id
         });
     }
 }

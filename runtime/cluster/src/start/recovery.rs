@@ -51,7 +51,9 @@ pub(super) async fn ensure_snapshot(
         return Err(ClusterError::SnapshotLost { why: "it cannot be fetched until all nodes are upgraded" });
     }
     tracing::warn!("control state snapshot is damaged or missing: fetching it from another member");
-    peers.set_gossip(&identity.known_peers().into_iter().map(|(node, at)| (node, at.peer)).collect());
+    peers.set_gossip(
+        &identity.known_peers().into_iter().map(|(node, addresses)| (node, addresses.peer)).collect(),
+    );
     let (last, bytes) = fetch(peers, purged_id).await?;
 
     // The snapshot may be from a term that this node has not seen. It must not follow an earlier leader.

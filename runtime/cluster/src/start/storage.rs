@@ -67,7 +67,7 @@ impl NodeStorage {
                 );
                 open_wal(&dir, &wal, earlier)?
             }
-            opened => opened?,
+            result => result?,
         };
         if recovery.torn_bytes > 0 {
             tracing::warn!(target: LOG_TARGET, bytes = recovery.torn_bytes, "truncated the torn tail of the write-ahead log");

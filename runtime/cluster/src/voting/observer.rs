@@ -65,7 +65,8 @@ impl Liveness {
         let is_responding =
             last.is_some_and(|last| now.since(last) <= election_timeout * UNREACHABLE_TIMEOUTS);
         match (is_responding, previous) {
-            (true, Some(same @ Liveness::UpSince(_))) | (false, Some(same @ Liveness::DownSince(_))) => same,
+            (true, Some(unchanged @ Liveness::UpSince(_)))
+            | (false, Some(unchanged @ Liveness::DownSince(_))) => unchanged,
             (true, _) => Liveness::UpSince(now),
             (false, _) => Liveness::DownSince(now),
         }
@@ -147,7 +148,7 @@ impl GroupObserver {
 
     /// Returns whether a node has answered a heartbeat of this term that was sent at or after `since`.
     pub(super) fn has_answered(&self, node: NodeId, term: u64, since: Time) -> bool {
-        self.ledger.last_sent(node, term).is_some_and(|sent| sent >= since)
+        self.ledger.last_sent(node, term).is_some_and(|sent_at| sent_at >= since)
     }
 
     /// Records that a node is shutting down.
@@ -164,7 +165,7 @@ impl GroupObserver {
     /// Returns whether a node has announced its shutdown in the last `window`, in which case others may
     /// follow.
     pub fn has_recent_shutdown(&self, window: Duration) -> bool {
-        self.boots.last_stop_announced().is_some_and(|at| clock::now().since(at) < window)
+        self.boots.last_stop_announced().is_some_and(|shutdown_at| clock::now().since(shutdown_at) < window)
     }
 
     fn lifecycle(&self, node: NodeId, status: Option<MembershipState>) -> NodeLifecycle {

@@ -108,7 +108,7 @@ impl LeadershipTransfer {
     /// Cancel safe.
     pub async fn wait_for_stale_log(&self) {
         // The sender lives as long as `self`.
-        let _ = self.stale_log.subscribe().wait_for(|reported| *reported).await;
+        let _ = self.stale_log.subscribe().wait_for(|is_reported| *is_reported).await;
     }
 
     /// Makes the current leader step down, and returns the new leader.
@@ -145,7 +145,7 @@ impl LeadershipTransfer {
             LeadershipRequest::OldLog => {
                 let is_from_leader = self.metrics().current_leader == Some(sender);
                 self.stale_log
-                    .send_if_modified(|reported| is_from_leader && !std::mem::replace(reported, true));
+                    .send_if_modified(|is_reported| is_from_leader && !std::mem::replace(is_reported, true));
                 return envelope::encode(MessageKind::StepDownReply, &is_from_leader);
             }
         };

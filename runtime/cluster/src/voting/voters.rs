@@ -214,7 +214,10 @@ impl GroupView {
             self.peers.iter().filter(|peer| voters.contains(&peer.node) && peer.health != NodeHealth::Down)
         };
         let count_outside = |zone: &str| live_voters().filter(|peer| peer.zone != zone).count();
-        live_voters().map(|peer| count_outside(&peer.zone)).min().is_some_and(|left| left * 2 > voters.len())
+        live_voters()
+            .map(|peer| count_outside(&peer.zone))
+            .min()
+            .is_some_and(|survivors| survivors * 2 > voters.len())
     }
 
     /// Returns the highest number of these voters in one zone.
@@ -352,11 +355,11 @@ mod tests {
 
     #[test]
     fn voter_count_is_odd() {
-        for (count, wanted) in [(3, 3), (4, 3), (5, 5), (50, 5)] {
+        for (count, expected) in [(3, 3), (4, 3), (5, 5), (50, 5)] {
             let MembershipStep::SetVoters(voters) = group(count, &[1]).next_step() else {
                 panic!("{count} members: one votes")
             };
-            assert_eq!(voters.len(), wanted, "{count} members");
+            assert_eq!(voters.len(), expected, "{count} members");
         }
         assert_eq!(group(1, &[1]).next_step(), MembershipStep::Idle);
         assert_eq!(group(2, &[1]).next_step(), MembershipStep::Idle);
@@ -412,12 +415,12 @@ mod tests {
 
     #[test]
     fn promotion_requires_steady_caught_up_learner() {
-        for (health, behind) in
+        for (health, lag) in
             [(NodeHealth::Steady, 101), (NodeHealth::Up, 0), (NodeHealth::Away, 0), (NodeHealth::Down, 0)]
         {
             let mut cluster = group(3, &[1]);
-            (cluster.peers[2].health, cluster.peers[2].behind) = (health, behind);
-            assert_eq!(cluster.next_step(), MembershipStep::Idle, "{health:?}, {behind} entries behind");
+            (cluster.peers[2].health, cluster.peers[2].behind) = (health, lag);
+            assert_eq!(cluster.next_step(), MembershipStep::Idle, "{health:?}, {lag} entries behind");
         }
     }
 

@@ -152,9 +152,10 @@ async fn damaged_snapshot_is_fetched_from_peer() {
     cluster.close(2).await;
     let file = cluster.data(2).join("raft.db/db");
     let mut bytes = std::fs::read(&file).unwrap();
-    let magics: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"SLcs")).collect();
+    let magics: Vec<usize> =
+        (0..bytes.len()).filter(|offset| bytes[*offset..].starts_with(b"SLcs")).collect();
     assert!(!magics.is_empty(), "the node has no snapshot");
-    magics.into_iter().for_each(|at| bytes[at + 20] ^= 16);
+    magics.into_iter().for_each(|offset| bytes[offset + 20] ^= 16);
     std::fs::write(&file, bytes).unwrap();
 
     cluster.restart(2).await;

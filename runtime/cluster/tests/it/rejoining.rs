@@ -90,7 +90,9 @@ async fn bootstrap_fails_at_claimed_address() {
         ..options
     };
     match shardloom_cluster::start(retry_options).await {
-        Err(ClusterError::AddressInUseByMember { cluster: theirs, .. }) => assert_eq!(theirs, cluster),
+        Err(ClusterError::AddressInUseByMember { cluster: other_cluster, .. }) => {
+            assert_eq!(other_cluster, cluster)
+        }
         other => panic!("it has made a cluster: {:?}", other.map(drop)),
     }
     // Bootstrapping succeeds at an address where no cluster expects a member.

@@ -71,13 +71,13 @@ async fn oversized_write_has_no_effect() {
         changes: vec![Change { key: vec![b'k'; key].into(), value: Some(vec![0; value].into()) }; copies],
         ..batch(1, &[])
     };
-    for (what, large) in [
+    for (label, large) in [
         ("a key", sized_batch(KEY_BYTES_MAX + 1, 1, 1)),
         ("a value", sized_batch(1, VALUE_BYTES_MAX + 1, 1)),
         ("a batch of writes", sized_batch(1, VALUE_BYTES_MAX, 20)),
     ] {
         let error = state.write(&large).await.unwrap_err();
-        assert!(matches!(error, BatchWriteError::TooLarge { what: found, .. } if found == what), "{error}");
+        assert!(matches!(error, BatchWriteError::TooLarge { what: found, .. } if found == label), "{error}");
     }
     assert_eq!(state.last(), position_before);
     // The maximum sizes are accepted.

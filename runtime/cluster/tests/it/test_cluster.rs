@@ -42,8 +42,8 @@ pub(crate) async fn until(description: &str, condition: impl Fn() -> bool) {
 pub(crate) async fn until_some<T>(description: &str, poll: impl Fn() -> Option<T>) -> T {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        if let Some(found) = poll() {
-            return found;
+        if let Some(value) = poll() {
+            return value;
         }
         assert!(Instant::now() < deadline, "in vain: {description}");
         tokio::time::sleep(POLL).await;
@@ -408,7 +408,7 @@ impl Drop for TestCluster {
 /// Returns the write position and the reply of an executed call.
 pub(crate) fn reply_of(state: &ServedState, request: u128) -> (Position, Bytes) {
     match state.prior_outcome(request).unwrap() {
-        PriorOutcome::Replied(at, reply) => (at, reply),
+        PriorOutcome::Replied(position, reply) => (position, reply),
         other => panic!("{other:?} is known of request {request}"),
     }
 }

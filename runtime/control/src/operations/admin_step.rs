@@ -235,12 +235,12 @@ impl ControlState {
             return Ok(());
         }
         self.admin_operations.check_start(&kind)?;
-        if let Some(since) = context.last_seen_index {
-            self.check_unchanged(&kind.workloads(), since)?;
-            let mut recent = self.admin_operations.ended().filter(|ended| ended.index > since);
-            if let Some(ended) = recent.find(|ended| kind.conflicts_with(&ended.operation.kind)) {
+        if let Some(seen_index) = context.last_seen_index {
+            self.check_unchanged(&kind.workloads(), seen_index)?;
+            let mut recent = self.admin_operations.ended().filter(|record| record.index > seen_index);
+            if let Some(record) = recent.find(|record| kind.conflicts_with(&record.operation.kind)) {
                 let subject =
-                    ended.operation.kind.workloads().first().map_or("a workload", |name| name).to_owned();
+                    record.operation.kind.workloads().first().map_or("a workload", |name| name).to_owned();
                 return Err(OperationError::Outdated { subject }.into());
             }
         }

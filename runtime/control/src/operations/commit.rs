@@ -40,8 +40,8 @@ impl Operation for Commit {
             let after = state.shards.row(*shard).committed;
             state.history.record_commit(context.index, *shard, &before[shard], &after);
         }
-        if let Some(moved) = shards_moved_event(*epoch, &before, state.shards.committed(), &context.changed) {
-            state.record_event(context.index, moved);
+        if let Some(event) = shards_moved_event(*epoch, &before, state.shards.committed(), &context.changed) {
+            state.record_event(context.index, event);
         }
         Ok(ControlOutcome::Done)
     }

@@ -37,7 +37,7 @@ impl Decide {
     fn change(&self) -> Box<dyn Operation> {
         let node = self.node;
         match self.decision {
-            Decision::Stand(standing) => Box::new(SetMemberStatus { node, standing }),
+            Decision::Stand(status) => Box::new(SetMemberStatus { node, standing: status }),
             Decision::Remove { force } => Box::new(RemoveMember { node, force }),
         }
     }
@@ -57,7 +57,7 @@ impl Operation for Decide {
         let membership_state = state.members.get(&node).map(|member| member.standing);
         let is_unchanged =
             membership_state.is_some_and(|membership_state| decision == Decision::Stand(membership_state));
-        if state.decided.get(&node).is_some_and(|decided| *decided > seen) && !is_unchanged {
+        if state.decided.get(&node).is_some_and(|decided_index| *decided_index > seen) && !is_unchanged {
             return Err(ControlRejection::DecidedSince { node });
         }
         let outcome = self.change().apply(state, context)?;

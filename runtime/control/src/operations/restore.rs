@@ -159,7 +159,7 @@ impl ControlState {
     }
 
     fn end_restore(&mut self, index: u64, restore: u64) -> Result<(), ControlRejection> {
-        if self.restores.ended.is_some_and(|(ended, _)| ended == restore)
+        if self.restores.ended.is_some_and(|(restore_id, _)| restore_id == restore)
             || self.restores.partial.ended == restore && restore > 0
         {
             return Ok(());
@@ -186,15 +186,15 @@ impl ControlState {
                     workload.newest = workload.newest.max(newest);
                     workloads.push((name, workload, labels));
                 }
-                SavedWorkloadState::Undeployed(left) | SavedWorkloadState::ObjectsLeft(left) => {
+                SavedWorkloadState::Undeployed(remains) | SavedWorkloadState::ObjectsLeft(remains) => {
                     if scope == StateScope::Object {
                         self.objects_left.insert(name.clone());
                     }
-                    self.left_by.insert(name.clone(), left.shard_function);
-                    if let Some(key_from) = left.key_from {
+                    self.left_by.insert(name.clone(), remains.shard_function);
+                    if let Some(key_from) = remains.key_from {
                         self.keys_left_by.insert(name.clone(), key_from);
                     }
-                    self.retired.insert(name, left.newest.max(newest));
+                    self.retired.insert(name, remains.newest.max(newest));
                 }
                 SavedWorkloadState::Rows => {}
             }

@@ -74,8 +74,8 @@ impl ControlState {
         let stays_deployed = match &saved_name {
             SavedWorkloadState::Deployed(_) => false,
             SavedWorkloadState::Rows => true,
-            SavedWorkloadState::Undeployed(left) | SavedWorkloadState::ObjectsLeft(left) => {
-                let UndeployedWorkload { shard_function, key_from, .. } = left;
+            SavedWorkloadState::Undeployed(remains) | SavedWorkloadState::ObjectsLeft(remains) => {
+                let UndeployedWorkload { shard_function, key_from, .. } = remains;
                 let (shard_function, key_from) = (*shard_function, key_from.as_ref());
                 let placement =
                     KeyPlacement { shard_function, key_from, state_scope: saved_name.remaining_scope() };

@@ -31,14 +31,14 @@ impl Operation for RetainForBackup {
     ) -> Result<ControlOutcome, ControlRejection> {
         state.track_backup(context, self)?;
         match self.until {
-            Some(until) => state.backups.insert(self.backup, until),
+            Some(expiry) => state.backups.insert(self.backup, expiry),
             None => state.backups.remove(&self.backup),
         };
         if state.backups.len() > BACKUPS_MAX
-            && let Some((&oldest, &until)) = state.backups.iter().min_by_key(|(_, until)| **until)
+            && let Some((&oldest, &expiry)) = state.backups.iter().min_by_key(|(_, expiry)| **expiry)
         {
             state.backups.remove(&oldest);
-            return RetainMessages { until }.apply(state, context);
+            return RetainMessages { until: expiry }.apply(state, context);
         }
         Ok(ControlOutcome::Done)
     }
@@ -59,22 +59,27 @@ impl ControlState {
         let running_backup =
             self.admin_operations.by_token(token).filter(|operation| operation.kind.is_backup());
         match (running_backup.map(|operation| operation.id), retain.until) {
-            (Some(id), Some(renewed)) => {
-                if let Some(OperationKind::Backup { until, .. }) = self.operations_mut().kind_mut(id) {
-                    *until = renewed;
+            (Some(id), Some(new_expiry)) => {
+                if let Some(OperationKind::Backup { until: expiry, .. }) = self.operations_mut().kind_mut(id)
+                {
+                    *expiry = new_expiry;
                 }
             }
             (Some(id), None) => self.operations_mut().forget(id),
-            (None, Some(until)) => {
+            (None, Some(expiry)) => {
                 // A client starts over with the same token after it was superseded, but not after an abort.
-                let last =
-                    self.admin_operations.ended().rfind(|ended| ended.operation.kind.token() == Some(token));
-                if let Some(ended) = last.filter(|ended| ended.ending == EndReason::Aborted) {
-                    return Err(
-                        OperationError::Stale { id: ended.operation.id, ending: Some(ended.ending) }.into()
-                    );
+                let last = self
+                    .admin_operations
+                    .ended()
+                    .rfind(|record| record.operation.kind.token() == Some(token));
+                if let Some(record) = last.filter(|record| record.ending == EndReason::Aborted) {
+                    return Err(OperationError::Stale {
+                        id: record.operation.id,
+                        ending: Some(record.ending),
+                    }
+                    .into());
                 }
-                self.start_operation(context, OperationKind::Backup { token, until })?;
+                self.start_operation(context, OperationKind::Backup { token, until: expiry })?;
             }
             (None, None) => {}
         }

@@ -274,10 +274,14 @@ pub fn check_access<T: Protected>(
             check_workload_scope(name, token, workload)?;
             token_principal((name, token))
         }
-        (AccessPolicy::Role(needs, target), Identity::Client(credentials)) => {
+        (AccessPolicy::Role(required_role, target), Identity::Client(credentials)) => {
             let (name, token) = holder(credentials)?;
-            if token.role < needs {
-                return Err(AccessError::InsufficientRole { name: name.to_owned(), role: token.role, needs });
+            if token.role < required_role {
+                return Err(AccessError::InsufficientRole {
+                    name: name.to_owned(),
+                    role: token.role,
+                    needs: required_role,
+                });
             }
             check_scope(name, token, target)?;
             token_principal((name, token))

@@ -157,7 +157,7 @@ impl GroupCounter {
     /// Moves this node's share halfway towards what the others leave unused. Going halfway prevents
     /// oscillation.
     fn adjust_share(&mut self, quota: CallLimit, nodes: usize, now: Instant) {
-        self.others.retain(|_, (_, at)| now.saturating_duration_since(*at) < REPORT_TTL);
+        self.others.retain(|_, (_, reported_at)| now.saturating_duration_since(*reported_at) < REPORT_TTL);
         let total_rate = rate(quota).0;
         let others_usage = self.used_by_others();
         let target = (total_rate - others_usage).max(total_rate / nodes.max(1) as f64);

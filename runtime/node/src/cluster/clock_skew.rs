@@ -77,13 +77,14 @@ fn offset_ms(peer_time_ms: u64, before: u64, after: u64) -> i64 {
 }
 
 fn format_warning(offsets: &[(NodeId, i64)], view: &View) -> Option<String> {
-    let skewed_nodes = offsets.iter().filter(|(_, ahead)| ahead.unsigned_abs() > SKEW_MAX.as_millis() as u64);
-    let descriptions = skewed_nodes.map(|(node, ahead)| {
-        let direction = if *ahead > 0 { "ahead of" } else { "behind" };
+    let skewed_nodes =
+        offsets.iter().filter(|(_, skew_ms)| skew_ms.unsigned_abs() > SKEW_MAX.as_millis() as u64);
+    let descriptions = skewed_nodes.map(|(node, skew_ms)| {
+        let direction = if *skew_ms > 0 { "ahead of" } else { "behind" };
         let name = view.members.get(node).map_or("", |member| &member.name);
         format!(
             "the clock of node {node} ({name}) is {} {direction}",
-            format_span(ahead.unsigned_abs() / 1000)
+            format_span(skew_ms.unsigned_abs() / 1000)
         )
     });
     let descriptions: Vec<String> = descriptions.collect();

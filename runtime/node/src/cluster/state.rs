@@ -133,7 +133,12 @@ impl ShardState {
     /// Waits until a write quorum has the log up to `position`. Fails after `COMMIT_TIMEOUT`, or if the shard is
     /// no longer served.
     pub async fn await_commit(&self, position: Position) -> Result<(), TransferError> {
-        match timeout(COMMIT_TIMEOUT, self.committed().wait_for(|reached| *reached >= position)).await {
+        match timeout(
+            COMMIT_TIMEOUT,
+            self.committed().wait_for(|commit_position| *commit_position >= position),
+        )
+        .await
+        {
             Ok(Ok(_)) => Ok(()),
             _ => Err(TransferError::NotServed),
         }

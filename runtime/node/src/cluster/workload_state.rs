@@ -162,13 +162,13 @@ impl StateView for WorkloadState {
             return Ok(page);
         }
         let (mut sum, mut full) = (0, page.len());
-        for (at, (key, value)) in page.iter_mut().enumerate() {
+        for (index, (key, value)) in page.iter_mut().enumerate() {
             if value.is_empty() {
                 *value = self.get(key)?.unwrap_or_default();
             }
             sum += key.len() + value.len();
             if sum >= bytes {
-                full = at + 1;
+                full = index + 1;
                 break;
             }
         }

@@ -273,8 +273,8 @@ impl<'a> DevCluster<'a> {
             if self.interrupted.is_cancelled() {
                 bail!("interrupted before the cluster was up");
             }
-            if let Some(found) = poll(self.nodes.len()) {
-                return Ok(found);
+            if let Some(value) = poll(self.nodes.len()) {
+                return Ok(value);
             }
             if Instant::now() >= deadline {
                 bail!(

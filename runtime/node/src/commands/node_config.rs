@@ -32,7 +32,7 @@ fn defaults(section: &str, settings: &impl Serialize) -> anyhow::Result<String> 
 pub(super) fn check(config: &NodeConfig, output: &Output) -> anyhow::Result<()> {
     let data = &config.data;
     let is_new = match std::fs::metadata(data) {
-        Ok(found) if !found.is_dir() => bail!("--data {} is not a directory", data.display()),
+        Ok(metadata) if !metadata.is_dir() => bail!("--data {} is not a directory", data.display()),
         Ok(_) => std::fs::read_dir(data).with_context(|| data.display().to_string())?.next().is_none(),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => true,
         Err(error) => return Err(error).context(data.display().to_string()),

@@ -321,7 +321,7 @@ impl NodeConfig {
     /// Checks everything that can be checked without disk or network access, and returns the first error.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let start_modes = [self.bootstrap.is_some(), self.join.is_some(), self.find.is_some()];
-        if start_modes.into_iter().filter(|given| *given).count() > 1 {
+        if start_modes.into_iter().filter(|is_set| *is_set).count() > 1 {
             return Err(ConfigError::ConflictingStartModes);
         }
         if let Some(find) = &self.find {

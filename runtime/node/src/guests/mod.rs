@@ -252,7 +252,7 @@ impl GuestRuntime {
                 self.fetch(component).await?;
                 self.host.component(&digest).await
             }
-            found => found,
+            result => result,
         }
         .map_err(|error| rejected(component, &error))
     }

@@ -80,10 +80,10 @@ pub async fn run(mut config: NodeConfig, shutdown: CancellationToken) -> Result<
     if UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_err() {
         config.listen.fall_back_to_ipv4();
     }
-    for (broken, what) in INJECTED_BUGS {
+    for (broken, description) in INJECTED_BUGS {
         if broken {
             tracing::error!(
-                "THIS BUILD IS BROKEN ON PURPOSE for testing: it {what}. Never use it for real data."
+                "THIS BUILD IS BROKEN ON PURPOSE for testing: it {description}. Never use it for real data."
             );
         }
     }

@@ -40,7 +40,7 @@ pub(crate) async fn run_on<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {
     match AbortOnDropHandle::new(threads.spawn(task)).await {
-        Ok(done) => Some(done),
+        Ok(output) => Some(output),
         Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
         Err(_) => None,
     }

@@ -52,8 +52,8 @@ impl DiscoveryResult {
     /// address was configured.
     pub(crate) fn advertised_address(&self, configured_address: String, listen: SocketAddr) -> String {
         match self.own_ip {
-            Some(own) if configured_address == listen.to_string() && listen.ip().is_unspecified() => {
-                SocketAddr::new(own, listen.port()).to_string()
+            Some(own_ip) if configured_address == listen.to_string() && listen.ip().is_unspecified() => {
+                SocketAddr::new(own_ip, listen.port()).to_string()
             }
             _ => configured_address,
         }

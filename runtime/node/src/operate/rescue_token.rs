@@ -60,12 +60,14 @@ pub(crate) async fn create_pending(server: &NodeServer, data: &Path) {
     let file = data.join(PENDING_FILE);
     let pending: PendingToken = match fs::read(&file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return,
-        read => match read.map_err(anyhow::Error::from).and_then(|text| Ok(serde_json::from_slice(&text)?)) {
-            Ok(pending) => pending,
-            Err(error) => {
-                return tracing::error!(file = %file.display(), %error, "cannot read recovery token file");
+        result => {
+            match result.map_err(anyhow::Error::from).and_then(|text| Ok(serde_json::from_slice(&text)?)) {
+                Ok(pending) => pending,
+                Err(error) => {
+                    return tracing::error!(file = %file.display(), %error, "cannot read recovery token file");
+                }
             }
-        },
+        }
     };
     let PendingToken { name, role, digest } = pending;
     let Ok(role) = role.parse::<TokenRole>() else {

@@ -45,14 +45,15 @@ impl AdminAddress {
         let (name, _) = split_authority(authority);
         let admin_url = self.url.get().and_then(|url| url.split_once("://"));
         name.trim_end_matches('.').eq_ignore_ascii_case(LOOPBACK_HOST)
-            || admin_url.is_some_and(|(_, named)| named.eq_ignore_ascii_case(authority))
+            || admin_url.is_some_and(|(_, admin_authority)| admin_authority.eq_ignore_ascii_case(authority))
     }
 
     /// Returns whether `host` is one of the dashboard's hostnames, which workloads cannot use.
     pub fn is_reserved_host(&self, host: &str) -> bool {
         let admin_url = self.url.get().and_then(|url| url.split_once("://"));
-        let is_admin_host =
-            admin_url.is_some_and(|(_, named)| split_authority(named).0.eq_ignore_ascii_case(host));
+        let is_admin_host = admin_url.is_some_and(|(_, admin_authority)| {
+            split_authority(admin_authority).0.eq_ignore_ascii_case(host)
+        });
         is_admin_host || host.eq_ignore_ascii_case(LOOPBACK_HOST)
     }
 

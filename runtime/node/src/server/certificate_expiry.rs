@@ -30,7 +30,7 @@ impl CertificateExpiry {
 fn expiry_message(end: u64, now: u64) -> Option<String> {
     let should_warn = (1..now.saturating_add(WARN_BEFORE_MS)).contains(&end);
     let status = match end.checked_sub(now) {
-        Some(left) => format!("expires in {}", format_span(left / 1_000)),
+        Some(remaining_ms) => format!("expires in {}", format_span(remaining_ms / 1_000)),
         None => "has expired, and clients reject it".to_owned(),
     };
     should_warn.then(|| {

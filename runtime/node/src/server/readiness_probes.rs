@@ -48,8 +48,8 @@ impl ReadinessProbes {
         }
         let prober = match probers.entry(name) {
             Entry::Vacant(new) => new.insert(Prober { last: now, interval: None, not_ready_count: 0 }),
-            Entry::Occupied(known) => {
-                let prober = known.into_mut();
+            Entry::Occupied(entry) => {
+                let prober = entry.into_mut();
                 prober.interval = Some(now.saturating_duration_since(prober.last));
                 prober.last = now;
                 prober

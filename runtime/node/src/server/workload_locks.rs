@@ -60,7 +60,7 @@ impl WorkloadLocks {
             let release_signal = self.released.notified();
             let conflict = match self.try_acquire(change, name) {
                 Err(conflict) => conflict,
-                acquired => return acquired,
+                result => return result,
             };
             if timeout_at(deadline, release_signal).await.is_err() {
                 return Err(conflict);

@@ -259,7 +259,7 @@ async fn removed_node_peer_request_rejected() {
     let member = cluster.view(1).this_node;
     assert!(matches!(request_from(member).await, PeerReply::Serving(_)));
     match request_from(cluster.former_member().await).await {
-        PeerReply::Rejected(why) => assert!(why.contains("removed"), "{why}"),
+        PeerReply::Rejected(reason) => assert!(reason.contains("removed"), "{reason}"),
         other => panic!("unexpected reply: {other:?}"),
     }
 }

@@ -137,7 +137,7 @@ async fn jwt_claims_are_validated() {
     let public = json!({ "alg": "none", "kid": "k1" }).to_string();
     let unsigned_token =
         format!("{}.{}.", base64url(&public), base64url(&issuer.claims(json!({})).to_string()));
-    for (token, why) in [
+    for (token, reason) in [
         (issuer.token(json!({ "exp": 1_000_000 })), "expired"),
         (issuer.token(json!({ "nbf": 4_000_000_000_u64 })), "not valid yet"),
         (issuer.token(json!({ "aud": "other" })), "audience is not \"w\""),
@@ -148,7 +148,7 @@ async fn jwt_claims_are_validated() {
         ("nonsense".to_owned(), "not a JSON Web Token"),
     ] {
         let problem = whoami(&client, &token).await.problem(401, "unauthenticated", "no");
-        assert!(problem["detail"].as_str().unwrap().contains(why), "{why}: {problem}");
+        assert!(problem["detail"].as_str().unwrap().contains(reason), "{reason}: {problem}");
     }
 
     let callers = format!("jwt:{}#shop", issuer.address);
@@ -311,8 +311,9 @@ async fn unavailable_issuer_rejects_all_callers() {
 fn base64url(text: &str) -> String {
     const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let chunk = |bytes: &[u8]| {
-        let word = (0..3).fold(0, |word, at| word << 8 | u32::from(bytes.get(at).copied().unwrap_or(0)));
-        let digits = (0..4).map(move |at| DIGITS[(word >> (18 - 6 * at) & 63) as usize] as char);
+        let word =
+            (0..3).fold(0, |word, index| word << 8 | u32::from(bytes.get(index).copied().unwrap_or(0)));
+        let digits = (0..4).map(move |index| DIGITS[(word >> (18 - 6 * index) & 63) as usize] as char);
         digits.take(bytes.len() + 1).collect::<String>()
     };
     text.as_bytes().chunks(3).map(chunk).collect()

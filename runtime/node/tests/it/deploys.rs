@@ -155,7 +155,9 @@ async fn only_live_nodes_must_confirm_deploy() {
     let host = cluster.server(1).guests.host().clone();
     let digests = || futures::executor::block_on(host.digests()).unwrap();
     until("the node that came later has the component", || {
-        tokio::task::block_in_place(|| digests().iter().any(|found| found.to_string() == digest))
+        tokio::task::block_in_place(|| {
+            digests().iter().any(|listed_digest| listed_digest.to_string() == digest)
+        })
     })
     .await;
     assert_eq!(client.call("w", &key, "ok", b"x").await.text(), "x");

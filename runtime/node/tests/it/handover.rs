@@ -278,12 +278,12 @@ async fn unrecoverable_reply_reports_unknown_outcome() {
     let cluster = TestCluster::start(2).await;
     let (client, key) = (cluster.client(0), key_owned_by(&cluster, 1));
     client.deploy("scripted").await;
-    for (retained, message) in [
+    for (retention, message) in [
         (CallRetention::WithoutReply, "was executed, but its reply is lost"),
         (CallRetention::Nothing, "lost in transit"),
     ] {
         let problem =
-            call_with_lost_reply(&cluster, &key, &[], retained).await.problem(502, "owner-lost", "unknown");
+            call_with_lost_reply(&cluster, &key, &[], retention).await.problem(502, "owner-lost", "unknown");
         assert_eq!(problem["retryable"], false);
         assert!(problem["detail"].as_str().unwrap().contains(message), "{problem}");
     }
@@ -295,8 +295,8 @@ async fn idempotency_key_preserves_reply() {
     let cluster = TestCluster::start(2).await;
     let key = key_owned_by(&cluster, 1);
     cluster.client(0).deploy("scripted").await;
-    for (retained, total) in [(CallRetention::WithoutReply, "5"), (CallRetention::Nothing, "10")] {
-        let reply = call_with_lost_reply(&cluster, &key, &[("idempotency-key", total)], retained).await;
+    for (retention, total) in [(CallRetention::WithoutReply, "5"), (CallRetention::Nothing, "10")] {
+        let reply = call_with_lost_reply(&cluster, &key, &[("idempotency-key", total)], retention).await;
         assert_eq!((reply.status, reply.text().lines().next()), (200, Some(total)));
     }
 }

@@ -484,7 +484,11 @@ async fn pending_messages_report_wait_reason() {
         assert_eq!(client.send("POST", &format!("/v1/send/w/x?method={method}"), &[], b"").await.status, 202);
     }
     let wait_reasons = async |query| {
-        list_messages(&client, query).await.iter().map(|found| found["waits_for"].clone()).collect::<Value>()
+        list_messages(&client, query)
+            .await
+            .iter()
+            .map(|message| message["waits_for"].clone())
+            .collect::<Value>()
     };
     let has_failed = |(_, row): &(Bytes, Bytes)| decode::<InboxMessage>(row).unwrap().trouble.is_some();
     let pending_rows = || cluster.state(shard_of_str("x", SHARDS)).rows("w", &[PENDING], &[DEAD_LETTER]);

@@ -238,8 +238,10 @@ async fn brief_pause_does_not_stall_timers() {
     for round in 1..=ROUNDS {
         call(&client, "a", "set", "soon +1 add 1").await;
         // Commands that are written together are applied together.
-        futures::future::join_all([true, false, true, false].map(|paused| set_paused(&cluster, paused)))
-            .await;
+        futures::future::join_all(
+            [true, false, true, false].map(|is_paused| set_paused(&cluster, is_paused)),
+        )
+        .await;
         if cluster.view(0).paused.contains("w") {
             set_paused(&cluster, false).await;
         }

@@ -58,7 +58,7 @@ impl RecordOwner {
         let (mut extracted_rows, mut budget) = (Vec::new(), REPLIES_BYTES_MAX);
         for (row, mut record) in self.newest_first(rows.iter()) {
             match budget.checked_sub(rows[&row].len()) {
-                Some(left) => budget = left,
+                Some(remaining) => budget = remaining,
                 None => record.reply = None,
             }
             extracted_rows.push((row, write(&(record, self.0))?));

@@ -35,7 +35,7 @@ impl ScanCursors {
     /// Schedules a rewind to `row` no later than `retry_time`.
     pub(super) fn retry(&mut self, retry_time: u64, row: Bytes) {
         self.retry = Some(match self.retry.take() {
-            Some((known, from)) => (known.min(retry_time), from.min(row)),
+            Some((earlier_time, from)) => (earlier_time.min(retry_time), from.min(row)),
             None => (retry_time, row),
         });
     }
@@ -43,7 +43,7 @@ impl ScanCursors {
     /// Returns when this shard next needs attention.
     pub(super) fn wakeup_time(&self) -> Option<u64> {
         let due = self.due.as_deref().filter(|_| !self.is_queued).map(due_time_of);
-        due.into_iter().chain(self.retry.as_ref().map(|(at, _)| *at)).min()
+        due.into_iter().chain(self.retry.as_ref().map(|(retry_time, _)| *retry_time)).min()
     }
 
     /// Whether this state can be dropped without losing anything.

@@ -48,7 +48,7 @@ impl ReplicaTable {
     pub(crate) fn from_sorted(replicas: &[Replica], shard_counts: &[ShardCounts]) -> ReplicaTable {
         let rows = replicas.iter().zip(shard_counts);
         let rows = rows.map(|(replica, shard_counts)| TableRow { replica: *replica, uses: *shard_counts });
-        let slots = replicas.iter().enumerate().map(|(at, replica)| (*replica, Slot(at as u16)));
+        let slots = replicas.iter().enumerate().map(|(index, replica)| (*replica, Slot(index as u16)));
         ReplicaTable { rows: rows.collect(), slots: slots.collect(), free: Vec::new() }
     }
 

@@ -22,7 +22,7 @@ impl ReplicaIndexer {
 
     /// Numbers the replicas in ascending order, and returns them in that order.
     pub(super) fn sorted(&mut self) -> Vec<Replica> {
-        self.indices.values_mut().enumerate().for_each(|(at, table_index)| *table_index = at as u16);
+        self.indices.values_mut().enumerate().for_each(|(index, table_index)| *table_index = index as u16);
         self.indices.keys().copied().collect()
     }
 
@@ -151,7 +151,7 @@ impl<const C: usize> RowReader<C> {
         let is_in_range = indices.iter().fold(true, |valid, table_index| valid & (*table_index < self.none));
         let is_owner_unique =
             indices.iter().skip(1).fold(true, |valid, table_index| valid & (*table_index != indices[0]));
-        let ascend = (2..C).fold(true, |valid, at| valid & (indices[at - 1] < indices[at]));
+        let ascend = (2..C).fold(true, |valid, index| valid & (indices[index - 1] < indices[index]));
         is_in_range & is_owner_unique & ascend && C > 0 && C <= REPLICAS_MAX && self.nodes.is_none()
     }
 
@@ -190,13 +190,13 @@ fn unpack<const C: usize>(rows: usize, bits: u32, packed_rows: &[u8]) -> Vec<u16
     let width = C as u32 * bits;
     if C == 1 || width > u64::BITS {
         let reader = BitReader::new(packed_rows, bits);
-        return (0..rows * C).map(|at| reader.field(at) as u16).collect();
+        return (0..rows * C).map(|row_index| reader.field(row_index) as u16).collect();
     }
     let reader = BitReader::new(packed_rows, width);
     let mask = ((1u32 << bits) - 1) as u16;
     let mut indices = vec![0; rows * C];
-    for (at, row) in indices.chunks_exact_mut(C.max(1)).enumerate() {
-        let mut field = reader.field(at);
+    for (row_index, row) in indices.chunks_exact_mut(C.max(1)).enumerate() {
+        let mut field = reader.field(row_index);
         for table_index in row {
             *table_index = field as u16 & mask;
             field = field.checked_shr(bits).unwrap_or(0);
@@ -207,5 +207,5 @@ fn unpack<const C: usize>(rows: usize, bits: u32, packed_rows: &[u8]) -> Vec<u16
 
 fn shares_node(slots: &[Slot], nodes: &[u16]) -> bool {
     let node = |slot: &Slot| nodes[slot.index()];
-    slots.iter().enumerate().any(|(at, slot)| slots[..at].iter().any(|other| node(other) == node(slot)))
+    slots.iter().enumerate().any(|(index, slot)| slots[..index].iter().any(|other| node(other) == node(slot)))
 }

@@ -17,23 +17,23 @@ pub(super) fn divide(total: f64, claims: &[Claim]) -> Vec<f64> {
     let mut open: Vec<usize> = (0..claims.len()).collect();
     let mut remaining = total;
     loop {
-        let capacity: u64 = open.iter().map(|at| claims[*at].capacity).sum();
+        let capacity: u64 = open.iter().map(|index| claims[*index].capacity).sum();
         if capacity == 0 {
             return shares;
         }
         let unit = remaining / capacity as f64;
         let open_count = open.len();
-        open.retain(|at| {
-            let claim = claims[*at];
+        open.retain(|index| {
+            let claim = claims[*index];
             let is_full = claim.capacity as f64 * unit >= claim.share_max as f64;
             if is_full {
-                shares[*at] = claim.share_max as f64;
+                shares[*index] = claim.share_max as f64;
                 remaining -= claim.share_max as f64;
             }
             !is_full
         });
         if open.len() == open_count {
-            open.iter().for_each(|at| shares[*at] = claims[*at].capacity as f64 * unit);
+            open.iter().for_each(|index| shares[*index] = claims[*index].capacity as f64 * unit);
             return shares;
         }
     }

@@ -161,7 +161,8 @@ impl ShardControl {
     /// Returns the surviving committed replicas if the pending proposal is a repair, in which an operator has
     /// accepted the loss of all others.
     pub fn survivors(&self, shard: ShardId) -> Option<Replicas> {
-        let pending = self.pending(shard).filter(|at| self.repairs.get(&shard) == Some(&at.epoch))?;
+        let pending =
+            self.pending(shard).filter(|shard_epoch| self.repairs.get(&shard) == Some(&shard_epoch.epoch))?;
         Some(self.committed.replicas(shard).filter(|replica| pending.has_replica(*replica)).collect())
     }
 
@@ -175,7 +176,8 @@ impl ShardControl {
         };
         let repaired = self.repaired.get(&shard).copied().unwrap_or_default();
         let pending = self.pending.get(&shard).cloned();
-        let repairs = pending.as_ref().is_some_and(|at| self.repairs.get(&shard) == Some(&at.epoch));
+        let repairs =
+            pending.as_ref().is_some_and(|shard_epoch| self.repairs.get(&shard) == Some(&shard_epoch.epoch));
         ShardRow { committed, pending, repair_epoch: repaired, is_repair_pending: repairs }
     }
 

@@ -157,9 +157,9 @@ impl NodeLease {
     /// Records that all proposals up to `applied` have been applied. Returns whether the lease was extended.
     pub fn handle_applied(&mut self, applied: Epoch) -> bool {
         let ready =
-            self.waiting.iter().filter(|(_, proposal)| *proposal <= applied).map(|(until, _)| *until).max();
+            self.waiting.iter().filter(|(_, proposal)| *proposal <= applied).map(|(expiry, _)| *expiry).max();
         self.waiting.retain(|(_, proposal)| *proposal > applied);
-        ready.is_some_and(|until| self.extend(until))
+        ready.is_some_and(|expiry| self.extend(expiry))
     }
 
     fn extend(&mut self, expiry: Time) -> bool {
@@ -171,8 +171,8 @@ impl NodeLease {
     /// Accounts for a machine pause of length `pause` that the clock did not count. Renewals become that much
     /// older, and leases expire that much sooner.
     pub fn deduct_pause(&mut self, pause: Duration) {
-        self.sent_renewals.iter_mut().for_each(|(_, sent)| *sent = *sent - pause);
-        self.waiting.iter_mut().for_each(|(until, _)| *until = *until - pause);
+        self.sent_renewals.iter_mut().for_each(|(_, sent_at)| *sent_at = *sent_at - pause);
+        self.waiting.iter_mut().for_each(|(expiry, _)| *expiry = *expiry - pause);
         self.expires_at = self.expires_at - pause;
     }
 
@@ -260,13 +260,13 @@ mod tests {
 
     #[test]
     fn implicit_length_is_capped_at_default() {
-        for (configured, until) in [(500, 500), (1000, 1000), (15_000, 1000)] {
+        for (configured, expiry) in [(500, 500), (1000, 1000), (15_000, 1000)] {
             let timing = TIMING.with_lease(Duration::from_millis(configured));
             let mut lease = NodeLease::new(Boot(1), &timing);
             let number = lease.renew(at(0));
             lease.handle_grant(AllRules, grant(number, 3, None), Epoch(3));
-            assert_eq!(lease.until(), at(until));
-            assert_eq!(lease.renew_every(at(0), &timing), Duration::from_millis(until / 4));
+            assert_eq!(lease.until(), at(expiry));
+            assert_eq!(lease.renew_every(at(0), &timing), Duration::from_millis(expiry / 4));
         }
     }
 

@@ -174,10 +174,10 @@ mod tests {
 
     #[test]
     fn cut_log_equals_shorter_log() {
-        for at in 0..6 {
+        for position in 0..6 {
             let mut cut_log = log(&[1, 1, 3, 3, 4]);
-            cut_log.truncate_after(Position(at));
-            assert_eq!(cut_log, log(&[1, 1, 3, 3, 4][..(at as usize).min(5)]));
+            cut_log.truncate_after(Position(position));
+            assert_eq!(cut_log, log(&[1, 1, 3, 3, 4][..(position as usize).min(5)]));
         }
     }
 

@@ -238,7 +238,7 @@ impl OwnerCore {
                 follower.next = follower.next.max(follower.acked.next());
                 follower.needs_snapshot &= follower.acked < log.base().position;
             }
-            AppendResult::Mismatch(theirs) => match log.last_common(&theirs) {
+            AppendResult::Mismatch(follower_log) => match log.last_common(&follower_log) {
                 Some(common) => {
                     follower.next = common.position.max(follower.acked).next();
                     follower.needs_snapshot = false;

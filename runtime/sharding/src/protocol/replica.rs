@@ -284,8 +284,8 @@ impl ReplicaCore {
         self.log.truncate_after(position);
         self.durable = self.durable.min(position);
         for (_, write) in &mut self.queued {
-            if let QueuedWrite::Log(upto) = write {
-                *upto = position.min(*upto);
+            if let QueuedWrite::Log(end_position) = write {
+                *end_position = position.min(*end_position);
             }
         }
     }

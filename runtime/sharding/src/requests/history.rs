@@ -140,8 +140,8 @@ impl ProcessHistory {
     fn forget_below(&mut self, number: u64, forget: &mut impl FnMut(Position)) -> usize {
         self.known_from = self.known_from.max(number);
         let old_len = self.executed.len();
-        while let Some((_, at)) = self.executed.pop_front_if(|(oldest, _)| *oldest < number) {
-            forget(at);
+        while let Some((_, position)) = self.executed.pop_front_if(|(oldest, _)| *oldest < number) {
+            forget(position);
         }
         old_len - self.executed.len()
     }
@@ -174,9 +174,9 @@ mod tests {
         let (mut first, mut other_requests) = (OpenRequests::new(1), OpenRequests::new(2));
         let retried_request = first.begin(1_000);
         record(&mut history, retried_request, 1);
-        for at in 2..100_000 {
-            let id = other_requests.begin(1_000 + at);
-            record(&mut history, id, at);
+        for position in 2..100_000 {
+            let id = other_requests.begin(1_000 + position);
+            record(&mut history, id, position);
             other_requests.end(id);
         }
         history.shrink(100, |_| ());
@@ -200,8 +200,8 @@ mod tests {
         record(&mut history, late_request, 1);
         let first = busy.begin(2);
         record(&mut history, first, 2);
-        for at in 3..1_000 {
-            record(&mut history, busy.begin(at), at);
+        for position in 3..1_000 {
+            record(&mut history, busy.begin(position), position);
             history.shrink(100, |_| ());
         }
         assert!(history.stored_count <= 100);

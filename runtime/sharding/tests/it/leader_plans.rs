@@ -121,16 +121,16 @@ impl InstantCluster {
     fn execute(&mut self, command: LeaderCommand, events: &mut Vec<LeaderEvent>) {
         match command {
             LeaderCommand::Send { to, message: FromLeader::Learn { shards } } => {
-                self.started.extend(shards.iter().map(|(at, _)| at.shard));
-                let shards = shards.into_iter().map(|(at, _)| at).collect();
+                self.started.extend(shards.iter().map(|(shard_epoch, _)| shard_epoch.shard));
+                let shards = shards.into_iter().map(|(shard_epoch, _)| shard_epoch).collect();
                 events.push(LeaderEvent::Message { from: to, message: ToLeader::CaughtUp { shards } });
             }
             LeaderCommand::Send { to, message: FromLeader::Hold { shards } } => {
                 events.push(LeaderEvent::Message { from: to, message: ToLeader::Held { shards } });
             }
-            LeaderCommand::Propose { write_id: ticket, changes } => {
+            LeaderCommand::Propose { write_id, changes } => {
                 self.commit(&changes);
-                events.push(LeaderEvent::Written { write_id: ticket });
+                events.push(LeaderEvent::Written { write_id });
                 events.push(LeaderEvent::Applied { changed: ChangedShards::All });
             }
             _ => {}
@@ -279,7 +279,7 @@ fn moves_to_ineligible_node_are_dropped() {
         let assigned_count = cluster
             .map()
             .iter()
-            .filter(|(owner, held)| *owner == NodeId(5) || held.contains(&NodeId(5)))
+            .filter(|(owner, holders)| *owner == NodeId(5) || holders.contains(&NodeId(5)))
             .count();
         assert_eq!(assigned_count, 0, "{status:?}");
     }
@@ -484,7 +484,7 @@ fn new_nodes_replace_missing_replicas_first() {
         (0..100).for_each(|_| cluster.advance(&[dead]));
         let map = cluster.control.committed();
         let degraded_shards: BTreeSet<ShardId> =
-            map.shards().filter(|shard| map.replicas(*shard).any(|held| held == replica(dead))).collect();
+            map.shards().filter(|shard| map.replicas(*shard).any(|holder| holder == replica(dead))).collect();
         assert!(!degraded_shards.is_empty(), "without a replacement, the node keeps its replicas");
 
         cluster.started.clear();

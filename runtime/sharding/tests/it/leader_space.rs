@@ -99,7 +99,9 @@ pub(crate) fn requested_handovers(commands: &[LeaderCommand]) -> Vec<(NodeId, Sh
     let mut requests = Vec::new();
     for command in commands {
         if let LeaderCommand::Send { to, message: FromLeader::Learn { shards } } = command {
-            requests.extend(shards.iter().map(|(at, learners)| (*to, at.shard, learners.owner)));
+            requests.extend(
+                shards.iter().map(|(shard_epoch, learners)| (*to, shard_epoch.shard, learners.owner)),
+            );
         }
     }
     requests
@@ -137,9 +139,9 @@ fn stale_space_report_is_ignored() {
 
 #[test]
 fn full_node_is_last_failover_choice() {
-    for (full, successors) in [(&[2][..], &[3][..]), (&[2, 3], &[2, 3])] {
+    for (full_nodes, successors) in [(&[2][..], &[3][..]), (&[2, 3], &[2, 3])] {
         let mut leader = TestLeader::new();
-        for node in full {
+        for node in full_nodes {
             leader.report_space(*node, 1, DiskState::Full);
         }
         let mut changes = Vec::new();
@@ -148,7 +150,7 @@ fn full_node_is_last_failover_choice() {
         }
         let new_owners: Vec<NodeId> =
             changes.iter().filter(|(shard, _)| shard.0 % 3 == 0).map(|(_, owner)| *owner).collect();
-        assert_eq!(new_owners.len(), 2, "{full:?} {changes:?}");
-        assert!(new_owners.iter().all(|owner| successors.contains(&owner.0)), "{full:?} {changes:?}");
+        assert_eq!(new_owners.len(), 2, "{full_nodes:?} {changes:?}");
+        assert!(new_owners.iter().all(|owner| successors.contains(&owner.0)), "{full_nodes:?} {changes:?}");
     }
 }

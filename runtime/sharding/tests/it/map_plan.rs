@@ -49,14 +49,16 @@ fn apply_event(cluster: &mut PlannerFixture, event: &ClusterEvent) {
         ClusterEvent::SetWeights(weights) => cluster.weights.clone_from(weights),
         ClusterEvent::SetThreshold(percent) => cluster.settings.threshold_percent = *percent,
         _ if count == 0 => {}
-        ClusterEvent::BecomeUnreachable(at) => cluster.set_status(at % count, MemberStatus::Unreachable),
-        ClusterEvent::Recover(at) => cluster.set_status(at % count, MemberStatus::Live),
-        ClusterEvent::Drain(at) => cluster.set_status(at % count, MemberStatus::Draining),
-        ClusterEvent::Lose(at) => cluster.set_status(at % count, MemberStatus::Lost),
-        ClusterEvent::Quarantine(at) => cluster.set_status(at % count, MemberStatus::Quarantined),
-        ClusterEvent::LackLabel(at) => cluster.set_status(at % count, MemberStatus::Ineligible),
-        ClusterEvent::Remove(at) => drop(cluster.members.remove(at % count)),
-        ClusterEvent::Wipe(at) => cluster.wipe(at % count),
+        ClusterEvent::BecomeUnreachable(index) => {
+            cluster.set_status(index % count, MemberStatus::Unreachable)
+        }
+        ClusterEvent::Recover(index) => cluster.set_status(index % count, MemberStatus::Live),
+        ClusterEvent::Drain(index) => cluster.set_status(index % count, MemberStatus::Draining),
+        ClusterEvent::Lose(index) => cluster.set_status(index % count, MemberStatus::Lost),
+        ClusterEvent::Quarantine(index) => cluster.set_status(index % count, MemberStatus::Quarantined),
+        ClusterEvent::LackLabel(index) => cluster.set_status(index % count, MemberStatus::Ineligible),
+        ClusterEvent::Remove(index) => drop(cluster.members.remove(index % count)),
+        ClusterEvent::Wipe(index) => cluster.wipe(index % count),
     }
 }
 

@@ -88,7 +88,7 @@ pub(super) fn open_when_unlocked(dir: &Path, segment_bytes: usize) -> Result<Sle
             {
                 std::thread::sleep(LOCK_POLL);
             }
-            opened => return opened,
+            result => return result,
         }
     }
 }

@@ -202,7 +202,7 @@ fn rebuild_from_intact_rows(
         return Err(DbError::NoSpace { dir: dir.to_path_buf() });
     }
     let new_db = replace(dir, staging_dir, OldDbAction::Keep, |new_db| {
-        let lost = rescue.for_each_row(dir, |key, stored| insert(dir, new_db, key, stored))?;
+        let lost = rescue.for_each_row(dir, |key, stored_value| insert(dir, new_db, key, stored_value))?;
         tracing::error!(target: LOG_TARGET, dir = %dir.display(), lost, "skipped rows that failed verification");
         Ok(())
     });
@@ -233,27 +233,27 @@ impl DbScan {
         let sled = open_when_unlocked(dir, SEGMENT_BYTES)?;
         let (mut summary, mut count, mut bytes) = (None, ScanCounters::default(), 0);
         let mut rows = sled.iter();
-        while let Some((key, stored)) = run_sled(dir, "read", || rows.next().transpose())? {
-            bytes += (key.len() + stored.len()) as u64;
+        while let Some((key, stored_value)) = run_sled(dir, "read", || rows.next().transpose())? {
+            bytes += (key.len() + stored_value.len()) as u64;
             if key == SUMMARY_KEY {
-                summary = match DbSummary::decode(dir, name, &stored) {
+                summary = match DbSummary::decode(dir, name, &stored_value) {
                     Err(error) if error.is_damaged() && grouping.is_some() => None,
-                    decoded => Some(decoded?),
+                    result => Some(result?),
                 };
                 continue;
             }
             let group = grouping.and_then(|grouping| grouping.row_group(&key));
             let Some(group) = group else {
-                count.ungrouped.add(verify_crc(dir, &key, &stored)?);
+                count.ungrouped.add(verify_crc(dir, &key, &stored_value)?);
                 let counters_group = grouping.and_then(|grouping| grouping.counters_group(&key));
                 let row_counters = counters_group
-                    .and_then(|group| Some((group, RowCounters::decode(&stored[CRC_BYTES..])?)));
+                    .and_then(|group| Some((group, RowCounters::decode(&stored_value[CRC_BYTES..])?)));
                 count.stored_counters.extend(row_counters);
                 continue;
             };
-            let crc = stored.first_chunk().map_or(0, |crc| u32::from_le_bytes(*crc));
+            let crc = stored_value.first_chunk().map_or(0, |crc| u32::from_le_bytes(*crc));
             count.groups.entry(group.to_vec()).or_default().add(crc);
-            if !is_intact(&key, &stored) {
+            if !is_intact(&key, &stored_value) {
                 count.corrupt.insert(group.to_vec());
             }
         }

@@ -106,9 +106,9 @@ impl DbRescue {
         for rescued in &self.leaves {
             let leaf = read_leaf(&self.file, &rescued.changes).map_err(DbError::io("read", dir))?;
             let Some(leaf) = leaf else { continue };
-            for (key, stored) in &leaf.rows {
-                match (rescued.intact || !is_covered(key), is_intact(key, stored)) {
-                    (true, true) => visit(key, stored)?,
+            for (key, stored_value) in &leaf.rows {
+                match (rescued.intact || !is_covered(key), is_intact(key, stored_value)) {
+                    (true, true) => visit(key, stored_value)?,
                     (true, false) => lost_count += 1,
                     (false, _) => {}
                 }
@@ -161,7 +161,9 @@ fn read_leaf(file: &File, changes: &[PageChange]) -> io::Result<Option<Leaf>> {
             (MessageKind::Node, before) => {
                 let Some(mut decoded_leaf) = pages::decode_leaf(&body) else { continue };
                 let old_rows = before.take().map(|before| before.rows).unwrap_or_default();
-                decoded_leaf.rows.retain(|key, stored| key == SUMMARY_KEY || is_intact(key, stored));
+                decoded_leaf
+                    .rows
+                    .retain(|key, stored_value| key == SUMMARY_KEY || is_intact(key, stored_value));
                 if let Some(summary) = decoded_leaf.rows.get_mut(SUMMARY_KEY)
                     && !is_intact(SUMMARY_KEY, summary)
                     && let Some(old_rows) = old_rows.get(SUMMARY_KEY)
@@ -173,7 +175,7 @@ fn read_leaf(file: &File, changes: &[PageChange]) -> io::Result<Option<Leaf>> {
             (_, Some(current)) => {
                 let before = (!change.crc_valid).then(|| current.clone());
                 let changed = current.apply_link(&body);
-                let corrupt = current.rows.iter().filter(|(key, stored)| !is_intact(key, stored));
+                let corrupt = current.rows.iter().filter(|(key, stored_value)| !is_intact(key, stored_value));
                 let corrupt: Vec<Vec<u8>> = corrupt.map(|(key, _)| key.clone()).collect();
                 if let Some(mut before) = before.filter(|_| changed.is_none() || !corrupt.is_empty()) {
                     before.rows.retain(|key, _| key == SUMMARY_KEY || !corrupt.contains(key));

@@ -101,7 +101,7 @@ pub(super) struct SledLogScan {
 
 impl SledLogScan {
     fn record_damage(&mut self, lsn: u64) {
-        self.damage = Some(self.damage.map_or(lsn, |known| known.min(lsn)));
+        self.damage = Some(self.damage.map_or(lsn, |previous| previous.min(lsn)));
     }
 }
 
@@ -137,7 +137,7 @@ impl SledSegment {
         while bytes_read < length {
             match file.read_at(&mut bytes[bytes_read..], offset + bytes_read as u64)? {
                 0 => break,
-                more => bytes_read += more,
+                count => bytes_read += count,
             }
         }
         bytes.truncate(bytes_read);

@@ -39,7 +39,7 @@ pub(crate) struct LogEntries {
 fn disk_bytes(location: RecordLocation, payload: Option<&Bytes>) -> u64 {
     match location {
         RecordLocation::Hole => 0,
-        RecordLocation::Disk(at) => u64::from(at.bytes),
+        RecordLocation::Disk(disk_location) => u64::from(disk_location.bytes),
         RecordLocation::Queued(_) => {
             payload.map_or(0, |payload| (RECORD_HEADER_BYTES + payload.len()) as u64)
         }

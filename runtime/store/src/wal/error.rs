@@ -106,8 +106,8 @@ impl WalError {
         let file = file.to_path_buf();
         match error {
             HeaderError::Newer(found) => WalError::NewerVersion { file, found, known: FORMAT_VERSION },
-            HeaderError::Damaged { offset, detail: what } => {
-                WalError::Damaged { file, offset, detail: what.to_owned() }
+            HeaderError::Damaged { offset, detail } => {
+                WalError::Damaged { file, offset, detail: detail.to_owned() }
             }
         }
     }

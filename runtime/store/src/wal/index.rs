@@ -389,22 +389,22 @@ impl WalIndex {
     }
 
     fn retain(&mut self, location: RecordLocation, bytes: usize) {
-        if let RecordLocation::Disk(at) = location {
-            let usage = self.usage.entry(at.segment).or_default();
+        if let RecordLocation::Disk(disk_location) = location {
+            let usage = self.usage.entry(disk_location.segment).or_default();
             usage.records += 1;
             usage.bytes += bytes as u64;
         }
     }
 
     fn release(&mut self, location: RecordLocation) {
-        if let RecordLocation::Disk(at) = location {
-            self.release_bytes(at, u64::from(at.bytes));
+        if let RecordLocation::Disk(disk_location) = location {
+            self.release_bytes(disk_location, u64::from(disk_location.bytes));
         }
     }
 
     fn release_base(&mut self, location: RecordLocation) {
-        if let RecordLocation::Disk(at) = location {
-            self.release_bytes(at, RECORD_HEADER_BYTES as u64);
+        if let RecordLocation::Disk(disk_location) = location {
+            self.release_bytes(disk_location, RECORD_HEADER_BYTES as u64);
         }
     }
 

@@ -360,7 +360,7 @@ impl WalWriter {
         let due = self.end > self.segment.header.file_bytes / PREPARE_AT_FRACTION;
         if let NextSegment::Unprepared { not_before } = &self.next
             && due
-            && not_before.is_none_or(|at| Instant::now() >= at)
+            && not_before.is_none_or(|earliest| Instant::now() >= earliest)
         {
             let start = SegmentPreparation::start(self.core.dir.clone(), self.core.options.segment_bytes);
             self.next = NextSegment::Preparing(start.map_err(&to_wal_error)?);

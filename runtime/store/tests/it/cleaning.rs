@@ -112,8 +112,10 @@ async fn resurrected_segments_are_ignored() {
     // Any of the deletions may have been lost in a power cut.
     for survivors in 1..1 << removed_segments.len().min(4) {
         let mut image = after.clone();
-        for (at, name) in removed_segments.iter().enumerate().filter(|(at, _)| survivors & (1 << at) != 0) {
-            let _ = at;
+        for (index, name) in
+            removed_segments.iter().enumerate().filter(|(index, _)| survivors & (1 << index) != 0)
+        {
+            let _ = index;
             image.0.insert((*name).clone(), before.0[*name].clone());
         }
         let copy = dir.path().join("copy");

@@ -291,7 +291,7 @@ fn small_segments_are_migrated() {
     let source_db = loop {
         match sled::Config::new().path(&path).segment_size(8 << 20).open() {
             Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(5)),
-            opened => break opened.unwrap(),
+            result => break result.unwrap(),
         }
     };
     source_db.iter().map(Result::unwrap).for_each(|(key, value)| drop(copy.insert(key, value).unwrap()));

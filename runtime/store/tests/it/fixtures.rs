@@ -15,7 +15,7 @@ pub(crate) fn silence_sled() {
     ONCE.call_once(|| {
         let hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            if !panic.location().is_some_and(|at| at.file().contains("/sled-")) {
+            if !panic.location().is_some_and(|location| location.file().contains("/sled-")) {
                 hook(panic);
             }
         }));

@@ -99,10 +99,10 @@ async fn corrupt_unmarked_batch_is_dropped() {
     let (states, mut image) = write_short_log(&dir.path().join("wal")).await;
     let (start, end) = *batches(image.last_segment()).last().unwrap();
     image.last_segment()[end..].fill(0);
-    for at in start..end {
+    for offset in start..end {
         let mut corrupt_image = image.clone();
-        corrupt_image.last_segment()[at] ^= 1 << (at % 8);
-        assert_eq!(read_back(&dir.path().join("copy"), &corrupt_image).unwrap(), states[2], "byte {at}");
+        corrupt_image.last_segment()[offset] ^= 1 << (offset % 8);
+        assert_eq!(read_back(&dir.path().join("copy"), &corrupt_image).unwrap(), states[2], "byte {offset}");
     }
 }
 

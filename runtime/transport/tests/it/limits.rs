@@ -84,8 +84,8 @@ async fn callers_within_limit_are_never_rejected() {
             Ok::<_, TransportError>(())
         });
     }
-    while let Some(done) = callers.join_next().await {
-        done.unwrap().unwrap();
+    while let Some(result) = callers.join_next().await {
+        result.unwrap().unwrap();
     }
 }
 

@@ -54,12 +54,12 @@ fn is_call_thread() -> bool {
 async fn exchange(a: &TestNode, b: &TestNode) {
     for (from, to) in [(a, b), (b, a)] {
         let delivered_before = *to.echo.delivered.borrow();
-        for sent in 1..=10 {
+        for sent_count in 1..=10 {
             from.net
                 .send(to.id, to.address(), TrafficClass::Appends, Bytes::from("x"), test_deadline())
                 .await
                 .unwrap();
-            wait_for_count(&to.echo.delivered, delivered_before + sent).await;
+            wait_for_count(&to.echo.delivered, delivered_before + sent_count).await;
             assert_eq!(from.request(to, TrafficClass::Control, b"later").await.unwrap(), "later");
         }
     }

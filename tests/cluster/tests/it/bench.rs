@@ -155,9 +155,9 @@ fn reported_calls_match_guest_count() {
 fn reports_failures_when_node_dies() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
-        for through in ["all", "owner"] {
+        for route in ["all", "owner"] {
             let total_before = guest_total(cluster)?;
-            let args = ["--clients", "8", "--seconds", "8", "--warm-up", "0", "--through", through];
+            let args = ["--clients", "8", "--seconds", "8", "--warm-up", "0", "--through", route];
             let (child, line) = start_bench(cluster, &args)?;
             ensure!(line.contains(" ok "), "no line about the first second: {line:?}");
             cluster.kill(2)?;
@@ -171,15 +171,12 @@ fn reports_failures_when_node_dies() {
             };
             let (ok, failed_count, unknown) =
                 (number(lane, "ok")?, number(lane, "failed")?, failures_with("unknown"));
-            ensure!(
-                failed_count > 0 && failures_with("no") > 0,
-                "no call through {through} failed: {lane:#}"
-            );
+            ensure!(failed_count > 0 && failures_with("no") > 0, "no call through {route} failed: {lane:#}");
             ensure!(ok > failed_count, "calls to the other nodes did not continue: {lane:#}");
             let guest_count = guest_total(cluster)? - total_before;
             ensure!(
                 (ok..=ok + unknown).contains(&guest_count),
-                "through {through}, {guest_count} calls were counted, {ok} reported and {unknown} unknown: {lane:#}"
+                "through {route}, {guest_count} calls were counted, {ok} reported and {unknown} unknown: {lane:#}"
             );
             cluster.restart(2)?;
             cluster.wait_for_members(3, shardloom_harness::cluster::READY_TIMEOUT)?;

@@ -47,9 +47,9 @@ fn accepts_any_utf8_key() {
     with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
         for key in ["a/b/c", "..", ".", "süß 蟹", "a?b=c#d", "100%", " ", "%2e%2e", "+"] {
-            for through in 0..2 {
-                let reply = cluster.call(through, "words", key, "add", b"1")?.ensure_ok().context(key)?;
-                ensure!(reply.text().trim() == (through + 1).to_string(), "{key:?}: {}", reply.text());
+            for entry_node in 0..2 {
+                let reply = cluster.call(entry_node, "words", key, "add", b"1")?.ensure_ok().context(key)?;
+                ensure!(reply.text().trim() == (entry_node + 1).to_string(), "{key:?}: {}", reply.text());
             }
         }
         let reply = cluster.request(0, "POST", "/v1/call/words/%FF%FE").send()?;

@@ -118,10 +118,11 @@ fn wait_until_flushed(cluster: &Cluster) -> Result<()> {
 fn flip(data: &Path, value: &str) -> Result<()> {
     let file = data.join("state.db/db");
     let mut bytes = fs::read(&file)?;
-    let offsets: Vec<usize> =
-        (0..bytes.len() - value.len()).filter(|at| bytes[*at..].starts_with(value.as_bytes())).collect();
+    let offsets: Vec<usize> = (0..bytes.len() - value.len())
+        .filter(|offset| bytes[*offset..].starts_with(value.as_bytes()))
+        .collect();
     ensure!(!offsets.is_empty(), "{value:?} is not in {}", file.display());
-    offsets.into_iter().for_each(|at| bytes[at + 4] ^= 8);
+    offsets.into_iter().for_each(|offset| bytes[offset + 4] ^= 8);
     Ok(fs::write(&file, bytes)?)
 }
 

@@ -262,7 +262,7 @@ fn grants_reach_localhost_but_not_nodes() -> Result<()> {
     let host = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let (host_address, node) = (host.local_addr()?.to_string(), format!("127.0.0.1:{}", dev.port));
     let component = artefacts::guest("web-faulty")?.display().to_string();
-    let grants = [&host_address, &node].map(|at| format!("--grant=http:{at}"));
+    let grants = [&host_address, &node].map(|address| format!("--grant=http:{address}"));
     dev.cli(&["deploy", &component, "--key-from", "path:1", &grants[0], &grants[1]])?;
     std::thread::spawn(move || {
         let (stream, _) = host.accept()?;
@@ -271,11 +271,12 @@ fn grants_reach_localhost_but_not_nodes() -> Result<()> {
     });
     // Use an address that a node bound only to 127.0.0.1 would not serve.
     let url = format!("http://127.0.0.2:{}/w/web-faulty/fetch", dev.port);
-    for (at, expected) in [(host_address, "200: hello"), (node, "error: ErrorCode::DestinationIpProhibited")]
+    for (address, expected) in
+        [(host_address, "200: hello"), (node, "error: ErrorCode::DestinationIpProhibited")]
     {
         let body =
-            HttpClient::new().request("POST", &url).body(format!("http://{at}/healthz")).send()?.text();
-        ensure!(body == expected, "{at}: {body}");
+            HttpClient::new().request("POST", &url).body(format!("http://{address}/healthz")).send()?.text();
+        ensure!(body == expected, "{address}: {body}");
     }
     dev.stop()
 }

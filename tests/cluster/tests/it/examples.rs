@@ -120,29 +120,25 @@ fn run_readme_within(cluster: &Cluster, example: &str, timeout: Duration) -> Res
 }
 
 /// Runs one step and compares its output.
-fn check_step(
-    cluster: &Cluster,
-    files: &Path,
-    ReadmeStep { args: words, output }: &ReadmeStep,
-) -> Result<()> {
-    let process_output = run(cluster, files, words.clone())?;
+fn check_step(cluster: &Cluster, files: &Path, ReadmeStep { args, output }: &ReadmeStep) -> Result<()> {
+    let process_output = run(cluster, files, args.clone())?;
     let (stdout, stderr) =
         (String::from_utf8_lossy(&process_output.stdout), String::from_utf8_lossy(&process_output.stderr));
     let expects_error = output.starts_with(ERROR_PREFIX);
     ensure!(
         process_output.status.success() != expects_error,
-        "{words:?} exited with {}: {stderr}",
+        "{args:?} exited with {}: {stderr}",
         process_output.status
     );
     let actual = if expects_error { stderr.trim() } else { stdout.trim() };
-    ensure!(output.is_empty() || actual == output, "{words:?}\nprinted {actual}\nexpected {output}");
+    ensure!(output.is_empty() || actual == output, "{args:?}\nprinted {actual}\nexpected {output}");
     Ok(())
 }
 
 /// Runs a `shardloom` or `curl` command. `curl` runs in `files`, and is redirected from the README's
 /// addresses to the test's nodes.
-fn run(cluster: &Cluster, files: &Path, mut words: Vec<String>) -> Result<Output> {
-    let program = words.remove(0);
+fn run(cluster: &Cluster, files: &Path, mut args: Vec<String>) -> Result<Output> {
+    let program = args.remove(0);
     if program == "curl" {
         let mut curl = Command::new("curl");
         // Leave the URLs as written, because cookies are stored by address.
@@ -150,10 +146,10 @@ fn run(cluster: &Cluster, files: &Path, mut words: Vec<String>) -> Result<Output
             let (documented_address, actual) = (authority(node), cluster.url(index, ""));
             curl.args(["--connect-to", &format!("{documented_address}:{}", authority(&actual))]);
         }
-        return curl.current_dir(files).args(words).output().context("cannot start `curl`");
+        return curl.current_dir(files).args(args).output().context("cannot start `curl`");
     }
-    let words: Vec<String> = words.into_iter().map(resolve_guest_path).collect::<Result<_>>()?;
-    cluster.cli_output(&words.iter().map(String::as_str).collect::<Vec<_>>())
+    let args: Vec<String> = args.into_iter().map(resolve_guest_path).collect::<Result<_>>()?;
+    cluster.cli_output(&args.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 /// Returns the host and port of a node's URL.
@@ -212,8 +208,8 @@ fn split_command(command: &str) -> Vec<String> {
 fn parses_console_blocks() {
     let readme = "$ not this\n```console\n$ shardloom call a --body '{\"b\": 1}' ''\none\ntwo\n$ shardloom status\n```\n\
                   text\n```sh\n$ nor this\n```\n";
-    let step = |words: &[&str], output: &str| ReadmeStep {
-        args: words.iter().map(|word| (*word).to_owned()).collect(),
+    let step = |args: &[&str], output: &str| ReadmeStep {
+        args: args.iter().map(|word| (*word).to_owned()).collect(),
         output: output.to_owned(),
     };
     let expected = [

@@ -122,8 +122,8 @@ fn counts_failures_and_manages_dead_letters() {
         ensure!(cluster.cli(&["timers", "w"])?.contains("daily"), "the repeating timer is missing");
         // A timer that is set again between the listing and the change is no longer a dead letter.
         cluster.call(0, "w", "bob", "set", b"once +600000 add 1")?.ensure_ok()?;
-        for act in ["run", "drop"] {
-            let change = json!({ "key": "bob", "name": "once", "act": act, "given_up": true }).to_string();
+        for action in ["run", "drop"] {
+            let change = json!({ "key": "bob", "name": "once", "act": action, "given_up": true }).to_string();
             let reply = cluster.admin(0, "POST", "/v1/workloads/w/timers").body(change).send()?;
             ensure!(reply.code() == "not-found", "{reply:?}");
         }

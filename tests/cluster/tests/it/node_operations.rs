@@ -29,10 +29,10 @@ fn rebalance(cluster: &Cluster) -> Result<usize> {
     run_timed(cluster, &["rebalance", "now", "--plan", id])?;
     cluster.wait("the plan to be executed", MOVE_TIMEOUT, |cluster| {
         let owners = owners(cluster)?;
-        for planned in &moves {
-            let shard = planned["shard"].as_u64().context("no shard")? as usize;
+        for planned_move in &moves {
+            let shard = planned_move["shard"].as_u64().context("no shard")? as usize;
             ensure!(
-                owners[shard].as_deref() == planned["to"].as_str(),
+                owners[shard].as_deref() == planned_move["to"].as_str(),
                 "shard {shard} is at {:?}",
                 owners[shard]
             );
@@ -97,11 +97,11 @@ fn any_unique_identifier_selects_node() {
         cluster.wait_for_members(3, READY_TIMEOUT)?;
         let id = cluster.id_of(third)?;
         let address = cluster.node(third).addresses.http.to_string();
-        for (act, named) in
+        for (action, identifier) in
             [("quarantine", "third"), ("release", &id[..8]), ("quarantine", &address), ("release", "Third")]
         {
-            let output = cluster.cli(&["node", act, named])?;
-            ensure!(output.contains(&id), "{act} {named}: {output}");
+            let output = cluster.cli(&["node", action, identifier])?;
+            ensure!(output.contains(&id), "{action} {identifier}: {output}");
         }
         ensure!(cluster.cli(&["nodes"])?.contains(" third "), "the name is not shown");
         cluster.kill(third)?;

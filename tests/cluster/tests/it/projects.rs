@@ -269,8 +269,8 @@ fn go_project_works_in_both_styles() -> Result<()> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let path = std::env::join_paths([tool("go/go/bin")].into_iter().chain(std::env::split_paths(&path)))?;
     let variables = [("PATH", PathBuf::from(path))];
-    for (name, more) in [("greeter", None), ("site", Some("--http"))] {
-        let new_args = ["new", name, "--lang", "go"].into_iter().chain(more).collect::<Vec<_>>();
+    for (name, extra_flag) in [("greeter", None), ("site", Some("--http"))] {
+        let new_args = ["new", name, "--lang", "go"].into_iter().chain(extra_flag).collect::<Vec<_>>();
         run_offline_ok(root, &new_args, &variables)?;
         let mut go = Command::new("go");
         clean_environment(&mut go, &root.join(name));

@@ -69,8 +69,8 @@ fn large_bodies_stream_through_any_node() {
         let file = file.display().to_string();
         let upload = ["-T", file.as_str(), "-X", "POST"];
 
-        for via in 0..cluster.size() {
-            let response = curl(cluster, via, "/w/files/echo", &upload)?;
+        for entry_node in 0..cluster.size() {
+            let response = curl(cluster, entry_node, "/w/files/echo", &upload)?;
             ensure!(
                 response.status == 200 && response.body == bytes,
                 "{}: {} bytes",
@@ -78,18 +78,18 @@ fn large_bodies_stream_through_any_node() {
                 response.body.len()
             );
             ensure!(response.redirects == 0, "the node redirected instead of forwarding the body");
-            let response = curl(cluster, via, "/w/server/echo", &upload)?;
+            let response = curl(cluster, entry_node, "/w/server/echo", &upload)?;
             ensure!(
                 response.status == 200 && response.body == bytes,
                 "{}: {} bytes",
                 response.status,
                 response.body.len()
             );
-            let response = curl(cluster, via, "/w/server/stream-body", &[])?;
+            let response = curl(cluster, entry_node, "/w/server/stream-body", &[])?;
             ensure!(response.text().lines().count() == 5, "{}", response.text());
-            let response = curl(cluster, via, &format!("/w/files/bytes?{LARGE_BYTES}"), &[])?;
+            let response = curl(cluster, entry_node, &format!("/w/files/bytes?{LARGE_BYTES}"), &[])?;
             ensure!((response.status, response.body.len()) == (200, LARGE_BYTES), "{}", response.body.len());
-            let response = curl(cluster, via, "/w/whole/echo", &upload)?;
+            let response = curl(cluster, entry_node, "/w/whole/echo", &upload)?;
             ensure!(response.status == 413, "an oversized buffered body got status {}", response.status);
         }
         let listing = cluster.cli(&["workloads"])?;
@@ -105,21 +105,21 @@ fn writes_rejected_after_response_headers() {
         let file = cluster.directory().join("large");
         let bytes = write_large_file(&file)?;
         let file = file.display().to_string();
-        for via in 0..cluster.size() {
-            let response = curl(cluster, via, "/w/files/count", &["-T", &file, "-X", "POST"])?;
+        for entry_node in 0..cluster.size() {
+            let response = curl(cluster, entry_node, "/w/files/count", &["-T", &file, "-X", "POST"])?;
             ensure!(
                 (response.status, response.text()) == (200, bytes.len().to_string()),
                 "{}",
                 response.text()
             );
-            let response = curl(cluster, via, "/w/files/late", &[])?;
+            let response = curl(cluster, entry_node, "/w/files/late", &[])?;
             let text = response.text();
             ensure!(
                 text.contains("refused") && text.contains("response headers were sent"),
                 "{}",
                 text.trim()
             );
-            let response = curl(cluster, via, "/w/files/kept", &[])?;
+            let response = curl(cluster, entry_node, "/w/files/kept", &[])?;
             ensure!(response.text() == format!("count={LARGE_BYTES}\nearly=kept\n"), "{}", response.text());
         }
         let owner = cluster.request(0, "GET", "/w/files/kept").header("x-key", "one").send()?;

@@ -116,9 +116,10 @@ fn find_order<M: Model>(mut search: Search<'_, M>) -> Result<(), LinearizeError>
 
 impl<'a, M: Model> Search<'a, M> {
     fn new(operations: &'a [Operation<M>], is_strict: bool) -> Self {
-        let with_answer = |op: &'a Operation<M>| op.end.as_ref().map(|(at, answer)| (op, *at, answer));
+        let with_answer =
+            |op: &'a Operation<M>| op.end.as_ref().map(|(ended_at, answer)| (op, *ended_at, answer));
         let mut completed: Vec<_> = operations.iter().filter_map(with_answer).collect();
-        completed.sort_by_key(|(op, at, _)| (op.invoked, *at));
+        completed.sort_by_key(|(op, ended_at, _)| (op.invoked, *ended_at));
         let pending: Vec<_> = operations.iter().filter(|op| op.end.is_none()).collect();
         let (applied, pending_applied) =
             (vec![0; completed.len().div_ceil(WORD_BITS)], vec![0; pending.len().div_ceil(WORD_BITS)]);
@@ -239,7 +240,7 @@ impl<'a, M: Model> Search<'a, M> {
         for op in self.pending.iter().filter(|op| op.invoked <= cutoff_time).take(REPORTED_OPERATIONS_MAX) {
             let (client, call) = (op.client, &op.call);
             let cutoff = op.cutoff.filter(|_| self.is_strict);
-            let end = cutoff.map_or("no answer".to_owned(), |at| format!("unknown at {at} ns"));
+            let end = cutoff.map_or("no answer".to_owned(), |time_ns| format!("unknown at {time_ns} ns"));
             message += &format!("\n  {:>14} on, client {client}: {call:?}, {end}", op.invoked);
         }
         message

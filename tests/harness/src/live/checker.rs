@@ -16,8 +16,8 @@ const CONTEXT_OBSERVATIONS: usize = 6;
 /// Fails with the first violation, if there is one.
 pub(super) fn verify(history: &RoomHistory) -> Result<()> {
     check_all_left(&history.notes)?;
-    for (client, observed) in history.listeners() {
-        check_order(observed, &history.notes).context(client)?;
+    for (client, observations) in history.listeners() {
+        check_order(observations, &history.notes).context(client)?;
     }
     let counts = counts(history)?;
     check_final_state(history, &counts)?;
@@ -75,16 +75,16 @@ impl ClientView {
     fn observe(&mut self, observation: &Observation, notes: &[String]) -> Result<()> {
         match (observation, self.count) {
             (Observation::Unexpected(text), _) => bail!("unexpected message {text:?}"),
-            (Observation::State(count), known) => {
-                ensure!(Some(*count) >= known, "the state {count} is older than {known:?}");
+            (Observation::State(count), last_count) => {
+                ensure!(Some(*count) >= last_count, "the state {count} is older than {last_count:?}");
                 self.may_skip_notes = true;
             }
             (_, None) => bail!("an event arrived before the first state"),
-            (Observation::Added(count, _), Some(known)) => {
-                ensure!(*count == known + 1, "{count} follows {known}")
+            (Observation::Added(count, _), Some(last_count)) => {
+                ensure!(*count == last_count + 1, "{count} follows {last_count}")
             }
-            (Observation::QueryResult(count), Some(known)) => {
-                ensure!(*count >= known, "a query returned {count} after {known}")
+            (Observation::QueryResult(count), Some(last_count)) => {
+                ensure!(*count >= last_count, "a query returned {count} after {last_count}")
             }
             (Observation::Presence(note), _) => {
                 let line = notes.iter().position(|line| line == note);
@@ -111,9 +111,11 @@ fn counts(history: &RoomHistory) -> Result<BTreeMap<&str, u64>> {
         RoomWriteOutcome::Failed | RoomWriteOutcome::Unknown => None,
     });
     let events =
-        history.listeners().flat_map(|(_, observed)| observed).filter_map(|(_, observed)| match observed {
-            Observation::Added(count, body) => Some((*count, body.as_str())),
-            _ => None,
+        history.listeners().flat_map(|(_, observation)| observation).filter_map(|(_, observation)| {
+            match observation {
+                Observation::Added(count, body) => Some((*count, body.as_str())),
+                _ => None,
+            }
         });
     let (mut counts, mut bodies) = (BTreeMap::new(), BTreeMap::new());
     for (count, body) in replies.chain(events) {
@@ -130,9 +132,11 @@ fn counts(history: &RoomHistory) -> Result<BTreeMap<&str, u64>> {
 
 fn check_final_state(history: &RoomHistory, counts: &BTreeMap<&str, u64>) -> Result<()> {
     let observed_counts =
-        history.listeners().flat_map(|(_, observed)| observed).filter_map(|(_, observed)| match observed {
-            Observation::QueryResult(count) => Some(*count),
-            other => other.cursor(),
+        history.listeners().flat_map(|(_, observation)| observation).filter_map(|(_, observation)| {
+            match observation {
+                Observation::QueryResult(count) => Some(*count),
+                other => other.cursor(),
+            }
         });
     let (highest, last) =
         (observed_counts.chain(counts.values().copied()).max().unwrap_or_default(), history.count);

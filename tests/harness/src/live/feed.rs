@@ -51,8 +51,8 @@ impl Feed {
     pub fn read(&mut self) -> Result<Option<EventBlock>> {
         loop {
             let end = if self.has_head { "\n\n" } else { "\r\n\r\n" };
-            if let Some(at) = self.buffer.find(end) {
-                let lines: String = self.buffer.drain(..at + end.len()).collect();
+            if let Some(offset) = self.buffer.find(end) {
+                let lines: String = self.buffer.drain(..offset + end.len()).collect();
                 if self.has_head {
                     return Ok(Some(EventBlock::decode(&lines)));
                 }
@@ -63,8 +63,8 @@ impl Feed {
             let mut bytes = [0; 4096];
             match self.stream.read(&mut bytes) {
                 Err(error) if is_timeout(&error) => return Ok(None),
-                read => {
-                    let count = read?;
+                result => {
+                    let count = result?;
                     ensure!(count > 0, "the feed has ended");
                     self.buffer += &String::from_utf8_lossy(&bytes[..count]);
                 }

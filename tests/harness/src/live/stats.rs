@@ -37,7 +37,7 @@ impl LiveStats {
     pub(super) fn from_history(history: &RoomHistory, healed_at: Duration) -> Result<Self> {
         let mut stats = Self::default();
         let counts = history.all_writes().filter_map(|write| match write.outcome {
-            RoomWriteOutcome::Acknowledged(count, at) if at <= healed_at => Some(count),
+            RoomWriteOutcome::Acknowledged(count, time) if time <= healed_at => Some(count),
             _ => None,
         });
         let newest = counts.max().unwrap_or_default();
@@ -53,7 +53,7 @@ impl LiveStats {
             let leave_event = Observation::Presence(format!("left {name}"));
             let observations = history.subscribers.iter().flat_map(|subscriber| &subscriber.observations);
             let notified_at =
-                observations.filter(|(_, observed)| *observed == leave_event).map(|(at, _)| *at).min();
+                observations.filter(|(_, observed)| *observed == leave_event).map(|(time, _)| *time).min();
             stats.close_delay =
                 stats.close_delay.max(notified_at.unwrap_or_default().saturating_sub(session.ended));
             stats.sockets += 1;
@@ -66,15 +66,15 @@ impl LiveStats {
     fn add(&mut self, subscriber: &SubscriberHistory, newest: u64, healed_at: Duration) {
         self.resumes += subscriber.resumes;
         let mut cursor = None;
-        for (at, observed) in &subscriber.observations {
-            if let (Observation::State(count), Some(cursor)) = (observed, cursor) {
+        for (observed_at, observation) in &subscriber.observations {
+            if let (Observation::State(count), Some(cursor)) = (observation, cursor) {
                 self.states += 1;
                 self.states_near += u64::from(*count < cursor + NEAR);
             }
             if !subscriber.is_churning && cursor < Some(newest) {
-                self.caught_up = self.caught_up.max(at.saturating_sub(healed_at));
+                self.caught_up = self.caught_up.max(observed_at.saturating_sub(healed_at));
             }
-            cursor = observed.cursor().or(cursor);
+            cursor = observation.cursor().or(cursor);
         }
     }
 
@@ -107,12 +107,12 @@ impl fmt::Display for LiveStats {
             caught_up,
             sockets,
             broken,
-            close_delay: told,
+            close_delay,
         } = self;
         write!(
             f,
             "{events} events, {returns} returns, the state again {states} times ({states_near} near), caught up {caught_up:.1?} \
-             after the fault; {sockets} sockets, {broken} broken, ends told within {told:.1?}"
+             after the fault; {sockets} sockets, {broken} broken, ends told within {close_delay:.1?}"
         )
     }
 }

@@ -223,9 +223,9 @@ impl<'a> SharedClient<'a> {
     ) -> Option<S::Answer> {
         let invoked_at = self.nanoseconds(Instant::now());
         let (end, cutoff) = match self.send::<S>(key, &call) {
-            CallOutcome::Answered(at, answer) => (Some((at, answer)), None),
+            CallOutcome::Answered(ended_at, answer) => (Some((ended_at, answer)), None),
             CallOutcome::Unknown => (None, None),
-            CallOutcome::UnknownAt(at) => (None, Some(at)),
+            CallOutcome::UnknownAt(ended_at) => (None, Some(ended_at)),
             CallOutcome::NotExecuted => return None,
         };
         let answer = end.as_ref().map(|(_, answer)| answer.clone());
@@ -268,7 +268,7 @@ impl<'a> SharedClient<'a> {
                 AttemptOutcome::Unknown(error_text) => {
                     outcome = match (outcome, replied_at) {
                         (CallOutcome::Unknown, _) | (_, None) => CallOutcome::Unknown,
-                        (_, Some(at)) => CallOutcome::UnknownAt(self.nanoseconds(at)),
+                        (_, Some(ended_at)) => CallOutcome::UnknownAt(self.nanoseconds(ended_at)),
                     };
                     self.handle_failure(error_text);
                 }

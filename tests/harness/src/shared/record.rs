@@ -115,10 +115,10 @@ struct AnswerTimes {
 impl AnswerTimes {
     fn add<M: Model>(&mut self, history: &History<M>) {
         self.keys += history.keys().count() as u64;
-        let end = |operation: &Operation<M>| operation.end.as_ref().map(|(at, _)| *at);
+        let end = |operation: &Operation<M>| operation.end.as_ref().map(|(answered_at, _)| *answered_at);
         for end in history.operations().map(end) {
             match end {
-                Some(at) => self.answered.push(at),
+                Some(answered_at) => self.answered.push(answered_at),
                 None => self.pending += 1,
             }
         }

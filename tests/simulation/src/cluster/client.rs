@@ -151,7 +151,7 @@ impl ClusterSimulation {
             // The reply to this attempt may be lost as well.
             RequestStatus::New => self.execute_write(owner, shard, write),
             // Do not reply until the write is committed.
-            RequestStatus::Executed(at) if Some(at) > committed => Ok(()),
+            RequestStatus::Executed(position) if Some(position) > committed => Ok(()),
             RequestStatus::Executed(_) | RequestStatus::Forgotten => {
                 self.retries.finish(write);
                 Ok(())

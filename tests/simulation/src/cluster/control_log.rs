@@ -100,15 +100,15 @@ impl AppliedState {
         let changed_shards = match decision {
             LeaderDecision::Blank => Vec::new(),
             LeaderDecision::Propose(changes) => self.control.apply_propose(self.index, changes),
-            LeaderDecision::Commit(decided, epoch, shards) => {
-                self.control.apply_commit_with_rules(self.rules, entry_term, *decided, *epoch, shards)
+            LeaderDecision::Commit(decided_term, epoch, shards) => {
+                self.control.apply_commit_with_rules(self.rules, entry_term, *decided_term, *epoch, shards)
             }
             LeaderDecision::Members(members) => {
                 self.members.clone_from(members);
                 Vec::new()
             }
-            LeaderDecision::BoundLeases(decided, ms) => {
-                self.leases.apply(entry_term, *decided, *ms);
+            LeaderDecision::BoundLeases(decided_term, ms) => {
+                self.leases.apply(entry_term, *decided_term, *ms);
                 Vec::new()
             }
         };

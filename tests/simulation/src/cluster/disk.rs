@@ -163,11 +163,11 @@ impl Disk {
     pub(super) fn checkpoint(&mut self, shard: ShardId) -> Position {
         let affects_shard = |record: &Record| match record {
             Record::Seal { .. } => false,
-            Record::Append { shard: of, .. }
-            | Record::Snapshot { shard: of, .. }
-            | Record::Restore { shard: of, .. }
-            | Record::Truncate { shard: of, .. }
-            | Record::Drop { shard: of } => *of == shard,
+            Record::Append { shard: record_shard, .. }
+            | Record::Snapshot { shard: record_shard, .. }
+            | Record::Restore { shard: record_shard, .. }
+            | Record::Truncate { shard: record_shard, .. }
+            | Record::Drop { shard: record_shard } => *record_shard == shard,
         };
         if self.queue.iter().any(|(_, record)| affects_shard(record)) {
             return Position(0);

@@ -177,10 +177,10 @@ impl Oracle {
         let history = &mut self.shards[shard.index()];
         for (i, value) in values.iter().enumerate() {
             match history.applied.get(start + i) {
-                Some(known) if known != value => {
+                Some(known_value) if known_value != value => {
                     let position = start + i + 1;
                     return Err(Violation(format!(
-                        "(a) shard {shard}: {node} applies {value:?} at {position} where another applied {known:?}"
+                        "(a) shard {shard}: {node} applies {value:?} at {position} where another applied {known_value:?}"
                     )));
                 }
                 Some(_) => {}

@@ -31,7 +31,7 @@ impl ClusterSimulation {
             self.queue.push(self.now + 20 * MS, ClusterEvent::Decide);
             return Ok(());
         }
-        let Some(ControlWrite { from, decision, ticket, .. }) = self.log.writes.pop_front() else {
+        let Some(ControlWrite { from, decision, ticket: write_id, .. }) = self.log.writes.pop_front() else {
             return Ok(());
         };
         // A former leader's write is either lost or forwarded to the current leader, which appends it in its
@@ -42,7 +42,9 @@ impl ClusterSimulation {
         let is_notified = !is_lost || self.random.permille(500);
         let applied = match self.nodes.get_mut(&from).and_then(|node| node.process.as_mut()) {
             Some(process) => {
-                process.written.extend(ticket.filter(|_| is_notified).map(|ticket| (commit_index, ticket)));
+                process
+                    .written
+                    .extend(write_id.filter(|_| is_notified).map(|write_id| (commit_index, write_id)));
                 process.applied.index
             }
             None => 0,
@@ -59,9 +61,9 @@ impl ClusterSimulation {
             return Ok(());
         };
         let applied = process.applied.index;
-        let tickets: Vec<_> = process.written.extract_if(.., |(at, _)| *at <= applied).collect();
-        for (_, ticket) in tickets {
-            self.leader_step(id, LeaderEvent::Written { write_id: ticket })?;
+        let tickets: Vec<_> = process.written.extract_if(.., |(index, _)| *index <= applied).collect();
+        for (_, write_id) in tickets {
+            self.leader_step(id, LeaderEvent::Written { write_id })?;
         }
         Ok(())
     }

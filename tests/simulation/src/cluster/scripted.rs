@@ -124,7 +124,7 @@ impl ScriptedCluster {
         while !stop_text.is_some_and(|text| self.transcript.contains(text)) {
             match self.events.pop_front() {
                 Some(ScriptEvent::Deliver { from, to, message }) => self.deliver(from, to, message)?,
-                Some(ScriptEvent::Sync(id, upto)) => self.sync(id, upto)?,
+                Some(ScriptEvent::Sync(id, synced_seq)) => self.sync(id, synced_seq)?,
                 Some(ScriptEvent::CatchUp(id)) => self.catch_up(id)?,
                 Some(ScriptEvent::Written(id, write_id)) => {
                     self.leader_step(id, LeaderEvent::Written { write_id })?

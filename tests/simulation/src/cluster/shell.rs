@@ -33,10 +33,10 @@ impl ClusterSimulation {
                 let snapshot = node.disk.store_snapshot(snapshot);
                 self.node_step(to, NodeEvent::SnapshotArrived { from, shard, base, snapshot })
             }
-            WireMessage::Heartbeat(term, sent) => self.handle_heartbeat(from, to, term, sent),
-            WireMessage::HeartbeatAck(term, sent, unheard) => {
+            WireMessage::Heartbeat(term, sent_at) => self.handle_heartbeat(from, to, term, sent_at),
+            WireMessage::HeartbeatAck(term, sent_at, unheard) => {
                 self.handle_last_contact(from, to, term, unheard)?;
-                self.handle_heartbeat_ack(from, to, term, sent)
+                self.handle_heartbeat_ack(from, to, term, sent_at)
             }
         }
     }
@@ -107,9 +107,9 @@ impl ClusterSimulation {
                     });
                 }
             }
-            NodeCommand::LeaseUntil(until) => {
+            NodeCommand::LeaseUntil(expiry) => {
                 if let Some(process) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut()) {
-                    process.lease_until = until;
+                    process.lease_until = expiry;
                 }
             }
             NodeCommand::Sequenced { shard, position } => self.handle_sequenced(id, shard, position),
@@ -162,12 +162,12 @@ impl ClusterSimulation {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let (boot, lag, newest) = (node.boot, node.disk_lag, node.disk.newest_unsynced());
         let Some(process) = node.process.as_mut().filter(|process| !process.syncing) else { return };
-        if let Some(upto) = newest {
+        if let Some(last_write) = newest {
             process.syncing = true;
             let slow = !faults_disabled && self.random.permille(30);
             let delay =
                 if slow { self.random.range(1, 300) * MS } else { self.random.range(100_000, 4 * MS) };
-            self.queue.push(self.now + delay + lag, ClusterEvent::Synced(id, boot, upto));
+            self.queue.push(self.now + delay + lag, ClusterEvent::Synced(id, boot, last_write));
         }
     }
 
@@ -253,30 +253,30 @@ impl ClusterSimulation {
                 LeaderCommand::Send { to, message } => {
                     self.send(id, to, WireMessage::Peer(PeerMessage::FromLeader(message)));
                 }
-                LeaderCommand::Propose { write_id: ticket, changes } => {
+                LeaderCommand::Propose { write_id, changes } => {
                     self.log_trace(|| format!("{id} proposes {changes:?}"));
                     let term = leader_term.unwrap_or_default();
                     self.start_write(ControlWrite {
                         from: id,
                         term,
                         decision: LeaderDecision::Propose(changes),
-                        ticket: Some(ticket),
+                        ticket: Some(write_id),
                     });
                 }
-                LeaderCommand::Commit { write_id: ticket, epoch, term, shards } => {
+                LeaderCommand::Commit { write_id, epoch, term, shards } => {
                     self.log_trace(|| format!("{id} commits {epoch} for {shards:?} in term {term}"));
                     let decision = LeaderDecision::Commit(term, epoch, shards);
                     let term = leader_term.unwrap_or_default();
-                    self.start_write(ControlWrite { from: id, term, decision, ticket: Some(ticket) });
+                    self.start_write(ControlWrite { from: id, term, decision, ticket: Some(write_id) });
                 }
                 LeaderCommand::SetLeaseBound { .. } if !self.log.at_level_4 => {}
-                LeaderCommand::SetLeaseBound { write_id: ticket, term, ms } => {
+                LeaderCommand::SetLeaseBound { write_id, term, ms } => {
                     self.log_trace(|| format!("{id} lets leases run for {ms} ms, in term {term}"));
                     let decision = LeaderDecision::BoundLeases(term, ms);
                     let term = leader_term.unwrap_or_default();
-                    self.start_write(ControlWrite { from: id, term, decision, ticket: Some(ticket) });
+                    self.start_write(ControlWrite { from: id, term, decision, ticket: Some(write_id) });
                 }
-                LeaderCommand::Quarantine { write_id: ticket, node, outages, .. } => {
+                LeaderCommand::Quarantine { write_id, node, outages, .. } => {
                     self.log_trace(|| format!("{id} has {node} quarantined after {outages} outages"));
                     let mut members = self.log.newest.members.clone();
                     let live = |member: &&mut Member| {
@@ -288,7 +288,7 @@ impl ClusterSimulation {
                         .for_each(|member| member.status = MemberStatus::Quarantined);
                     let (decision, term) =
                         (LeaderDecision::Members(members), leader_term.unwrap_or_default());
-                    self.start_write(ControlWrite { from: id, term, decision, ticket: Some(ticket) });
+                    self.start_write(ControlWrite { from: id, term, decision, ticket: Some(write_id) });
                 }
                 LeaderCommand::Alarm(alarm) => self.log_trace(|| format!("{id}: {alarm:?}")),
             }

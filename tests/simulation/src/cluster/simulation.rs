@@ -158,7 +158,7 @@ impl ClusterSimulation {
         match event {
             ClusterEvent::Tick(id, boot) => self.tick(id, boot),
             ClusterEvent::Deliver(from, to, wire) => self.deliver(from, to, wire),
-            ClusterEvent::Synced(id, boot, upto) => self.synced(id, boot, upto),
+            ClusterEvent::Synced(id, boot, last_write) => self.synced(id, boot, last_write),
             ClusterEvent::Apply(id, boot) => self.apply(id, boot),
             ClusterEvent::Drained(id, boot, shards) => match self.is_running(id, boot) {
                 true => self.node_step(id, NodeEvent::Drained { shards }),

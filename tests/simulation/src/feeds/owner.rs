@@ -182,7 +182,10 @@ impl FeedOwner {
     /// Returns the packets that may now pass the output gate.
     pub(super) fn release(&mut self) -> Vec<FeedPacket> {
         let committed = self.log.committed();
-        self.gated.extract_if(.., |(upto, ..)| *upto <= committed).map(|(_, packet, _)| packet).collect()
+        self.gated
+            .extract_if(.., |(gate_position, ..)| *gate_position <= committed)
+            .map(|(_, packet, _)| packet)
+            .collect()
     }
 
     /// Fails over to a new owner, which has only its log. Pending queries are routed to it.

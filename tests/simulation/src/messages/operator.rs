@@ -94,7 +94,7 @@ impl MessageSimulation {
         // A message addressed to a deleted state is restored with the others if it has not left its sender
         // yet.
         self.optional.extend(
-            self.sender.state().messages.iter().filter(|sent| sent.number <= self.last_before_delete),
+            self.sender.state().messages.iter().filter(|message| message.number <= self.last_before_delete),
         );
         let history = RestoreHistory { origin: self.control.history.origin + 1, restored: Some(1) };
         self.control = ControlState { index: 1, deleted_at: 0, history, ..self.control };

@@ -58,18 +58,18 @@ impl DiskContents {
     fn apply(&mut self, queued_write: &QueuedWrite) {
         match queued_write {
             QueuedWrite::Seal(epoch) => self.seal = *epoch,
-            QueuedWrite::Append(previous, cells) => {
+            QueuedWrite::Append(previous, entries) => {
                 self.cells.truncate(previous.0 as usize);
-                self.cells.extend(cells);
+                self.cells.extend(entries);
             }
-            QueuedWrite::Install(base, cells) => {
+            QueuedWrite::Install(base, entries) => {
                 self.base = *base;
-                self.cells.clone_from(cells);
+                self.cells.clone_from(entries);
             }
-            QueuedWrite::Restore(base, cells) => {
-                let log = self.cells.split_off(cells.len().min(self.cells.len()));
+            QueuedWrite::Restore(base, entries) => {
+                let log = self.cells.split_off(entries.len().min(self.cells.len()));
                 self.base = *base;
-                self.cells = cells.iter().copied().chain(log).collect();
+                self.cells = entries.iter().copied().chain(log).collect();
             }
             QueuedWrite::Truncate(base) => self.base = *base,
             QueuedWrite::Drop => {
@@ -112,16 +112,16 @@ impl ModelDisk {
 
     /// Makes all writes durable and returns the sequence number of the newest.
     pub(super) fn sync(&mut self) -> WriteSeq {
-        for queued in std::mem::take(&mut self.queue) {
-            self.durable.apply(&queued);
+        for write in std::mem::take(&mut self.queue) {
+            self.durable.apply(&write);
         }
         WriteSeq(std::mem::take(&mut self.seq))
     }
 
     /// Simulates a power loss in which only the first `persisted_count` queued writes reach the disk.
     pub(super) fn crash(&mut self, persisted_count: usize) {
-        for queued in self.queue.drain(..).take(persisted_count) {
-            self.durable.apply(&queued);
+        for write in self.queue.drain(..).take(persisted_count) {
+            self.durable.apply(&write);
         }
         self.seq = 0;
         self.including_unsynced.clone_from(&self.durable);
@@ -131,8 +131,8 @@ impl ModelDisk {
     pub(super) fn stored(&self) -> StoredShard {
         let DiskContents { seal, base, cells } = &self.durable;
         let mut log = LogIndex::starting_after(*base);
-        for cell in cells.iter().skip(base.position.0 as usize) {
-            log.push(Epoch(u64::from(cell.stamp)));
+        for entry in cells.iter().skip(base.position.0 as usize) {
+            log.push(Epoch(u64::from(entry.stamp)));
         }
         StoredShard { shard: SHARD, seal: *seal, log, applied: base.position, state: StoredState::Intact }
     }

@@ -39,20 +39,20 @@ pub fn search_after(
     let model = Model::new(config.clone(), rules);
     let mut first = model.initial_state();
     model.canonicalize(&mut first);
-    for wanted in script {
+    for expected_step in script {
         let mut steps = Vec::new();
         model.successors(&first, &mut steps);
         let key = first.fingerprint();
         let successor = steps.into_iter().find_map(|(step, mut next)| {
             model.canonicalize(&mut next);
-            (format!("{step:?}").starts_with(wanted) && next.fingerprint() != key).then_some(next)
+            (format!("{step:?}").starts_with(expected_step) && next.fingerprint() != key).then_some(next)
         });
         let possible = || {
             let mut steps = Vec::new();
             model.successors(&first, &mut steps);
             steps.iter().map(|(step, _)| format!("\n{step:?}")).collect::<String>()
         };
-        first = successor.unwrap_or_else(|| panic!("no step {wanted}, of these: {}", possible()));
+        first = successor.unwrap_or_else(|| panic!("no step {expected_step}, of these: {}", possible()));
         if let Some(violation) = model.find_violation(&first) {
             return SearchResult {
                 states: 1,

@@ -162,9 +162,12 @@ impl Model {
         effect: ShardEffect,
         snapshot: &[CompactEntry],
     ) {
-        let cells = |node: &ModelNode, previous: Position, last: Position| -> Vec<CompactEntry> {
-            let cells = &node.disk.including_unsynced.cells;
-            cells.get(previous.0 as usize..last.0 as usize).map(<[CompactEntry]>::to_vec).unwrap_or_default()
+        let entries = |node: &ModelNode, previous: Position, last: Position| -> Vec<CompactEntry> {
+            let entries = &node.disk.including_unsynced.cells;
+            entries
+                .get(previous.0 as usize..last.0 as usize)
+                .map(<[CompactEntry]>::to_vec)
+                .unwrap_or_default()
         };
         match effect {
             ShardEffect::Seal(epoch) => {
@@ -184,14 +187,14 @@ impl Model {
             }
             ShardEffect::Sealed(_) => self.acknowledge_seal(state, id),
             ShardEffect::Append(to, range) => {
-                let cells = cells(state.node(id), range.previous.position, range.last);
+                let entries = entries(state.node(id), range.previous.position, range.last);
                 let (previous, commit, epoch) = (range.previous, range.commit, range.shard.epoch);
                 state.send(ModelMessage::Append {
                     to: to.0 as NodeNumber,
                     from: id,
                     epoch,
                     previous,
-                    cells,
+                    cells: entries,
                     commit,
                 });
             }
@@ -214,35 +217,41 @@ impl Model {
                 });
             }
             ShardEffect::FetchReply(to, range) => {
-                let cells = cells(state.node(id), range.previous.position, range.last);
+                let entries = entries(state.node(id), range.previous.position, range.last);
                 let (to, epoch) = (to.0 as NodeNumber, range.shard.epoch);
                 state.send(ModelMessage::Fetched {
                     to,
                     from: id,
                     epoch,
                     previous: range.previous,
-                    cells,
+                    cells: entries,
                     tail: range.tail,
                 });
             }
             ShardEffect::SendSnapshot(to, epoch) => {
-                let cells = state.node(id).state.clone();
-                let stamp = cells.last().map_or(0, |cell| cell.stamp);
+                let entries = state.node(id).state.clone();
+                let stamp = entries.last().map_or(0, |entry| entry.stamp);
                 let base = shardloom_sharding::ids::Tail {
                     stamp: Epoch(u64::from(stamp)),
-                    position: Position(cells.len() as u64),
+                    position: Position(entries.len() as u64),
                 };
-                state.send(ModelMessage::Snapshot { to: to.0 as NodeNumber, from: id, epoch, base, cells });
+                state.send(ModelMessage::Snapshot {
+                    to: to.0 as NodeNumber,
+                    from: id,
+                    epoch,
+                    base,
+                    cells: entries,
+                });
             }
             ShardEffect::Confirm(epoch) => state.send(ModelMessage::Confirm { epoch }),
-            ShardEffect::Apply(upto) => {
+            ShardEffect::Apply(end_position) => {
                 let node = state.node_mut(id);
                 let have = node.state.len();
                 let new_cells = node
                     .disk
                     .including_unsynced
                     .cells
-                    .get(have..upto.0 as usize)
+                    .get(have..end_position.0 as usize)
                     .map(<[CompactEntry]>::to_vec);
                 node.state.extend(new_cells.unwrap_or_default());
             }
@@ -301,7 +310,8 @@ impl Model {
     pub(super) fn deliver(&self, state: &mut ModelState, message: &ModelMessage, part: usize) {
         let shard_at = |epoch: &Epoch| ShardEpoch { shard: SHARD, epoch: *epoch };
         let node = |id: &NodeNumber| NodeId(u64::from(*id));
-        let entries = |cells: &[CompactEntry]| cells.iter().take(part).map(|cell| cell.to_entry()).collect();
+        let entries =
+            |cells: &[CompactEntry]| cells.iter().take(part).map(|entry| entry.to_entry()).collect();
         match message {
             ModelMessage::Append { to, from, epoch, previous, cells, commit } => {
                 let append = Append {

@@ -109,10 +109,10 @@ impl Model {
             branch(Transition::Sync(id), &mut |next| self.sync(next, id));
         }
         if state.crashes > 0 {
-            for persisted in 0..=node.disk.queue.len() {
+            for persisted_count in 0..=node.disk.queue.len() {
                 for old in [false, true].into_iter().take(1 + usize::from(self.config.regress)) {
-                    branch(Transition::Crash(id, persisted, old), &mut |next| {
-                        self.crash(next, id, persisted, old)
+                    branch(Transition::Crash(id, persisted_count, old), &mut |next| {
+                        self.crash(next, id, persisted_count, old)
                     });
                 }
             }
@@ -195,7 +195,7 @@ impl Model {
             .net
             .iter()
             .filter_map(|message| match message {
-                ModelMessage::SealAck { from, epoch: of, tail } if *of == epoch => {
+                ModelMessage::SealAck { from, epoch: ack_epoch, tail } if *ack_epoch == epoch => {
                     Some(Seal { replica: replica(*from), tail: *tail })
                 }
                 _ => None,

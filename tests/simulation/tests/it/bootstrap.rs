@@ -54,7 +54,8 @@ impl PaxosSearch {
 
     /// Returns the values that a proposer may propose, depending on which promises it receives.
     fn values(&self, state: &PaxosState, ballot: Ballot) -> BTreeSet<Value> {
-        let promises: Vec<_> = state.promises.iter().filter(|(of, ..)| *of == ballot).collect();
+        let promises: Vec<_> =
+            state.promises.iter().filter(|(message_ballot, ..)| *message_ballot == ballot).collect();
         let mut values = BTreeSet::new();
         for chosen in 0_u32..1 << promises.len() {
             if chosen.count_ones() as usize != self.needed() {
@@ -78,8 +79,10 @@ impl PaxosSearch {
             let (index, node) = (id as usize, NodeId(id));
             for ballot in self.ballots() {
                 // A proposer promises its own ballot first, so that it never reuses a ballot.
-                let has_started =
-                    state.promises.iter().any(|(of, from, _)| *of == ballot && *from == ballot.node);
+                let has_started = state
+                    .promises
+                    .iter()
+                    .any(|(message_ballot, from, _)| *message_ballot == ballot && *from == ballot.node);
                 let mut next_state = state.clone();
                 if (has_started || ballot.node == node)
                     && let Ok(earlier) = next_state.machines[index].promise(ballot)
@@ -112,7 +115,9 @@ impl PaxosSearch {
     }
 
     fn clusters(&self, state: &PaxosState) -> BTreeSet<Value> {
-        let count = |ballot: Ballot| state.accepted.iter().filter(|(of, _)| *of == ballot).count();
+        let count = |ballot: Ballot| {
+            state.accepted.iter().filter(|(message_ballot, _)| *message_ballot == ballot).count()
+        };
         let chosen_proposals = state.proposed.iter().filter(|(ballot, _)| count(**ballot) >= self.needed());
         chosen_proposals.map(|(_, value)| *value).collect()
     }

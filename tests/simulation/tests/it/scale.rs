@@ -54,12 +54,12 @@ impl Cluster {
         self.leader.step(NOW, &self.control, event, &mut commands);
         for command in commands {
             let index = self.index + 1;
-            let (changed_shards, ticket) = match command {
-                LeaderCommand::Propose { write_id: ticket, changes } => {
-                    (self.control.apply_propose(index, &changes), ticket)
+            let (changed_shards, write_id) = match command {
+                LeaderCommand::Propose { write_id, changes } => {
+                    (self.control.apply_propose(index, &changes), write_id)
                 }
-                LeaderCommand::Commit { write_id: ticket, epoch, term, shards } => {
-                    (self.control.apply_commit(Term(1), term, epoch, &shards), ticket)
+                LeaderCommand::Commit { write_id, epoch, term, shards } => {
+                    (self.control.apply_commit(Term(1), term, epoch, &shards), write_id)
                 }
                 LeaderCommand::Send { to, message } => {
                     self.network.push_back((NodeId(1), to, PeerMessage::FromLeader(message)));
@@ -79,7 +79,7 @@ impl Cluster {
                     NodeEvent::Applied { changed: changed_shards.clone(), newest_proposal },
                 );
             }
-            self.leader_step(LeaderEvent::Written { write_id: ticket });
+            self.leader_step(LeaderEvent::Written { write_id });
         }
     }
 

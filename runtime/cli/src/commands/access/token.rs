@@ -115,13 +115,13 @@ impl Token {
                     name: name.unwrap_or_default(),
                     role: role.name().into(),
                     workloads: workload.into_iter().collect(),
-                    expires_in_s: expires_in.map(|life| life.seconds),
+                    expires_in_s: expires_in.map(|lifetime| lifetime.seconds),
                 };
                 let response = client.request(&access::CREATE, "", &(), &request, SHORT_TIMEOUT)?;
                 (response.json, response.value.token)
             }
             TokenAction::Create { expires_in, .. } => {
-                let request = NewJoinToken { expires_in_s: expires_in.map(|life| life.seconds) };
+                let request = NewJoinToken { expires_in_s: expires_in.map(|lifetime| lifetime.seconds) };
                 let response = client.request(&access::JOIN_TOKEN, "", &(), &request, SHORT_TIMEOUT)?;
                 (response.json, response.value.token)
             }

@@ -48,9 +48,10 @@ impl Settings {
             None => client.read(&settings::SHOW)?,
             Some(SettingsAction::Set { values, yes }) => {
                 let assignments = parse_assignments(&values)?;
-                if let (Some(Value::Text(wanted)), PromptMode::Interactive) =
+                if let (Some(Value::Text(new_replicas)), PromptMode::Interactive) =
                     (assignments.get(REPLICAS), PromptMode::detect(yes))
-                    && let Some(loss) = replica_loss_warning(&client.read(&settings::SHOW)?.value, wanted)
+                    && let Some(loss) =
+                        replica_loss_warning(&client.read(&settings::SHOW)?.value, new_replicas)
                 {
                     prompt::confirm(&loss)?;
                 }
@@ -71,10 +72,10 @@ fn replica_loss_warning(settings: &[Setting], new_replicas: &str) -> Option<Stri
 
 fn parse_assignments(values: &[String]) -> anyhow::Result<BTreeMap<String, Value>> {
     let mut assignments = BTreeMap::new();
-    for given in values {
-        let (name, value) = given
-            .split_once('=')
-            .with_context(|| format!("invalid setting {given:?}: expected NAME=VALUE, such as replicas=3"))?;
+    for assignment in values {
+        let (name, value) = assignment.split_once('=').with_context(|| {
+            format!("invalid setting {assignment:?}: expected NAME=VALUE, such as replicas=3")
+        })?;
         anyhow::ensure!(
             assignments.insert(name.to_owned(), Value::Text(value.to_owned())).is_none(),
             "{name} is specified more than once"
@@ -105,7 +106,7 @@ mod tests {
     fn warns_when_reducing_replicas() {
         let text = |text: &str| text.to_owned();
         let now = Setting { name: text(REPLICAS), text: text("3"), ..Setting::default() };
-        let warning_for = |wanted| replica_loss_warning(std::slice::from_ref(&now), wanted);
+        let warning_for = |new_replicas| replica_loss_warning(std::slice::from_ref(&now), new_replicas);
         assert!(warning_for("1").unwrap().contains("2 of 3 replicas"));
         assert_eq!((warning_for("3"), warning_for("5"), warning_for("many")), (None, None, None));
     }

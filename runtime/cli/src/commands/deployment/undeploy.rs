@@ -88,8 +88,8 @@ impl Undeploy {
         let query = timers::TimerListQuery { limit: Some(LISTED_MAX), ..Default::default() };
         let timers = client.request(&timers::LIST, &self.name, &query, &(), SHORT_TIMEOUT).ok();
         let timers = timers.map_or((0, false), |page| (page.value.timers.len(), page.value.more));
-        let describe = |what, (count, has_more): (usize, bool)| {
-            (count > 0).then(|| format!("{count}{} {what}", if has_more { " or more" } else { "" }))
+        let describe = |label, (count, has_more): (usize, bool)| {
+            (count > 0).then(|| format!("{count}{} {label}", if has_more { " or more" } else { "" }))
         };
         let messages = describe("message(s)", (pending_count + dead_letters, has_more || more_dead_letters));
         match (messages, describe("timer(s)", timers)) {

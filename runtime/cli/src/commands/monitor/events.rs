@@ -58,7 +58,7 @@ struct EventFilter {
 impl EventFilter {
     fn matches(&self, event: &Value) -> bool {
         let kind = event["type"].as_str().unwrap_or_default();
-        let is_type = self.types.is_empty() || self.types.iter().any(|wanted| wanted == kind);
+        let is_type = self.types.is_empty() || self.types.iter().any(|filter_kind| filter_kind == kind);
         kind == GAP || is_type && self.about.as_ref().is_none_or(|name| mentions(event, name))
     }
 }
@@ -200,11 +200,15 @@ fn format_event(event: &Value) -> String {
         return format!("{:24}  {index:>8}  {kind:<17} events up to this index are no longer retained", "");
     }
     let mut parts = Vec::new();
-    for moved in event["moves"].as_array().into_iter().flatten() {
-        let (from, to) = (format_value(&moved["from"]), format_value(&moved["to"]));
+    for shard_move in event["moves"].as_array().into_iter().flatten() {
+        let (from, to) = (format_value(&shard_move["from"]), format_value(&shard_move["to"]));
         let owners =
             if from == to { format!("replicas changed, owner {to}:") } else { format!("{from} -> {to}:") };
-        parts.push(format!("{owners} {} shard(s) {}", moved["count"], format_value(&moved["shards"])));
+        parts.push(format!(
+            "{owners} {} shard(s) {}",
+            shard_move["count"],
+            format_value(&shard_move["shards"])
+        ));
     }
     for (name, value) in event.as_object().into_iter().flatten() {
         if !matches!(name.as_str(), "index" | "type" | "moves" | "at" | "at_unix_ms" | "at_is_latest") {

@@ -236,7 +236,7 @@ fn format_failure(failure: &Failure) -> String {
         failure.key.as_ref().map(|key| format!("key {key:?}")),
         failure.method.as_ref().map(|method| format!("method {method:?}")),
         failure.version.map(|version| format!("version {version}")),
-        failure.tries.map(|tries| format!("attempt {tries}")),
+        failure.tries.map(|attempt| format!("attempt {attempt}")),
         failure.given_up.then(|| "dead-lettered".to_owned()),
     ];
     let details: Vec<String> = details.into_iter().flatten().collect();

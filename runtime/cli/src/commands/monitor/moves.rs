@@ -50,7 +50,9 @@ pub(crate) fn table(moves: &Moves) -> String {
     }
     match moves.list.len().saturating_sub(ROWS_MAX) {
         0 => format!("\n{table}"),
-        more => format!("\n{table}and {more} more; run `shardloom status --json` for the full list\n"),
+        omitted_count => {
+            format!("\n{table}and {omitted_count} more; run `shardloom status --json` for the full list\n")
+        }
     }
 }
 

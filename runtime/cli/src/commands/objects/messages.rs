@@ -86,14 +86,16 @@ impl Messages {
             (_, Some(number)) => Some((number, Act::Drop, "was deleted")),
             (None, None) => None,
         };
-        if let (Some((number, act, done)), Some(key)) = (change, &self.key) {
-            let change = MessageChange { key: key.clone(), number, act };
+        if let (Some((number, action, past_tense)), Some(key)) = (change, &self.key) {
+            let change = MessageChange { key: key.clone(), number, act: action };
             let client = global.client()?;
             let changed = client.request(&CHANGE, &self.workload, &(), &change, LONG_TIMEOUT)?;
-            if act == Act::Run {
+            if action == Act::Run {
                 warn_if_paused(&client, &self.workload);
             }
-            return global.output().print(&changed.json, || format!("message {number} for {key} {done}\n"));
+            return global
+                .output()
+                .print(&changed.json, || format!("message {number} for {key} {past_tense}\n"));
         }
         let mut cursor_parts = self.after.into_iter();
         let query = MessageListQuery {

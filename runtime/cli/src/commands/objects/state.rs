@@ -83,7 +83,7 @@ impl State {
 
 fn truncate(value: &str) -> String {
     match value.char_indices().nth(VALUE_CHARS_MAX) {
-        Some((at, _)) => format!("{}...", &value[..at]),
+        Some((offset, _)) => format!("{}...", &value[..offset]),
         None => value.to_owned(),
     }
 }

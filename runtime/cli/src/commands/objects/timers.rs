@@ -118,14 +118,14 @@ impl Timers {
             (_, Some(name)) => Some((name, Act::Drop, "deleted")),
             (None, None) => None,
         };
-        if let (Some((name, act, done)), Some(key)) = (change, &self.key) {
-            let change = TimerChange { key: key.clone(), name: name.clone(), act, given_up: false };
+        if let (Some((name, action, past_tense)), Some(key)) = (change, &self.key) {
+            let change = TimerChange { key: key.clone(), name: name.clone(), act: action, given_up: false };
             let client = global.client()?;
             let changed = client.request(&CHANGE, &self.workload, &(), &change, LONG_TIMEOUT)?;
-            if act == Act::Run {
+            if action == Act::Run {
                 warn_if_paused(&client, &self.workload);
             }
-            return global.output().print(&changed.json, || format!("{done} timer {name} of {key}\n"));
+            return global.output().print(&changed.json, || format!("{past_tense} timer {name} of {key}\n"));
         }
         let mut cursor_parts = self.after.into_iter();
         let query = TimerListQuery {
@@ -225,7 +225,10 @@ fn table(timers: &[Timer]) -> String {
             timer.key.clone(),
             timer.name.clone(),
             timer.due_unix_ms.map_or_else(|| "dead letter".to_owned(), calendar::format_utc),
-            timer.every_ms.map(|every| format!("{} s", every as f64 / 1000.0)).unwrap_or_default(),
+            timer
+                .every_ms
+                .map(|interval_ms| format!("{} s", interval_ms as f64 / 1000.0))
+                .unwrap_or_default(),
             timer.method.clone(),
             timer.due_unix_ms.map(|_| timer.tries.to_string()).unwrap_or_default(),
             terms::waits_for(&timer.waits_for.to_string()).to_owned(),

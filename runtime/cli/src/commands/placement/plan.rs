@@ -141,15 +141,15 @@ fn format_moves(moves: &[PlannedMove]) -> String {
         ("COPY", Align::Right),
         ("REASON", Align::Left),
     ]);
-    for planned in moves.iter().take(LISTED_MAX) {
+    for planned_move in moves.iter().take(LISTED_MAX) {
         table.row([
-            planned.shard.to_string(),
-            planned.from.clone().unwrap_or_default(),
-            planned.to.clone(),
-            planned.gains.join(","),
-            planned.loses.join(","),
-            planned.copy_bytes.map(|bytes| HumanBytes(bytes).to_string()).unwrap_or_default(),
-            planned.why.clone(),
+            planned_move.shard.to_string(),
+            planned_move.from.clone().unwrap_or_default(),
+            planned_move.to.clone(),
+            planned_move.gains.join(","),
+            planned_move.loses.join(","),
+            planned_move.copy_bytes.map(|bytes| HumanBytes(bytes).to_string()).unwrap_or_default(),
+            planned_move.why.clone(),
         ]);
     }
     let overflow = moves.len().saturating_sub(LISTED_MAX);

@@ -142,7 +142,7 @@ fn format_weigher(weigher: weigher::Weigher) -> String {
 
 /// Formats the result of a dry run.
 fn format_dry_run(run: Run) -> String {
-    let (mut changes, nodes) = run.found.map(|found| (found.changes, found.nodes)).unwrap_or_default();
+    let (mut changes, nodes) = run.found.map(|dry_run| (dry_run.changes, dry_run.nodes)).unwrap_or_default();
     let mut text = format!("dry run    {}; nothing was changed\n", format_weights(&run.weights));
     text.push_str(&format!("changes    {} shard(s)\n", changes.len()));
     if !changes.is_empty() {

@@ -48,7 +48,7 @@ impl Shell {
                 }
                 return Ok(true);
             }
-            NodeCommand::LeaseUntil(until) => self.parts.serving.set_lease(until),
+            NodeCommand::LeaseUntil(expiry) => self.parts.serving.set_lease(expiry),
             NodeCommand::SendSnapshot { to, shard } => {
                 // The core retries if the queue is full.
                 let _ = self

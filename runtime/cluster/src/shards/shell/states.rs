@@ -84,7 +84,9 @@ impl Shell {
         for part in self.to_open.chunks(OPEN_GROUP_SIZE) {
             let (part, replay) = (part.to_vec(), self.parts.state.replay.clone());
             self.opening.spawn_blocking(move || {
-                part.into_iter().map(|(at, last)| (at, replay.open(at, last))).collect()
+                part.into_iter()
+                    .map(|(shard_epoch, last)| (shard_epoch, replay.open(shard_epoch, last)))
+                    .collect()
             });
         }
         self.to_open.clear();
@@ -96,14 +98,14 @@ impl Shell {
         open_results: Result<OpenResults, JoinError>,
     ) -> Result<(), ClusterError> {
         let open_results = open_results.map_err(|error| ClusterError::Raft { reason: error.to_string() })?;
-        for (at, state) in open_results {
-            if self.parts.node.serving(at.shard) != Some(at.epoch) {
+        for (shard_epoch, state) in open_results {
+            if self.parts.node.serving(shard_epoch.shard) != Some(shard_epoch.epoch) {
                 continue;
             }
             let (state, committed) = state?;
             // Register the state first, because the first call looks it up.
             self.parts.state.states.start(state, committed);
-            self.parts.serving.start(at.shard, at.epoch);
+            self.parts.serving.start(shard_epoch.shard, shard_epoch.epoch);
         }
         self.parts.serving.notify_changed();
         Ok(())

@@ -65,13 +65,13 @@ impl WriterQueue {
             delayed: self.delayed.load(Ordering::Relaxed),
             rejected: self.rejected.load(Ordering::Relaxed),
             // Under constant load the next warning comes just after one period.
-            is_throttling: warned.is_some_and(|at| at.elapsed() < 2 * WARNING_PERIOD),
+            is_throttling: warned.is_some_and(|warned_at| warned_at.elapsed() < 2 * WARNING_PERIOD),
         }
     }
 
     fn warn(&self) {
         let mut warned = self.warned_at.lock();
-        if warned.is_none_or(|at| at.elapsed() >= WARNING_PERIOD) {
+        if warned.is_none_or(|warned_at| warned_at.elapsed() >= WARNING_PERIOD) {
             *warned = Some(Instant::now());
             tracing::warn!("writes arrive faster than the database stores them: throttling writers");
         }

@@ -202,7 +202,7 @@ impl StateDb {
         self.table.accept_data_loss(&copy.row(&[]))?;
         // The recorded sizes and reply count still include the lost data.
         let replies = self.replies(copy)?;
-        meta.replies = replies.iter().map(|stored| stored.ordinal + 1).max().unwrap_or(0);
+        meta.replies = replies.iter().map(|stored_reply| stored_reply.ordinal + 1).max().unwrap_or(0);
         meta.bytes = self.count_sizes(copy)?;
         self.apply_with_meta(copy, &meta, Batch::default())?;
         self.checkpoint()?;
@@ -340,11 +340,13 @@ impl StateDb {
         if let Some(first) = replies.keys().next().copied() {
             let page = meta::page(first);
             let mut partial = self.page_at(copy, meta::slot(page))?;
-            partial.retain(|stored| meta::page(stored.ordinal) == page && stored.ordinal < first);
+            partial.retain(|stored_reply| {
+                meta::page(stored_reply.ordinal) == page && stored_reply.ordinal < first
+            });
             pages.insert(meta::slot(page), partial);
         }
-        for (ordinal, stored) in replies {
-            pages.entry(meta::slot(meta::page(ordinal))).or_default().push(stored);
+        for (ordinal, stored_reply) in replies {
+            pages.entry(meta::slot(meta::page(ordinal))).or_default().push(stored_reply);
         }
         Ok(pages)
     }

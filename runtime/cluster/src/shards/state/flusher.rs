@@ -132,8 +132,8 @@ impl Flusher {
         let oldest: BTreeMap<ShardId, Position> =
             oldest.filter_map(|(log, last)| Some((log.as_shard()?, Position(last)))).collect();
         let mut part = Vec::new();
-        for (shard, upto) in round.iter() {
-            let first = oldest.get(shard).map_or(Position(0), |last| *last.min(upto));
+        for (shard, end_position) in round.iter() {
+            let first = oldest.get(shard).map_or(Position(0), |last| *last.min(end_position));
             if first > self.db.current(*shard).meta.applied.position {
                 part.push((*shard, first));
             }
@@ -163,7 +163,8 @@ impl Flusher {
                 tracing::warn!(%error, "cannot flush state, so its writes remain in the log; retrying");
                 let all_shards = part.into_iter().chain(remaining.drain(..));
                 let unreplaced_shards = all_shards.filter(|(shard, _)| !self.unflushed.was_replaced(*shard));
-                unreplaced_shards.for_each(|(shard, upto)| self.unflushed.record_applied(shard, upto));
+                unreplaced_shards
+                    .for_each(|(shard, end_position)| self.unflushed.record_applied(shard, end_position));
                 tokio::time::sleep(FLUSH_RETRY).await;
                 return Ok(());
             }
@@ -178,8 +179,8 @@ impl Flusher {
         // A reported flush must survive a crash.
         checkpoint_write.durable().await?;
         self.states.flushes().add(flush_results.len(), elapsed);
-        for FlushResult { copy, upto, .. } in &flush_results {
-            self.states.record_flushed(*copy, *upto);
+        for FlushResult { copy, upto: end_position, .. } in &flush_results {
+            self.states.record_flushed(*copy, *end_position);
         }
         let compactions = flush_results.iter().map(|flush_results| self.compaction_for(flush_results));
         let compactions = compactions.filter(|compactions| compactions.upto > Position(0)).collect();
@@ -238,8 +239,8 @@ pub(super) fn flush_round(
 ) -> Result<(Vec<FlushResult>, u64), StateError> {
     let started = Instant::now();
     let mut flush_results = Vec::with_capacity(round.len());
-    for (shard, upto) in round {
-        flush_results.extend(flush_shard(db, log, unflushed, *shard, *upto)?);
+    for (shard, end_position) in round {
+        flush_results.extend(flush_shard(db, log, unflushed, *shard, *end_position)?);
     }
     let checkpoints = db.checkpoint()?;
     tracing::debug!(

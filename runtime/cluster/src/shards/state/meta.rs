@@ -122,15 +122,15 @@ pub(crate) fn slot(page: u64) -> u8 {
 }
 
 pub(crate) fn encode_page(replies: &[StoredReply]) -> Bytes {
-    let bytes: usize = replies.iter().map(|stored| REPLY_HEADER_BYTES + stored.reply.len()).sum();
+    let bytes: usize = replies.iter().map(|stored_reply| REPLY_HEADER_BYTES + stored_reply.reply.len()).sum();
     let mut out = BytesMut::with_capacity(2 + bytes);
     out.put_slice(&[REPLY_MAGIC, VERSION]);
-    for stored in replies {
-        out.put_u64_le(stored.ordinal);
-        out.put_u64_le(stored.position.0);
-        out.put_u128_le(stored.request);
-        out.put_u32_le(stored.reply.len() as u32);
-        out.put_slice(&stored.reply);
+    for stored_reply in replies {
+        out.put_u64_le(stored_reply.ordinal);
+        out.put_u64_le(stored_reply.position.0);
+        out.put_u128_le(stored_reply.request);
+        out.put_u32_le(stored_reply.reply.len() as u32);
+        out.put_slice(&stored_reply.reply);
     }
     out.freeze()
 }

@@ -63,7 +63,7 @@ impl Overlay {
         if growth != 0 {
             let size = self.sizes.get(&batch.workload).copied().unwrap_or(0).saturating_add_signed(growth);
             match self.sizes.get_mut(&batch.workload) {
-                Some(known) => *known = size,
+                Some(current_size) => *current_size = size,
                 None => drop(self.sizes.insert(batch.workload.clone(), size)),
             }
         }
@@ -81,7 +81,9 @@ impl Overlay {
     /// Returns whether any row that `batch` changes may have been written after `base_position`.
     pub(crate) fn has_changed(&self, batch: &WriteBatch, base_position: Position) -> bool {
         let is_newer = |change: &Change| {
-            self.rows.get(&state_key(&batch.workload, &change.key)).is_some_and(|(at, _)| *at > base_position)
+            self.rows
+                .get(&state_key(&batch.workload, &change.key))
+                .is_some_and(|(position, _)| *position > base_position)
         };
         self.written(&batch.workload) > base_position
             && (self.evicted > base_position || batch.changes.iter().any(is_newer))

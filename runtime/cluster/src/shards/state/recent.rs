@@ -96,9 +96,9 @@ mod tests {
         let (mut first, mut second) = (OpenRequests::new(1), OpenRequests::new(2));
         let open_request = first.begin(1);
         recent.push(open_request.0, Position(1), reply(1));
-        for at in 2..20_000 {
-            let id = second.begin(at);
-            recent.push(id.0, Position(at), Bytes::from(vec![0; 1000]));
+        for position in 2..20_000 {
+            let id = second.begin(position);
+            recent.push(id.0, Position(position), Bytes::from(vec![0; 1000]));
             second.end(id);
         }
         assert_eq!(recent.lookup(open_request.0), RequestStatus::Executed(Position(1)));
@@ -112,8 +112,8 @@ mod tests {
         let mut open = OpenRequests::new(1);
         let call_count = RECENT_MAX as u64 + 100;
         let ids: Vec<u128> = (1..=call_count).map(|now| open.begin(now).0).collect();
-        for (at, id) in (1..).zip(&ids) {
-            recent.push(*id, Position(at), reply(at));
+        for (position, id) in (1..).zip(&ids) {
+            recent.push(*id, Position(position), reply(position));
         }
         assert_eq!((recent.reply(Position(100)), recent.reply(Position(101))), (None, Some(&reply(101))));
         let large = Bytes::from(vec![0; RECENT_BYTES_MAX / 2]);
@@ -123,7 +123,11 @@ mod tests {
         assert_eq!(recent.reply(Position(call_count + 1)), None);
         assert_eq!(recent.reply(Position(call_count + 3)), Some(&large));
         assert!(recent.bytes <= RECENT_BYTES_MAX);
-        assert!((1..).zip(&ids).all(|(at, id)| recent.lookup(*id) == RequestStatus::Executed(Position(at))));
+        assert!(
+            (1..)
+                .zip(&ids)
+                .all(|(position, id)| recent.lookup(*id) == RequestStatus::Executed(Position(position)))
+        );
     }
 
     #[test]
@@ -131,13 +135,13 @@ mod tests {
         let (mut recent, mut open) = (RecentCalls::default(), OpenRequests::new(1));
         let large = Bytes::from(vec![7; 4_000]);
         let ids: Vec<RequestId> = (1..=400).map(|now| open.begin(now)).collect();
-        for (at, id) in (1..).zip(&ids) {
-            match at {
-                ..=200 => recent.inherit(id.0, Position(at), &large),
-                _ => recent.push(id.0, Position(at), large.clone()),
+        for (position, id) in (1..).zip(&ids) {
+            match position {
+                ..=200 => recent.inherit(id.0, Position(position), &large),
+                _ => recent.push(id.0, Position(position), large.clone()),
             }
         }
-        assert!((1..=200).all(|at| recent.reply(Position(at)) == Some(&large)));
+        assert!((1..=200).all(|position| recent.reply(Position(position)) == Some(&large)));
         ids.into_iter().for_each(|id| open.end(id));
         recent.push(open.begin(1_000).0, Position(401), reply(401));
         assert!(recent.inherited.is_empty(), "they go when their calls are over");

@@ -416,8 +416,12 @@ impl PriorOutcome {
 const OVERLAY_TRIM_CHUNK: usize = 256;
 
 fn check_limits(batch: &WriteBatch) -> Result<(), BatchWriteError> {
-    let check_size = |what, bytes, bytes_max| {
-        if bytes > bytes_max { Err(BatchWriteError::TooLarge { what, bytes, bytes_max }) } else { Ok(()) }
+    let check_size = |subject, bytes, bytes_max| {
+        if bytes > bytes_max {
+            Err(BatchWriteError::TooLarge { what: subject, bytes, bytes_max })
+        } else {
+            Ok(())
+        }
     };
     for change in &batch.changes {
         check_size("a key", change.key.len(), KEY_BYTES_MAX)?;

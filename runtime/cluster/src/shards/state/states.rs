@@ -33,9 +33,9 @@ impl ServedEntry {
             *withheld = position.max(*withheld);
             return;
         }
-        self.committed.send_if_modified(|known| {
-            let has_advanced = position > *known;
-            *known = position.max(*known);
+        self.committed.send_if_modified(|commit_position| {
+            let has_advanced = position > *commit_position;
+            *commit_position = position.max(*commit_position);
             has_advanced
         });
     }

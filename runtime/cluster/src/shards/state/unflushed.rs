@@ -436,14 +436,14 @@ mod tests {
     #[test]
     fn large_removal_flushes_on_commit() {
         let (unflushed, now) = (Unflushed::default(), Instant::now());
-        for at in [1, 2] {
+        for position in [1, 2] {
             unflushed.record_logged(SHARD, 100);
-            unflushed.record_freed(SHARD, Position(at), StateOptions::default().flush_bytes);
+            unflushed.record_freed(SHARD, Position(position), StateOptions::default().flush_bytes);
         }
-        for upto in [1, 2].map(Position) {
+        for end_position in [1, 2].map(Position) {
             assert!(matches!(unflushed.next_action(now), FlushAction::Wait(Some(_))));
-            unflushed.record_applied(SHARD, upto);
-            assert_eq!(unflushed.next_action(now), FlushAction::Flush(vec![(SHARD, upto)]));
+            unflushed.record_applied(SHARD, end_position);
+            assert_eq!(unflushed.next_action(now), FlushAction::Flush(vec![(SHARD, end_position)]));
         }
         assert_eq!(unflushed.next_action(now), FlushAction::Wait(None));
     }

@@ -170,14 +170,14 @@ impl ModelCluster {
                 Successor::Voter(node) => next = self.with_leader(node.0 as usize),
                 Successor::Learner(_) => unreachable!("a leader without a vote is not the only voter"),
             },
-            MembershipStep::SetVoters(wanted) => {
-                let is = |set: usize| self.voters().get(set) == Some(&wanted);
+            MembershipStep::SetVoters(new_voters) => {
+                let is = |set: usize| self.voters().get(set) == Some(&new_voters);
                 next.joint = !(is(0) || is(1));
                 for (index, node) in next.nodes.iter_mut().enumerate() {
                     let was_voter = next.joint && node.votes[1];
-                    node.votes = [was_voter, wanted.contains(&NodeId(index as u64))];
+                    node.votes = [was_voter, new_voters.contains(&NodeId(index as u64))];
                 }
-                assert!(next.has_quorum(), "{self:?} cannot commit {wanted:?}");
+                assert!(next.has_quorum(), "{self:?} cannot commit {new_voters:?}");
             }
         }
         Some(next)
@@ -188,8 +188,9 @@ impl ModelCluster {
         let mut transitions: Vec<(String, ModelCluster)> =
             self.leader_step().map(|next| ("keep".into(), next)).into_iter().collect();
         let leader = self.leader();
-        let is_sole_voter =
-            |index: usize| self.nodes.iter().enumerate().all(|(at, node)| node.votes[1] == (at == index));
+        let is_sole_voter = |index: usize| {
+            self.nodes.iter().enumerate().all(|(node_index, node)| node.votes[1] == (node_index == index))
+        };
         for (index, node) in self.nodes.iter().enumerate() {
             let mut add = |description: &str, next: ModelCluster| {
                 transitions.push((format!("{description} {index}"), next))
@@ -344,10 +345,10 @@ fn explore(count: usize) -> usize {
             state.transitions()
         });
         let Ok(transitions) = check_result else { panic!("{}", trace(&parents, &state)) };
-        for (what, next) in transitions {
+        for (label, next) in transitions {
             let next = next.normalized();
             if !parents.contains_key(&next) {
-                parents.insert(next.clone(), Some((state.clone(), what)));
+                parents.insert(next.clone(), Some((state.clone(), label)));
                 queue.push_back(next);
             }
         }
@@ -358,8 +359,8 @@ fn explore(count: usize) -> usize {
 /// Formats the sequence of actions that led to `end`.
 fn trace(parents: &HashMap<ModelCluster, Option<(ModelCluster, String)>>, end: &ModelCluster) -> String {
     let (mut lines, mut current) = (vec![format!("{end:#?}")], end);
-    while let Some(Some((before, what))) = parents.get(current) {
-        lines.push(format!("{what}, in {:?}", before.nodes));
+    while let Some(Some((before, label))) = parents.get(current) {
+        lines.push(format!("{label}, in {:?}", before.nodes));
         current = before;
     }
     lines.reverse();

@@ -25,8 +25,8 @@ impl CallStats {
     pub fn add(&mut self, other: &CallStats) {
         self.calls += other.calls;
         self.errors += other.errors;
-        for (below, calls) in &other.latencies {
-            *self.latencies.entry(*below).or_default() += calls;
+        for (upper_bound, calls) in &other.latencies {
+            *self.latencies.entry(*upper_bound).or_default() += calls;
         }
     }
 }

@@ -195,9 +195,14 @@ mod tests {
 
     #[test]
     fn only_version_faults_are_errors() {
-        let ran_outcome = |status, given, failure: Option<GuestFailure>| {
+        let ran_outcome = |status, source, failure: Option<GuestFailure>| {
             let reply = GuestReply { status, headers: Vec::new(), body: Bytes::new() };
-            CallOutcome::Ran { epoch: Epoch(1), version: 1, given, answer: failure.map_or(Ok(reply), Err) }
+            CallOutcome::Ran {
+                epoch: Epoch(1),
+                version: 1,
+                given: source,
+                answer: failure.map_or(Ok(reply), Err),
+            }
         };
         let with_header = |name: &str, value: &str| {
             let headers = vec![(name.to_owned(), value.to_owned())];

@@ -26,7 +26,7 @@ pub fn find_outcome(
         |version, given, reply: GuestReply| CallOutcome::Ran { epoch, version, given, answer: Ok(reply) };
     let (gate_position, given, message) = match state.earlier_attempt(request)? {
         PriorOutcome::NotExecuted => return Ok(None),
-        PriorOutcome::Replied(gate_position, stored) => match postcard::from_bytes(&stored) {
+        PriorOutcome::Replied(gate_position, stored_reply) => match postcard::from_bytes(&stored_reply) {
             Ok(reply) => return Ok(Some((ran_outcome(version, ReplySource::Now, reply), gate_position))),
             Err(_) => (gate_position, ReplySource::Now, REPLY_LOST),
         },

@@ -98,7 +98,9 @@ impl ShardTask {
                 self.run_guest(cx, &request, view, idempotent).await
             }
             CallKind::Timer(command) => Box::pin(self.handle_timer(cx, command, view)).await,
-            CallKind::SocketsClosed(closed) => Box::pin(cx.handle_closed_sockets(closed)).await,
+            CallKind::SocketsClosed(closed_sockets) => {
+                Box::pin(cx.handle_closed_sockets(closed_sockets)).await
+            }
             CallKind::EditRows(changes) => Box::pin(cx.edit_rows(changes)).await,
             CallKind::Replace(rows) => Box::pin(cx.replace(rows)).await,
             CallKind::Erase => Box::pin(cx.erase()).await,
@@ -175,8 +177,12 @@ async fn deduplicate(
             cx.workload.version,
         ) {
             Ok(None) => {}
-            Ok(Some((outcome, upto))) => {
-                return Some(CallCompletion { outcome, log_effect: LogEffect::Appended, upto });
+            Ok(Some((outcome, gate_position))) => {
+                return Some(CallCompletion {
+                    outcome,
+                    log_effect: LogEffect::Appended,
+                    upto: gate_position,
+                });
             }
             // The shard's next owner can determine the outcome.
             Err(_) => return Some(CallCompletion::without_writes(CallOutcome::NotRun, Position(0))),

@@ -72,7 +72,8 @@ impl ObjectLocks {
     ) -> (QueryGuard, TaskName<'static>) {
         self.queries.fetch_add(1, Ordering::SeqCst);
         let object = self.get(workload, shard, key);
-        let reader = (0..READERS_MAX).min_by_key(|at| object.reads[*at].load(Ordering::Relaxed)).unwrap_or(0);
+        let reader =
+            (0..READERS_MAX).min_by_key(|index| object.reads[*index].load(Ordering::Relaxed)).unwrap_or(0);
         object.reads[reader].fetch_add(1, Ordering::Relaxed);
         let key = if workload.spec.state_scope == StateScope::Object { key } else { "" };
         let task = TaskName::reader(&workload.name, key, reader);

@@ -265,8 +265,8 @@ impl CallContext<'_> {
             check_access(&Identity::Node(self.services.node), ClusterAction::PinKeys, &view.access)
                 .expect("it is for nodes");
         match timeout_at(deadline, self.services.cluster.write(&authorization, command)).await {
-            Ok(Ok(written)) => {
-                self.services.cluster.view_when(|view| view.applied >= written.index, deadline).await;
+            Ok(Ok(response)) => {
+                self.services.cluster.view_when(|view| view.applied >= response.index, deadline).await;
                 Ok(())
             }
             // The call counts as not run, so the router retries it until its deadline.

@@ -394,7 +394,7 @@ mod tests {
     fn one_workload_cannot_exhaust_limits() {
         let limiter = OutgoingLimiter::default();
         let (quota, same_quota) = (limiter.quota("slow"), limiter.quota("slow"));
-        for (own, again, others, limit) in [
+        for (own, same_permits, other_permits, limit) in [
             (
                 &quota.connections,
                 &same_quota.connections,
@@ -404,7 +404,7 @@ mod tests {
             (&quota.lookups, &same_quota.lookups, &limiter.quota("other").lookups, LOOKUPS_MAX),
         ] {
             let permits: Vec<_> = std::iter::from_fn(|| own.try_acquire().ok()).collect();
-            assert!(again.try_acquire().is_err() && others.try_acquire().is_ok());
+            assert!(same_permits.try_acquire().is_err() && other_permits.try_acquire().is_ok());
             assert!(permits.len() < limit / 2);
         }
     }

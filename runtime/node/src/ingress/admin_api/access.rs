@@ -117,7 +117,7 @@ fn outlives_creator() -> Problem {
 fn expires_within_creator(authorization: &AuthorizedAction, limits: &TokenLimits) -> bool {
     let creator_expiry = authorization.limits().and_then(|creator_expiry| creator_expiry.ends_at_unix_ms);
     creator_expiry
-        .is_none_or(|creator_expiry| limits.ends_at_unix_ms.is_some_and(|ends| ends <= creator_expiry))
+        .is_none_or(|creator_expiry| limits.ends_at_unix_ms.is_some_and(|expiry| expiry <= creator_expiry))
 }
 
 /// `DELETE /v1/admin/access/{name}`

@@ -48,12 +48,14 @@ pub async fn retain(
     request: AdminRequest<BackupQuery>,
 ) -> Result<Retained, Problem> {
     // Messages do not exist below that format level.
-    if let Some(until) =
+    if let Some(deadline) =
         retention_deadline(&server).filter(|_| server.cluster.view().format_level >= features::MESSAGES)
     {
         let command = match backup_id(&server, &request) {
-            Some(backup) => ControlCommand::RetainForBackup(RetainForBackup { backup, until: Some(until) }),
-            None => ControlCommand::RetainMessages(RetainMessages { until }),
+            Some(backup) => {
+                ControlCommand::RetainForBackup(RetainForBackup { backup, until: Some(deadline) })
+            }
+            None => ControlCommand::RetainMessages(RetainMessages { until: deadline }),
         };
         server.cluster.write_everywhere(&request.by, command).await?;
     }

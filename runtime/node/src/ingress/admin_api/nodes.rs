@@ -103,7 +103,7 @@ fn decision_command(server: &NodeServer, node: NodeId, decision: Decision) -> Co
         _ if view.format_level >= features::DECISIONS => {
             ControlCommand::Decide(Decide { node, seen: view.applied, decision })
         }
-        Decision::Stand(standing) => ControlCommand::SetStanding(SetMemberStatus { node, standing }),
+        Decision::Stand(status) => ControlCommand::SetStanding(SetMemberStatus { node, standing: status }),
         Decision::Remove { force } => ControlCommand::RemoveMember(RemoveMember { node, force }),
     }
 }

@@ -81,7 +81,7 @@ impl PeerApiClient {
     async fn send_get(&self, view: &View, node: NodeId, target: &str) -> Result<PeerResponse, String> {
         let address =
             view.members.get(&node).map(|member| &*member.http).ok_or("the node is not a member")?;
-        if view.members.get(&view.this_node).is_some_and(|own| *own.http == *address) {
+        if view.members.get(&view.this_node).is_some_and(|own_addresses| *own_addresses.http == *address) {
             return Err(format!(
                 "the node has the same HTTP address as this node ({address}): give each node its own --http"
             ));

@@ -23,7 +23,7 @@ pub async fn set(
 ) -> Result<Vec<api::Setting>, Problem> {
     let values: Result<Vec<(Setting, u64)>, SettingError> =
         request.body.into_iter().map(|(name, value)| parse_setting(&name, value)).collect();
-    let values = values.map_err(|bad| Problem::new(Code::BadRequest, bad.to_string()))?;
+    let values = values.map_err(|error| Problem::new(Code::BadRequest, error.to_string()))?;
     if values.is_empty() {
         return Err(Problem::new(Code::BadRequest, "specify at least one setting"));
     }

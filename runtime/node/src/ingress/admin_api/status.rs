@@ -91,7 +91,7 @@ pub async fn status(server: Arc<NodeServer>, _: AdminRequest) -> Result<Status, 
         epoch: view.epoch().0,
         term: view.term.0,
         leader: leader.map(format_node_id),
-        last_election_seconds_ago: view.elected.map(|elected| clock::now().since(elected).as_secs()),
+        last_election_seconds_ago: view.elected.map(|elected_at| clock::now().since(elected_at).as_secs()),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         answered_by: Some(view.this_node.to_string()),
         formats: Some(builds::format_status(&view, &builds)),
@@ -206,7 +206,7 @@ fn move_list(moves: &MovesSummary) -> Moves {
         sent_bytes: status.progress.sent_bytes,
         whole_bytes: status.progress.total_bytes,
         entries_behind: status.progress.tail.0.saturating_sub(status.progress.reached.0),
-        seconds_left: status.remaining.map(|left| left.as_secs_f64()),
+        seconds_left: status.remaining.map(|remaining| remaining.as_secs_f64()),
     };
     Moves {
         in_flight: moves.in_flight,
@@ -293,9 +293,13 @@ pub fn shard_state(view: &View, served_flags: &[bool], shard: ShardId) -> ShardS
 pub async fn addresses(server: Arc<NodeServer>, _: AdminRequest) -> Result<Vec<Address>, Problem> {
     let view = server.cluster.view();
     let rows = view.members.iter().flat_map(|(node, member)| {
-        [("http", &member.http), ("peer", &member.peer), ("gossip", &member.gossip)].map(|(what, address)| {
-            Address { node: format_node_id(*node), name: what.to_owned(), address: address.clone() }
-        })
+        [("http", &member.http), ("peer", &member.peer), ("gossip", &member.gossip)].map(
+            |(label, address)| Address {
+                node: format_node_id(*node),
+                name: label.to_owned(),
+                address: address.clone(),
+            },
+        )
     });
     Ok(rows.collect())
 }

@@ -157,7 +157,7 @@ fn latency_quantile(latencies: &BTreeMap<u64, u64>, quantile: f64) -> Option<u64
         cumulative_calls += **calls;
         cumulative_calls >= rank
     });
-    bucket.map(|(below, _)| *below)
+    bucket.map(|(upper_bound, _)| *upper_bound)
 }
 
 #[cfg(test)]

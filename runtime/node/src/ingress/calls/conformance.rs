@@ -123,7 +123,7 @@ mod tests {
                 .fold(builder, |response, length| response.header("content-length", length));
             builder.body(Body::from(body)).unwrap()
         };
-        for (mut sent, is_head, length, bytes) in [
+        for (mut sent_response, is_head, length, bytes) in [
             (response(204, Some(1), "x"), false, None, None),
             (response(304, None, "x"), false, None, None),
             (response(304, Some(9), ""), false, Some("9"), None),
@@ -131,9 +131,14 @@ mod tests {
             (response(200, None, "xy"), true, None, Some(2)),
             (response(200, None, ""), false, None, Some(0)),
         ] {
-            strip_body(&mut sent, is_head);
-            let declared_length = sent.headers().get("content-length").map(|value| value.to_str().unwrap());
-            assert_eq!((declared_length, sent.body().size_hint().exact()), (length, bytes), "{sent:?}");
+            strip_body(&mut sent_response, is_head);
+            let declared_length =
+                sent_response.headers().get("content-length").map(|value| value.to_str().unwrap());
+            assert_eq!(
+                (declared_length, sent_response.body().size_hint().exact()),
+                (length, bytes),
+                "{sent_response:?}"
+            );
         }
     }
 }

@@ -56,7 +56,7 @@ pub async fn send(State(server): State<Arc<NodeServer>>, request: Request) -> Re
     };
     let call_response = match call_response.await {
         Ok(call_response) => call_response,
-        failed => return respond(&server, &workload, failed, None, started),
+        failure => return respond(&server, &workload, failure, None, started),
     };
     let Ok(reply) = &call_response.result else {
         return respond(&server, &workload, Ok(call_response), None, started);

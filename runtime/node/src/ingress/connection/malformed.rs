@@ -105,7 +105,7 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for ErrorBodyIo<I> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match slices {
-            [only] => self.poll_write(cx, only),
+            [buffer] => self.poll_write(cx, buffer),
             _ => {
                 ready!(self.poll_write_replacement(cx))?;
                 self.at_response_start = false;

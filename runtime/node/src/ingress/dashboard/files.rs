@@ -41,7 +41,7 @@ fn serve_file(name: &str, headers: &HeaderMap) -> Response {
     let tag = file.etag();
     let cached_tags = headers.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
     let mut response =
-        match cached_tags.is_some_and(|tags| tags.split(',').any(|cached| cached.trim() == tag)) {
+        match cached_tags.is_some_and(|tags| tags.split(',').any(|cached_tag| cached_tag.trim() == tag)) {
             true => StatusCode::NOT_MODIFIED.into_response(),
             false => full_response(file),
         };

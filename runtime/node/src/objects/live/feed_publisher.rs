@@ -86,7 +86,11 @@ fn wait_for_commit(
 }
 
 async fn wait_for_position(mut committed: watch::Receiver<Position>, position: Position) -> Option<Position> {
-    committed.wait_for(|reached| *reached >= position).await.ok().map(|reached| *reached)
+    committed
+        .wait_for(|commit_position| *commit_position >= position)
+        .await
+        .ok()
+        .map(|commit_position| *commit_position)
 }
 
 fn distribute(
@@ -148,11 +152,13 @@ pub async fn events_after(
     for entry in feed_reads {
         results.push(match entry {
             Some((FeedBacklog::All(calls), ..)) if calls.is_empty() => Some(FeedBacklog::All(calls)),
-            Some((catch_up, committed, upto)) => timeout_at(deadline, wait_for_position(committed, upto))
-                .await
-                .ok()
-                .flatten()
-                .map(|_| catch_up),
+            Some((catch_up, committed, end_position)) => {
+                timeout_at(deadline, wait_for_position(committed, end_position))
+                    .await
+                    .ok()
+                    .flatten()
+                    .map(|_| catch_up)
+            }
             None => None,
         });
     }

@@ -24,8 +24,8 @@ pub async fn serve(server: &NodeServer, peer: NodeId, request: LiveRequest) -> P
         LiveRequest::Socket(ClientCall { call, shown: credentials }, context) => {
             (call, CallKind::Socket(Arc::new(context)), Identity::Client(credentials))
         }
-        LiveRequest::SocketEnds(call, ends) => {
-            (call, CallKind::SocketsClosed(Arc::new(ends)), Identity::Node(peer))
+        LiveRequest::SocketEnds(call, closed_sockets) => {
+            (call, CallKind::SocketsClosed(Arc::new(closed_sockets)), Identity::Node(peer))
         }
         LiveRequest::Follow(node, cursors) => {
             return PeerReply::Live(LiveReply::Follow(

@@ -106,7 +106,11 @@ impl MessageDispatcher<'_> {
             self.undelivered.dead_letters.retain(is_own);
         }
         let snapshot = DeploymentSnapshot {
-            workloads: view.workloads.iter().map(|(name, found)| (name.clone(), found.activation)).collect(),
+            workloads: view
+                .workloads
+                .iter()
+                .map(|(name, workload)| (name.clone(), workload.activation))
+                .collect(),
             erasures: Arc::clone(&view.erasures),
             restored: view.restores.last_ended(),
             is_restoring: view.restores.under_way.is_some(),

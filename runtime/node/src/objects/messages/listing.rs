@@ -91,11 +91,20 @@ fn first_messages(state: &ShardState, params: &MessagesRequest) -> Result<Vec<Li
     }
     paging::shard_page(state, &params.workload, range, params.limit, |row, message| {
         let Some((key, number)) = parse_inbox_row(row) else { return Ok(None) };
-        let (sender, method, body, trouble) = match decode(&message) {
-            Ok(InboxMessage { from: sender, method, body, trouble, .. }) => (sender, method, body, trouble),
+        let (sender, method, body, last_error) = match decode(&message) {
+            Ok(InboxMessage { from: sender, method, body, trouble: last_error, .. }) => {
+                (sender, method, body, last_error)
+            }
             Err(error) => (None, String::new(), message, Some(error.to_string())),
         };
-        Ok(Some(ListedMessage { key: key.to_owned(), number, from: sender, method, body, trouble }))
+        Ok(Some(ListedMessage {
+            key: key.to_owned(),
+            number,
+            from: sender,
+            method,
+            body,
+            trouble: last_error,
+        }))
     })
 }
 

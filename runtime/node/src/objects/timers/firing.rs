@@ -232,7 +232,7 @@ async fn fire(server: &NodeServer, location: &WorkloadShard, row: &[u8]) -> bool
     let kind = match timer.name {
         // Contact the other nodes before entering the call queue, so that no call waits for them.
         SOCKETS => match Box::pin(closed_sockets::find_closed(server, location, timer.key)).await {
-            Some(ends) => CallKind::SocketsClosed(Arc::new(ends)),
+            Some(closed_sockets) => CallKind::SocketsClosed(Arc::new(closed_sockets)),
             None => return false,
         },
         name => CallKind::Timer(Arc::new(TimerCommand { name: name.to_owned(), act: TimerAction::Fire })),

@@ -112,7 +112,7 @@ pub async fn deploy(
         return Err(Problem::new(Code::BadRequest, detail));
     }
     let lock_check = server.cluster.view().operations.check_unlocked(name);
-    lock_check.map_err(|locked| Problem::new(Code::Refused, locked.to_string()))?;
+    lock_check.map_err(|error| Problem::new(Code::Refused, error.to_string()))?;
     let to_problem = |rejection: RestoreError| Problem::new(Code::Refused, rejection.to_string());
     server.cluster.view().restores.check_deploy(name).map_err(to_problem)?;
     let _lock = server.workload_locks.acquire(WorkloadChange::Deploy, name).await?;

@@ -151,7 +151,7 @@ pub async fn erase_shard(
             Err(error) => return Err(format!("shard {shard}: {error}")),
         };
         let mut committed = state.committed();
-        let commit_wait = committed.wait_for(|upto| *upto >= position);
+        let commit_wait = committed.wait_for(|commit_position| *commit_position >= position);
         match timeout(COMMIT_TIMEOUT, commit_wait).await {
             Ok(Ok(_)) => progress.rows += count,
             Ok(Err(_)) => return Ok(progress),

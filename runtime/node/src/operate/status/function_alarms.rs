@@ -28,12 +28,12 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
     for alarm in replies.into_iter().flatten() {
         match alarms_by_workload.get_mut(&alarm.workload) {
             None => drop(alarms_by_workload.insert(alarm.workload.clone(), alarm)),
-            Some(known) => {
-                let calls = known.calls.saturating_add(alarm.calls);
-                if alarm.seconds_ago < known.seconds_ago {
-                    *known = alarm;
+            Some(existing) => {
+                let calls = existing.calls.saturating_add(alarm.calls);
+                if alarm.seconds_ago < existing.seconds_ago {
+                    *existing = alarm;
                 }
-                known.calls = calls;
+                existing.calls = calls;
             }
         }
     }

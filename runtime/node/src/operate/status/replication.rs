@@ -42,10 +42,10 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
 fn merge(laggards: &mut BTreeMap<NodeId, LaggingNode>, lagging_node: LaggingNode) {
     match laggards.get_mut(&lagging_node.node) {
         None => drop(laggards.insert(lagging_node.node, lagging_node)),
-        Some(known) => {
-            known.shards += lagging_node.shards;
-            known.sample.extend(lagging_node.sample);
-            known.lag_entries_max = known.lag_entries_max.max(lagging_node.lag_entries_max);
+        Some(existing) => {
+            existing.shards += lagging_node.shards;
+            existing.sample.extend(lagging_node.sample);
+            existing.lag_entries_max = existing.lag_entries_max.max(lagging_node.lag_entries_max);
         }
     }
 }

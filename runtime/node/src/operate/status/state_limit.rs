@@ -65,7 +65,8 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
 fn fullest_per_workload(usages: impl Iterator<Item = FullestShard>) -> Vec<FullestShard> {
     let mut fullest = BTreeMap::new();
     for usage in usages {
-        if fullest.get(&usage.workload).is_none_or(|known| used_fraction(known) < used_fraction(&usage)) {
+        if fullest.get(&usage.workload).is_none_or(|existing| used_fraction(existing) < used_fraction(&usage))
+        {
             fullest.insert(usage.workload.clone(), usage);
         }
     }

@@ -221,7 +221,7 @@ impl Injector for HeaderInjector<'_> {
     fn set(&mut self, name: &str, value: String) {
         // Leave the trace state of other vendors unchanged.
         if name == TRACEPARENT {
-            self.0.retain(|(known, _)| known != name);
+            self.0.retain(|(existing_name, _)| existing_name != name);
             self.0.push((name.to_owned(), value));
         }
     }

@@ -53,8 +53,8 @@ impl Cooldowns {
 
     /// Returns the shards that are cooling down, and drops expired entries.
     pub(super) fn active(&mut self, now: Time, cool_down: Duration) -> BTreeSet<ShardId> {
-        self.moved_at.retain(|_, moved| now.since(*moved) < cool_down);
-        self.cooling_down.retain(|_, moved| now.since(*moved) < cool_down);
+        self.moved_at.retain(|_, moved_at| now.since(*moved_at) < cool_down);
+        self.cooling_down.retain(|_, moved_at| now.since(*moved_at) < cool_down);
         self.cooling_down.keys().copied().collect()
     }
 

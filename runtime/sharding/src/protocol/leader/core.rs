@@ -68,15 +68,15 @@ impl<R: Rules> LeaderCore<R> {
             }
             LeaderEvent::Members(members) => {
                 self.config.members = members;
-                if let Some(leading) = &mut self.leading {
-                    leading.apply_quarantines(&self.config);
+                if let Some(leader_term) = &mut self.leading {
+                    leader_term.apply_quarantines(&self.config);
                 }
                 LeaderEvent::Tick
             }
             LeaderEvent::Weights(weights) => {
                 self.config.weights = weights;
-                if let Some(leading) = &mut self.leading {
-                    leading.handle_new_weights();
+                if let Some(leader_term) = &mut self.leading {
+                    leader_term.handle_new_weights();
                 }
                 LeaderEvent::Tick
             }
@@ -94,37 +94,37 @@ impl<R: Rules> LeaderCore<R> {
             }
             LeaderEvent::Leases(bound) => {
                 self.config.bound = bound;
-                if let Some(leading) = &mut self.leading {
-                    leading.set_lease_bound(now, bound);
+                if let Some(leader_term) = &mut self.leading {
+                    leader_term.set_lease_bound(now, bound);
                 }
                 LeaderEvent::Tick
             }
             event => event,
         };
-        if let Some(leading) = &mut self.leading {
-            leading.step(&self.config, now, control, event, commands);
+        if let Some(leader_term) = &mut self.leading {
+            leader_term.step(&self.config, now, control, event, commands);
         }
     }
 
     /// Whether this node is the leader and has received a renewal from `node` within one lease period.
     pub fn is_live(&self, now: Time, node: NodeId) -> bool {
-        self.leading.as_ref().is_some_and(|leading| leading.is_live(&self.config, now, node))
+        self.leading.as_ref().is_some_and(|leader_term| leader_term.is_live(&self.config, now, node))
     }
 
     /// Whether this node is the leader and `node` has reported a full disk.
     pub fn is_full(&self, node: NodeId) -> bool {
-        self.leading.as_ref().is_some_and(|leading| leading.is_full(node))
+        self.leading.as_ref().is_some_and(|leader_term| leader_term.is_full(node))
     }
 
     /// Whether this node is the leader and `node` has announced that it is shutting down.
     pub fn is_leaving(&self, node: NodeId) -> bool {
-        self.leading.as_ref().is_some_and(|leading| leading.is_leaving(node))
+        self.leading.as_ref().is_some_and(|leader_term| leader_term.is_leaving(node))
     }
 
     /// Returns the progress of running moves, the number of queued moves, and the outcomes of finished moves.
     /// All are empty unless this node is the leader.
     pub fn moves(&self, now: Time) -> (Vec<MoveStatus>, usize, MoveTotals) {
-        self.leading.as_ref().map_or_else(Default::default, |leading| leading.moves(now))
+        self.leading.as_ref().map_or_else(Default::default, |leader_term| leader_term.moves(now))
     }
 
     /// Returns the current term and the outcomes of the changes made in it, if this node is the leader.
@@ -135,7 +135,7 @@ impl<R: Rules> LeaderCore<R> {
     /// Returns the moves that have stalled repeatedly and are still needed. Empty unless this node is the
     /// leader.
     pub fn stalled_moves(&self, now: Time) -> Vec<StalledMove> {
-        self.leading.as_ref().map_or_else(Vec::new, |leading| leading.stalled_moves(now))
+        self.leading.as_ref().map_or_else(Vec::new, |leader_term| leader_term.stalled_moves(now))
     }
 
     /// Returns the plan that the leader would make now, under any assumptions in `request`. The plan is

@@ -239,7 +239,8 @@ impl<'a> ShardFailover<'a> {
     /// to reach them, copies the log and replaces one of them. Each shard starts with a different node, to
     /// spread the work.
     fn replacements(&self) -> Vec<(NodeId, Replicas)> {
-        let is_new = |candidate: &&Replica| self.committed.iter().all(|held| held.node != candidate.node);
+        let is_new =
+            |candidate: &&Replica| self.committed.iter().all(|replica| replica.node != candidate.node);
         let mut other_replicas: Vec<Replica> = self.eligible.iter().filter(is_new).copied().collect();
         let Some((_, retained_replicas)) =
             self.committed.split_last().filter(|(_, retained_replicas)| !retained_replicas.is_empty())

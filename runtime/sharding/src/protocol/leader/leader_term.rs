@@ -266,15 +266,17 @@ impl LeaderTerm {
                 }
             }
             ToLeader::CaughtUp { shards } => {
-                shards
-                    .into_iter()
-                    .for_each(|at| self.moves.handle_caught_up(now, control, at, &mut self.out));
+                shards.into_iter().for_each(|shard_epoch| {
+                    self.moves.handle_caught_up(now, control, shard_epoch, &mut self.out)
+                });
             }
             ToLeader::CatchingUp { shards } => {
-                shards.into_iter().for_each(|(at, progress)| self.moves.handle_progress(now, at, progress));
+                shards.into_iter().for_each(|(shard_epoch, progress)| {
+                    self.moves.handle_progress(now, shard_epoch, progress)
+                });
             }
             ToLeader::Held { shards } => {
-                shards.into_iter().for_each(|at| self.moves.handle_calls_held(now, at))
+                shards.into_iter().for_each(|shard_epoch| self.moves.handle_calls_held(now, shard_epoch))
             }
             ToLeader::Leaving { boot } => {
                 if self.nodes.accept_boot(from, boot) {
@@ -301,15 +303,15 @@ impl LeaderTerm {
         sealed_through: Epoch,
         tails: Vec<(ShardEpoch, Tail)>,
     ) {
-        for (at, tail) in &tails {
-            self.rounds.record_seal(*at, Seal { replica: from, tail: *tail });
+        for (shard_epoch, tail) in &tails {
+            self.rounds.record_seal(*shard_epoch, Seal { replica: from, tail: *tail });
         }
         if self.nodes.record_seal(from.node, sealed_through) {
             self.start_recoveries(config, now, control);
             self.retry_blocked_commits(config, now, control);
         }
-        for (at, _) in tails {
-            self.rounds.recover(config.rules, now, control, at.shard, &mut self.out);
+        for (shard_epoch, _) in tails {
+            self.rounds.recover(config.rules, now, control, shard_epoch.shard, &mut self.out);
         }
     }
 
@@ -318,8 +320,8 @@ impl LeaderTerm {
         let timing = &config.settings.timing;
         let live = self.live_nodes(config, now);
         let nodes = &self.nodes;
-        let ready = self.rounds.take_recoverable(|epoch, since| {
-            now.since(since) >= timing.ack_wait
+        let ready = self.rounds.take_recoverable(|epoch, started_at| {
+            now.since(started_at) >= timing.ack_wait
                 || live.iter().all(|node| nodes.sealed_through(*node) >= epoch)
         });
         for shard in ready {
@@ -335,16 +337,16 @@ impl LeaderTerm {
         from: NodeId,
         shards: Vec<ShardEpoch>,
     ) {
-        for at in shards {
+        for shard_epoch in shards {
             let is_proposed_owner =
-                control.pending(at.shard).is_some_and(|pending| pending.is_owned_by(from));
-            if let Some(round) = self.rounds.get_mut(at).filter(|_| is_proposed_owner) {
+                control.pending(shard_epoch.shard).is_some_and(|pending| pending.is_owned_by(from));
+            if let Some(round) = self.rounds.get_mut(shard_epoch).filter(|_| is_proposed_owner) {
                 round.confirmed = true;
                 // A node that has recovered in an epoch has also sealed it.
-                if old_owner(control, at.shard) == Some(from) {
-                    self.queue_commit(at);
+                if old_owner(control, shard_epoch.shard) == Some(from) {
+                    self.queue_commit(shard_epoch);
                 } else {
-                    self.try_commit(config, now, control, at.shard);
+                    self.try_commit(config, now, control, shard_epoch.shard);
                 }
             }
         }

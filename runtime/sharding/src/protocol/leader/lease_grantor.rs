@@ -81,7 +81,7 @@ impl LeaseGrantor {
 
     /// Whether a quorum has recently acknowledged this leader.
     pub(super) fn has_quorum(&self, now: Time, timing: &Timing) -> bool {
-        self.quorum_acked.is_some_and(|sent| now.since(sent) <= timing.quorum_window)
+        self.quorum_acked.is_some_and(|sent_at| now.since(sent_at) <= timing.quorum_window)
     }
 
     /// Updates the bound from the control log.

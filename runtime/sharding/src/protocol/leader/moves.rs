@@ -79,14 +79,14 @@ impl MoveScheduler {
         }
         let examine_count = self.waiting.len().min(EXAMINED_MOVES_MAX);
         let rest = self.waiting.split_off(examine_count);
-        for waiting in std::mem::take(&mut self.waiting) {
-            let change = &waiting.change;
+        for waiting_move in std::mem::take(&mut self.waiting) {
+            let change = &waiting_move.change;
             let base = control.committed().epoch(change.shard);
             let current = change.base == base && control.pending(change.shard).is_none();
             if !current || self.running.contains_key(&change.shard) {
                 continue;
             }
-            let Some(running_move) = RunningMove::new(now, control, &waiting) else { continue };
+            let Some(running_move) = RunningMove::new(now, control, &waiting_move) else { continue };
             let has_slot = |node: NodeId| busy.get(&node).is_none_or(|count| *count < per_node);
             let may_start = self.backoffs.may_start(now, change.shard);
             if may_start && self.running.len() < RUNNING_MOVES_MAX && running_move.busy_nodes().all(has_slot)
@@ -95,7 +95,7 @@ impl MoveScheduler {
                 send_learn(control, change, out);
                 self.running.insert(change.shard, running_move);
             } else {
-                self.waiting.push(waiting);
+                self.waiting.push(waiting_move);
             }
         }
         self.waiting.extend(rest);
@@ -129,8 +129,8 @@ impl MoveScheduler {
     }
 
     fn finish(&mut self, shard: ShardId, outcome: MoveOutcome) {
-        if let Some(planned) = self.running.remove(&shard) {
-            self.counters.count(outcome, planned.reason);
+        if let Some(running_move) = self.running.remove(&shard) {
+            self.counters.count(outcome, running_move.reason);
             self.should_refill = true;
         }
     }
@@ -142,7 +142,7 @@ impl MoveScheduler {
 
     /// Aborts the moves that would give `node` a new replica or ownership.
     pub(super) fn abort_moves_to(&mut self, node: NodeId) {
-        self.finish_all(|planned| planned.targets(node), MoveOutcome::Lost);
+        self.finish_all(|running_move| running_move.targets(node), MoveOutcome::Lost);
     }
 
     /// Aborts moves to unreachable nodes.
@@ -158,8 +158,12 @@ impl MoveScheduler {
     }
 
     fn finish_all(&mut self, selected: impl Fn(&RunningMove) -> bool, outcome: MoveOutcome) {
-        let selected: Vec<ShardId> =
-            self.running.iter().filter(|(_, planned)| selected(planned)).map(|(shard, _)| *shard).collect();
+        let selected: Vec<ShardId> = self
+            .running
+            .iter()
+            .filter(|(_, running_move)| selected(running_move))
+            .map(|(shard, _)| *shard)
+            .collect();
         selected.into_iter().for_each(|shard| self.finish(shard, outcome));
     }
 
@@ -171,10 +175,10 @@ impl MoveScheduler {
         shard_epoch: ShardEpoch,
         out: &mut LeaderOutbox,
     ) {
-        if let Some(planned) = self.learning_move(shard_epoch)
+        if let Some(running_move) = self.learning_move(shard_epoch)
             && let Some(owner) = control.committed().owner(shard_epoch.shard)
         {
-            planned.phase = MovePhase::Holding { since: now };
+            running_move.phase = MovePhase::Holding { since: now };
             self.should_refill = true;
             out.hold(owner, shard_epoch);
         }
@@ -202,10 +206,12 @@ impl MoveScheduler {
 
     /// A node sends only a few snapshots at a time. Its queued moves are not stalled while it is sending.
     fn extend_queued(&mut self, now: Time, sender: NodeId) {
-        for queued in
-            self.running.values_mut().filter(|planned| planned.from == sender && planned.is_queued())
+        for queued_move in self
+            .running
+            .values_mut()
+            .filter(|running_move| running_move.from == sender && running_move.is_queued())
         {
-            queued.last_progress = now;
+            queued_move.last_progress = now;
         }
     }
 
@@ -217,12 +223,13 @@ impl MoveScheduler {
     }
 
     /// Records that the owner is holding calls.
-    pub(super) fn handle_calls_held(&mut self, now: Time, at: ShardEpoch) {
-        let holding = |planned: &&mut RunningMove| {
-            planned.change.base == at.epoch && matches!(planned.phase, MovePhase::Holding { .. })
+    pub(super) fn handle_calls_held(&mut self, now: Time, shard_epoch: ShardEpoch) {
+        let is_holding = |running_move: &&mut RunningMove| {
+            running_move.change.base == shard_epoch.epoch
+                && matches!(running_move.phase, MovePhase::Holding { .. })
         };
-        if let Some(planned) = self.running.get_mut(&at.shard).filter(holding) {
-            planned.phase = MovePhase::Due { since: now };
+        if let Some(running_move) = self.running.get_mut(&shard_epoch.shard).filter(is_holding) {
+            running_move.phase = MovePhase::Due { since: now };
         }
     }
 
@@ -235,17 +242,17 @@ impl MoveScheduler {
         out: &mut LeaderOutbox,
     ) {
         let mut stalled_shards = Vec::new();
-        for (shard, planned) in &mut self.running {
-            match planned.phase {
-                MovePhase::Learning { .. } if now.since(planned.last_progress) >= STALL_TIMEOUT => {
+        for (shard, running_move) in &mut self.running {
+            match running_move.phase {
+                MovePhase::Learning { .. } if now.since(running_move.last_progress) >= STALL_TIMEOUT => {
                     stalled_shards.push(*shard)
                 }
                 MovePhase::Learning { requested_at } if now.since(requested_at) >= LEARN_RESEND_INTERVAL => {
-                    planned.phase = MovePhase::Learning { requested_at: now };
-                    send_learn(control, &planned.change, out);
+                    running_move.phase = MovePhase::Learning { requested_at: now };
+                    send_learn(control, &running_move.change, out);
                 }
                 MovePhase::Holding { since } if now.since(since) >= timing.hold * 2 => {
-                    planned.phase = MovePhase::Due { since: now };
+                    running_move.phase = MovePhase::Due { since: now };
                 }
                 // The proposal was not written.
                 MovePhase::Proposed { since }
@@ -257,8 +264,8 @@ impl MoveScheduler {
             }
         }
         for shard in stalled_shards {
-            if let Some(planned) = self.running.get(&shard) {
-                self.backoffs.record_stall(now, planned);
+            if let Some(running_move) = self.running.get(&shard) {
+                self.backoffs.record_stall(now, running_move);
             }
             self.finish(shard, MoveOutcome::Stalled);
         }
@@ -268,7 +275,7 @@ impl MoveScheduler {
     /// Takes the moves that are ready to be proposed. Waits briefly for moves that are almost ready, so that
     /// one proposal covers them all.
     pub(super) fn take_due(&mut self, now: Time, timing: &Timing) -> Vec<Change> {
-        let steps = || self.running.values().map(|planned| planned.phase);
+        let steps = || self.running.values().map(|running_move| running_move.phase);
         let any_holding = steps().any(|step| matches!(step, MovePhase::Holding { .. }));
         let oldest = steps()
             .filter_map(|step| if let MovePhase::Due { since } = step { Some(since) } else { None })
@@ -276,17 +283,20 @@ impl MoveScheduler {
         if oldest.is_none_or(|since| any_holding && now.since(since) < timing.hold) {
             return Vec::new();
         }
-        let due = self.running.values_mut().filter(|planned| matches!(planned.phase, MovePhase::Due { .. }));
-        due.map(|planned| {
-            planned.phase = MovePhase::Proposed { since: now };
-            planned.change.clone()
+        let due = self
+            .running
+            .values_mut()
+            .filter(|running_move| matches!(running_move.phase, MovePhase::Due { .. }));
+        due.map(|running_move| {
+            running_move.phase = MovePhase::Proposed { since: now };
+            running_move.change.clone()
         })
         .collect()
     }
 
     /// Returns the progress of the running moves.
     pub(super) fn status(&self, now: Time) -> Vec<MoveStatus> {
-        self.running.values().map(|planned| planned.status(now)).collect()
+        self.running.values().map(|running_move| running_move.status(now)).collect()
     }
 
     /// Returns the number of queued moves.

@@ -150,7 +150,9 @@ impl NodeTracker {
             members.iter().partition(|member| now.since(last_renewal(member)) >= timing.lease);
         // A member that has not renewed since it joined has no replicas to replace.
         absent.retain(|member| {
-            self.joined_at.get(&member.replica.node).is_some_and(|at| *at <= last_renewal(member))
+            self.joined_at
+                .get(&member.replica.node)
+                .is_some_and(|joined_at| *joined_at <= last_renewal(member))
         });
         let mut replaced_nodes = BTreeSet::new();
         for new in present {

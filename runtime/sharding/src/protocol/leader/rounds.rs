@@ -92,14 +92,15 @@ impl Rounds {
             *round = Round::new(shard_epoch.epoch);
         }
         if round.epoch == shard_epoch.epoch {
-            round.seals.retain(|known| known.replica != seal.replica);
+            round.seals.retain(|existing| existing.replica != seal.replica);
             round.seals.push(seal);
         }
     }
 
     /// Ends the wait for seals wherever `is_over` returns true. Returns the shards that may start recovery.
     pub(super) fn take_recoverable(&mut self, is_over: impl Fn(Epoch, Time) -> bool) -> Vec<ShardId> {
-        let finished_waits = self.awaiting_seals.extract_if(.., |epoch, (since, _)| is_over(*epoch, *since));
+        let finished_waits =
+            self.awaiting_seals.extract_if(.., |epoch, (started_at, _)| is_over(*epoch, *started_at));
         let mut shards = Vec::new();
         for (epoch, (_, list)) in finished_waits {
             for shard in list {

@@ -379,12 +379,14 @@ impl<R: Rules> NodeCore<R> {
                 }
             }
             FromLeader::Hold { shards } => {
-                let served_shards = shards.into_iter().filter(|at| self.serving(at.shard) == Some(at.epoch));
+                let served_shards = shards
+                    .into_iter()
+                    .filter(|shard_epoch| self.serving(shard_epoch.shard) == Some(shard_epoch.epoch));
                 let served_shards: Vec<ShardEpoch> = served_shards.collect();
                 let shards: Vec<ShardId> = served_shards
                     .into_iter()
-                    .filter(|at| self.reports.holds.hold(*at, now))
-                    .map(|at| at.shard)
+                    .filter(|shard_epoch| self.reports.holds.hold(*shard_epoch, now))
+                    .map(|shard_epoch| shard_epoch.shard)
                     .collect();
                 if !shards.is_empty() {
                     self.outbox.push(NodeCommand::Drain { shards });
@@ -529,8 +531,8 @@ impl<R: Rules> NodeCore<R> {
     }
 
     fn flush(&mut self, now: Time, control: &ShardControl, commands: &mut Vec<NodeCommand>) {
-        for at in self.outbox.take_confirms() {
-            self.reports.confirms.insert(at.shard, None);
+        for shard_epoch in self.outbox.take_confirms() {
+            self.reports.confirms.insert(shard_epoch.shard, None);
         }
         let seq = self.context(now).seq;
         let leader = self.leader.map(|(leader, _)| leader);

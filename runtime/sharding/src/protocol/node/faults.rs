@@ -41,7 +41,8 @@ impl FaultReports {
     /// Whether an owner has been waiting too long.
     pub(super) fn is_stuck(&self, owner: &OwnerCore, now: Time, timing: &Timing) -> bool {
         let Some(wait_start) = owner.waiting_since() else { return false };
-        let has_replied = |node| self.last_reply.get(&node).is_some_and(|at| now.since(*at) < timing.stuck);
+        let has_replied =
+            |node| self.last_reply.get(&node).is_some_and(|replied_at| now.since(*replied_at) < timing.stuck);
         let timeout =
             if owner.has_responsive_peers(has_replied) { timing.stuck * SLOW_FACTOR } else { timing.stuck };
         now.since(wait_start) >= timeout

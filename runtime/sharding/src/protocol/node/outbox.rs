@@ -59,7 +59,9 @@ impl NodeOutbox {
             ShardEffect::Committed(epoch, position) => {
                 self.local.push(NodeCommand::Committed { shard: shard_epoch(epoch), position });
             }
-            ShardEffect::Apply(upto) => self.local.push(NodeCommand::Apply { shard: id, upto }),
+            ShardEffect::Apply(end_position) => {
+                self.local.push(NodeCommand::Apply { shard: id, upto: end_position })
+            }
             ShardEffect::CaughtUp(epoch) => self.caught_up.push(shard_epoch(epoch)),
             ShardEffect::CatchingUp(epoch, progress) => self.catching_up.push((shard_epoch(epoch), progress)),
         }

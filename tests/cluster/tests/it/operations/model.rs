@@ -258,9 +258,10 @@ impl WorkloadModel {
                 erased_snapshot.values.remove(key);
                 is_first && *new == erased_snapshot
             }
-            (AdminCommand::Restore { directory }, WorkloadPhase::Restoring { directory: running }) => {
-                directory == running && self.backup_may_contain(directory, new)
-            }
+            (
+                AdminCommand::Restore { directory },
+                WorkloadPhase::Restoring { directory: restoring_directory },
+            ) => directory == restoring_directory && self.backup_may_contain(directory, new),
             (AdminCommand::ToObjects, WorkloadPhase::WritingConverted(old)) => {
                 *new == WorkloadSnapshot { has_objects: true, ..old.clone() }
             }

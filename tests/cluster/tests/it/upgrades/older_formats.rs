@@ -24,8 +24,8 @@ fn old_write_limits_apply() {
         let script = |script: &str| cluster.call(0, "w", "a", "", script.as_bytes());
         let rows = |count| (0..count).map(|row| format!("set-bytes row-{row} 40000\n")).collect::<String>();
         script(&rows(25))?.ensure_ok()?;
-        for more in [rows(27), "set-bytes row 50000".to_owned()] {
-            let rejection = script(&more)?.text();
+        for extra_script in [rows(27), "set-bytes row 50000".to_owned()] {
+            let rejection = script(&extra_script)?.text();
             ensure!(rejection.contains("until all nodes are upgraded, a value"), "{rejection}");
         }
         let stored_text = script("get row-26\nget row")?.text();

@@ -123,14 +123,14 @@ fn call(
     let path = call_path("w", key, "add");
     let idempotency = format!("{number}-{sequence}");
     let (deadline, mut last) = (Instant::now() + RETRY_TIMEOUT, String::new());
-    for tries in 1.. {
-        let node = &nodes[(sequence + sequence / KEYS + tries) % nodes.len()];
+    for attempt in 1.. {
+        let node = &nodes[(sequence + sequence / KEYS + attempt) % nodes.len()];
         let request = http.request("POST", format!("{node}{path}")).body("1").timeout(CALL_TIMEOUT);
         match request.header("idempotency-key", &idempotency).send() {
             Ok(reply) if reply.status == 200 => {
                 let version = reply.header("shardloom-workload-version").parse();
                 let version = version.with_context(|| format!("{key}: the reply has no version"))?;
-                return Ok(CounterReply { total: reply.text().parse()?, version, tries });
+                return Ok(CounterReply { total: reply.text().parse()?, version, tries: attempt });
             }
             Ok(reply) => last = format!("{node}: {} {}", reply.status, reply.text()),
             Err(error) => last = format!("{node}: {error:#}"),
@@ -138,7 +138,7 @@ fn call(
         if Instant::now() >= deadline {
             break;
         }
-        if tries % nodes.len() == 0 {
+        if attempt % nodes.len() == 0 {
             thread::sleep(PAUSE);
         }
     }

@@ -74,7 +74,7 @@ impl ClusterInfo {
 fn merge_listed_nodes(nodes: &mut Vec<NodeAddress>, mut listed_nodes: Vec<NodeAddress>) -> Option<String> {
     let is_single = nodes.len() == 1;
     for (id, authority) in nodes.iter_mut() {
-        let Some(index) = listed_nodes.iter().position(|(_, known)| is_same_listener(authority, known))
+        let Some(index) = listed_nodes.iter().position(|(_, address)| is_same_listener(authority, address))
         else {
             continue;
         };

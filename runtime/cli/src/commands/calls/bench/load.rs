@@ -121,7 +121,7 @@ impl LoadGenerator {
             result?;
         }
         drop(client_tasks);
-        let end = self.stopped.get().map_or(slice.end, |stopped| stopped.clamp(start, slice.end));
+        let end = self.stopped.get().map_or(slice.end, |stopped_at| stopped_at.clamp(start, slice.end));
         let mut stats = stats.borrow_mut();
         stats.duration += end - start;
         if let Some(pacer) = slice.pacer {

@@ -90,7 +90,9 @@ impl NodePool {
     /// Returns whether a node can receive calls now.
     pub(super) fn is_usable(&self, node: usize, now: Instant) -> bool {
         let node = self.entries.get(node);
-        node.is_some_and(|node| node.target.is_some() && node.cooldown_until.is_none_or(|until| until <= now))
+        node.is_some_and(|node| {
+            node.target.is_some() && node.cooldown_until.is_none_or(|deadline| deadline <= now)
+        })
     }
 
     /// Picks one of the initial nodes, using `pick` to choose an index below a count. Skips nodes in
@@ -119,17 +121,17 @@ impl NodePool {
     /// Returns the index of a node that responded, and adds the node if it is new. `advertised_authority` is its
     /// address for clients.
     pub(super) fn identify(&mut self, id: NodeId, advertised_authority: &str) -> Option<usize> {
-        if let Some(known) = self.index_of(id) {
-            return Some(known);
+        if let Some(index) = self.index_of(id) {
+            return Some(index);
         }
         let address = advertised_authority.parse::<SocketAddr>().ok();
         let is_same_node = |node: &NodeEntry| {
             node.authority == advertised_authority
                 || address.is_some_and(|address| node.addresses.contains(&address))
         };
-        if let Some(known) = self.entries.iter().position(|node| node.id.is_none() && is_same_node(node)) {
-            self.entries.get_mut(known)?.id = Some(id);
-            return Some(known);
+        if let Some(index) = self.entries.iter().position(|node| node.id.is_none() && is_same_node(node)) {
+            self.entries.get_mut(index)?.id = Some(id);
+            return Some(index);
         }
         if self.entries.len() >= NODES_MAX {
             return None;

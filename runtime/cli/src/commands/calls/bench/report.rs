@@ -75,7 +75,8 @@ impl BenchReport<'_> {
             json!({ "code": code, "executed": executed, "calls": failures.calls, "detail": failures.detail })
         });
         let buckets = latency_buckets(&stats.all.latencies);
-        let histogram = buckets.iter().map(|(upto, calls)| json!({ "upto_us": upto, "calls": calls }));
+        let histogram =
+            buckets.iter().map(|(upper_bound, calls)| json!({ "upto_us": upper_bound, "calls": calls }));
         json!({
             "through": mode_name(*routing_mode), "seconds": rounded(stats.duration.as_secs_f64()),
             "ok": stats.all.ok, "failed": stats.all.failed, "per_second": rounded(stats.per_second()),
@@ -283,11 +284,11 @@ fn ms(us: u64) -> String {
 fn latency_buckets(histogram: &Histogram<u64>) -> Vec<(u64, u64)> {
     let mut buckets: Vec<(u64, u64)> = (0..)
         .map(|number: u32| [1, 2, 5][number as usize % 3] * 10_u64.pow(number / 3))
-        .take_while(|upto| *upto / 5 < histogram.high())
-        .map(|upto| (upto, 0))
+        .take_while(|upper_bound| *upper_bound / 5 < histogram.high())
+        .map(|upper_bound| (upper_bound, 0))
         .collect();
     for value in histogram.iter_recorded() {
-        let index = buckets.partition_point(|(upto, _)| *upto < value.value_iterated_to());
+        let index = buckets.partition_point(|(upper_bound, _)| *upper_bound < value.value_iterated_to());
         let index = index.min(buckets.len().saturating_sub(1));
         if let Some((_, calls)) = buckets.get_mut(index) {
             *calls += value.count_since_last_iteration();
@@ -306,7 +307,7 @@ fn format_histogram(latencies: &Histogram<u64>) -> String {
     let total = latencies.len().max(1) as f64;
     let mut text = String::new();
     let mut sum = 0;
-    for (upto, calls) in buckets {
+    for (upper_bound, calls) in buckets {
         sum += calls;
         // Every non-empty bucket gets a visible bar.
         let length = (calls * BAR_MAX / max_calls).max(u64::from(calls > 0));
@@ -314,7 +315,7 @@ fn format_histogram(latencies: &Histogram<u64>) -> String {
         let (percent, sum) = (100.0 * calls as f64 / total, 100.0 * sum as f64 / total);
         text.push_str(&format!(
             "  up to {:>10} ms  {bar:<40}  {calls:>9}  {percent:>6.2} %  {sum:>6.2} %\n",
-            ms(upto)
+            ms(upper_bound)
         ));
     }
     text

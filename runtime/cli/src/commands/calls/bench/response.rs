@@ -100,7 +100,7 @@ pub(super) fn end_of_chunks(bytes: &[u8], offset: &mut usize) -> Result<Option<u
             let mut start = *offset + size_line_len;
             loop {
                 let rest = bytes.get(start..).unwrap_or_default();
-                let Some(end) = rest.windows(2).position(|two| two == b"\r\n") else { return Ok(None) };
+                let Some(end) = rest.windows(2).position(|pair| pair == b"\r\n") else { return Ok(None) };
                 start += end + 2;
                 if end == 0 {
                     return Ok(Some(start));

@@ -68,7 +68,7 @@ impl CallSampler {
             [] | [_] => 0,
             [.., sum] => {
                 let roll = self.rng.random_range(0..*sum);
-                self.weights.partition_point(|upto| *upto <= roll)
+                self.weights.partition_point(|upper_bound| *upper_bound <= roll)
             }
         };
         SampledCall { key, method }

@@ -147,8 +147,8 @@ impl BackupManifest {
                 SavedWorkloadState::Deployed(saved) => {
                     self.workloads.extend(WorkloadEntry::from_saved(name, saved));
                 }
-                SavedWorkloadState::Undeployed(left) => drop(self.undeployed.insert(name, left)),
-                SavedWorkloadState::ObjectsLeft(left) => drop(self.objects_left.insert(name, left)),
+                SavedWorkloadState::Undeployed(remains) => drop(self.undeployed.insert(name, remains)),
+                SavedWorkloadState::ObjectsLeft(remains) => drop(self.objects_left.insert(name, remains)),
                 SavedWorkloadState::Rows => {}
             }
         }

@@ -111,7 +111,7 @@ pub(crate) fn write_backup(
 ) -> anyhow::Result<BackupManifest> {
     let status = client.read(&STATUS)?.value;
     ensure!(status.shard_count > 0, "the node did not report the cluster's shard count");
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_secs());
     let mut manifest = BackupManifest::new(status.cluster_id, status.shard_count, now);
     let query = BackupQuery { backup: getrandom::u64().ok() };
     let save_result = save_shards(client, directory, status.shard_count, &query);
@@ -269,7 +269,7 @@ fn retain(client: &Client, query: &BackupQuery) -> anyhow::Result<Instant> {
     let started_at = Instant::now();
     match client.request(&RETAIN, "", query, &(), LONG_TIMEOUT) {
         Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {}
-        retained => drop(retained?),
+        result => drop(result?),
     }
     Ok(started_at)
 }

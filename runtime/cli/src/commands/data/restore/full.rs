@@ -57,7 +57,7 @@ impl RestoreJob<'_> {
         match self.restore(restores_before.under_way.is_some()) {
             // A concurrent run of the same command finished first.
             Err(_) if self.has_ended_since(restores_before.ended) => Ok(Some((0, RestoredConfig::default()))),
-            done => done,
+            result => result,
         }
     }
 
@@ -109,7 +109,7 @@ impl RestoreJob<'_> {
                 match send_result.and_then(|()| self.finish(restore, &existing_shards)) {
                     Err(error) if is_transient(&error) => Err(error
                         .context("the restore may be incomplete; run the same command again to resume it")),
-                    finished => finished.map(Some),
+                    result => result.map(Some),
                 }
             }
         }

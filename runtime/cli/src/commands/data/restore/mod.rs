@@ -116,8 +116,8 @@ impl Restore {
             }
             ([workload], Some(key)) => self.run_object(client, &backup, workload, key, global),
             (_, Some(_)) => bail!("--key requires exactly one --workload"),
-            (wanted, None) => {
-                names.retain(|name, _| wanted.contains(name));
+            (selected_workloads, None) => {
+                names.retain(|name, _| selected_workloads.contains(name));
                 warn_of_omitted(versions::trim(&mut names));
                 self.run_partial(RestoreJob { client, backup: &backup, names, invocation }, global)
             }

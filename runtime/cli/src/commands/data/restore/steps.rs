@@ -104,7 +104,7 @@ impl VerifiedBackup {
             let query = UploadQuery { allow_missing_imports: true };
             match upload_bytes(client, &component.sha256, &bytes, &query) {
                 Err(ClientError::Rejected { .. }) if !required_digests.contains(&component.sha256) => {}
-                sent => sent.with_context(|| component.file.clone())?,
+                result => result.with_context(|| component.file.clone())?,
             }
         }
         Ok(())
@@ -123,11 +123,11 @@ impl VerifiedBackup {
             .into_iter()
             .filter(|workload| workload.paused && names.contains_key(&workload.name));
         let mut missing_secrets = self.manifest.secrets.clone();
-        missing_secrets.retain(|workload, wanted| {
+        missing_secrets.retain(|workload, secret_names| {
             let existing_secrets =
                 client.read_resource(&secrets::LIST, workload).map(|list| list.value).unwrap_or_default();
-            wanted.retain(|name| existing_secrets.iter().all(|secret| secret.name != *name));
-            names.contains_key(workload) && !wanted.is_empty()
+            secret_names.retain(|name| existing_secrets.iter().all(|secret| secret.name != *name));
+            names.contains_key(workload) && !secret_names.is_empty()
         });
         RestoreFollowUp { paused: paused_workloads.map(|workload| workload.name).collect(), missing_secrets }
     }

@@ -445,7 +445,7 @@ impl ToObjects {
     /// Adds the workload's current state to an error. Another command may have ended the operation.
     fn explain_failure(&self, client: &Client, id: u64, error: anyhow::Error) -> anyhow::Error {
         let (name, list) = (&self.name, operation_client::list(client).unwrap_or_default());
-        error.context(match list.get(id).map(|own| (own.state, own.replaces_state)) {
+        error.context(match list.get(id).map(|operation| (operation.state, operation.replaces_state)) {
             Some((OperationState::Running, false)) => format!(
                 "{name} stays offline until you run `shardloom operations resume {id}` to convert it, or \
                  `shardloom operations abort {id}` to serve it as before"
@@ -486,7 +486,7 @@ impl RowMapper<'_> {
     fn object_key(&self, shard: u32, row: &[u8]) -> anyhow::Result<String> {
         let (bucket, name) = split_bucket_and_key(row).context("the row is not a state value")?;
         let by_bucket =
-            bucket.iter().flat_map(|bucket| self.args.bucket.iter().flat_map(|one| one.keys(bucket)));
+            bucket.iter().flat_map(|bucket| self.args.bucket.iter().flat_map(|rule| rule.keys(bucket)));
         let mut keys: BTreeSet<&str> = by_bucket.collect();
         if keys.is_empty() {
             keys.extend(self.args.row.iter().flat_map(|pattern| pattern.keys(name)));

@@ -50,7 +50,7 @@ fn take_learn_requests(out: &mut LeaderOutbox) -> Vec<u32> {
     let mut shards = Vec::new();
     for command in commands {
         if let LeaderCommand::Send { message: FromLeader::Learn { shards: learn }, .. } = command {
-            shards.extend(learn.into_iter().map(|(at, _)| at.shard.0));
+            shards.extend(learn.into_iter().map(|(shard_epoch, _)| shard_epoch.shard.0));
         }
     }
     shards
@@ -113,16 +113,16 @@ fn stalled_move_backs_off_and_alerts() {
         moves.set_queue(vec![planned(control, 0, [1, 2, 4])]);
     };
     let mut start_times = Vec::new();
-    for at in 0..900 {
+    for seconds in 0..900 {
         request_move(&mut moves, &control);
-        moves.tick(second(at), &TIMING, &control, &mut out);
+        moves.tick(second(seconds), &TIMING, &control, &mut out);
         take_learn_requests(&mut out);
-        moves.start_queued(second(at), &control, 2, &mut out);
+        moves.start_queued(second(seconds), &control, 2, &mut out);
         if take_learn_requests(&mut out) == [0] {
-            start_times.push(at);
+            start_times.push(seconds);
         }
-        let reported_moves = moves.stalled_moves(second(at));
-        assert_eq!(reported_moves.len(), usize::from(at >= 130), "at {at}");
+        let reported_moves = moves.stalled_moves(second(seconds));
+        assert_eq!(reported_moves.len(), usize::from(seconds >= 130), "at {seconds}");
     }
     // Each attempt stalls for a minute, followed by a backoff of 10, 20, 40 seconds and so on.
     assert_eq!(start_times, [0, 70, 150, 250, 390, 610]);

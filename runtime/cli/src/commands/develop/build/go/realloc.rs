@@ -79,11 +79,11 @@ impl ModuleInfo {
                         let segment = segment?;
                         let marker_offset =
                             segment.data.windows(MARKER.len()).position(|part| part == MARKER);
-                        if let (Some(at), DataKind::Active { offset_expr, .. }) =
+                        if let (Some(offset), DataKind::Active { offset_expr, .. }) =
                             (marker_offset, segment.kind)
                             && let Operator::I32Const { value } = offset_expr.get_operators_reader().read()?
                         {
-                            info.arena_address = Some(u32::try_from(value)? + u32::try_from(at)?);
+                            info.arena_address = Some(u32::try_from(value)? + u32::try_from(offset)?);
                         }
                     }
                 }
