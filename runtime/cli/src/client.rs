@@ -248,7 +248,10 @@ impl Client {
                 }
             }
         }
-        Err(rejection.unwrap_or_else(|| ClientError::Unreachable { tried: failed_attempts.join("; "), hint }))
+        Err(rejection.unwrap_or_else(|| ClientError::Unreachable {
+            failure_details: failed_attempts.join("; "),
+            hint,
+        }))
     }
 
     /// Streams a response body to `output`. There is no total timeout, only `idle_timeout`. On failure, part of
@@ -297,7 +300,10 @@ impl Client {
             drop(in_flight);
             return copy_body(server, reply, output);
         }
-        Err(rejection.unwrap_or_else(|| ClientError::Unreachable { tried: failed_attempts.join("; "), hint }))
+        Err(rejection.unwrap_or_else(|| ClientError::Unreachable {
+            failure_details: failed_attempts.join("; "),
+            hint,
+        }))
     }
 
     /// Streams the response body from one server to `output`, until it ends or a timeout expires.
@@ -309,7 +315,7 @@ impl Client {
         output: &mut impl Write,
     ) -> Result<(), ClientError> {
         let unreachable = |error: ureq::Error| ClientError::Unreachable {
-            tried: format!("{server}: {error}"),
+            failure_details: format!("{server}: {error}"),
             hint: transport_hint(&error),
         };
         let StreamTimeouts { total: deadline, idle: silence } = timeouts;

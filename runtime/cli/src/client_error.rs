@@ -13,10 +13,10 @@ use crate::credentials::CredentialsError;
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// No server accepted the request.
-    #[error("cannot reach any node ({tried}); {hint}")]
+    #[error("cannot reach any node ({failure_details}); {hint}")]
     Unreachable {
         /// Each server that was tried, with its error.
-        tried: String,
+        failure_details: String,
         /// A suggested fix for the last error.
         hint: &'static str,
     },

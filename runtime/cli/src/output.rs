@@ -38,12 +38,12 @@ impl Output {
         &self,
         value: &Value,
         text: impl FnOnce() -> String,
-        tone: impl Fn(&str) -> LineStyle,
+        line_style: impl Fn(&str) -> LineStyle,
     ) -> anyhow::Result<()> {
         let mut output_text = if self.json {
             serde_json::to_string_pretty(value)?
         } else {
-            colorize(&escape_multiline(&text()), tone)
+            colorize(&escape_multiline(&text()), line_style)
         };
         if !output_text.is_empty() && !output_text.ends_with('\n') {
             output_text.push('\n');

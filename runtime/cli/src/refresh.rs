@@ -31,7 +31,7 @@ pub(crate) fn refresh_loop(
     output: &Output,
     interval: Duration,
     poll: impl Fn() -> PollResult,
-    tone: impl Fn(&str) -> LineStyle,
+    line_style: impl Fn(&str) -> LineStyle,
 ) -> anyhow::Result<()> {
     loop {
         match poll() {
@@ -48,8 +48,8 @@ pub(crate) fn refresh_loop(
                 let text = format!("{header}{}\n", escape_multiline(&text));
                 let frame = terminal::size()
                     .map_or_else(|| text.clone(), |screen| render_frame(text.trim_end(), screen));
-                let tone = |line: &str| tone(line.trim_end_matches(CLEAR_LINE_END));
-                output.print_bytes(colorize(&frame, tone).as_bytes())?;
+                let line_style = |line: &str| line_style(line.trim_end_matches(CLEAR_LINE_END));
+                output.print_bytes(colorize(&frame, line_style).as_bytes())?;
             }
         }
         thread::sleep(interval);

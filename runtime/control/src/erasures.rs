@@ -52,13 +52,13 @@ impl Erasures {
 
     /// Returns the workload that owns a namespace, or `None` if that state was deleted.
     pub fn owner<'a>(&self, namespace: &'a str) -> Option<&'a str> {
-        let name = namespace_workload(namespace);
+        let name = workload_of_namespace(namespace);
         (self.namespace(name) == namespace).then_some(name)
     }
 }
 
 /// Returns the name of the workload that a namespace belongs to, or used to belong to.
-pub fn namespace_workload(namespace: &str) -> &str {
+pub fn workload_of_namespace(namespace: &str) -> &str {
     namespace.split_once(SEPARATOR).map_or(namespace, |(name, _)| name)
 }
 
@@ -75,7 +75,7 @@ mod tests {
         assert_eq!((erasures.owner("w"), erasures.owner("w:7")), (None, Some("w")));
         erasures.erase("w".into(), 12);
         assert_eq!(["w", "w:7", "w:12", "w:13"].map(|at| erasures.owner(at)), [None, None, Some("w"), None]);
-        assert_eq!(["w", "w:7", "v"].map(namespace_workload), ["w", "w", "v"]);
+        assert_eq!(["w", "w:7", "v"].map(workload_of_namespace), ["w", "w", "v"]);
         assert_eq!(erasures.owner("v"), Some("v"), "of another name");
     }
 }

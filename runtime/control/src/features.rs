@@ -23,7 +23,7 @@ pub const TIMERS: FormatLevel = FormatLevel(6);
 pub const MESSAGES: FormatLevel = FormatLevel(7);
 
 /// The later of two operator decisions about a node wins.
-pub const DECISIONS: FormatLevel = FormatLevel(8);
+pub const CONDITIONAL_MEMBERSHIP_CHANGES: FormatLevel = FormatLevel(8);
 /// Workloads can have secrets.
 pub const SECRETS: FormatLevel = FormatLevel(8);
 /// All nodes forward streamed calls.

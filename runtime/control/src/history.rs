@@ -177,8 +177,8 @@ pub(crate) fn reasons(
     }
     let departing_replicas = before.replicas.iter().filter(|replica| !after.has_replica(**replica));
     let mut departing_replicas: Vec<Replica> = departing_replicas.copied().collect();
-    let owner = before.owner.filter(|_| before.owner != after.owner);
-    let owner_replicas = before.replicas.iter().filter(|replica| Some(replica.node) == owner);
+    let departing_owner = before.owner.filter(|_| before.owner != after.owner);
+    let owner_replicas = before.replicas.iter().filter(|replica| Some(replica.node) == departing_owner);
     departing_replicas.extend(owner_replicas);
     let mut reasons: BTreeSet<ChangeReason> =
         departing_replicas.iter().filter_map(|replica| departure_reason(*replica, context)).collect();
@@ -186,14 +186,16 @@ pub(crate) fn reasons(
         return reasons.into_iter().collect();
     }
     let gained_replicas = replica_difference(after, before);
-    let receivers = gained_replicas.iter().copied().chain(after.owner.filter(|_| owner.is_some()));
+    let receivers = gained_replicas.iter().copied().chain(after.owner.filter(|_| departing_owner.is_some()));
     // A newcomer neither owns a shard nor holds a replica.
     reasons.extend(receivers.filter(|node| context.newcomers.contains(node)).map(ChangeReason::Newcomer));
     let (count_after, count_before) = (after.replicas.len(), before.replicas.len());
     let extra = match count_after.cmp(&count_before) {
         Ordering::Greater => Some(ChangeReason::TooFew),
         Ordering::Less => Some(ChangeReason::TooMany),
-        Ordering::Equal if owner.is_none() && gained_replicas.is_empty() => Some(ChangeReason::Anew),
+        Ordering::Equal if departing_owner.is_none() && gained_replicas.is_empty() => {
+            Some(ChangeReason::Anew)
+        }
         Ordering::Equal => reasons.is_empty().then_some(ChangeReason::Levelled),
     };
     reasons.extend(extra);
@@ -246,8 +248,8 @@ mod tests {
         }
     }
 
-    /// Returns the reasons for moving a shard of nodes 1 to 3, after applying `change` to members 1 to 4.
-    fn why(
+    /// Returns the reasons for an assignment change in a four-member cluster that `change` has modified.
+    fn reasons_for_change(
         assignments: [Assignment; 2],
         absent: &[(u64, AbsenceReason)],
         change: impl FnOnce(&mut BTreeMap<NodeId, Member>),
@@ -273,31 +275,34 @@ mod tests {
         let change = || [assignment(1, &[1, 2, 3]), assignment(2, &[2, 3, 4])];
         let no_change = |_: &mut BTreeMap<NodeId, Member>| {};
         assert_eq!(
-            why(change(), &[(1, AbsenceReason::Silent)], no_change),
+            reasons_for_change(change(), &[(1, AbsenceReason::Silent)], no_change),
             [ChangeReason::Silent(NodeId(1))]
         );
         assert_eq!(
-            why(change(), &[(1, AbsenceReason::Leaving)], no_change),
+            reasons_for_change(change(), &[(1, AbsenceReason::Leaving)], no_change),
             [ChangeReason::Leaving(NodeId(1))]
         );
-        assert_eq!(why(change(), &[(1, AbsenceReason::Full)], no_change), [ChangeReason::Full(NodeId(1))]);
+        assert_eq!(
+            reasons_for_change(change(), &[(1, AbsenceReason::Full)], no_change),
+            [ChangeReason::Full(NodeId(1))]
+        );
         let remove_member = |members: &mut BTreeMap<NodeId, Member>| drop(members.remove(&NodeId(1)));
         assert_eq!(
-            why(change(), &[(1, AbsenceReason::Silent)], remove_member),
+            reasons_for_change(change(), &[(1, AbsenceReason::Silent)], remove_member),
             [ChangeReason::Removed(NodeId(1))]
         );
         let drain_member = |members: &mut BTreeMap<NodeId, Member>| {
             members.get_mut(&NodeId(1)).unwrap().standing = MembershipState::Draining;
         };
-        assert_eq!(why(change(), &[], drain_member), [ChangeReason::Draining(NodeId(1))]);
+        assert_eq!(reasons_for_change(change(), &[], drain_member), [ChangeReason::Draining(NodeId(1))]);
         let replace_disk = |members: &mut BTreeMap<NodeId, Member>| {
             members.get_mut(&NodeId(1)).unwrap().disk = DiskId(900);
         };
-        assert_eq!(why(change(), &[], replace_disk), [ChangeReason::NewDisk(NodeId(1))]);
+        assert_eq!(reasons_for_change(change(), &[], replace_disk), [ChangeReason::NewDisk(NodeId(1))]);
         // Only the ownership moves. The log stays where it is.
         let owner = [assignment(1, &[1, 2, 3]), assignment(2, &[1, 2, 3])];
         assert_eq!(
-            why(owner, &[(1, AbsenceReason::Silent), (3, AbsenceReason::Silent)], no_change),
+            reasons_for_change(owner, &[(1, AbsenceReason::Silent), (3, AbsenceReason::Silent)], no_change),
             [ChangeReason::Silent(NodeId(1))]
         );
     }
@@ -305,13 +310,16 @@ mod tests {
     #[test]
     fn quarantine_explains_owner_change() {
         let change = || [assignment(2, &[1, 2, 3]), assignment(1, &[1, 2, 3])];
-        assert_eq!(why(change(), &[], |_| {}), [ChangeReason::Quarantined(NodeId(2))]);
-        assert_eq!(why(change(), &[(2, AbsenceReason::Silent)], |_| {}), [ChangeReason::Silent(NodeId(2))]);
+        assert_eq!(reasons_for_change(change(), &[], |_| {}), [ChangeReason::Quarantined(NodeId(2))]);
+        assert_eq!(
+            reasons_for_change(change(), &[(2, AbsenceReason::Silent)], |_| {}),
+            [ChangeReason::Silent(NodeId(2))]
+        );
     }
 
     #[test]
     fn other_changes_cite_newcomer_or_balance() {
-        let reasons_for = |before, after| why([before, after], &[], |_| {});
+        let reasons_for = |before, after| reasons_for_change([before, after], &[], |_| {});
         let three_replicas = || assignment(1, &[1, 2, 3]);
         assert_eq!(
             reasons_for(three_replicas(), assignment(4, &[2, 3, 4])),

@@ -48,7 +48,7 @@ pub use author::Author;
 pub use bootstrap::{BootstrapConfig, JoinPolicy};
 pub use certificates::{CertificateAuthority, CertificateChange, Certificates, Rotation, RotationPhase};
 pub use command::{AuditedCommand, ControlCommand, MoveKeys};
-pub use erasures::{Erasures, namespace_workload};
+pub use erasures::{Erasures, workload_of_namespace};
 pub use events::{Event, EventPage, EventRing, ShardMove, ShardRange};
 pub use exclusions::{Exclusions, Labels, LabelsError, QuarantineError, QuarantineRecord, RequiredLabel};
 pub use history::{AbsenceReason, ChangeReason, EpochChange, ShardHistory};

@@ -16,7 +16,7 @@ pub(crate) type PureStore = Store<StoreLimiter>;
 
 /// The reason why a pure component returned no result.
 #[derive(Debug)]
-pub(crate) enum PureError {
+pub(crate) enum PureComponentError {
     Fuel,
     Limit(LimitHit),
     Trap(String),
@@ -39,12 +39,12 @@ pub(crate) fn store(engine: &Engine, fuel: u64) -> wasmtime::Result<PureStore> {
     Ok(store)
 }
 
-impl PureError {
-    pub(crate) fn from_error(error: &wasmtime::Error, limiter: &StoreLimiter) -> PureError {
+impl PureComponentError {
+    pub(crate) fn from_error(error: &wasmtime::Error, limiter: &StoreLimiter) -> PureComponentError {
         match (error.downcast_ref::<Trap>(), limiter.hit()) {
-            (Some(Trap::OutOfFuel), _) => PureError::Fuel,
-            (_, Some(hit)) => PureError::Limit(hit),
-            (_, None) => PureError::Trap(trap_message(error)),
+            (Some(Trap::OutOfFuel), _) => PureComponentError::Fuel,
+            (_, Some(hit)) => PureComponentError::Limit(hit),
+            (_, None) => PureComponentError::Trap(trap_message(error)),
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::bindings::shard_function as wit;
 use crate::digest::Digest;
 use crate::limiter::StoreLimiter;
 use crate::options::HostOptions;
-use crate::pure::{self, PureError, PureStore};
+use crate::pure::{self, PureComponentError, PureStore};
 use crate::stop::LimitHit;
 
 /// A shard function that can be called from any thread. Cheap to clone.
@@ -183,10 +183,10 @@ impl ShardFunction {
     }
 
     fn classify_error(&self, error: &wasmtime::Error, limiter: &StoreLimiter) -> ShardFunctionError {
-        match PureError::from_error(error, limiter) {
-            PureError::Fuel => ShardFunctionError::Fuel(self.0.fuel),
-            PureError::Limit(hit) => ShardFunctionError::Limit(hit),
-            PureError::Trap(text) => ShardFunctionError::Trap(text),
+        match PureComponentError::from_error(error, limiter) {
+            PureComponentError::Fuel => ShardFunctionError::Fuel(self.0.fuel),
+            PureComponentError::Limit(hit) => ShardFunctionError::Limit(hit),
+            PureComponentError::Trap(text) => ShardFunctionError::Trap(text),
         }
     }
 }

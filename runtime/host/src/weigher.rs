@@ -10,7 +10,7 @@ use crate::bindings::shard_weigher as wit;
 use crate::digest::Digest;
 use crate::limiter::StoreLimiter;
 use crate::options::HostOptions;
-use crate::pure::{self, PureError};
+use crate::pure::{self, PureComponentError};
 use crate::stop::LimitHit;
 
 /// The fuel after which a weigher yields its thread, which is about a millisecond's worth.
@@ -119,10 +119,10 @@ impl Weigher {
     }
 
     fn classify_error(&self, error: &wasmtime::Error, limiter: &StoreLimiter) -> WeigherError {
-        match PureError::from_error(error, limiter) {
-            PureError::Fuel => WeigherError::Fuel(self.fuel),
-            PureError::Limit(hit) => WeigherError::Limit(hit),
-            PureError::Trap(text) => WeigherError::Trap(text),
+        match PureComponentError::from_error(error, limiter) {
+            PureComponentError::Fuel => WeigherError::Fuel(self.fuel),
+            PureComponentError::Limit(hit) => WeigherError::Limit(hit),
+            PureComponentError::Trap(text) => WeigherError::Trap(text),
         }
     }
 }

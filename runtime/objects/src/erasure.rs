@@ -20,7 +20,7 @@ use crate::inbox::{self, InboxUpdate};
 use crate::messages::{self, DEAD_LETTER, PENDING};
 use crate::rows::{ERASED, next_key};
 use crate::state::{StateError, StateView, Write};
-use crate::timers::{self, ERASING, EXPIRING, Timer, TimerName};
+use crate::timers::{self, ERASING, EXPIRY_TIMER_NAME, Timer, TimerName};
 use crate::{object, replies, sockets};
 
 /// Maximum rows removed per step, and approximate bytes read. A batch contains each key up to four times.
@@ -101,7 +101,7 @@ impl<'a> Erasure<'a> {
         let mut writes = replies::strip_replies(view, key, u64::from_be_bytes(*reply))?;
         writes.extend([
             inbox::reset_timer(view, key, now)?,
-            TimerName { key, name: EXPIRING }.write(None)?,
+            TimerName { key, name: EXPIRY_TIMER_NAME }.write(None)?,
             TimerName { key, name: ERASING }.write(None)?,
             ExpiryWatermark::write(key, None),
             Write { key: marker_row(key), value: None },
@@ -134,10 +134,10 @@ mod tests {
     use crate::memory::MemoryState;
     use crate::messages::InboxMessage;
     use crate::replies::{IdempotencyStatus, IdempotentCall};
-    use crate::timers::with_index;
+    use crate::timers::with_timer_index;
 
     fn write(rows: &mut MemoryState, writes: Vec<Write>) {
-        let batch = with_index(rows, with_expiry(rows, writes).unwrap()).unwrap();
+        let batch = with_timer_index(rows, with_expiry(rows, writes).unwrap()).unwrap();
         rows.apply(batch);
     }
 

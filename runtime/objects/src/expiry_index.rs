@@ -8,7 +8,7 @@ use crate::expiry::{
 use crate::object::object_of;
 use crate::rows::RowKind;
 use crate::state::{StateError, StateView, Write};
-use crate::timers::{EXPIRING, Timer, TimerName};
+use crate::timers::{EXPIRY_TIMER_NAME, Timer, TimerName};
 
 /// Adds the TTL row changes to a call's writes. Overwriting or removing a value clears its previous TTL.
 pub fn with_expiry(view: &dyn StateView, writes: Vec<Write>) -> Result<Vec<Write>, StateError> {
@@ -48,7 +48,7 @@ pub fn with_expiry(view: &dyn StateView, writes: Vec<Write>) -> Result<Vec<Write
 /// Sets the timer that removes an object's expired values when it gets no calls, unless it is already due by
 /// `time`.
 fn schedule_sweep(view: &dyn StateView, object: &str, time: u64) -> Result<Option<Write>, StateError> {
-    let name = TimerName { key: object, name: EXPIRING };
+    let name = TimerName { key: object, name: EXPIRY_TIMER_NAME };
     let current = name.read(view)?;
     if current.is_some_and(|timer| timer.schedule.due.is_some_and(|due| due <= time)) {
         return Ok(None);
@@ -59,7 +59,7 @@ fn schedule_sweep(view: &dyn StateView, object: &str, time: u64) -> Result<Optio
 /// Reschedules the expiry timer after it fired, to continue the sweep or to wait for the next value to
 /// expire.
 pub fn reschedule_sweep(view: &dyn StateView, object: &str) -> Result<Write, StateError> {
-    let name = TimerName { key: object, name: EXPIRING };
+    let name = TimerName { key: object, name: EXPIRY_TIMER_NAME };
     if let Some(watermark) = ExpiryWatermark::read(view, object)? {
         return name.write(Some(&Timer::internal(watermark.until)));
     }

@@ -80,7 +80,7 @@ impl<'a> ObjectExtract<'a> {
 
     /// Whether a second pass over the rows is needed. Parts sort before the row that links them to their
     /// value.
-    pub fn lacks_parts(&self) -> bool {
+    pub fn has_missing_parts(&self) -> bool {
         self.parts.iter().any(|part| !self.rows.0.contains_key(part))
     }
 

@@ -181,7 +181,7 @@ pub fn read_backlog(
     if cursor == head {
         return Ok(FeedBacklog::All(Vec::new()));
     }
-    if !rules.holds(Rule::EventsFromPlace) {
+    if !rules.is_enabled(Rule::EventsFromPlace) {
         return Ok(FeedBacklog::All(Vec::from_iter(
             read_entries(head.call)?.map(|call| PublishedEntries { after: cursor, ..call }),
         )));
@@ -234,13 +234,13 @@ pub fn resume_cursor(
 /// Returns the log position that must be committed before entries are sent. `last` is the end of the log,
 /// including the entries (rule 41).
 pub fn event_gate(rules: impl Rules, last: Position) -> Position {
-    if rules.holds(Rule::EventLeavesCommitted) { last } else { Position(0) }
+    if rules.is_enabled(Rule::EventLeavesCommitted) { last } else { Position(0) }
 }
 
 /// Returns the log position that must be committed before an ephemeral event is sent. `last` is the end of
 /// the log when the call emitted it (rule 42).
 pub fn ephemeral_event_gate(rules: impl Rules, last: Position) -> Position {
-    if rules.holds(Rule::HintOfCommitted) { last } else { Position(0) }
+    if rules.is_enabled(Rule::HintOfCommitted) { last } else { Position(0) }
 }
 
 /// Whether an object has subscribers.
@@ -281,7 +281,7 @@ pub fn is_feed_row(row: &[u8]) -> bool {
 }
 
 fn effective_nonce(rules: impl Rules, nonce: u32) -> u32 {
-    if rules.holds(Rule::EventIdByChance) { nonce } else { 0 }
+    if rules.is_enabled(Rule::EventIdByChance) { nonce } else { 0 }
 }
 
 fn cleanup_timer(key: &str) -> TimerName<'_> {
@@ -305,7 +305,7 @@ mod tests {
     use super::*;
     use crate::limits::WriteLimits;
     use crate::memory::MemoryState;
-    use crate::timers::with_index;
+    use crate::timers::with_timer_index;
 
     fn event(topic: &str, data: &str) -> FeedEntry {
         FeedEntry::Event(FeedEvent { topic: topic.into(), data: data.into() })
@@ -313,13 +313,13 @@ mod tests {
 
     fn write(rows: &mut MemoryState, staged_write: Write) -> Option<FeedNotification> {
         let (writes, notification) = resolve_staged(AllRules, rows, "b7", staged_write, 7).unwrap();
-        rows.apply(with_index(rows, writes).unwrap());
+        rows.apply(with_timer_index(rows, writes).unwrap());
         notification
     }
 
     fn new_feed() -> (MemoryState, EventId) {
         let (mut rows, (first, writes)) = (MemoryState::default(), create(AllRules, "b7", 5, 0).unwrap());
-        rows.apply(with_index(&rows, writes).unwrap());
+        rows.apply(with_timer_index(&rows, writes).unwrap());
         (rows, first)
     }
 
@@ -368,7 +368,7 @@ mod tests {
                     removal if is_staged(&removal) => {
                         assert_eq!(write(&mut rows, removal), Some(FeedNotification::Removed))
                     }
-                    timer_write => rows.apply(with_index(&rows, vec![timer_write]).unwrap()),
+                    timer_write => rows.apply(with_timer_index(&rows, vec![timer_write]).unwrap()),
                 }
             }
             assert_eq!(rows.0.len(), 0);

@@ -67,7 +67,7 @@ pub fn accept_delivery(
         );
     }
     debug_assert!(
-        !rules.holds(Rule::MessageArrivesOnce) || last.is_none_or(|name| Some(*name) > mark),
+        !rules.is_enabled(Rule::MessageArrivesOnce) || last.is_none_or(|name| Some(*name) > mark),
         "the delivery mark must only advance"
     );
     let mark = last.map(|name| Write { key: channel.mark(), value: Some(name.to_bytes().to_vec().into()) });
@@ -78,7 +78,7 @@ pub fn accept_delivery(
 /// the log, including the delivery's writes. A duplicate delivery also waits, because the original could
 /// still be lost (rule 35).
 pub fn confirmation_gate(rules: impl Rules, last: Position) -> Position {
-    if rules.holds(Rule::MessageConfirmedCommitted) { last } else { Position(0) }
+    if rules.is_enabled(Rule::MessageConfirmedCommitted) { last } else { Position(0) }
 }
 
 /// Converts a message sent by `workload` to its inbox form.
@@ -244,7 +244,7 @@ fn advance_timer(
 }
 
 fn first_row(rules: impl Rules, view: &dyn StateView, key: &str) -> Result<Option<(u64, Bytes)>, StateError> {
-    let scan_rows = if rules.holds(Rule::MessagesInOrder) { 1 } else { 2 };
+    let scan_rows = if rules.is_enabled(Rule::MessagesInOrder) { 1 } else { 2 };
     let entry = view.scan(&inbox_prefix(PENDING, key), Some(&inbox_end(key)), scan_rows, usize::MAX)?.pop();
     Ok(entry.and_then(|(row, message)| Some((parse_inbox_row(&row)?.1, message))))
 }

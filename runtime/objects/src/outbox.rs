@@ -95,7 +95,7 @@ pub fn channel_id(source: &WorkloadShard, channel: Channel<'_>) -> ChannelId {
 /// Returns the log position that the sender must commit before it sends a batch. `last` is the end of the log
 /// when the batch was read (rule 34).
 pub fn send_gate(rules: impl Rules, last: Position) -> Position {
-    if rules.holds(Rule::MessageLeavesCommitted) { last } else { Position(0) }
+    if rules.is_enabled(Rule::MessageLeavesCommitted) { last } else { Position(0) }
 }
 
 /// Returns the next removals of delivered messages that were retained for a backup, or none if all are
@@ -147,7 +147,7 @@ impl DeliveryBatch {
         for range in before_restore.chain([channel.rows(OUTBOX)]) {
             let mut rows =
                 view.scan(&range.start, Some(&range.end), DELIVERY_TIMEOUT.0, DELIVERY_TIMEOUT.1)?;
-            if !rules.holds(Rule::MessagesFromOldest) {
+            if !rules.is_enabled(Rule::MessagesFromOldest) {
                 rows.drain(..rows.len() / 2);
             }
             if let Some(batch) = DeliveryBatch::from_rows(id, rows) {

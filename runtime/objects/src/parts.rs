@@ -76,11 +76,11 @@ impl SplitWrites {
     pub fn batches(&self, rules: impl Rules) -> Vec<SplitBatch> {
         let rows = self.values.iter().flat_map(|(parts, value)| parts.rows(value));
         let is_included =
-            |row: &Write| rules.holds(Rule::PartsAreFound) || !row.key.starts_with(&[EXPIRY, ORPHAN]);
+            |row: &Write| rules.is_enabled(Rule::PartsAreFound) || !row.key.starts_with(&[EXPIRY, ORPHAN]);
         let mut rows = rows.filter(is_included);
         let mut batches: Vec<SplitBatch> =
             std::iter::from_fn(|| next_batch(&mut rows)).map(SplitBatch::Parts).collect();
-        let insert_index = if rules.holds(Rule::PartsBeforeValue) { batches.len() } else { 0 };
+        let insert_index = if rules.is_enabled(Rule::PartsBeforeValue) { batches.len() } else { 0 };
         batches.insert(insert_index, SplitBatch::Call(self.writes.clone()));
         batches
     }

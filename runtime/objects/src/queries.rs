@@ -60,5 +60,5 @@ pub fn sender(query: &QuerySource) -> Option<String> {
 /// Returns the log position that must be committed before a query's reply is sent. `last` is the end of the
 /// log after the query ran.
 pub fn reply_gate(rules: impl Rules, last: Position) -> Position {
-    if rules.holds(Rule::AnswerOfCommitted) { last } else { Position(0) }
+    if rules.is_enabled(Rule::AnswerOfCommitted) { last } else { Position(0) }
 }

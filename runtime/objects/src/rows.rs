@@ -100,7 +100,7 @@ impl RowKind {
 /// The prefix of [expiry watermarks](crate::expiry::ExpiryWatermark).
 pub(crate) const EXPIRY_WATERMARK: [u8; 2] = [RowKind::Auxiliary as u8, 5];
 /// The format level that introduced expiry watermarks.
-pub const EXPIRY_WATERMARK_SINCE: u32 = 9;
+pub const EXPIRY_WATERMARK_FORMAT_LEVEL: u32 = 9;
 /// The prefix of [erasure markers](crate::erasure).
 pub(crate) const ERASED: [u8; 2] = [RowKind::Auxiliary as u8, 6];
 /// The format level that introduced erasure markers.
@@ -117,7 +117,7 @@ pub const LIVE_SINCE: u32 = 9;
 /// Returns the lowest format level that handles a row correctly, or `None` for a row from a newer build.
 pub fn level(row: &[u8]) -> Option<u32> {
     match row.first_chunk() {
-        Some(&EXPIRY_WATERMARK) => Some(EXPIRY_WATERMARK_SINCE),
+        Some(&EXPIRY_WATERMARK) => Some(EXPIRY_WATERMARK_FORMAT_LEVEL),
         Some(&ERASED) => Some(ERASED_SINCE),
         Some(&(HEADS | EVENTS | WATCHED)) => Some(LIVE_SINCE),
         _ => RowKind::from_row(row).map(RowKind::level),

@@ -12,7 +12,7 @@ use crate::expiry::{decode_expiry, expired_range, index_row, parse_ttl_row, ttl_
 use crate::memory::MemoryState;
 use crate::rows::{EXPIRY_WATERMARK, RowKind};
 use crate::state::{StateError, Write};
-use crate::timers::{EXPIRING, Timer, TimerName, parse_due_row, with_index};
+use crate::timers::{EXPIRY_TIMER_NAME, Timer, TimerName, parse_due_row, with_timer_index};
 use crate::{object, parts};
 
 /// A streaming conversion of one shard's rows.
@@ -53,17 +53,17 @@ impl ScopeMigration {
     /// Returns the rows to write last: the timers that remove each object's expired values.
     pub fn finish(self) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         let timer_write = |(key, time): (&String, &u64)| {
-            TimerName { key, name: EXPIRING }.write(Some(&Timer::internal(*time)))
+            TimerName { key, name: EXPIRY_TIMER_NAME }.write(Some(&Timer::internal(*time)))
         };
         let timer_writes = self.first_expiries.iter().map(timer_write).collect::<Result<_, _>>()?;
-        let rows = with_index(&MemoryState::default(), timer_writes)?.into_iter();
+        let rows = with_timer_index(&MemoryState::default(), timer_writes)?.into_iter();
         Ok(rows.filter_map(|Write { key, value }| Some((key, value?))).collect())
     }
 }
 
 /// Whether a row belongs to the shard-wide sweep of expired values.
 fn is_shard_sweep_row(row: &Bytes) -> bool {
-    let expiry_timer = TimerName { key: "", name: EXPIRING };
+    let expiry_timer = TimerName { key: "", name: EXPIRY_TIMER_NAME };
     *row == expiry_timer.row()
         || parse_due_row(row).is_some_and(|(_, timer)| timer == expiry_timer)
         || expired_range("", u64::MAX).contains(row)
@@ -102,7 +102,7 @@ mod tests {
                 split_values(&|row| rows.get(row), writes, || Ok([key.len() as u8; 16])).unwrap();
             for batch in split_writes.batches(shardloom_sharding::protocol::rules::AllRules) {
                 let (SplitBatch::Parts(writes) | SplitBatch::Call(writes)) = batch;
-                let batch = with_index(&rows, with_expiry(&rows, writes).unwrap()).unwrap();
+                let batch = with_timer_index(&rows, with_expiry(&rows, writes).unwrap()).unwrap();
                 rows.apply(batch);
             }
         }
@@ -126,11 +126,11 @@ mod tests {
     #[test]
     fn extract_matches_original_writes() {
         let mut extract = ObjectExtract::new("ada");
-        for lacks_parts in [true, false] {
+        for has_missing_parts in [true, false] {
             for (row, value) in state(StateScope::Object).0 {
                 extract.add_row(row, value).unwrap();
             }
-            assert_eq!(extract.lacks_parts(), lacks_parts);
+            assert_eq!(extract.has_missing_parts(), has_missing_parts);
         }
         let rows: BTreeMap<Bytes, Bytes> = extract.into_rows().unwrap().into_iter().collect();
         assert_eq!(

@@ -61,7 +61,7 @@ pub fn watch(
         return Ok(Vec::new());
     }
     let mut writes = vec![Write { key: row, value }];
-    if rules.holds(Rule::NodeIsAsked) && poll_timer(key).read(view)?.is_none() {
+    if rules.is_enabled(Rule::NodeIsAsked) && poll_timer(key).read(view)?.is_none() {
         writes.push(poll_timer(key).write(Some(&Timer::internal(now + POLL_INTERVAL_MS)))?);
     }
     Ok(writes)

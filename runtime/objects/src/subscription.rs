@@ -239,7 +239,7 @@ impl Subscriber {
                     emit(Some(self.cursor), event);
                 }
                 Some(FeedEntry::Recheck(topic))
-                    if self.topics.matches(topic) && rules.holds(Rule::RecheckHoldsBack) =>
+                    if self.topics.matches(topic) && rules.is_enabled(Rule::RecheckHoldsBack) =>
                 {
                     return ReadOutcome::Recheck;
                 }

@@ -32,7 +32,7 @@ pub struct SweepStep {
     /// The watermark update, to be written in the same batch.
     pub watermark_write: Option<Write>,
     /// If expired values remain, the time up to which they must be [hidden](crate::unexpired) from calls.
-    pub hidden_until: Option<u64>,
+    pub expiry_watermark: Option<u64>,
 }
 
 impl<'a> Sweep<'a> {
@@ -48,8 +48,8 @@ impl<'a> Sweep<'a> {
 
     /// Computes the next step at time `now`.
     pub fn step(&self, rules: impl Rules, view: &dyn StateView, now: u64) -> Result<SweepStep, StateError> {
-        if !rules.holds(Rule::ExpiryInLog) {
-            return Ok(SweepStep { hidden_until: Some(now), ..SweepStep::default() });
+        if !rules.is_enabled(Rule::ExpiryInLog) {
+            return Ok(SweepStep { expiry_watermark: Some(now), ..SweepStep::default() });
         }
         let object = self.object.unwrap_or_default();
         let previous = ExpiryWatermark::read(view, object)?;
@@ -72,7 +72,7 @@ impl<'a> Sweep<'a> {
                 .collect(),
             watermark_write: (watermark != previous)
                 .then(|| ExpiryWatermark::write(object, watermark.as_ref())),
-            hidden_until: watermark.map(|watermark| watermark.until),
+            expiry_watermark: watermark.map(|watermark| watermark.until),
         })
     }
 }
@@ -109,7 +109,7 @@ mod tests {
         let (sweep, mut steps) = (Sweep::new(StateScope::Shard, "ada", 40), Vec::new());
         for now in [49, 60, 10, 10, 10] {
             let step = sweep.step(AllRules, &rows, now).unwrap();
-            steps.push((step.removals.len(), step.hidden_until));
+            steps.push((step.removals.len(), step.expiry_watermark));
             write(&mut rows, step.into_writes());
         }
         assert_eq!(steps, [(0, None), (40, Some(60)), (40, Some(60)), (20, None), (0, None)]);

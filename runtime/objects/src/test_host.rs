@@ -22,7 +22,9 @@ use crate::outbox::staged_message;
 use crate::rows::RowKind;
 use crate::state::{StateError, StateView, Write};
 use crate::sweep::Sweep;
-use crate::timers::{EXPIRING, MESSAGES, Timer, TimerName, due_until, parse_due_row, with_index};
+use crate::timers::{
+    EXPIRY_TIMER_NAME, MESSAGES, Timer, TimerName, due_until, parse_due_row, with_timer_index,
+};
 use crate::transaction::Transaction;
 use crate::{feed, inbox};
 
@@ -115,7 +117,7 @@ impl TestHost {
                 return Ok(None);
             };
             self.now = self.now.max(due);
-            if name.name != EXPIRING {
+            if name.name != EXPIRY_TIMER_NAME {
                 let timer =
                     name.read(&*self.rows)?.ok_or_else(|| StateError::new("a due timer has no row"))?;
                 return self.call(name.key, CallTrigger::Timer(name.name.to_owned(), timer)).map(Some);
@@ -258,7 +260,7 @@ impl TestHost {
     }
 
     fn write(&mut self, writes: Vec<Write>) -> Result<(), StateError> {
-        let batch = with_index(&*self.rows, with_expiry(&*self.rows, writes)?)?;
+        let batch = with_timer_index(&*self.rows, with_expiry(&*self.rows, writes)?)?;
         Arc::make_mut(&mut self.rows).apply(batch);
         Ok(())
     }

@@ -337,7 +337,7 @@ fn key_of(row: &[u8]) -> &str {
 mod tests {
     use super::*;
     use crate::memory::MemoryState;
-    use crate::timers::{Timer, TimerName, with_index};
+    use crate::timers::{Timer, TimerName, with_timer_index};
 
     /// Runs one timer for each of `keys`, due in that order, four at a time. Returns the run order, the
     /// number of scans, and the peak number of tracked keys.
@@ -345,7 +345,7 @@ mod tests {
         let target = WorkloadShard { shard: ShardId(0), workload: Arc::from("w") };
         let (mut rows, mut scheduler, now) = (MemoryState::default(), TimerScheduler::new(4), 1_000_000);
         let write = |rows: &mut MemoryState, name: TimerName<'_>, timer: Option<Timer>| {
-            rows.apply(with_index(rows, vec![name.write(timer.as_ref()).unwrap()]).unwrap());
+            rows.apply(with_timer_index(rows, vec![name.write(timer.as_ref()).unwrap()]).unwrap());
         };
         for (due, key) in (0..).zip(keys) {
             write(&mut rows, TimerName { key: &key, name: &format!("{due}") }, Some(Timer::internal(due)));

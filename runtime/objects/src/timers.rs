@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A guest accesses rows of the first kind through `shardloom:shard/timers`. The index rows are added when a
-//! call's changes are written ([`with_index`]).
+//! call's changes are written ([`with_timer_index`]).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -34,7 +34,7 @@ pub const METHOD_BYTES_MAX: usize = 1_024;
 pub const MESSAGES: &str = "\x01";
 
 /// The name of the internal timer that removes a key's [expired](crate::expiry) values.
-pub const EXPIRING: &str = "\x02";
+pub const EXPIRY_TIMER_NAME: &str = "\x02";
 
 /// The name of the internal timer that removes the rows of an [erased](crate::erasure) key.
 pub const ERASING: &str = "\x03";
@@ -253,7 +253,7 @@ pub fn parse_due_row(row: &[u8]) -> Option<(u64, TimerName<'_>)> {
 
 /// Adds the timer index changes to a call's writes. If any timer changes, only the last write to each key is
 /// retained.
-pub fn with_index(view: &dyn StateView, writes: Vec<Write>) -> Result<Vec<Write>, StateError> {
+pub fn with_timer_index(view: &dyn StateView, writes: Vec<Write>) -> Result<Vec<Write>, StateError> {
     let is_timer = |key: &Bytes| key.first() == Some(&TIMERS);
     if !writes.iter().any(|write| is_timer(&write.key)) {
         return Ok(writes);

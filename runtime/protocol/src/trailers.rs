@@ -7,12 +7,12 @@
 const PREFIX: &str = "trailer:";
 
 /// Appends trailers to headers.
-pub fn join(headers: &mut Vec<(String, String)>, trailers: Vec<(String, String)>) {
+pub fn append_trailers(headers: &mut Vec<(String, String)>, trailers: Vec<(String, String)>) {
     headers.extend(trailers.into_iter().map(|(name, value)| (format!("{PREFIX}{name}"), value)));
 }
 
 /// Removes the trailers from `headers` and returns them.
-pub fn split(headers: &mut Vec<(String, String)>) -> Vec<(String, String)> {
+pub fn take_trailers(headers: &mut Vec<(String, String)>) -> Vec<(String, String)> {
     let trailer_headers = headers.extract_if(.., |(name, _)| name.starts_with(PREFIX));
     trailer_headers.map(|(name, value)| (name[PREFIX.len()..].to_owned(), value)).collect()
 }
@@ -28,16 +28,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn join_and_split_round_trip() {
+    fn append_and_take_round_trip() {
         let field = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let headers = vec![field("trailer", "a"), field("x", "1")];
         let trailers = vec![field("a", "2"), field("a", "3")];
         let mut all_headers = headers.clone();
-        join(&mut all_headers, trailers.clone());
+        append_trailers(&mut all_headers, trailers.clone());
         assert_eq!(
             [super::field(&all_headers, "a"), super::field(&all_headers, "x")],
             [Some("2"), Some("1")]
         );
-        assert_eq!((split(&mut all_headers), all_headers), (trailers, headers));
+        assert_eq!((take_trailers(&mut all_headers), all_headers), (trailers, headers));
     }
 }

@@ -19,7 +19,7 @@ pub fn median(
     readings: &[u64],
     extrapolated_time: Option<u64>,
 ) -> Option<u64> {
-    if !rules.holds(Rule::ClockOfMostMembers) {
+    if !rules.is_enabled(Rule::ClockOfMostMembers) {
         return readings.first().copied();
     }
     if readings.len() <= members / 2 {

@@ -30,7 +30,7 @@ impl InstanceMemory {
     /// everything that the instance has seen. On another shard or epoch, replies do not wait for that state
     /// to commit, so the instance must hold no uncommitted state ([`Rule::MemoryOfCommitted`]).
     pub fn reusability(self, rules: impl Rules, target: ShardEpoch) -> Reusability {
-        if self.source == target || self.is_committed || !rules.holds(Rule::MemoryOfCommitted) {
+        if self.source == target || self.is_committed || !rules.is_enabled(Rule::MemoryOfCommitted) {
             Reusability::Yes
         } else if self.is_epoch_over {
             Reusability::Never

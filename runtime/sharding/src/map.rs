@@ -146,7 +146,7 @@ impl ShardMap {
     }
 
     /// Returns how many shards have a replica on the node, on any of its disks.
-    pub fn held(&self, node: NodeId) -> u32 {
+    pub fn replica_count(&self, node: NodeId) -> u32 {
         self.table.iter().filter(|row| row.replica.node == node).map(|row| row.uses.held).sum()
     }
 

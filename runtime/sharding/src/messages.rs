@@ -27,7 +27,7 @@ impl MessageName {
     /// The epoch keeps names increasing when a repair has discarded the end of the log, whose positions are
     /// then reused (rule 33).
     pub fn new(rules: impl Rules, epoch: Epoch, after: Position, number: u32) -> MessageName {
-        let epoch = if rules.holds(Rule::MessageNamedByEpoch) { epoch } else { Epoch(0) };
+        let epoch = if rules.is_enabled(Rule::MessageNamedByEpoch) { epoch } else { Epoch(0) };
         MessageName { epoch, after, number }
     }
 
@@ -54,7 +54,7 @@ impl MessageName {
     /// Whether this message has not arrived yet. `mark` is the last message received from the same sender
     /// (rule 35).
     pub fn is_new(self, rules: impl Rules, mark: Option<MessageName>) -> bool {
-        mark.is_none_or(|mark| self > mark) || !rules.holds(Rule::MessageArrivesOnce)
+        mark.is_none_or(|mark| self > mark) || !rules.is_enabled(Rule::MessageArrivesOnce)
     }
 }
 

@@ -84,7 +84,7 @@ struct Task<Q> {
 
 impl<Q: TaskQueue> Task<Q> {
     fn is_idle(&self, rules: impl Rules) -> bool {
-        self.unfinished == 0 || self.queue.has_exited() || !rules.holds(Rule::TaskKeepsItsPlace)
+        self.unfinished == 0 || self.queue.has_exited() || !rules.is_enabled(Rule::TaskKeepsItsPlace)
     }
 }
 

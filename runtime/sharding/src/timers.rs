@@ -66,7 +66,7 @@ impl Schedule {
     /// rescheduled since it was queued.
     pub fn fires(&self, rules: impl Rules, now: u64) -> bool {
         let is_due = |due| due <= now || self.is_too_far_ahead(due, now);
-        self.due.is_some_and(|due| is_due(due) || !rules.holds(Rule::TimerFiresByItsRow))
+        self.due.is_some_and(|due| is_due(due) || !rules.is_enabled(Rule::TimerFiresByItsRow))
     }
 
     /// Whether `due` is further away than the interval or backoff can explain, which means that the clock was
@@ -122,7 +122,7 @@ impl Schedule {
 /// the timer again.
 pub fn order_writes<W>(rules: impl Rules, timer: W, writes: impl IntoIterator<Item = W>) -> Vec<W> {
     let mut changes: Vec<W> = writes.into_iter().collect();
-    let index = if rules.holds(Rule::TimerChangesFirst) { 0 } else { changes.len() };
+    let index = if rules.is_enabled(Rule::TimerChangesFirst) { 0 } else { changes.len() };
     changes.insert(index, timer);
     changes
 }

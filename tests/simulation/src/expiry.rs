@@ -10,7 +10,7 @@ use shardloom_objects::expiry::ttl_row;
 use shardloom_objects::expiry_index::{reschedule_sweep, with_expiry};
 use shardloom_objects::object::{ObjectState, scope_writes};
 use shardloom_objects::sweep::Sweep;
-use shardloom_objects::timers::{EXPIRING, TimerName, with_index};
+use shardloom_objects::timers::{EXPIRY_TIMER_NAME, TimerName, with_timer_index};
 use shardloom_objects::unexpired::UnexpiredView;
 use shardloom_objects::{StateView, Write};
 use shardloom_protocol::workload::StateScope;
@@ -77,7 +77,7 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
     }
     match sim.log.rows().0.keys().next() {
         // Without the rule, nothing is removed. That is not the violation that the rule exists to prevent.
-        Some(row) if rules.holds(Rule::ExpiryInLog) => {
+        Some(row) if rules.is_enabled(Rule::ExpiryInLog) => {
             Err(Violation(format!("all has expired, and the row {row:?} is left")))
         }
         _ => Ok(()),
@@ -95,7 +95,7 @@ impl ExpirySimulation {
 
     fn write(&mut self, writes: Vec<Write>) -> Result<(), Violation> {
         let rows = self.log.rows();
-        let batch = with_index(rows, with_expiry(rows, writes)?)?;
+        let batch = with_timer_index(rows, with_expiry(rows, writes)?)?;
         self.log.write(batch);
         Ok(())
     }
@@ -105,7 +105,7 @@ impl ExpirySimulation {
     fn sweep(&mut self) -> Result<Option<u64>, Violation> {
         let sweep = Sweep::new(self.scope, self.object(), SWEEP_BATCH_SIZE);
         let step = sweep.step(self.rules, self.log.rows(), self.time())?;
-        let gone_until = step.hidden_until;
+        let gone_until = step.expiry_watermark;
         self.write(step.into_writes())?;
         Ok(gone_until)
     }
@@ -165,8 +165,8 @@ impl ExpirySimulation {
 
     /// Fires the object's timer if it is due.
     fn fire(&mut self) -> Result<(), Violation> {
-        let alarm = TimerName { key: self.object(), name: EXPIRING }.read(self.log.rows())?;
-        if alarm.is_some_and(|alarm| alarm.fires(self.rules, EXPIRING, self.time())) {
+        let alarm = TimerName { key: self.object(), name: EXPIRY_TIMER_NAME }.read(self.log.rows())?;
+        if alarm.is_some_and(|alarm| alarm.fires(self.rules, EXPIRY_TIMER_NAME, self.time())) {
             self.sweep()?;
             self.write(vec![reschedule_sweep(self.log.rows(), self.object())?])?;
         }

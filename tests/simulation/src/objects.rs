@@ -42,7 +42,7 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
             0..=4 => {
                 let object = random.range(0, OBJECTS - 1) as usize;
                 let may_start_batch =
-                    batches.iter().all(Option::is_none) || !rules.holds(Rule::SharedRowsInTurn);
+                    batches.iter().all(Option::is_none) || !rules.is_enabled(Rule::SharedRowsInTurn);
                 let Some(batch) = batches[object].take() else {
                     batches[object] = may_start_batch.then(|| enqueue_batch(rows));
                     continue;

@@ -75,7 +75,7 @@ pub fn run(rules: RuleSet, seed: u64) -> Result<(), Violation> {
 impl QuerySimulation {
     /// Advances an object's call by one step, if it is ready.
     fn advance_call(&mut self, object: usize) -> Result<(), Violation> {
-        let (other_object, is_enabled) = (1 - object, |rule| self.rules.holds(rule));
+        let (other_object, is_enabled) = (1 - object, |rule| self.rules.is_enabled(rule));
         let other_log = &self.logs[other_object];
         self.calls[object] = match (self.calls[object].clone(), &self.calls[other_object]) {
             (CallPhase::Querying, other_phase)

@@ -7,7 +7,7 @@ use shardloom_sharding::protocol::rules::{Rule, Rules};
 pub struct RuleSet(pub Option<Rule>);
 
 impl Rules for RuleSet {
-    fn holds(self, rule: Rule) -> bool {
+    fn is_enabled(self, rule: Rule) -> bool {
         self.0 != Some(rule)
     }
 }

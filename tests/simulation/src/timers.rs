@@ -13,7 +13,7 @@ use shardloom_objects::messages::InboxMessage;
 use shardloom_objects::timer_scheduler::{
     RETRY_MS, SchedulerCommand, SchedulerEvent, TimerScheduler, WorkloadShard,
 };
-use shardloom_objects::timers::{MESSAGES, Timer, TimerName, parse_due_row, with_index};
+use shardloom_objects::timers::{MESSAGES, Timer, TimerName, parse_due_row, with_timer_index};
 use shardloom_objects::{Write, inbox};
 use shardloom_sharding::cluster_time::median;
 use shardloom_sharding::ids::ShardId;
@@ -123,7 +123,7 @@ impl TimerSimulation {
 
     fn write(&mut self, writes: Vec<Write>) -> Result<()> {
         let mut rows = self.rows().clone();
-        let writes = with_index(&rows, writes)?;
+        let writes = with_timer_index(&rows, writes)?;
         let due_rows =
             writes.iter().filter(|write| write.value.is_some()).filter_map(|write| parse_due_row(&write.key));
         self.pending.extend(due_rows.map(|(due, _)| TimerOperation::Written(due)));

@@ -153,7 +153,7 @@ impl LeaderDriver {
                 .log_id()
                 .map_or(0, |membership_term| membership_term.leader_id.term);
             // If this leader wrote the current membership, those voters are not the ones that elected it.
-            let electors = match membership_term < term.0 && self.ledger.was_elected_here(term) {
+            let electors = match membership_term < term.0 && self.ledger.was_elected_since_startup(term) {
                 true => metrics.membership_config.membership().get_joint_config().clone(),
                 false => Vec::new(),
             };

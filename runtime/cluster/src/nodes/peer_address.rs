@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 /// The minimum interval between passes over all addresses. Each attempt costs a dial, and the node may simply
 /// be down.
-const ROUND_MIN: Duration = Duration::from_secs(2);
+const PASS_INTERVAL_MIN: Duration = Duration::from_secs(2);
 
 /// The candidate addresses of one node.
 #[derive(Debug, Default)]
 pub(crate) struct PeerAddresses {
     /// The address in the control log.
-    pub(crate) member: Option<String>,
+    pub(crate) control_log_address: Option<String>,
     /// The address from gossip.
     pub(crate) gossip: Option<String>,
     /// The resolved addresses of the current name. The first is dialed next.
@@ -24,7 +24,7 @@ pub(crate) struct PeerAddresses {
     /// The index of the next name to try.
     next: usize,
     /// The start of the current pass over the names.
-    round: Option<Instant>,
+    pass_started_at: Option<Instant>,
     unreachable: bool,
 }
 
@@ -45,7 +45,7 @@ impl PeerAddresses {
 
     fn all_names(&self, seeds: &[String]) -> Vec<String> {
         let mut names: Vec<String> = Vec::new();
-        for name in self.member.iter().chain(&self.gossip).chain(seeds) {
+        for name in self.control_log_address.iter().chain(&self.gossip).chain(seeds) {
             if !names.contains(name) {
                 names.push(name.clone());
             }
@@ -68,10 +68,10 @@ impl PeerAddresses {
     }
 
     /// Sets the address from the control log, which is tried first.
-    pub(crate) fn set_member(&mut self, address: &str) {
-        if self.member.as_deref() != Some(address) {
+    pub(crate) fn set_control_log_address(&mut self, address: &str) {
+        if self.control_log_address.as_deref() != Some(address) {
             *self = PeerAddresses {
-                member: Some(address.to_owned()),
+                control_log_address: Some(address.to_owned()),
                 gossip: self.gossip.take(),
                 unreachable: self.unreachable,
                 ..PeerAddresses::default()
@@ -90,9 +90,12 @@ impl PeerAddresses {
             self.resolved_addresses.pop_front();
             return false;
         }
-        if self.round.is_none_or(|round| now.duration_since(round) >= ROUND_MIN) {
+        if self
+            .pass_started_at
+            .is_none_or(|pass_started_at| now.duration_since(pass_started_at) >= PASS_INTERVAL_MIN)
+        {
             self.resolved_addresses.clear();
-            self.round = Some(now);
+            self.pass_started_at = Some(now);
         }
         !std::mem::replace(&mut self.unreachable, true)
     }
@@ -140,31 +143,31 @@ mod tests {
     fn tries_all_addresses_then_pauses() {
         let seeds = ["a4".to_owned(), "a3".to_owned()];
         let mut peer = PeerAddresses { gossip: Some("a3".to_owned()), ..PeerAddresses::default() };
-        peer.set_member("a12");
+        peer.set_control_log_address("a12");
         let start = Instant::now();
         assert_eq!(dialled(&mut peer, &seeds, start, 5), [1, 2, 3, 4, 1]);
         assert_eq!(dialled(&mut peer, &seeds, start, 5), [2, 3, 4, 4, 4], "the second round is early");
-        assert_eq!(dialled(&mut peer, &seeds, start + ROUND_MIN, 2), [4, 1]);
+        assert_eq!(dialled(&mut peer, &seeds, start + PASS_INTERVAL_MIN, 2), [4, 1]);
     }
 
     #[test]
     fn keeps_working_address_until_changed() {
         let mut peer = PeerAddresses::default();
-        peer.set_member("a1");
+        peer.set_control_log_address("a1");
         peer.gossip = Some("a2".to_owned());
         dialled(&mut peer, &[], Instant::now(), 1);
         look_up(&mut peer, &[]);
         assert_eq!(peer.address(), Some(address(2)));
-        peer.set_member("a1");
+        peer.set_control_log_address("a1");
         assert_eq!(peer.address(), Some(address(2)));
-        peer.set_member("a3");
+        peer.set_control_log_address("a3");
         assert_eq!((peer.address(), peer.names(&[])), (None, vec!["a3".to_owned(), "a2".to_owned()]));
     }
 
     #[test]
     fn unreachable_is_reported_once() {
         let mut peer = PeerAddresses::default();
-        peer.set_member("a1");
+        peer.set_control_log_address("a1");
         let now = Instant::now();
         look_up(&mut peer, &[]);
         assert!(peer.record_failure(address(1), now));

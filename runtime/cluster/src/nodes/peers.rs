@@ -74,14 +74,14 @@ impl Peers {
     pub fn set_members(&self, members: &BTreeMap<NodeId, String>) {
         let mut addresses = self.lock_addresses();
         for (node, peer) in addresses.iter_mut() {
-            if !members.contains_key(node) && peer.member.take().is_some() {
+            if !members.contains_key(node) && peer.control_log_address.take().is_some() {
                 self.net.forget(*node);
             }
         }
         for (&node, address) in members {
-            addresses.entry(node).or_default().set_member(address);
+            addresses.entry(node).or_default().set_control_log_address(address);
         }
-        addresses.retain(|_, peer| peer.member.is_some() || peer.gossip.is_some());
+        addresses.retain(|_, peer| peer.control_log_address.is_some() || peer.gossip.is_some());
     }
 
     /// Updates the addresses from gossip.

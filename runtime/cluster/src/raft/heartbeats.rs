@@ -1,8 +1,8 @@
 //! Tracks when this leader last sent a heartbeat that a quorum has since acknowledged (rule 17).
 //!
-//! openraft also measures acknowledgements from the send time, but publishes an age as of its last report, on
-//! a clock that stops during suspend. The leader's right to grant leases depends on this value, so it is
-//! tracked here on our own clock.
+//! openraft also measures acknowledgements from the send time, but only publishes the time since the last
+//! quorum acknowledgement. That value is stale between metrics updates, and its clock stops during suspend.
+//! The leader's right to grant leases depends on this time, so it is tracked here on our own clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::protocol::timing::Time;
 use shardloom_sharding::protocol::voters::quorum_ack_time;
 
-/// The record of acknowledged heartbeats. The network and the log write it, and the leader's shell reads it.
+/// The record of acknowledged heartbeats. The network and the log write it, and the leader task reads it.
 #[derive(Debug)]
 pub struct HeartbeatLedger {
     me: NodeId,
@@ -27,9 +27,9 @@ struct LedgerState {
     /// The term and candidate of this node's last vote.
     vote: Option<(u64, NodeId)>,
     /// Whether this process cast that vote.
-    voted_here: bool,
+    voted_since_startup: bool,
     /// Heartbeats sent before this time are ignored, because the clock has stalled since.
-    started_at: Time,
+    last_stall_end: Time,
     /// The leaders that this node has heard from, including itself.
     last_heard: LastHeartbeats,
 }
@@ -40,8 +40,8 @@ impl HeartbeatLedger {
         let state = LedgerState {
             acknowledged: BTreeMap::new(),
             vote: None,
-            voted_here: false,
-            started_at: Time(0),
+            voted_since_startup: false,
+            last_stall_end: Time(0),
             last_heard: LastHeartbeats::new(now),
         };
         HeartbeatLedger { me, state: Mutex::new(state) }
@@ -54,7 +54,7 @@ impl HeartbeatLedger {
     /// Records that `peer` acknowledged an append of `term` that was sent at `sent_at`.
     pub fn acknowledge(&self, peer: NodeId, term: u64, sent_at: Time) {
         let mut state = self.lock();
-        if sent_at < state.started_at {
+        if sent_at < state.last_stall_end {
             return;
         }
         let row = state.acknowledged.entry(peer).or_insert((term, sent_at));
@@ -71,15 +71,15 @@ impl HeartbeatLedger {
     pub fn vote(&self, term: u64, candidate: NodeId, clock: impl FnOnce() -> Time) {
         let mut state = self.lock();
         // The node may have been leader until now, counting itself in the quorum. See `quorum_sent_at`.
-        if let Some((led, _)) =
+        if let Some((led_term, _)) =
             state.vote.filter(|(vote_term, voted_for)| *voted_for == self.me && *vote_term < term)
         {
             // Read the clock under the lock, because the node may have counted itself until the lock was
             // taken.
-            state.last_heard.record(Term(led), clock());
+            state.last_heard.record(Term(led_term), clock());
         }
         state.vote = Some((term, candidate));
-        state.voted_here = true;
+        state.voted_since_startup = true;
     }
 
     /// Restores the vote of the previous process.
@@ -89,9 +89,9 @@ impl HeartbeatLedger {
 
     /// Returns whether this process won the election for `term`. A restarted leader may resume its term, and
     /// then does not know which leases it has granted.
-    pub fn was_elected_here(&self, term: Term) -> bool {
+    pub fn was_elected_since_startup(&self, term: Term) -> bool {
         let state = self.lock();
-        state.voted_here && state.vote == Some((term.0, self.me))
+        state.voted_since_startup && state.vote == Some((term.0, self.me))
     }
 
     /// Records an incoming append from the leader of `term`. Must be called before the append can be
@@ -113,7 +113,7 @@ impl HeartbeatLedger {
     pub fn record_stall(&self, now: Time) {
         let mut state = self.lock();
         state.acknowledged.clear();
-        state.started_at = now;
+        state.last_stall_end = now;
     }
 
     /// Returns the latest time such that a majority of each voter set has acknowledged an append of `term`
@@ -137,7 +137,7 @@ mod tests {
     const B: NodeId = NodeId(2);
     const C: NodeId = NodeId(3);
 
-    fn three() -> [BTreeSet<NodeId>; 1] {
+    fn three_voters() -> [BTreeSet<NodeId>; 1] {
         [[A, B, C].into()]
     }
 
@@ -145,7 +145,7 @@ mod tests {
     fn newest_ack_of_term_counts() {
         let ledger = HeartbeatLedger::new(A, Time(0));
         ledger.vote(4, A, || Time(1));
-        let quorum_sent_at = |now| ledger.quorum_sent_at(4, &three(), Time(now));
+        let quorum_sent_at = |now| ledger.quorum_sent_at(4, &three_voters(), Time(now));
         assert_eq!(quorum_sent_at(100), None);
         ledger.acknowledge(B, 3, Time(90));
         assert_eq!(quorum_sent_at(100), None, "an acknowledgement of an older term counts for nothing");
@@ -164,9 +164,9 @@ mod tests {
         ledger.acknowledge(B, 4, Time(50));
         ledger.record_stall(Time(60));
         ledger.acknowledge(C, 4, Time(55));
-        assert_eq!(ledger.quorum_sent_at(4, &three(), Time(61)), None);
+        assert_eq!(ledger.quorum_sent_at(4, &three_voters(), Time(61)), None);
         ledger.acknowledge(B, 4, Time(62));
-        assert_eq!(ledger.quorum_sent_at(4, &three(), Time(63)), Some(Time(62)));
+        assert_eq!(ledger.quorum_sent_at(4, &three_voters(), Time(63)), Some(Time(62)));
     }
 
     #[test]
@@ -174,9 +174,9 @@ mod tests {
         let ledger = HeartbeatLedger::new(A, Time(0));
         ledger.vote(4, A, || Time(1));
         ledger.acknowledge(C, 4, Time(50));
-        assert_eq!(ledger.quorum_sent_at(4, &three(), Time(60)), Some(Time(50)));
+        assert_eq!(ledger.quorum_sent_at(4, &three_voters(), Time(60)), Some(Time(50)));
         ledger.vote(5, B, || Time(60));
-        assert_eq!(ledger.quorum_sent_at(4, &three(), Time(60)), None);
+        assert_eq!(ledger.quorum_sent_at(4, &three_voters(), Time(60)), None);
     }
 
     #[test]
@@ -197,8 +197,8 @@ mod tests {
     fn resumed_term_is_not_elected_here() {
         let ledger = HeartbeatLedger::new(A, Time(5));
         ledger.restore_vote(4, A);
-        assert!(!ledger.was_elected_here(Term(4)));
+        assert!(!ledger.was_elected_since_startup(Term(4)));
         ledger.vote(5, A, || Time(9));
-        assert!(ledger.was_elected_here(Term(5)) && !ledger.was_elected_here(Term(4)));
+        assert!(ledger.was_elected_since_startup(Term(5)) && !ledger.was_elected_since_startup(Term(4)));
     }
 }

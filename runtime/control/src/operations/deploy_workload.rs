@@ -13,8 +13,8 @@ use crate::state::ControlState;
 pub struct DeployWorkload {
     pub name: String,
     pub spec: WorkloadSpec,
-    /// The activation that the deploy is based on, or 0 if the workload is not deployed. Any other activation
-    /// is a conflict.
+    /// The expected `activation` of the deployment to replace, or 0 if the workload is not deployed. The
+    /// deploy fails with a conflict if the current value differs.
     pub replaces: u64,
 }
 

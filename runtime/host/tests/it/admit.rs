@@ -66,7 +66,7 @@ async fn exports_determine_world() {
     ] {
         assert_eq!(fixture.host.admit(&guest(name)).await.unwrap().world, world);
     }
-    let function = fixture.admit("by-tenant").await;
+    let function = fixture.load_component("by-tenant").await;
     let error = fixture.host.handler(&function).await.unwrap_err();
     assert_eq!(error.to_string(), format!("component {function} is a shard-function, not a shard-handler"));
 }
@@ -76,7 +76,7 @@ async fn non_components_are_rejected() {
     let fixture = Fixture::new();
     let core_module = b"\0asm\x01\0\0\0".to_vec();
     let empty_component = b"\0asm\x0d\0\x01\0".to_vec();
-    fixture.admit("echo").await;
+    fixture.load_component("echo").await;
     let native = fs::read(find_file(&fixture, "native")).unwrap();
     let elf = native
         .windows(4)
@@ -135,7 +135,7 @@ async fn corrupt_components_are_rejected_or_harmless() {
 #[tokio::test]
 async fn corrupt_code_is_recompiled() {
     let fixture = Fixture::new();
-    let digest = fixture.admit("word-count").await;
+    let digest = fixture.load_component("word-count").await;
     let path = find_file(&fixture, "native");
     let mut code = fs::read(&path).unwrap();
     let middle = code.len() / 2;
@@ -151,11 +151,11 @@ async fn corrupt_code_is_recompiled() {
 #[tokio::test]
 async fn corrupt_component_is_detected_and_readmitted() {
     let fixture = Fixture::new();
-    let digest = fixture.admit("word-count").await;
+    let digest = fixture.load_component("word-count").await;
     fs::write(find_file(&fixture, "wasm"), b"damaged").unwrap();
     assert_eq!(fixture.host.admitted(&digest).await.unwrap(), None);
     assert!(matches!(fixture.host.component(&digest).await, Err(LoadError::Corrupt(_))));
     assert!(matches!(fixture.host.component(&digest).await, Err(LoadError::Unknown(_))));
-    assert_eq!(fixture.admit("word-count").await, digest);
+    assert_eq!(fixture.load_component("word-count").await, digest);
     fixture.host.handler(&digest).await.unwrap();
 }

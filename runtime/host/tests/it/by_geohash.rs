@@ -7,7 +7,7 @@ use shardloom_host::ShardFunction;
 use crate::fixture::Fixture;
 
 async fn function(fixture: &Fixture) -> ShardFunction {
-    fixture.host.shard_function(&fixture.admit("by-geohash").await).await.unwrap()
+    fixture.host.shard_function(&fixture.load_component("by-geohash").await).await.unwrap()
 }
 
 #[tokio::test]

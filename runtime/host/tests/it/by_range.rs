@@ -5,7 +5,7 @@ use crate::fixture::Fixture;
 #[tokio::test]
 async fn shards_follow_key_order() {
     let fixture = Fixture::new();
-    let function = fixture.host.shard_function(&fixture.admit("by-range").await).await.unwrap();
+    let function = fixture.host.shard_function(&fixture.load_component("by-range").await).await.unwrap();
     let keys = [
         "",
         "\u{1}",
@@ -39,7 +39,7 @@ async fn shards_follow_key_order() {
 #[tokio::test]
 async fn prefixes_group_case_insensitively() {
     let fixture = Fixture::new();
-    let function = fixture.host.shard_function(&fixture.admit("by-range").await).await.unwrap();
+    let function = fixture.host.shard_function(&fixture.load_component("by-range").await).await.unwrap();
     let shard = |key: &str| function.shard_of(key, 1_024).unwrap();
     assert_eq!(shard("muller-anna"), shard("Muller-Zoe"));
     assert_eq!(shard("2026-11-26"), shard("2026-11-27"));
@@ -49,7 +49,7 @@ async fn prefixes_group_case_insensitively() {
 #[tokio::test]
 async fn shards_are_pinned() {
     let fixture = Fixture::new();
-    let function = fixture.host.shard_function(&fixture.admit("by-range").await).await.unwrap();
+    let function = fixture.host.shard_function(&fixture.load_component("by-range").await).await.unwrap();
     let shards = ["", "0", "a", "acme", "m", "zz", "é"].map(|key| function.shard_of(key, 1_024).unwrap());
     assert_eq!(shards, PINNED, "keys would move: a different mapping needs a new component");
 }

@@ -8,7 +8,7 @@ use crate::fixture::Fixture;
 #[tokio::test]
 async fn weights_follow_only_state_size() {
     let fixture = Fixture::new();
-    let weigher = fixture.host.weigher(&fixture.admit("by-state-size").await).await.unwrap();
+    let weigher = fixture.host.weigher(&fixture.load_component("by-state-size").await).await.unwrap();
     let sizes = [0, 1, 32 << 10, (96 << 10) - 1, 96 << 10, 1 << 20, 256 << 20, u64::MAX];
     let loads: Vec<ShardLoad> =
         sizes.iter().map(|bytes| ShardLoad { state_bytes: *bytes, ..load(0, 700.0) }).collect();

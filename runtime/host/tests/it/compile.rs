@@ -127,7 +127,7 @@ async fn missing_compiler_is_retryable() {
 async fn concurrent_admissions_succeed() {
     let fixture = Fixture::new();
     let names = ["word-count", "echo", "by-tenant", "by-busy-time", "faulty"];
-    let admissions = names.map(|name| fixture.admit(name));
+    let admissions = names.map(|name| fixture.load_component(name));
     futures::future::join_all(admissions).await;
     assert_eq!(fixture.host.digests().await.unwrap().len(), names.len());
 }

@@ -7,7 +7,8 @@ use crate::fixture::Fixture;
 #[tokio::test]
 async fn faults_do_not_affect_other_keys() {
     let fixture = Fixture::new();
-    let function = fixture.host.shard_function(&fixture.admit("faulty-shard-function").await).await.unwrap();
+    let function =
+        fixture.host.shard_function(&fixture.load_component("faulty-shard-function").await).await.unwrap();
     for key in ["loop", "trap", "out-of-range", "alloc"] {
         let result = function.shard_of(key, 1024);
         match key {

@@ -8,7 +8,7 @@ use crate::fixture::Fixture;
 #[tokio::test]
 async fn faults_do_not_affect_next_run() {
     let fixture = Fixture::with_options(|options| options.weigher_fuel = 10_000_000);
-    let weigher = fixture.host.weigher(&fixture.admit("faulty-weigher").await).await.unwrap();
+    let weigher = fixture.host.weigher(&fixture.load_component("faulty-weigher").await).await.unwrap();
     let loads: Vec<_> = (0..6).map(|shard| load(shard, 1.0)).collect();
     for shards in 1..=6 {
         let result = weigher.weigh(&loads[..shards]).await;

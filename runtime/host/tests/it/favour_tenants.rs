@@ -8,8 +8,8 @@ use crate::fixture::Fixture;
 #[tokio::test]
 async fn listed_tenants_get_weight_multiplier() {
     let fixture = Fixture::new();
-    let weigher = fixture.host.weigher(&fixture.admit("favour-tenants").await).await.unwrap();
-    let function = fixture.host.shard_function(&fixture.admit("by-tenant").await).await.unwrap();
+    let weigher = fixture.host.weigher(&fixture.load_component("favour-tenants").await).await.unwrap();
+    let function = fixture.host.shard_function(&fixture.load_component("by-tenant").await).await.unwrap();
     let shards = 64;
     // The tenants come from `tenants.txt`. `by-tenant` maps any key of a tenant to the same shard.
     let acme = function.shard_of("acme:orders/17", shards).unwrap();
@@ -32,7 +32,7 @@ async fn listed_tenants_get_weight_multiplier() {
 #[tokio::test]
 async fn invalid_and_huge_loads_are_clamped() {
     let fixture = Fixture::new();
-    let weigher = fixture.host.weigher(&fixture.admit("favour-tenants").await).await.unwrap();
+    let weigher = fixture.host.weigher(&fixture.load_component("favour-tenants").await).await.unwrap();
     let loads = [load(0, f64::NAN), load(1, -5.0), load(2, f64::INFINITY)];
     let weights = weigher.weigh(&loads).await.unwrap();
     assert!(weights[..2].iter().all(|weight| [10, 20, 40].contains(weight)), "{weights:?}");

@@ -88,12 +88,12 @@ impl Fixture {
         }
     }
 
-    pub(crate) async fn admit(&self, name: &str) -> Digest {
+    pub(crate) async fn load_component(&self, name: &str) -> Digest {
         self.host.admit(&guest(name)).await.unwrap().digest
     }
 
     pub(crate) async fn handler(&self, name: &str) -> PreparedHandler {
-        self.host.handler(&self.admit(name).await).await.unwrap()
+        self.host.handler(&self.load_component(name).await).await.unwrap()
     }
 
     pub(crate) async fn instantiate(

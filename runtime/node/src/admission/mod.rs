@@ -74,7 +74,7 @@ impl Admission {
 
     /// Counts a call that a client sent to this node. The caller holds the permit until the call ends. Fails
     /// with `too-many-calls`.
-    pub async fn enter(
+    pub async fn acquire_key_permit(
         &self,
         cluster: &ClusterClient,
         workload: &Workload,

@@ -115,7 +115,7 @@ impl InFlightLimiter {
 
     /// Admits a call with a body of up to `bytes`. Fails with `overloaded` if either limit is reached, or the
     /// caller's connection has too many unread replies.
-    pub fn enter(self: &Arc<Self>, bytes: u64) -> Result<InFlightPermit, Problem> {
+    pub fn reserve(self: &Arc<Self>, bytes: u64) -> Result<InFlightPermit, Problem> {
         // Create the permit first, so that dropping it undoes the increments if a limit is exceeded.
         let permit = InFlightPermit { bytes, reply: ReplyReservation::new(self) };
         let calls = self.calls.fetch_add(1, Ordering::Relaxed) + 1;
@@ -228,14 +228,14 @@ mod tests {
     #[test]
     fn rejected_call_reserves_nothing() {
         let in_flight = InFlightLimiter::new(2, 100, Gauge::default());
-        let first = in_flight.enter(90).unwrap();
-        assert_eq!(in_flight.enter(11).unwrap_err().code, Code::Overloaded);
-        let second = in_flight.enter(10).unwrap();
-        assert!(in_flight.enter(0).is_err());
+        let first = in_flight.reserve(90).unwrap();
+        assert_eq!(in_flight.reserve(11).unwrap_err().code, Code::Overloaded);
+        let second = in_flight.reserve(10).unwrap();
+        assert!(in_flight.reserve(0).is_err());
         drop(first);
-        assert!(in_flight.enter(90).is_ok());
+        assert!(in_flight.reserve(90).is_ok());
         drop(second);
-        let mut growing_permit = in_flight.enter(0).unwrap();
+        let mut growing_permit = in_flight.reserve(0).unwrap();
         assert!(growing_permit.grow(100).is_ok() && growing_permit.grow(1).is_err());
         drop(growing_permit);
         assert_eq!(in_flight.calls(), 0);
@@ -247,16 +247,16 @@ mod tests {
             (InFlightLimiter::new(10, 10 << 20, Gauge::default()), ConnectionBudget::new(1 << 20));
         let reply = || Bytes::from(vec![0; 1 << 20]);
         let (queued, unread) = Arc::clone(&budget)
-            .scope(async { (in_flight.enter(0).unwrap(), in_flight.track_reply(reply())) })
+            .scope(async { (in_flight.reserve(0).unwrap(), in_flight.track_reply(reply())) })
             .await;
-        let second_attempt = Arc::clone(&budget).scope(async { in_flight.enter(0).map(drop) });
+        let second_attempt = Arc::clone(&budget).scope(async { in_flight.reserve(0).map(drop) });
         assert_eq!(second_attempt.await.unwrap_err().code, Code::Overloaded);
         assert_eq!(
             queued.start(0).unwrap_err().code,
             Code::Overloaded,
             "a call queued before the reply is rejected too"
         );
-        let other_permit = in_flight.enter(0).unwrap();
+        let other_permit = in_flight.reserve(0).unwrap();
         assert!(other_permit.start(0).is_ok());
         drop(unread);
         assert!(queued.start(0).is_ok());
@@ -282,7 +282,7 @@ mod tests {
     #[test]
     fn expected_reply_is_reserved_early() {
         let in_flight = InFlightLimiter::new(10, 1 << 20, Gauge::default());
-        let [first, second] = [(); 2].map(|()| in_flight.enter(0).unwrap());
+        let [first, second] = [(); 2].map(|()| in_flight.reserve(0).unwrap());
         first.start(2 << 20).unwrap();
         assert!(second.start(0).is_err());
         assert!(first.try_reserve_reply(&"a small one after all".into()) && second.start(0).is_ok());

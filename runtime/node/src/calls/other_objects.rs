@@ -71,7 +71,7 @@ impl ObjectGateway for GuestEgress {
         let Some(state) = self.cluster.state(shard, epoch) else { return };
         let rows = WorkloadState::new(Arc::clone(&state), object.workload.as_str().into());
         let Ok(Some(feed_head)) = feed::head(&rows, &object.key) else { return };
-        let gate_position = feed::ephemeral_event_gate(AllRules, state.last());
+        let gate_position = feed::ephemeral_event_gate(AllRules, state.last_write_position());
         let commit =
             CommitBarrier { shard_epoch: (shard, epoch), upto: gate_position, committed: state.committed() };
         self.subscriptions.notify(

@@ -106,7 +106,7 @@ pub fn classify(result: Result<Reply, CallError>) -> Result<Result<GuestReply, G
     match result {
         Ok(reply) => {
             let Reply { status, mut headers, body, trailers } = reply;
-            trailers::join(&mut headers, trailers);
+            trailers::append_trailers(&mut headers, trailers);
             Ok(Ok(GuestReply { status, headers, body: Bytes::from(body) }))
         }
         Err(CallError::Failure(failure)) => Ok(Err(match failure {

@@ -36,7 +36,7 @@ pub struct CallRequest {
     /// The originator of the call.
     pub identity: Identity,
     /// Set if the call's bodies are streamed.
-    pub bodies: Option<Arc<StreamedBodies>>,
+    pub streamed_bodies: Option<Arc<StreamedBodies>>,
     /// The call's share of the node's in-flight limits, released with the last reference.
     pub in_flight: Option<Arc<InFlightPermit>>,
     /// When the caller stops waiting.
@@ -53,7 +53,7 @@ impl CallRequest {
         deadline: Instant,
     ) -> CallRequest {
         let (request, identity) = (Arc::new(request), Identity::Node(node));
-        CallRequest { id, request, kind, identity, bodies: None, in_flight: None, deadline }
+        CallRequest { id, request, kind, identity, streamed_bodies: None, in_flight: None, deadline }
     }
 
     /// Returns the kind of attempt that follows one that may have run. A query can safely run again.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use shardloom_control::namespace_workload;
+use shardloom_control::workload_of_namespace;
 use shardloom_host::{InstanceContext, StateError, StateView};
 use shardloom_objects::erasure;
 use shardloom_objects::expiry::{self, EXPIRY};
@@ -156,8 +156,8 @@ impl StateHandle {
     pub fn message_naming(&self, view: &View) -> MessageNamer {
         MessageNamer {
             epoch: self.epoch,
-            last: self.state.last(),
-            origin: view.origin_of(namespace_workload(&self.namespace)),
+            last: self.state.last_write_position(),
+            origin: view.origin_of(workload_of_namespace(&self.namespace)),
         }
     }
 

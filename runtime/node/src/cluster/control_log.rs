@@ -99,7 +99,7 @@ impl ClusterClient {
     }
 
     /// Writes a command, and waits until no node acts on the earlier state. A lagging node is not an error.
-    pub async fn write_everywhere(
+    pub async fn write_and_await_all_nodes(
         &self,
         authorization: &AuthorizedAction,
         command: ControlCommand,

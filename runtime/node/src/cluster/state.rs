@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shardloom_cluster::shards::state::{self as replicated, PriorOutcome, ScanLimit, ServedState};
-use shardloom_control::{Erasures, namespace_workload};
+use shardloom_control::{Erasures, workload_of_namespace};
 use shardloom_host::{StateError, Write};
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::peer::TransferError;
@@ -30,7 +30,7 @@ pub(crate) fn batch(workload: &str, changes: Vec<Change>) -> WriteBatch {
     WriteBatch { request: 0, workload: workload.to_owned(), changes, reply: None, idempotency: None }
 }
 
-/// A write precondition, given the position of the newest write ([`ShardState::last`]). It must not block.
+/// A write precondition, given the position of the newest write ([`ShardState::last_write_position`]). It must not block.
 pub type WriteCondition<'a> = dyn Fn(Position) -> bool + Send + Sync + 'a;
 
 /// A shard's state in the epoch for which it was opened. Calls of one workload must not overlap.
@@ -82,7 +82,8 @@ impl ShardState {
         self.served.total_bytes()
     }
 
-    /// Returns the names that are recorded as having data on the shard.
+    /// Returns the workloads that are recorded as having data on the shard, or the raw namespaces if the
+    /// state was opened by namespace.
     pub fn namespaces(&self) -> Vec<String> {
         let all_namespaces = self.served.workloads();
         let Some(erasures) = &self.erasures else { return all_namespaces };
@@ -121,7 +122,7 @@ impl ShardState {
 
     /// Returns the position of this epoch's newest write. Everything that a read has seen is committed once
     /// that position is.
-    pub fn last(&self) -> Position {
+    pub fn last_write_position(&self) -> Position {
         self.served.last()
     }
 
@@ -156,7 +157,7 @@ impl ShardState {
     /// Returns the batch with its workload name replaced by the namespace.
     fn in_namespace<'a>(&self, batch: &'a WriteBatch) -> Result<Cow<'a, WriteBatch>, ShardWriteError> {
         let name = &batch.workload;
-        if self.erasures.is_some() && namespace_workload(name) != name {
+        if self.erasures.is_some() && workload_of_namespace(name) != name {
             return Err(ShardWriteError::State(format!("{name:?} is not a valid workload name")));
         }
         Ok(match self.namespace(name) {

@@ -43,7 +43,7 @@ pub(super) fn check(config: &NodeConfig, output: &Output) -> anyhow::Result<()> 
     if let Some(find) = &config.find {
         read_secret(&find.secret_file)?;
     }
-    let start = match (is_new, &config.find, &config.bootstrap, &config.join) {
+    let startup_mode = match (is_new, &config.find, &config.bootstrap, &config.join) {
         (false, ..) => "starts from existing data",
         (true, Some(_), ..) => "discovers other nodes, then forms or joins a cluster",
         (true, _, Some(_), _) => "creates a new cluster",
@@ -56,10 +56,11 @@ pub(super) fn check(config: &NodeConfig, output: &Output) -> anyhow::Result<()> 
     };
     let scheme = if config.listen.https().is_some() { "https" } else { "http" };
     let (http, peer, gossip) = (config.http_address(), config.peer_address(), config.gossip_address());
-    let summary = json!({ "data": data, "start": start, "http": http, "peer": peer, "gossip": gossip });
+    let summary =
+        json!({ "data": data, "start": startup_mode, "http": http, "peer": peer, "gossip": gossip });
     output.print(&summary, || {
         format!(
-            "the configuration is valid\ndata    {}: {start}\nhttp    {scheme}://{http}\npeer    \
+            "the configuration is valid\ndata    {}: {startup_mode}\nhttp    {scheme}://{http}\npeer    \
              {peer}\ngossip  {gossip}",
             data.display()
         )
@@ -73,8 +74,9 @@ mod tests {
     use super::*;
     use crate::config::{Bootstrap, DiscoveryConfig, Join};
 
-    /// Returns the sample with its settings uncommented, and with `start` as the only start section.
-    fn uncommented(start: &str) -> String {
+    /// Returns the sample with its settings uncommented, and with `startup_section` as the only startup
+    /// section.
+    fn uncommented(startup_section: &str) -> String {
         let mut section = String::new();
         let mut text = String::new();
         for line in sample().unwrap().lines() {
@@ -83,7 +85,8 @@ mod tests {
             if bare_line.starts_with('[') {
                 section = bare_line.to_owned();
             }
-            let is_other = ["[find]", "[bootstrap]", "[join]"].contains(&&*section) && section != start;
+            let is_other =
+                ["[find]", "[bootstrap]", "[join]"].contains(&&*section) && section != startup_section;
             if !line.starts_with("# ") && !is_other {
                 text.push_str(&format!("{bare_line}\n"));
             }
@@ -95,8 +98,8 @@ mod tests {
     fn sample_is_valid_when_uncommented() {
         let config: NodeConfig = toml::from_str(&sample().unwrap()).unwrap();
         assert_eq!(config, NodeConfig::new("/var/lib/shardloom"));
-        for start in ["[find]", "[bootstrap]", "[join]"] {
-            let config: NodeConfig = toml::from_str(&uncommented(start)).unwrap();
+        for startup_section in ["[find]", "[bootstrap]", "[join]"] {
+            let config: NodeConfig = toml::from_str(&uncommented(startup_section)).unwrap();
             config.validate().unwrap();
             assert_eq!((config.limits, config.timings), (Limits::default(), Timings::default()));
         }

@@ -22,7 +22,7 @@ const BODY_BYTES_MAX: usize = 2 << 20;
 #[derive(Debug)]
 pub struct AdminRequest<Q = (), B = ()> {
     /// The authorization for this request.
-    pub by: Arc<AuthorizedAction>,
+    pub authorization: Arc<AuthorizedAction>,
     /// The role of the request's token.
     pub role: TokenRole,
     /// The percent-decoded path parameter, or empty if the endpoint has none.
@@ -57,7 +57,7 @@ where
             true => parse_json(&read_body(body).await?)?,
             false => unit_value("the body")?,
         };
-        Ok(AdminRequest { by: authorization, role, parameter, query, body })
+        Ok(AdminRequest { authorization, role, parameter, query, body })
     }
 }
 

@@ -161,7 +161,7 @@ pub async fn local_rows(
         params.after.as_ref().map_or_else(Bytes::new, |after| shardloom_objects::rows::next_key(after));
     let rows = object.scan(&start, None, ROWS_MAX, ROWS_BYTES);
     let rows = rows.map_err(|error| TransferError::Failed(error.to_string()))?;
-    state.await_commit(state.last()).await?;
+    state.await_commit(state.last_write_position()).await?;
     if !permit.may_reply() {
         return Err(TransferError::NotServed);
     }

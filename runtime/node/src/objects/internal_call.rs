@@ -21,7 +21,7 @@ pub(super) async fn run(
     key: &str,
     kind: CallKind,
 ) -> Result<Bytes, Problem> {
-    let open_call = server.router.begin();
+    let open_call = server.router.register_call();
     let (key, method, body) = (key.to_owned(), String::new(), Bytes::new());
     let request = GuestRequest { key, method, headers: Vec::new(), body, http: None };
     let this_node = server.cluster.view().this_node;

@@ -30,7 +30,11 @@ pub(crate) async fn revoke(server: &NodeServer) {
                 check_access(&Identity::Node(view.this_node), ClusterAction::ExpireToken, &view.access)
                     .expect("nodes may revoke expired tokens");
             let end = EndToken { name: name.to_owned(), since: token.since };
-            match server.cluster.write_everywhere(&authorization, ControlCommand::EndToken(end)).await {
+            match server
+                .cluster
+                .write_and_await_all_nodes(&authorization, ControlCommand::EndToken(end))
+                .await
+            {
                 Ok(_) => tracing::info!(name, "revoked an expired token"),
                 // The current leader retries on the next tick.
                 Err(problem) => tracing::warn!(

@@ -27,7 +27,7 @@ pub fn begin(invocation: shardloom_api::operations::Invocation, first: FirstStep
 pub async fn abort(server: &NodeServer, authorization: &AuthorizedAction, id: u64) -> Result<u64, Problem> {
     let abort_index = server
         .cluster
-        .write_everywhere(authorization, AdminStep::Abort { operation: id }.into())
+        .write_and_await_all_nodes(authorization, AdminStep::Abort { operation: id }.into())
         .await?
         .index;
     let view = server.cluster.view();

@@ -152,7 +152,7 @@ pub async fn repair(
     let encoded_changes =
         encode_changes(&changes).map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
     let repair = RepairShards { changes: encoded_changes.into(), nothing_left };
-    server.cluster.write_everywhere(authorization, ControlCommand::RepairShards(repair)).await?;
+    server.cluster.write_and_await_all_nodes(authorization, ControlCommand::RepairShards(repair)).await?;
     Ok(damaged)
 }
 

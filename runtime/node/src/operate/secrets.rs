@@ -62,7 +62,7 @@ pub async fn change(
     let change = ChangeSecrets { workload: workload.to_owned(), set: sealed_values, remove };
     server
         .cluster
-        .write_everywhere(authorization, ControlCommand::ChangeSecrets(Box::new(change)))
+        .write_and_await_all_nodes(authorization, ControlCommand::ChangeSecrets(Box::new(change)))
         .await
         .map(drop)
 }

@@ -36,7 +36,10 @@ pub async fn undeploy(
         UndeployMode::KeepState => {
             server
                 .cluster
-                .write_everywhere(authorization, ControlCommand::RemoveWorkload(RemoveWorkload { name }))
+                .write_and_await_all_nodes(
+                    authorization,
+                    ControlCommand::RemoveWorkload(RemoveWorkload { name }),
+                )
                 .await?;
             Ok(0)
         }
@@ -68,7 +71,7 @@ async fn delete_state(
         Some(since_index) => AdminStep::DeleteState { since: since_index, deletion }.into(),
         None => ControlCommand::DeleteState(deletion),
     };
-    let deletion_index = server.cluster.write_everywhere(authorization, command).await?.index;
+    let deletion_index = server.cluster.write_and_await_all_nodes(authorization, command).await?.index;
     deletion::remove(server, name, deletion_index).await
 }
 
@@ -84,7 +87,7 @@ async fn undeploy_and_erase(
     if is_deployed || !view.undeployed_shard_functions.contains_key(&name) {
         server
             .cluster
-            .write_everywhere(
+            .write_and_await_all_nodes(
                 authorization,
                 ControlCommand::RemoveWorkload(RemoveWorkload { name: name.clone() }),
             )

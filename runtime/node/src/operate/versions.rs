@@ -102,7 +102,7 @@ async fn commit_change(
         activation::check(server, authorization, &server.cluster.view(), name, target, &no_labels).await?;
         command = usage::guard_placement_change(server, name, target, command).await?;
     }
-    let receipt = server.cluster.write_everywhere(authorization, command).await?;
+    let receipt = server.cluster.write_and_await_all_nodes(authorization, command).await?;
     match receipt.outcome {
         ControlOutcome::Deployed { version } => Ok(VersionChangeOutcome {
             version,

@@ -22,8 +22,8 @@ const CALL_BUCKETS_S: [f64; 14] =
 
 /// Outcome of a call whose component returned a status of 500 or higher.
 pub const STATUS_5XX: &str = "status-5xx";
-/// The causes of calls that are stored in the state.
-const STORED_CAUSES: [CallCause; 2] = [CallCause::Message, CallCause::Timer];
+/// The call causes that are persisted and can therefore be dead-lettered.
+const DEAD_LETTER_CAUSES: [CallCause; 2] = [CallCause::Message, CallCause::Timer];
 const CAUSES: [CallCause; 3] = [CallCause::Client, CallCause::Message, CallCause::Timer];
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -116,7 +116,7 @@ impl WorkloadMetrics {
     /// Records each workload's number of dead-lettered messages and timers, and its state usage.
     pub fn observe_states(&self, dead_letters: [BTreeMap<String, u64>; 2], used: &BTreeMap<String, f64>) {
         for workload in self.deployed.lock().iter() {
-            for (cause, counts) in STORED_CAUSES.into_iter().zip(&dead_letters) {
+            for (cause, counts) in DEAD_LETTER_CAUSES.into_iter().zip(&dead_letters) {
                 let count = counts.get(workload).copied().unwrap_or(0);
                 self.dead_letters.get_or_create(&cause_labels(workload, cause)).set(count as i64);
             }

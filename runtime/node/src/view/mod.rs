@@ -211,9 +211,9 @@ pub struct WorkloadRevision {
     pub version: u64,
     /// Index of the entry that created the version. A restore can bring back version numbers that were
     /// already used in this cluster.
-    pub deployed: u64,
+    pub deployed_index: u64,
     /// Index of the entry that last changed the secrets.
-    pub secrets: u64,
+    pub secrets_changed_index: u64,
 }
 
 /// A version that runs on some shards only.
@@ -272,8 +272,8 @@ impl Workload {
     pub fn revision(&self) -> WorkloadRevision {
         WorkloadRevision {
             version: self.version,
-            deployed: self.deployed_index,
-            secrets: self.secrets.changed,
+            deployed_index: self.deployed_index,
+            secrets_changed_index: self.secrets.changed,
         }
     }
 

@@ -8,7 +8,7 @@ use shardloom_objects::expiry::{EXPIRY, ttl_row};
 use shardloom_objects::expiry_index::with_expiry;
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::memory::MemoryState;
-use shardloom_objects::timers::{DUE, with_index};
+use shardloom_objects::timers::{DUE, with_timer_index};
 use shardloom_protocol::batch::Change;
 use shardloom_sharding::key::shard_of_str;
 use tokio::time::sleep;
@@ -101,7 +101,8 @@ async fn mass_expiry_is_split_into_batches() {
         writes.push(Write { key: key.into(), value: Some("v".into()) });
     }
     let rows =
-        with_index(&MemoryState::default(), with_expiry(&MemoryState::default(), writes).unwrap()).unwrap();
+        with_timer_index(&MemoryState::default(), with_expiry(&MemoryState::default(), writes).unwrap())
+            .unwrap();
     let changes: Vec<Change> = rows.into_iter().map(|Write { key, value }| Change { key, value }).collect();
     assert!(changes.iter().map(|change| change.key.len()).sum::<usize>() > 1 << 20, "more than one batch");
     for part in changes.chunks(500) {

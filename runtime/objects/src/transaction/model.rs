@@ -91,13 +91,15 @@ fn merged(initial_rows: &Map, changes: &BTreeMap<Bytes, Option<Bytes>>) -> Map {
 fn expected_outcome(
     initial_rows: &Map,
     changes: &BTreeMap<Bytes, Option<Bytes>>,
-    is_set: bool,
+    is_set_operation: bool,
 ) -> &'static str {
     let batch: usize =
         changes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len)).sum();
     if changes.len() > LIMITS.changes as usize || batch as u64 > LIMITS.batch_bytes {
         "too large"
-    } else if is_set && bytes(&merged(initial_rows, changes)) > LIMITS.state_bytes.max(bytes(initial_rows)) {
+    } else if is_set_operation
+        && bytes(&merged(initial_rows, changes)) > LIMITS.state_bytes.max(bytes(initial_rows))
+    {
         "quota"
     } else {
         "taken"
@@ -177,13 +179,13 @@ proptest! {
             if expected == "taken" {
                 changes = wanted;
             }
-            let now = merged(&before, &changes).get(&space.key(&key)).cloned();
-            prop_assert_eq!(transaction.get(&space, &key).unwrap(), now);
+            let expected_value = merged(&before, &changes).get(&space.key(&key)).cloned();
+            prop_assert_eq!(transaction.get(&space, &key).unwrap(), expected_value);
         }
         let writes = transaction.into_writes();
-        let left: BTreeMap<Bytes, Option<Bytes>> =
+        let actual_changes: BTreeMap<Bytes, Option<Bytes>> =
             writes.iter().map(|write| (write.key.clone(), write.value.clone())).collect();
         prop_assert!(writes.is_sorted_by(|one, other| one.key < other.key));
-        prop_assert_eq!(left, changes);
+        prop_assert_eq!(actual_changes, changes);
     }
 }

@@ -64,7 +64,7 @@ impl ShardRow {
         if change.base != self.committed.epoch || !is_valid(change) {
             return false;
         }
-        if !rules.holds(Rule::BuildOnCommitted)
+        if !rules.is_enabled(Rule::BuildOnCommitted)
             && let Some(proposed) = self.pending.take()
         {
             self.committed.replicas = proposed.replicas;
@@ -83,11 +83,11 @@ impl ShardRow {
         decided_term: Term,
         written_term: Term,
     ) -> bool {
-        if rules.holds(Rule::CommitInItsTerm) && decided_term != written_term {
+        if rules.is_enabled(Rule::CommitInItsTerm) && decided_term != written_term {
             return false;
         }
         let matches_epoch =
-            |pending: &Assignment| pending.epoch == epoch || !rules.holds(Rule::CommitPendingOnly);
+            |pending: &Assignment| pending.epoch == epoch || !rules.is_enabled(Rule::CommitPendingOnly);
         let Some(pending) = self.pending.take_if(|pending| matches_epoch(pending)) else { return false };
         self.committed = pending;
         true

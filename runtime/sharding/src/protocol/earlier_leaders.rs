@@ -63,7 +63,7 @@ pub fn earlier_leaders_last_contact<R: Rules>(
         times.sort_unstable();
         times
     };
-    if !rules.holds(Rule::UnheardByQuorum) {
+    if !rules.is_enabled(Rule::UnheardByQuorum) {
         return sets.iter().flat_map(times).min();
     }
     let majorities: Option<Vec<Time>> =

@@ -139,12 +139,12 @@ impl NodeLease {
             return false;
         };
         self.new_leader_at = None;
-        self.last_length = match rules.holds(Rule::LeaseAsGranted) {
+        self.last_length = match rules.is_enabled(Rule::LeaseAsGranted) {
             true => lease.unwrap_or(self.configured_duration.min(IMPLICIT_TIMING.lease)),
             false => self.configured_duration,
         };
         let expiry = *sent + self.last_length;
-        if proposal > applied && rules.holds(Rule::GrantAfterApply) {
+        if proposal > applied && rules.is_enabled(Rule::GrantAfterApply) {
             if self.waiting.len() == TRACKED_RENEWALS_MAX {
                 self.waiting.pop_front();
             }

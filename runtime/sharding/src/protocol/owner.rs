@@ -159,7 +159,7 @@ impl OwnerCore {
                 self.stage = OwnerStage::Confirmed;
                 self.waiting_since = None;
                 out.push(ShardEffect::Confirm(self.shard.epoch));
-                if !cx.rules.holds(Rule::ServeAfterCommit) {
+                if !cx.rules.is_enabled(Rule::ServeAfterCommit) {
                     self.stage = OwnerStage::Serving;
                     out.push(ShardEffect::Serving(self.shard.epoch));
                 }

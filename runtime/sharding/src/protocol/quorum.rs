@@ -46,21 +46,21 @@ pub fn choose_source<R: Rules>(
         return RecoverySource::Empty;
     }
     let counts = |seal: &&Seal| {
-        let member = if rules.holds(Rule::TailsOfSameDisk) {
+        let member = if rules.is_enabled(Rule::TailsOfSameDisk) {
             committed.contains(&seal.replica)
         } else {
             committed.iter().any(|replica| replica.node == seal.replica.node)
         };
-        member || !rules.holds(Rule::TailsOfCommitted)
+        member || !rules.is_enabled(Rule::TailsOfCommitted)
     };
-    let quorum_size = if rules.holds(Rule::SealQuorum) { seal_quorum(committed.len()) } else { 1 };
+    let quorum_size = if rules.is_enabled(Rule::SealQuorum) { seal_quorum(committed.len()) } else { 1 };
     if seals.iter().filter(counts).count() < quorum_size {
         return RecoverySource::NotYet;
     }
     let rank = |seal: &&Seal| {
         let Tail { stamp, position } = seal.tail;
         let is_preferred = seal.replica.node == preferred_node;
-        if rules.holds(Rule::StampBeforePosition) {
+        if rules.is_enabled(Rule::StampBeforePosition) {
             (stamp.0, position.0, is_preferred)
         } else {
             (position.0, stamp.0, is_preferred)

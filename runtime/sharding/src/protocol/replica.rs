@@ -105,7 +105,7 @@ impl ReplicaCore {
 
     /// Returns the tail to include in a seal report.
     pub fn sealed_tail<R: Rules>(&self, rules: R) -> Tail {
-        if rules.holds(Rule::SealInQueue) {
+        if rules.is_enabled(Rule::SealInQueue) {
             return self.log.tail();
         }
         self.log.tail_at(self.durable).unwrap_or(self.log.base())
@@ -116,13 +116,13 @@ impl ReplicaCore {
         debug_assert!(epoch > self.seal, "seal {epoch:?} is not newer than {:?}", self.seal);
         self.seal = epoch;
         self.commit = Position(0);
-        if !cx.rules.holds(Rule::SealInQueue) {
+        if !cx.rules.is_enabled(Rule::SealInQueue) {
             self.durable_seal = epoch;
             out.extend([ShardEffect::Seal(epoch), ShardEffect::Sealed(epoch)]);
             return;
         }
         self.owner = self.owner.filter(|owner| owner.epoch >= epoch);
-        if !cx.rules.holds(Rule::SealDurable) {
+        if !cx.rules.is_enabled(Rule::SealDurable) {
             self.durable_seal = epoch;
             out.push(ShardEffect::Sealed(epoch));
             return;
@@ -175,9 +175,9 @@ impl ReplicaCore {
     /// Whether a message from `epoch` is accepted (rule 6).
     fn accepts<R: Rules>(&self, rules: R, epoch: Epoch) -> bool {
         self.is_sealed_at(epoch)
-            || (!rules.holds(Rule::AcceptNothingAbove) && epoch > self.seal)
-            || (!rules.holds(Rule::AcceptNothingBelow) && epoch < self.seal)
-            || (!rules.holds(Rule::SealOutlivesLog) && self.seal == Epoch(0))
+            || (!rules.is_enabled(Rule::AcceptNothingAbove) && epoch > self.seal)
+            || (!rules.is_enabled(Rule::AcceptNothingBelow) && epoch < self.seal)
+            || (!rules.is_enabled(Rule::SealOutlivesLog) && self.seal == Epoch(0))
     }
 
     /// Returns whether an owner's message is accepted. If its epoch is not sealed here yet, remembers the
@@ -251,8 +251,9 @@ impl ReplicaCore {
         });
         let existing = existing.count();
         let last = Position(previous.position.0 + entries.len() as u64);
-        let cuts_short =
-            !cx.rules.holds(Rule::CutAtConflict) && last < self.log.tail().position && !entries.is_empty();
+        let cuts_short = !cx.rules.is_enabled(Rule::CutAtConflict)
+            && last < self.log.tail().position
+            && !entries.is_empty();
         if existing == entries.len() && !cuts_short {
             return last;
         }
@@ -297,12 +298,12 @@ impl ReplicaCore {
         else {
             return;
         };
-        let (reached_position, matched_position) = match cx.rules.holds(Rule::AckMatched) {
+        let (reached_position, matched_position) = match cx.rules.is_enabled(Rule::AckMatched) {
             true => (owner.matched.min(self.durable), owner.matched),
             false => (self.durable, self.log.tail().position),
         };
         let reached_position =
-            if cx.rules.holds(Rule::AckDurable) { reached_position } else { matched_position };
+            if cx.rules.is_enabled(Rule::AckDurable) { reached_position } else { matched_position };
         if reached_position < matched_position && reached_position <= owner.acked {
             return;
         }
@@ -344,8 +345,8 @@ impl ReplicaCore {
         if is_admitted && self.restoring.is_some() {
             return self.restore_state(cx, base, snapshot, out);
         }
-        let has_base = self.log.contains(base) && cx.rules.holds(Rule::SnapshotKeepsSuffix);
-        let is_stale = base.position <= self.applied && cx.rules.holds(Rule::SnapshotKeepsSuffix);
+        let has_base = self.log.contains(base) && cx.rules.is_enabled(Rule::SnapshotKeepsSuffix);
+        let is_stale = base.position <= self.applied && cx.rules.is_enabled(Rule::SnapshotKeepsSuffix);
         if !is_admitted || has_base || is_stale {
             out.push(ShardEffect::Discard(snapshot));
             if is_admitted {
@@ -367,7 +368,7 @@ impl ReplicaCore {
         snapshot: SnapshotId,
         out: &mut Vec<ShardEffect>,
     ) {
-        if !cx.rules.holds(Rule::SnapshotAtomic) {
+        if !cx.rules.is_enabled(Rule::SnapshotAtomic) {
             out.push(ShardEffect::Write(Record::Truncate { shard: self.shard, base }));
         }
         out.push(ShardEffect::Write(Record::Snapshot { shard: self.shard, base, snapshot }));
@@ -396,7 +397,7 @@ impl ReplicaCore {
         self.clear_log();
         self.owner = None;
         out.push(ShardEffect::Write(Record::Drop { shard: self.shard }));
-        if !cx.rules.holds(Rule::SealOutlivesLog) {
+        if !cx.rules.is_enabled(Rule::SealOutlivesLog) {
             self.seal = Epoch(0);
             self.durable_seal = Epoch(0);
             self.queued.clear();
@@ -413,7 +414,7 @@ impl ReplicaCore {
         fetch: &Fetch,
         out: &mut Vec<ShardEffect>,
     ) {
-        let same_disk = fetch.disk == cx.me.disk || !cx.rules.holds(Rule::CopyFromSameDisk);
+        let same_disk = fetch.disk == cx.me.disk || !cx.rules.is_enabled(Rule::CopyFromSameDisk);
         if !self.is_sealed_at(fetch.shard.epoch) || !same_disk {
             return;
         }

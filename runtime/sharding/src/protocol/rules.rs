@@ -228,12 +228,12 @@ impl Rule {
 /// Decides which rules are enforced.
 pub trait Rules: Copy {
     /// Whether `rule` is enforced.
-    fn holds(self, rule: Rule) -> bool;
+    fn is_enabled(self, rule: Rule) -> bool;
 
     /// Whether any rule is disabled. Assertions that depend on the rules are then waived, so that the test's
     /// own checker finds the violation. This scans all rules, so call it only after a condition has failed.
     fn any_disabled(self) -> bool {
-        Rule::ALL.iter().any(|rule| !self.holds(*rule))
+        Rule::ALL.iter().any(|rule| !self.is_enabled(*rule))
     }
 }
 
@@ -243,7 +243,7 @@ pub struct AllRules;
 
 impl Rules for AllRules {
     #[inline(always)]
-    fn holds(self, _rule: Rule) -> bool {
+    fn is_enabled(self, _rule: Rule) -> bool {
         true
     }
 }

@@ -61,7 +61,7 @@ impl ShardCore {
     /// Returns the epoch in which calls may run, ignoring the lease.
     pub fn serving<R: Rules>(&self, rules: R) -> Option<Epoch> {
         let owner = self.owner.as_ref().filter(|owner| owner.is_serving())?;
-        let is_unsealed = self.replica.seal() == owner.epoch() || !rules.holds(Rule::ReplyUnsealed);
+        let is_unsealed = self.replica.seal() == owner.epoch() || !rules.is_enabled(Rule::ReplyUnsealed);
         is_unsealed.then_some(owner.epoch())
     }
 
@@ -101,7 +101,7 @@ impl ShardCore {
             self.recovery_permit =
                 (mine && can_own).then_some(RecoveryPermit { epoch: target_epoch, deferred_source: None });
         }
-        if !cx.rules.holds(Rule::EpochOfOneBoot)
+        if !cx.rules.is_enabled(Rule::EpochOfOneBoot)
             && row.pending.is_none()
             && self.lost_epoch(row, cx.me.node).is_some()
         {
@@ -111,7 +111,7 @@ impl ShardCore {
             self.owner =
                 Some(Box::new(OwnerCore::recovered(cx, shard, tail, replicas, self.replica.log(), out)));
         }
-        if !cx.rules.holds(Rule::RecoverOnce) && self.recovery_permit.is_none() {
+        if !cx.rules.is_enabled(Rule::RecoverOnce) && self.recovery_permit.is_none() {
             let mine = row.pending.as_ref().filter(|pending| pending.is_mine(cx.me));
             self.recovery_permit =
                 mine.map(|pending| RecoveryPermit { epoch: pending.epoch, deferred_source: None });
@@ -119,7 +119,8 @@ impl ShardCore {
         self.serve_if_committed(cx, row, out);
         // After a restart, the control state may be older than the disk, and must then not be used to judge
         // this log.
-        let newest = self.replica.seal() == row.committed.epoch || !cx.rules.holds(Rule::LogOutlivesRestart);
+        let newest =
+            self.replica.seal() == row.committed.epoch || !cx.rules.is_enabled(Rule::LogOutlivesRestart);
         let current = row.pending.is_none() && newest;
         if current && !row.committed.has_replica(cx.me) {
             self.replica.delete_log(cx, out);
@@ -130,7 +131,7 @@ impl ShardCore {
     /// Stops owning the shard. The seal follows immediately and never waits for running calls (rule 8).
     fn stop<R: Rules>(&mut self, cx: &StepContext<R>, out: &mut Vec<ShardEffect>) {
         let serving_epoch = self.serving(cx.rules);
-        if serving_epoch.is_some() && !cx.rules.holds(Rule::ReplyUnsealed) {
+        if serving_epoch.is_some() && !cx.rules.is_enabled(Rule::ReplyUnsealed) {
             return;
         }
         self.owner = None;
@@ -253,11 +254,11 @@ impl ShardCore {
         let Some(pending) = row.pending.as_ref().filter(|pending| pending.epoch == permit.epoch) else {
             return;
         };
-        if cx.rules.holds(Rule::RecoverOnce) {
+        if cx.rules.is_enabled(Rule::RecoverOnce) {
             self.recovery_permit = None;
         }
         let shard = ShardEpoch { shard: self.shard, epoch: permit.epoch };
-        let barrier = match cx.rules.holds(Rule::Barrier) {
+        let barrier = match cx.rules.is_enabled(Rule::Barrier) {
             true => {
                 let entry = Entry { stamp: permit.epoch, body: EntryBody::Barrier };
                 self.replica.write(cx, tail, vec![entry], out)

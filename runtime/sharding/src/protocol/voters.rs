@@ -26,7 +26,7 @@ pub fn quorum_ack_time<R: Rules>(
         last_ack.sort_unstable_by(|a, b| b.cmp(a));
         last_ack.get(set.len() / 2).copied()
     };
-    if !rules.holds(Rule::QuorumOfEachSet) {
+    if !rules.is_enabled(Rule::QuorumOfEachSet) {
         return majority(&sets.iter().flatten().copied().collect());
     }
     // `None` is less than any time, so one set without a majority decides.

@@ -72,9 +72,9 @@ pub struct StartLimit {
 impl StartLimit {
     /// Whether an owner that serves `epoch` may start the attempt at `now`, unless it is fenced.
     pub fn allows(&self, rules: impl Rules, now: ClockReading, epoch: Epoch) -> bool {
-        (now.time < self.deadline.time || !rules.holds(Rule::StartBeforeDeadline))
-            && (now.incarnation == self.deadline.incarnation || !rules.holds(Rule::DeadlineOfOneProcess))
-            && (epoch == self.epoch || !rules.holds(Rule::AttemptOfOneEpoch))
+        (now.time < self.deadline.time || !rules.is_enabled(Rule::StartBeforeDeadline))
+            && (now.incarnation == self.deadline.incarnation || !rules.is_enabled(Rule::DeadlineOfOneProcess))
+            && (epoch == self.epoch || !rules.is_enabled(Rule::AttemptOfOneEpoch))
     }
 }
 
@@ -134,7 +134,7 @@ impl Fences {
     /// Whether a later attempt of the call has arrived.
     pub fn blocks(&self, rules: impl Rules, id: RequestId, limit: &StartLimit) -> bool {
         let is_superseded = self.calls.get(&id).is_some_and(|fence| fence.retries > limit.retries);
-        is_superseded && rules.holds(Rule::RetryFencesEarlier)
+        is_superseded && rules.is_enabled(Rule::RetryFencesEarlier)
     }
 
     /// Returns the time from which all fenced attempts are past their deadlines.
@@ -174,7 +174,8 @@ impl Attempts {
 
     /// Whether the call may be answered before its deadline. `committed` is the shard's epoch.
     pub fn may_answer(&self, rules: impl Rules, committed: Epoch) -> bool {
-        self.unanswered.is_none_or(|(epoch, _)| epoch < committed) || !rules.holds(Rule::AnswerAfterAttempts)
+        self.unanswered.is_none_or(|(epoch, _)| epoch < committed)
+            || !rules.is_enabled(Rule::AnswerAfterAttempts)
     }
 }
 

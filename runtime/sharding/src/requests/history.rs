@@ -96,8 +96,11 @@ impl RequestHistory {
     /// Like [`RequestHistory::status`], but enforces only `rules`.
     pub fn status_with_rules(&self, rules: impl Rules, id: RequestId) -> RequestStatus {
         let number = id.number();
-        let forgotten =
-            if rules.holds(Rule::ForgottenIsNotNew) { RequestStatus::Forgotten } else { RequestStatus::New };
+        let forgotten = if rules.is_enabled(Rule::ForgottenIsNotNew) {
+            RequestStatus::Forgotten
+        } else {
+            RequestStatus::New
+        };
         let Some(process) = self.processes.get(&id.process()) else {
             // An unknown process is either new or was evicted entirely. The request's timestamp distinguishes
             // the two, and a wrong clock can only make too many requests count as forgotten. Older builds

@@ -490,7 +490,7 @@ fn new_nodes_replace_missing_replicas_first() {
         cluster.started.clear();
         cluster.set_members(&[1, 2, 3, 4, 5, 6, 7, 8]);
         (0..100).for_each(|_| cluster.advance(&[dead]));
-        assert_eq!(cluster.control.committed().held(NodeId(dead)), 0);
+        assert_eq!(cluster.control.committed().replica_count(NodeId(dead)), 0);
         assert!(cluster.map().iter().all(|(_, replicas)| replicas.len() == 3));
         assert!(
             degraded_shards.contains(&cluster.started[0]),
@@ -505,7 +505,7 @@ fn earlier_join_does_not_shorten_replica_grace() {
     let mut cluster = InstantCluster::new(DEFAULTS);
     cluster.set_members(&[1, 2, 3, 4, 5]);
     cluster.settle();
-    let held_count = cluster.control.committed().held(NodeId(4));
+    let held_count = cluster.control.committed().replica_count(NodeId(4));
     (0..100).for_each(|_| cluster.advance(&[4]));
-    assert_eq!(cluster.control.committed().held(NodeId(4)), held_count);
+    assert_eq!(cluster.control.committed().replica_count(NodeId(4)), held_count);
 }

@@ -146,7 +146,7 @@ impl LogEntries {
             if bytes <= bytes_max {
                 break;
             }
-            // Entries that are not on disk yet are new, and small compared with this limit.
+            // Count queued entries as zero bytes. They are the newest, and small compared with `bytes_max`.
             bytes -= disk_bytes(*location, None);
             index += 1;
         }

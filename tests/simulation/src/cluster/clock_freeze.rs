@@ -27,7 +27,7 @@ impl ClusterSimulation {
     /// Returns the time against which a node checks its lease before replying: its monotonic clock plus the
     /// missed time that the wall clock reveals.
     pub(super) fn reply_clock(&self, id: NodeId) -> Time {
-        let counts = self.setup.rules.holds(Rule::WallClockEndsLease);
+        let counts = self.setup.rules.is_enabled(Rule::WallClockEndsLease);
         let missed_ns = self.nodes.get(&id).filter(|_| counts).map_or(0, |node| node.missed);
         self.clock(id) + Duration::from_nanos(missed_ns)
     }
@@ -38,7 +38,7 @@ impl ClusterSimulation {
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.missed > 0) else { return Ok(()) };
         let span = Duration::from_nanos(std::mem::take(&mut node.missed));
         let Some(process) = &mut node.process else { return Ok(()) };
-        if self.setup.rules.holds(Rule::WallClockEndsLease) {
+        if self.setup.rules.is_enabled(Rule::WallClockEndsLease) {
             process.acked.clear();
             process.acks_valid_from = now;
         }

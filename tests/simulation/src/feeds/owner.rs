@@ -99,10 +99,10 @@ impl FeedOwner {
     pub(super) fn advance_call(&mut self) -> Result<(), Violation> {
         let is_query_running = self.queries.iter().any(|query| query.read.is_some());
         match self.call.take() {
-            Some((call, None)) if !self.rules.holds(Rule::KeptOnceFollowed) => {
+            Some((call, None)) if !self.rules.is_enabled(Rule::KeptOnceFollowed) => {
                 self.call = Some((call, Some(self.prepare_batch(call)?)));
             }
-            call if is_query_running && self.rules.holds(Rule::PlaceWithState) => self.call = call,
+            call if is_query_running && self.rules.is_enabled(Rule::PlaceWithState) => self.call = call,
             Some((call, prepared)) => {
                 let (batch, notification) = prepared.map_or_else(|| self.prepare_batch(call), Ok)?;
                 self.log.write(batch);

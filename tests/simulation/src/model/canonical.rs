@@ -68,7 +68,7 @@ impl Model {
 
     fn is_rule_enabled(&self, rule: Rule) -> bool {
         use shardloom_sharding::protocol::rules::Rules;
-        self.rules.holds(rule)
+        self.rules.is_enabled(rule)
     }
 
     fn owner_of(&self, state: &ModelState, epoch: Epoch) -> Option<NodeNumber> {

@@ -69,7 +69,7 @@ impl Model {
                 return Some(format!("(a) the log of node {id} lacks what it has applied"));
             }
             let Some(epoch) = node.core.serving(self.rules) else { continue };
-            let may_read = !node.lease_expired || !self.rules.holds(Rule::ReplyWithLease);
+            let may_read = !node.lease_expired || !self.rules.is_enabled(Rule::ReplyWithLease);
             for (write, (position, ack_epoch)) in observations
                 .ack_position_and_epoch
                 .iter()

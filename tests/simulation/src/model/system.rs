@@ -269,7 +269,8 @@ impl Model {
     pub(super) fn acknowledge_seal(&self, state: &mut ModelState, id: NodeNumber) {
         let node = state.node(id);
         let Some(pending) = &node.row.pending else { return };
-        let counts = node.row.committed.has_replica(replica(id)) || !self.rules.holds(Rule::TailsOfCommitted);
+        let counts =
+            node.row.committed.has_replica(replica(id)) || !self.rules.is_enabled(Rule::TailsOfCommitted);
         if counts && node.core.replica().is_sealed_at(pending.epoch) {
             let (epoch, tail) = (pending.epoch, node.core.replica().sealed_tail(self.rules));
             state.send(ModelMessage::SealAck { from: id, epoch, tail });

@@ -68,7 +68,7 @@ impl Model {
                 out.push((Transition::Propose(choice), next));
             }
         }
-        let allows_late_commit = !self.rules.holds(Rule::CommitPendingOnly);
+        let allows_late_commit = !self.rules.is_enabled(Rule::CommitPendingOnly);
         for message in state.net.iter() {
             let ModelMessage::Confirm { epoch } = message else { continue };
             let pending = row.pending.as_ref().is_some_and(|pending| pending.epoch == *epoch);
@@ -81,7 +81,7 @@ impl Model {
             if let Some(old_node) = row.committed.owner {
                 let old_node = next.node_mut(old_node.0 as NodeNumber);
                 let is_sealed = old_node.disk.durable.seal >= *epoch;
-                old_node.lease_expired |= !is_sealed && self.rules.holds(Rule::WaitForLease);
+                old_node.lease_expired |= !is_sealed && self.rules.is_enabled(Rule::WaitForLease);
             }
             out.push((Transition::Commit(epoch.0 as u8), next));
         }
@@ -102,7 +102,7 @@ impl Model {
         if usize::from(node.applied) < state.log.len() {
             branch(Transition::Apply(id), &mut |next| self.apply(next, id));
         }
-        if node.lease_expired && !self.rules.holds(Rule::GrantAfterApply) {
+        if node.lease_expired && !self.rules.is_enabled(Rule::GrantAfterApply) {
             branch(Transition::Renew(id), &mut |next| next.node_mut(id).lease_expired = false);
         }
         if !node.disk.queue.is_empty() {
@@ -131,7 +131,7 @@ impl Model {
                 });
             });
         }
-        if !node.lease_expired || !self.rules.holds(Rule::ReplyWithLease) {
+        if !node.lease_expired || !self.rules.is_enabled(Rule::ReplyWithLease) {
             branch(Transition::Acknowledge(id), &mut |next| acknowledge(next, id, epoch));
         }
         if self.config.probe {

@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn poll_error_is_not_the_outcome() {
-        let unreachable = Err(ClientError::Unreachable { tried: String::new(), hint: "" });
+        let unreachable = Err(ClientError::Unreachable { failure_details: String::new(), hint: "" });
         for poll in [problem(503, "resharding", "no"), problem(401, "unauthenticated", "no"), unreachable] {
             let error = error_of(poll);
             assert_eq!((&error["executed"], &error["retryable"]), (&json!("unknown"), &json!(false)));

@@ -242,7 +242,7 @@ mod tests {
         assert!(is_transient(&rejection(503, "not-confirmed")));
         assert!(is_transient(&rejection(409, "deploy-conflict")));
         assert!(!is_transient(&rejection(400, "bad-request")));
-        assert!(is_transient(&ClientError::Unreachable { tried: String::new(), hint: "" }.into()));
+        assert!(is_transient(&ClientError::Unreachable { failure_details: String::new(), hint: "" }.into()));
         assert!(!is_transient(&anyhow::anyhow!("no such file")));
     }
 }

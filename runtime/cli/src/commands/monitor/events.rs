@@ -83,8 +83,9 @@ impl Events {
             servers.extend(node_urls(&client)?.into_keys());
         }
         let filter = EventFilter { types: self.types, about: self.about };
-        let (out, partial_line, last) = (io::stdout().lock(), Vec::new(), self.since);
-        let mut printer = EventPrinter { out, json, filter, partial_line, last, reported_outage: false };
+        let (out, partial_line, last_event_index) = (io::stdout().lock(), Vec::new(), self.since);
+        let mut printer =
+            EventPrinter { out, json, filter, partial_line, last_event_index, reported_outage: false };
         if !self.follow {
             return stream_events(&client, &servers, &mut printer, Some(SHORT_TIMEOUT))
                 .map_err(unwrap_write_error);
@@ -123,17 +124,18 @@ fn stream_events(
 ) -> Result<(), ClientError> {
     let (mut failed_attempts, mut hint) = (Vec::new(), "");
     for server in servers {
-        let path = EVENTS.target("", &EventQuery { since: printer.last, follow: deadline.is_none() });
-        let silence = if deadline.is_none() { Some(IDLE_TIMEOUT) } else { None };
-        match client.follow(server, &path, StreamTimeouts { total: deadline, idle: silence }, printer) {
-            Err(ClientError::Unreachable { tried: reason, hint: server_hint }) => {
+        let path =
+            EVENTS.target("", &EventQuery { since: printer.last_event_index, follow: deadline.is_none() });
+        let idle_timeout = if deadline.is_none() { Some(IDLE_TIMEOUT) } else { None };
+        match client.follow(server, &path, StreamTimeouts { total: deadline, idle: idle_timeout }, printer) {
+            Err(ClientError::Unreachable { failure_details: reason, hint: server_hint }) => {
                 failed_attempts.push(reason);
                 hint = server_hint;
             }
             other => return other,
         }
     }
-    Err(ClientError::Unreachable { tried: failed_attempts.join("; "), hint })
+    Err(ClientError::Unreachable { failure_details: failed_attempts.join("; "), hint })
 }
 
 /// Parses the event stream, prints each event as it arrives, and remembers the last index.
@@ -142,7 +144,7 @@ struct EventPrinter<W> {
     json: bool,
     filter: EventFilter,
     partial_line: Vec<u8>,
-    last: Option<u64>,
+    last_event_index: Option<u64>,
     /// Whether the user has been told that no node responds.
     reported_outage: bool,
 }
@@ -170,20 +172,20 @@ impl<W: Write> EventPrinter<W> {
     fn handle_line(&mut self, line: &str) -> io::Result<()> {
         let Some(data) = line.strip_prefix("data: ") else { return Ok(()) };
         let Ok(event) = serde_json::from_str::<Value>(data) else { return Ok(()) };
-        self.last = event["index"].as_u64().or(self.last);
+        self.last_event_index = event["index"].as_u64().or(self.last_event_index);
         if !self.filter.matches(&event) {
             return Ok(());
         }
         match self.json {
             true => writeln!(self.out, "{data}")?,
-            false => writeln!(self.out, "{}", colorize(&format_event(&event), |_| tone(&event)))?,
+            false => writeln!(self.out, "{}", colorize(&format_event(&event), |_| line_style(&event)))?,
         }
         self.out.flush()
     }
 }
 
 /// Returns the highlight for an event, depending on whether it is a failure or is unusual.
-fn tone(event: &Value) -> LineStyle {
+fn line_style(event: &Value) -> LineStyle {
     match event["type"].as_str() {
         Some("weigher-failed") => LineStyle::Failure,
         Some(GAP | "member-standing" | "member-removed" | "rolled-back") => LineStyle::Warning,
@@ -237,11 +239,17 @@ mod tests {
             b":\n\nid: 7\nevent: undeployed\ndata: {\"index\":7,\"type\":\"undeployed\",\"name\":\"w\"}\n\n";
         for cut in 1..stream.len() {
             let (out, partial_line, filter) = (Vec::new(), Vec::new(), EventFilter::default());
-            let mut printer =
-                EventPrinter { out, json: true, filter, partial_line, last: None, reported_outage: false };
+            let mut printer = EventPrinter {
+                out,
+                json: true,
+                filter,
+                partial_line,
+                last_event_index: None,
+                reported_outage: false,
+            };
             printer.write_all(&stream[..cut]).unwrap();
             printer.write_all(&stream[cut..]).unwrap();
-            assert_eq!((printer.last, printer.partial_line.len()), (Some(7), 0));
+            assert_eq!((printer.last_event_index, printer.partial_line.len()), (Some(7), 0));
         }
     }
 

@@ -64,7 +64,7 @@ fn parse_level(name: &str) -> Result<LogLevel, String> {
 }
 
 /// Returns the highlight for a line, based on its level, which is the fourth word.
-fn tone(line: &str) -> LineStyle {
+fn line_style(line: &str) -> LineStyle {
     match line.split_whitespace().nth(3) {
         Some("error" | "critical") => LineStyle::Failure,
         Some("warn") => LineStyle::Warning,
@@ -119,7 +119,7 @@ impl Logs {
                     match incoming {
                         ReaderMessage::Line(line) if json => writeln!(out, "{line}")?,
                         ReaderMessage::Line(line) => {
-                            writeln!(out, "{}", colorize(&format_line(&line, &mut recent), tone))?
+                            writeln!(out, "{}", colorize(&format_line(&line, &mut recent), line_style))?
                         }
                         ReaderMessage::Failed(message) => {
                             failed_count += 1;
@@ -159,8 +159,8 @@ fn next_batch(
 /// Formats a warning that a node's logs are missing.
 fn format_missing(id: &str, node: &str, error: ClientError) -> String {
     let reason = match error {
-        // `tried` already starts with the server.
-        ClientError::Unreachable { tried, .. } => format!("is unreachable ({tried})"),
+        // `failure_details` already starts with the server.
+        ClientError::Unreachable { failure_details, .. } => format!("is unreachable ({failure_details})"),
         error => format!("({node}) stopped sending logs: {error}"),
     };
     format!("node {id} {reason}; some or all of its logs are missing from the output")

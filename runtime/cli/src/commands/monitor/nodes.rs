@@ -17,12 +17,12 @@ pub struct Nodes {}
 impl Nodes {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let nodes = global.client()?.read(&NODES)?;
-        global.output().print_colored(&nodes.json, || table(&nodes.value), tone)
+        global.output().print_colored(&nodes.json, || table(&nodes.value), line_style)
     }
 }
 
 /// Returns the highlight for a table row, based on the state in its third column.
-pub(crate) fn tone(line: &str) -> LineStyle {
+pub(crate) fn line_style(line: &str) -> LineStyle {
     match line.split_whitespace().nth(2) {
         Some("STATE") => LineStyle::Heading,
         Some("unreachable") => LineStyle::Failure,

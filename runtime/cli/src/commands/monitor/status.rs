@@ -168,7 +168,7 @@ fn line_style(line: &str) -> LineStyle {
     match line.split_whitespace().next() {
         Some(DOWN) => LineStyle::Failure,
         Some(WARNING) => LineStyle::Warning,
-        _ => nodes::tone(line),
+        _ => nodes::line_style(line),
     }
 }
 

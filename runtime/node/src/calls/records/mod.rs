@@ -39,7 +39,7 @@ pub struct CallRecords {
     /// Recent call counts, errors and latencies.
     pub traffic: Traffic,
     /// The most recent calls.
-    pub last: LastCalls,
+    pub recent_calls: LastCalls,
     /// The spans of traced calls.
     pub traces: Traces,
     /// Erasures that other nodes have not acknowledged yet.
@@ -51,7 +51,7 @@ impl CallRecords {
         CallRecords {
             failures,
             traffic: Traffic::default(),
-            last: LastCalls::default(),
+            recent_calls: LastCalls::default(),
             traces: Traces::default(),
             erased: ErasedKeys::default(),
         }
@@ -60,7 +60,7 @@ impl CallRecords {
     /// Drops this node's failure lines and recent calls of an erased object.
     pub fn forget(&self, workload: &str, key: &str) {
         self.failures.forget(workload, key);
-        self.last.forget(workload, key);
+        self.recent_calls.forget(workload, key);
     }
 }
 
@@ -163,7 +163,7 @@ impl CallRecorder {
         let outcome =
             failure.map(|failure| intern_outcome(&failure.failure.outcome)).or_else(|| outcome_name(outcome));
         let (Some(info), Some(outcome)) = (&self.info, outcome) else { return };
-        self.records.last.add(info, outcome, self.workload.version, now_unix_ms(), micros(duration));
+        self.records.recent_calls.add(info, outcome, self.workload.version, now_unix_ms(), micros(duration));
     }
 
     /// Adds the call to the traffic statistics.

@@ -19,7 +19,7 @@ use crate::telemetry::latencies::{BUCKETS, bucket_of};
 use crate::view::{View, Workload};
 
 /// The lowest HTTP status that counts as an error of the component.
-pub const HTTP_ERRORS_FROM: u16 = 500;
+pub const SERVER_ERROR_STATUS_MIN: u16 = 500;
 
 /// The gRPC statuses that count as errors: unknown, unimplemented, internal, unavailable and data loss.
 const GRPC_ERRORS: [&str; 5] = ["2", "12", "13", "14", "15"];
@@ -140,7 +140,7 @@ pub fn is_version_error(outcome: &CallOutcome) -> Option<bool> {
     match outcome {
         CallOutcome::Ran { given: ReplySource::Before, .. } | CallOutcome::NotRun | CallOutcome::Lost => None,
         CallOutcome::Ran { answer: Ok(reply), .. } => {
-            Some(reply.status >= HTTP_ERRORS_FROM || grpc_failed(reply))
+            Some(reply.status >= SERVER_ERROR_STATUS_MIN || grpc_failed(reply))
         }
         CallOutcome::Ran { answer: Err(failure), .. } => Some(matches!(failure, GuestFailure::Failed(_))),
         CallOutcome::Failed(problem) => match problem.code {

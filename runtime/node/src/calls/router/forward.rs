@@ -64,7 +64,7 @@ impl CallRouter {
             return RouteStep::RetryLater;
         };
         self.metrics.calls_forwarded.inc();
-        let step = match route_state.call.bodies.clone() {
+        let step = match route_state.call.streamed_bodies.clone() {
             Some(bodies) => {
                 Box::pin(forward_stream(&forward, workload, route_state, &bodies, &self.stream_tasks)).await
             }
@@ -106,7 +106,7 @@ impl<'a> ForwardAttempt<'a> {
         let now = clock::now();
         let time_left = route_state.call.deadline.saturating_duration_since(Instant::now());
         // A streamed body cannot be resent, so its limit must not be based on an earlier process's clock.
-        let min_epoch = if route_state.call.bodies.is_some() { owner.epoch } else { Epoch(0) };
+        let min_epoch = if route_state.call.streamed_bodies.is_some() { owner.epoch } else { Epoch(0) };
         let (path, cached_clock) = {
             let peers = relays.peers();
             (peers.path(owner.node), peers.clocks.usable(owner.node, min_epoch, time_left))

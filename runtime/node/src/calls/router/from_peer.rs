@@ -33,7 +33,7 @@ impl CallRouter {
         self.start_guard.fence(&call);
         // The calls that fill the node may be waiting for a handler's query (rule 39).
         let in_flight =
-            (!kind.is_internal_query()).then(|| self.in_flight.enter(call.request.body.len() as u64));
+            (!kind.is_internal_query()).then(|| self.in_flight.reserve(call.request.body.len() as u64));
         let in_flight = match in_flight.transpose() {
             Ok(in_flight) => in_flight.map(Arc::new),
             Err(problem) => return to_wire(Err(problem)),
@@ -88,7 +88,8 @@ impl CallRouter {
         let large = workload.activation == call.activation
             && replies_are_large(&workload, call.shard, view.format_level);
         let Call { id, request, limit, .. } = call;
-        let call_request = CallRequest { id, request, kind, identity, bodies, in_flight, deadline };
+        let call_request =
+            CallRequest { id, request, kind, identity, streamed_bodies: bodies, in_flight, deadline };
         let attempt = match limit {
             // A retry would have fenced it, so the call is new even if the shard has forgotten ids this old.
             Some(limit) if limit.retries == 0 => Attempt::First,

@@ -210,13 +210,13 @@ impl CallRouter {
 
     /// Allocates the ID for a client's call. Hold the result until the client has its reply or has
     /// disconnected.
-    pub fn begin(&self) -> OpenRequest {
+    pub fn register_call(&self) -> OpenRequest {
         self.ids.begin()
     }
 
     /// Returns a cluster-unique request ID for a write that is never retried.
     pub fn new_id(&self) -> u128 {
-        self.begin().id()
+        self.register_call().id()
     }
 
     /// Executes a call to `workload` on its shard's owner. `key_from` is the part of the HTTP request that
@@ -287,7 +287,7 @@ impl CallRouter {
                         .await
                 }
                 RouteAction::Forward(owner)
-                    if route_state.call.bodies.is_some()
+                    if route_state.call.streamed_bodies.is_some()
                         && view.format_level < features::STREAM_FORWARDING =>
                 {
                     RouteStep::Done(redirect_to_owner(&view, owner, &workload, &route_state.call))
@@ -485,7 +485,7 @@ impl RouteState {
     /// Returns the error for a call whose bodies were consumed before its response started. This node cannot
     /// retry such a call.
     fn consumed_body_error(&self) -> Option<Problem> {
-        self.call.bodies.as_ref().filter(|bodies| bodies.is_taken())?;
+        self.call.streamed_bodies.as_ref().filter(|bodies| bodies.is_taken())?;
         Some(match self.attempt {
             Attempt::First => {
                 let message = "the shard moved before the response started, and the call was rolled back: retry \

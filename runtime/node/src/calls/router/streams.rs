@@ -240,7 +240,7 @@ pub(super) fn redirect_to_owner(
 ) -> Result<CallResponse, Problem> {
     let ShardOwner { shard, node, epoch } = owner;
     let address = view.members.get(&node).map(|member| &member.http).filter(|address| !address.is_empty());
-    let (Some(address), Some(bodies)) = (address, &call.bodies) else {
+    let (Some(address), Some(bodies)) = (address, &call.streamed_bodies) else {
         let message = format!("this node does not know the address of node {node}, which owns shard {shard}");
         return Err(Problem::new(Code::ShardUnavailable, message).with_epoch(epoch));
     };

@@ -32,8 +32,10 @@ pub fn find_outcome(
         },
         PriorOutcome::Executed(gate_position) => (gate_position, ReplySource::Now, REPLY_LOST),
         // A stored reply may come from another request with the same idempotency key.
-        PriorOutcome::Unknown if idempotent.is_some() => (state.last(), ReplySource::Before, IN_DOUBT_BY_KEY),
-        PriorOutcome::Unknown => (state.last(), ReplySource::Before, IN_DOUBT),
+        PriorOutcome::Unknown if idempotent.is_some() => {
+            (state.last_write_position(), ReplySource::Before, IN_DOUBT_BY_KEY)
+        }
+        PriorOutcome::Unknown => (state.last_write_position(), ReplySource::Before, IN_DOUBT),
     };
     // With an idempotency key, larger replies are stored, and for longer.
     let idempotency_status =

@@ -54,7 +54,7 @@ pub(super) async fn finish(cx: &CallContext<'_>) -> Result<bool, ShardWriteError
         .push(ObjectName { workload: cx.call.workload.name.clone(), key: key.to_owned() });
     while erasure.is_in_progress(&*cx.handle.view)? {
         // Wait for the commit, so that other calls on the shard queue behind at most one step.
-        cx.wait_for_commit(cx.handle.state.last()).await?;
+        cx.wait_for_commit(cx.handle.state.last_write_position()).await?;
         let mut shared_rows = cx.handle.lock_shared_rows().await;
         let Some(step) = erasure.step(&*cx.handle.view, cx.cluster_time_ms_or_zero())? else { break };
         let growth = cx.handle.view.quota_exempt_growth(&idempotency_record_writes(&step.writes))?;

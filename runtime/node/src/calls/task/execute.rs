@@ -130,7 +130,7 @@ impl ShardTask {
             Ok(warm) => warm,
             Err(problem) => return cx.fail(problem),
         };
-        if let Some(streams) = cx.input.bodies.as_ref().and_then(|bodies| bodies.take()) {
+        if let Some(streams) = cx.input.streamed_bodies.as_ref().and_then(|bodies| bodies.take()) {
             return Box::pin(self.stream(cx, request, warm, streams, view)).await;
         }
         let mut guest_request = to_host_request(request);
@@ -199,7 +199,7 @@ async fn deduplicate(
     match idempotent.look_up(&*handle.view) {
         // The call that stored the reply may not have committed yet.
         Ok(status) => outcome::replay(status, cx.epoch())
-            .map(|outcome| CallCompletion::without_writes(outcome, handle.state.last())),
+            .map(|outcome| CallCompletion::without_writes(outcome, handle.state.last_write_position())),
         Err(error) => Some(cx.read_failure(error)),
     }
 }

@@ -1,11 +1,10 @@
-//! Runs one step of the expiry [sweep](shardloom_objects::sweep) before a call, in a separate batch. The log
-//! thus decides once that a value has expired, and an owner with a slower clock cannot bring it back (rule
-//! 37).
+//! Runs one step of the expiry [sweep](shardloom_objects::sweep) before a call, in a separate batch. The
+//! expiry is logged, so a later owner with a slower clock cannot revive the value (rule 37).
 
 use shardloom_objects::erasure::Erasure;
-use shardloom_objects::rows::EXPIRY_WATERMARK_SINCE;
+use shardloom_objects::rows::EXPIRY_WATERMARK_FORMAT_LEVEL;
 use shardloom_objects::sweep::Sweep;
-use shardloom_objects::timers::EXPIRING;
+use shardloom_objects::timers::EXPIRY_TIMER_NAME;
 use shardloom_sharding::protocol::rules::AllRules;
 
 use super::call::CallContext;
@@ -15,8 +14,8 @@ use super::write::CallChanges;
 use crate::calls::request::CallKind;
 use crate::cluster::state::ShardWriteError;
 
-/// Deletes expired values before a call. If some remain stored, returns the time up to which values have
-/// expired.
+/// Deletes expired values before a call. If there are too many for one batch, returns the expiry watermark:
+/// reads must hide the remaining values that expired up to that time.
 pub(super) async fn expire_for_call(
     cx: &CallContext<'_>,
 ) -> Result<(Option<u64>, RunningCallGuard), ShardWriteError> {
@@ -42,10 +41,12 @@ pub(super) async fn expire_for_query(
 }
 
 async fn expire(cx: &CallContext<'_>) -> Result<Option<u64>, ShardWriteError> {
-    // Below this level, an older build may own the shard next and expose the values that remain.
-    let may_leave_some = cx.services.cluster.view().format_level.0 >= EXPIRY_WATERMARK_SINCE;
-    let is_sweep_timer = matches!(&cx.input.kind, CallKind::Timer(command) if command.name == EXPIRING);
-    let values_max = if may_leave_some && !is_sweep_timer {
+    // A build without expiry watermarks may own the shard next, and would expose expired values that are
+    // still stored. Delete them all until the cluster's format level supports watermarks.
+    let allow_partial_sweep = cx.services.cluster.view().format_level.0 >= EXPIRY_WATERMARK_FORMAT_LEVEL;
+    let is_sweep_timer =
+        matches!(&cx.input.kind, CallKind::Timer(command) if command.name == EXPIRY_TIMER_NAME);
+    let values_max = if allow_partial_sweep && !is_sweep_timer {
         Sweep::FOREGROUND_VALUES_MAX
     } else {
         Sweep::BACKGROUND_VALUES_MAX
@@ -58,12 +59,12 @@ async fn expire(cx: &CallContext<'_>) -> Result<Option<u64>, ShardWriteError> {
         if step.is_empty() {
             return Ok(None);
         }
-        let hidden_until = step.hidden_until;
-        let writes = if may_leave_some { step.into_writes() } else { step.removals };
+        let expiry_watermark = step.expiry_watermark;
+        let writes = if allow_partial_sweep { step.into_writes() } else { step.removals };
         let changes = CallChanges { writes, is_internal_write: true, ..CallChanges::default() };
         cx.write(changes, &empty_reply()).await?;
-        if may_leave_some {
-            return Ok(hidden_until);
+        if allow_partial_sweep {
+            return Ok(expiry_watermark);
         }
     }
 }

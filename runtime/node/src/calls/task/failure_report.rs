@@ -10,7 +10,7 @@ use super::ShardTask;
 use super::warm_instance::GuestResult;
 use crate::calls::outcome::{self, CallOutcome};
 use crate::calls::records::failures::{FailureReport, new_id, request_failure, truncate_text};
-use crate::calls::records::version_counts::{HTTP_ERRORS_FROM, is_version_error};
+use crate::calls::records::version_counts::{SERVER_ERROR_STATUS_MIN, is_version_error};
 use crate::calls::request::{CallKind, CallRequest};
 use crate::guests::log_lines::filter_backtrace;
 use crate::problem::Code;
@@ -44,7 +44,7 @@ impl ShardTask {
         result: Result<Reply, CallError>,
         last_output: impl FnOnce() -> ErrorTail,
     ) -> GuestResult {
-        if result.as_ref().is_ok_and(|reply| reply.status < HTTP_ERRORS_FROM) {
+        if result.as_ref().is_ok_and(|reply| reply.status < SERVER_ERROR_STATUS_MIN) {
             return outcome::classify(result);
         }
         let context = self.failure_context.get_or_insert_default();

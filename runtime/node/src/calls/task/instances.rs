@@ -21,7 +21,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// This node's idle instances, and the permits for running calls, by workload.
 #[derive(Debug)]
 pub struct InstancePool<I> {
-    busy_max: usize,
+    concurrent_calls_max: usize,
     workloads: Mutex<HashMap<String, WorkloadPool<I>>>,
 }
 
@@ -48,25 +48,25 @@ struct IdleInstance<I> {
 pub struct ObservedState {
     pub shard_epoch: ShardEpoch,
     /// The newest write that the instance could have seen.
-    pub upto: Position,
+    pub last_seen_position: Position,
     /// The shard's commit position.
     pub committed: watch::Receiver<Position>,
 }
 
 impl ObservedState {
-    fn fits(&self, shard_epoch: ShardEpoch) -> Reusability {
+    fn reusability_for(&self, shard_epoch: ShardEpoch) -> Reusability {
         // Check this before the position, so that a commit between the two reads is not missed.
-        let is_over = self.committed.has_changed().is_err();
-        let is_committed = *self.committed.borrow() >= self.upto;
-        InstanceMemory { source: self.shard_epoch, is_committed, is_epoch_over: is_over }
+        let is_epoch_over = self.committed.has_changed().is_err();
+        let is_committed = *self.committed.borrow() >= self.last_seen_position;
+        InstanceMemory { source: self.shard_epoch, is_committed, is_epoch_over }
             .reusability(AllRules, shard_epoch)
     }
 }
 
 impl<I> InstancePool<I> {
-    /// `busy_max` is the maximum number of concurrent calls per workload.
-    pub fn new(busy_max: usize) -> InstancePool<I> {
-        InstancePool { busy_max, workloads: Mutex::default() }
+    /// `concurrent_calls_max` is the maximum number of concurrent calls per workload.
+    pub fn new(concurrent_calls_max: usize) -> InstancePool<I> {
+        InstancePool { concurrent_calls_max, workloads: Mutex::default() }
     }
 
     fn workloads(&self) -> MutexGuard<'_, HashMap<String, WorkloadPool<I>>> {
@@ -96,7 +96,8 @@ impl<I> InstancePool<I> {
             match workloads.get(workload) {
                 Some(pool) => Arc::clone(select(pool)),
                 None => {
-                    let [permits, query_permits] = [(); 2].map(|()| Arc::new(Semaphore::new(self.busy_max)));
+                    let [permits, query_permits] =
+                        [(); 2].map(|()| Arc::new(Semaphore::new(self.concurrent_calls_max)));
                     let pool = WorkloadPool { call_permits: permits, query_permits, idle: VecDeque::new() };
                     Arc::clone(select(workloads.entry(workload.to_owned()).or_insert(pool)))
                 }
@@ -113,7 +114,7 @@ impl<I> InstancePool<I> {
         let idle = &mut workloads.get_mut(workload)?.idle;
         let mut matching_instance = None;
         for index in (0..idle.len()).rev() {
-            match idle[index].observed.fits(shard_epoch) {
+            match idle[index].observed.reusability_for(shard_epoch) {
                 Reusability::Yes if idle[index].revision == revision => {
                     matching_instance = idle.remove(index);
                     break;
@@ -189,12 +190,15 @@ mod tests {
     const ELSEWHERE: ShardEpoch = ShardEpoch { shard: ShardId(2), epoch: Epoch(5) };
 
     fn revision(version: u64) -> WorkloadRevision {
-        WorkloadRevision { version, deployed: 0, secrets: 0 }
+        WorkloadRevision { version, deployed_index: 0, secrets_changed_index: 0 }
     }
 
     fn put(instances: &InstancePool<char>, instance: char, position: u64, log: &watch::Sender<Position>) {
-        let observed_state =
-            ObservedState { shard_epoch: HERE, upto: Position(position), committed: log.subscribe() };
+        let observed_state = ObservedState {
+            shard_epoch: HERE,
+            last_seen_position: Position(position),
+            committed: log.subscribe(),
+        };
         instances.put("w", revision(1), instance, observed_state);
     }
 

@@ -40,7 +40,7 @@ impl CallContext<'_> {
                         let bytes = total_bytes(&rows) as u64;
                         self.submit(to_changes(rows), None, WriteOrder::Any).await?;
                         staged_bytes.add(bytes);
-                        self.wait_for_commit(self.handle.state.last()).await?;
+                        self.wait_for_commit(self.handle.state.last_write_position()).await?;
                     }
                     SplitBatch::Call(writes) => {
                         let changes = CallChanges { writes, ..take(&mut changes) };

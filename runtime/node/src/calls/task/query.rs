@@ -10,7 +10,7 @@ use shardloom_objects::feed;
 use shardloom_objects::limits::WriteLimits;
 use shardloom_objects::memory::MemoryState;
 use shardloom_objects::queries::{QUERY_REPLY_BYTES_MAX, reply_gate, sender};
-use shardloom_objects::timers::with_index;
+use shardloom_objects::timers::with_timer_index;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
 use shardloom_protocol::live::{CURSOR_HEADER, EventId, FEED_HEADER, ObjectName, QuerySource};
 use shardloom_protocol::workload::StateScope;
@@ -120,7 +120,7 @@ impl AuthorizedCall<'_> {
             None => {
                 let (head, writes) =
                     feed::create(AllRules, key, event_nonce(), self.cluster_time_ms_or_zero())?;
-                self.submit(to_changes(with_index(view, writes)?), None, WriteOrder::Any).await?;
+                self.submit(to_changes(with_timer_index(view, writes)?), None, WriteOrder::Any).await?;
                 head
             }
         };

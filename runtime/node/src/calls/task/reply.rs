@@ -39,7 +39,8 @@ impl CallContext<'_> {
         write_result: Result<LogEffect, ShardWriteError>,
         guest_result: GuestResult,
     ) -> CallCompletion {
-        let (workload, epoch, gate_position) = (self.workload, self.epoch(), self.handle.state.last());
+        let (workload, epoch, gate_position) =
+            (self.workload, self.epoch(), self.handle.state.last_write_position());
         let (version, without_writes) = (workload.version, CallCompletion::without_writes);
         match (write_result, guest_result) {
             (Ok(log_effect), Ok(guest_result)) => CallCompletion {
@@ -95,7 +96,7 @@ impl CallContext<'_> {
 
     /// Fails a call that wrote nothing. The failure may depend on the state, so it waits for the commit.
     pub(super) fn fail(&self, problem: Problem) -> CallCompletion {
-        CallCompletion { upto: self.handle.state.last(), ..self.reject(problem) }
+        CallCompletion { upto: self.handle.state.last_write_position(), ..self.reject(problem) }
     }
 
     /// Fails a call for a reason that does not depend on the state, without waiting for the commit.

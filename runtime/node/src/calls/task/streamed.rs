@@ -21,7 +21,7 @@ use super::write::CallChanges;
 use crate::calls::outcome;
 use crate::calls::records::CallRecords;
 use crate::calls::records::failures::{FailureReport, request_failure};
-use crate::calls::records::version_counts::{HTTP_ERRORS_FROM, VersionCounters};
+use crate::calls::records::version_counts::{SERVER_ERROR_STATUS_MIN, VersionCounters};
 use crate::problem::Code;
 
 /// A guest that is streaming its bodies.
@@ -105,7 +105,7 @@ impl StreamingGuest {
         let mut has_started = false;
         let forward_head = async {
             if let Ok(end) = head_receiver.await {
-                has_started = end.result.as_ref().is_ok_and(|head| head.status < HTTP_ERRORS_FROM);
+                has_started = end.result.as_ref().is_ok_and(|head| head.status < SERVER_ERROR_STATUS_MIN);
                 let _ = head.send(end);
             }
         };

@@ -8,7 +8,7 @@ use shardloom_host::{HttpTarget, InvocationKind, Request, StateView, Write};
 use shardloom_objects::expiry_index::reschedule_sweep;
 use shardloom_objects::feed::{self, SubscriberPresence};
 use shardloom_objects::object::scope_writes;
-use shardloom_objects::timers::{ERASING, EXPIRING, FEED_CLEANUP, MESSAGES, Timer, TimerName};
+use shardloom_objects::timers::{ERASING, EXPIRY_TIMER_NAME, FEED_CLEANUP, MESSAGES, Timer, TimerName};
 use shardloom_protocol::call::GuestFailure;
 use shardloom_protocol::live::ObjectName;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
@@ -23,7 +23,7 @@ use super::reply::{CallCompletion, empty_reply};
 use super::warm_instance::{GuestResult, GuestRun, WarmInstance};
 use super::write::CallChanges;
 use crate::calls::outcome::CallOutcome;
-use crate::calls::records::version_counts::HTTP_ERRORS_FROM;
+use crate::calls::records::version_counts::SERVER_ERROR_STATUS_MIN;
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 use crate::view::Workload;
@@ -47,7 +47,10 @@ impl ShardTask {
         let complete_unchanged = |answer| cx.complete(Ok(LogEffect::Unchanged), Ok(answer));
         if command.act == TimerAction::Fire && self.context.cluster.view().paused.contains(&cx.workload.name)
         {
-            return CallCompletion::without_writes(CallOutcome::NotRun, cx.handle.state.last());
+            return CallCompletion::without_writes(
+                CallOutcome::NotRun,
+                cx.handle.state.last_write_position(),
+            );
         }
         let name = TimerName { key, name: &command.name };
         let timer = match name.read(&*cx.handle.view) {
@@ -80,7 +83,7 @@ impl ShardTask {
                 let next = match name.name {
                     MESSAGES => return self.run_next_message(cx, timer.schedule.tries + 1, now, view).await,
                     // A sweep step runs before every call, including this one.
-                    EXPIRING => reschedule_sweep(&*cx.handle.view, key),
+                    EXPIRY_TIMER_NAME => reschedule_sweep(&*cx.handle.view, key),
                     FEED_CLEANUP => {
                         feed::handle_cleanup_timer(key, &timer, self.subscribers(cx.workload, key), now)
                     }
@@ -271,7 +274,7 @@ pub fn http_target(method: &str) -> HttpTarget {
 fn classify_run(guest_result: &GuestResult) -> Option<RunOutcome> {
     match guest_result {
         Ok(Ok(reply)) if reply.status < REJECTED_STATUS_MIN => Some(RunOutcome::Done),
-        Ok(Ok(reply)) if reply.status >= HTTP_ERRORS_FROM => Some(RunOutcome::Failed),
+        Ok(Ok(reply)) if reply.status >= SERVER_ERROR_STATUS_MIN => Some(RunOutcome::Failed),
         Ok(_) => Some(RunOutcome::Rejected),
         Err(problem) if matches!(problem.code, Code::Internal | Code::Overloaded) => None,
         // The call was not authorized, and a retry would not be either.

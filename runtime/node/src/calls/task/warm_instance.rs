@@ -75,7 +75,7 @@ impl WarmInstance {
     /// Holds the next call's HTTP requests until the writes that it can read are committed.
     pub(super) fn gate_requests(&self, handle: &StateHandle) {
         if let Some(requests) = &self.requests {
-            requests.close_until(handle.state.committed(), handle.state.last());
+            requests.close_until(handle.state.committed(), handle.state.last_write_position());
         }
     }
 
@@ -294,7 +294,7 @@ impl ShardTask {
         let Some(warm) = self.warm.take() else { return };
         let observed_state = ObservedState {
             shard_epoch: ShardEpoch { shard: self.shard, epoch: handle.epoch },
-            upto: position,
+            last_seen_position: position,
             committed: handle.state.committed(),
         };
         self.context.instances.put(&workload.name, warm.revision, warm, observed_state);
@@ -304,7 +304,7 @@ impl ShardTask {
 /// Converts a request to the host's type.
 pub(super) fn to_host_request(request: &GuestRequest) -> Request {
     let mut headers = request.headers.clone();
-    let trailers = trailers::split(&mut headers);
+    let trailers = trailers::take_trailers(&mut headers);
     Request {
         key: request.key.clone(),
         method: request.method.clone(),

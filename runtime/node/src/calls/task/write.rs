@@ -15,7 +15,7 @@ use shardloom_objects::outbox::staged_message;
 use shardloom_objects::parts::{PART_BYTES, UNSPLIT_BYTES_MAX, fit};
 use shardloom_objects::replies::IdempotentCall;
 use shardloom_objects::rows::RowKind;
-use shardloom_objects::timers::with_index;
+use shardloom_objects::timers::with_timer_index;
 use shardloom_objects::{erasure, feed};
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::call::GuestReply;
@@ -182,7 +182,7 @@ impl CallContext<'_> {
         }
         if let Some(notification) = notification {
             let object = ObjectName { workload: self.call.workload.name.clone(), key: self.key().to_owned() };
-            let gate_position = feed::event_gate(AllRules, self.handle.state.last());
+            let gate_position = feed::event_gate(AllRules, self.handle.state.last_write_position());
             let commit = CommitBarrier {
                 shard_epoch: (self.handle.shard, self.handle.epoch),
                 upto: gate_position,
@@ -339,5 +339,5 @@ fn with_index_rows(handle: &StateHandle, writes: Vec<Write>) -> Result<Vec<Write
         handle.record_expiry()?;
     }
     let writes = if handle.may_expire()? { with_expiry(&*handle.view, writes)? } else { writes };
-    with_index(&*handle.view, writes)
+    with_timer_index(&*handle.view, writes)
 }

@@ -21,8 +21,8 @@ const LIFETIME_S_MAX: u64 = 10 * 365 * 86_400;
 
 /// `GET /v1/me`
 pub async fn me(_: Arc<NodeServer>, request: AdminRequest) -> Result<Holder, Problem> {
-    let bounds = request.by.limits().map(Bounds::from_limits).unwrap_or_default();
-    Ok(Holder { name: request.by.author().to_string(), role: request.role.name().into(), bounds })
+    let bounds = request.authorization.limits().map(Bounds::from_limits).unwrap_or_default();
+    Ok(Holder { name: request.authorization.author().to_string(), role: request.role.name().into(), bounds })
 }
 
 /// `GET /v1/admin/access`
@@ -53,7 +53,7 @@ pub async fn create(
         builds::wait_for_level(&server.cluster, features::TOKEN_LIMITS).await.map_err(unsupported_error)?;
     }
     let limits = TokenLimits { workloads, ends_at_unix_ms: expiry_unix_ms(&server, expires_in_s)? };
-    if !expires_within_creator(&request.by, &limits) {
+    if !expires_within_creator(&request.authorization, &limits) {
         return Err(outlives_creator());
     }
     let internal_error =
@@ -66,7 +66,7 @@ pub async fn create(
         true => ControlCommand::CreateAccessToken(create),
         false => ControlCommand::CreateLimitedToken(Box::new(CreateLimitedToken { token: create, limits })),
     };
-    server.cluster.write_everywhere(&request.by, command).await?;
+    server.cluster.write_and_await_all_nodes(&request.authorization, command).await?;
     Ok(AccessSecret { name, role: role.name().into(), bounds, token })
 }
 
@@ -124,6 +124,9 @@ fn expires_within_creator(authorization: &AuthorizedAction, limits: &TokenLimits
 pub async fn revoke(server: Arc<NodeServer>, request: AdminRequest) -> Result<Revoked, Problem> {
     let name = request.parameter;
     let revocation = RevokeAccessToken { name: name.clone() };
-    server.cluster.write_everywhere(&request.by, ControlCommand::RevokeAccessToken(revocation)).await?;
+    server
+        .cluster
+        .write_and_await_all_nodes(&request.authorization, ControlCommand::RevokeAccessToken(revocation))
+        .await?;
     Ok(Revoked { name, state: TokenState::Revoked })
 }

@@ -57,7 +57,7 @@ pub async fn retain(
             }
             None => ControlCommand::RetainMessages(RetainMessages { until: deadline }),
         };
-        server.cluster.write_everywhere(&request.by, command).await?;
+        server.cluster.write_and_await_all_nodes(&request.authorization, command).await?;
     }
     Ok(Retained {})
 }
@@ -74,7 +74,7 @@ pub async fn release(
 ) -> Result<Retained, Problem> {
     if let Some(backup) = backup_id(&server, &request) {
         let release = ControlCommand::RetainForBackup(RetainForBackup { backup, until: None });
-        server.cluster.write_everywhere(&request.by, release).await?;
+        server.cluster.write_and_await_all_nodes(&request.authorization, release).await?;
     }
     Ok(Retained {})
 }

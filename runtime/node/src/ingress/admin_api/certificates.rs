@@ -21,7 +21,7 @@ pub async fn show(server: Arc<NodeServer>, _: AdminRequest) -> Result<Certificat
 
 /// `POST /v1/admin/certificates/rotate`. Starts a rotation, which continues in the background.
 pub async fn rotate(server: Arc<NodeServer>, request: AdminRequest) -> Result<Certificates, Problem> {
-    let index = server.cluster.rotate_certificates(&request.by).await?;
+    let index = server.cluster.rotate_certificates(&request.authorization).await?;
     server.cluster.await_applied(index).await;
     Ok(certificates(&server))
 }

@@ -23,8 +23,8 @@ pub async fn create_token(
     server: Arc<NodeServer>,
     request: AdminRequest<(), NewJoinToken>,
 ) -> Result<JoinToken, Problem> {
-    let lifetime = join_token_lifetime(&server, &request.by, request.body.expires_in_s)?;
-    let token = server.cluster.create_token(&request.by, lifetime).await?;
+    let lifetime = join_token_lifetime(&server, &request.authorization, request.body.expires_in_s)?;
+    let token = server.cluster.create_token(&request.authorization, lifetime).await?;
     Ok(JoinToken { token, expires_in_s: lifetime.as_secs() })
 }
 
@@ -32,7 +32,7 @@ pub async fn create_token(
 pub async fn step_down(server: Arc<NodeServer>, request: AdminRequest) -> Result<SteppedDown, Problem> {
     let step_down_result = server.cluster.step_down().await;
     let rejection = step_down_result.as_ref().err().map(ToString::to_string);
-    server.cluster.record_audit(&request.by, "transfer leadership".into(), None, rejection).await;
+    server.cluster.record_audit(&request.authorization, "transfer leadership".into(), None, rejection).await;
     Ok(SteppedDown { leader: Some(step_down_result?.to_string()) })
 }
 
@@ -40,20 +40,20 @@ pub async fn step_down(server: Arc<NodeServer>, request: AdminRequest) -> Result
 pub async fn add(server: Arc<NodeServer>, request: AdminRequest) -> Result<ChangedNode, Problem> {
     let node = parse_node_id(&request.parameter)?;
     let command = decision_command(&server, node, Decision::Stand(MembershipState::Active));
-    change(&server, &request.by, node, command).await
+    commit_node_change(&server, &request.authorization, node, command).await
 }
 
 /// `POST /v1/admin/nodes/{id}/drain`
 pub async fn drain(server: Arc<NodeServer>, request: AdminRequest) -> Result<ChangedNode, Problem> {
     let node = parse_node_id(&request.parameter)?;
     if let Some(reason) = drain_blocker(&server.cluster.view(), node) {
-        return Err(reject(&server, &request.by, format!("drain node {node}"), reason).await);
+        return Err(reject(&server, &request.authorization, format!("drain node {node}"), reason).await);
     }
     let command = decision_command(&server, node, Decision::Stand(MembershipState::Draining));
     let task_server = Arc::clone(&server);
     let drain = async move {
         transfer_leadership_from(&task_server, node).await;
-        change(&task_server, &request.by, node, command).await
+        commit_node_change(&task_server, &request.authorization, node, command).await
     };
     server.run_to_completion(drain).await
 }
@@ -63,16 +63,16 @@ pub async fn remove(server: Arc<NodeServer>, request: AdminRequest<Removal>) -> 
     let node = parse_node_id(&request.parameter)?;
     let Removal { force } = request.query;
     if let Some(reason) = removal_blocker(&server.cluster.view(), node) {
-        return Err(reject(&server, &request.by, format!("remove node {node}"), reason).await);
+        return Err(reject(&server, &request.authorization, format!("remove node {node}"), reason).await);
     }
     let command = decision_command(&server, node, Decision::Remove { force });
     let task_server = Arc::clone(&server);
     let remove = async move {
-        if force || task_server.cluster.view().map.held(node) == 0 {
+        if force || task_server.cluster.view().map.replica_count(node) == 0 {
             transfer_leadership_from(&task_server, node).await;
         }
-        task_server.cluster.write_everywhere(&request.by, command).await?;
-        // A node does not learn of its own removal.
+        task_server.cluster.write_and_await_all_nodes(&request.authorization, command).await?;
+        // Do not read the state from the view: a node does not learn of its own removal.
         Ok(ChangedNode { id: node.to_string(), state: NodeState::Removed })
     };
     server.run_to_completion(remove).await
@@ -84,15 +84,16 @@ pub async fn quarantine(
     request: AdminRequest<(), Quarantine>,
 ) -> Result<ChangedNode, Problem> {
     let node = parse_node_id(&request.parameter)?;
-    let reason = request.body.reason.unwrap_or_else(|| format!("requested by {}", request.by.author()));
+    let reason =
+        request.body.reason.unwrap_or_else(|| format!("requested by {}", request.authorization.author()));
     let quarantine = operations::Quarantine { node, reason };
-    change(&server, &request.by, node, ControlCommand::Quarantine(quarantine)).await
+    commit_node_change(&server, &request.authorization, node, ControlCommand::Quarantine(quarantine)).await
 }
 
 /// `POST /v1/admin/nodes/{id}/release`
 pub async fn release(server: Arc<NodeServer>, request: AdminRequest) -> Result<ChangedNode, Problem> {
     let node = parse_node_id(&request.parameter)?;
-    change(&server, &request.by, node, ControlCommand::Release(Release { node })).await
+    commit_node_change(&server, &request.authorization, node, ControlCommand::Release(Release { node })).await
 }
 
 /// Builds a membership change that is ignored if another decision about the node is committed first. This
@@ -100,7 +101,7 @@ pub async fn release(server: Arc<NodeServer>, request: AdminRequest) -> Result<C
 fn decision_command(server: &NodeServer, node: NodeId, decision: Decision) -> ControlCommand {
     let view = server.cluster.view();
     match decision {
-        _ if view.format_level >= features::DECISIONS => {
+        _ if view.format_level >= features::CONDITIONAL_MEMBERSHIP_CHANGES => {
             ControlCommand::Decide(Decide { node, seen: view.applied, decision })
         }
         Decision::Stand(status) => ControlCommand::SetStanding(SetMemberStatus { node, standing: status }),
@@ -115,9 +116,9 @@ fn parse_node_id(id: &str) -> Result<NodeId, Problem> {
 /// Returns the reason why removing this member would leave the cluster without a possible leader. `force`
 /// does not override this, because the removal could not be undone.
 fn removal_blocker(view: &View, node: NodeId) -> Option<String> {
-    let member = |member: &Member| member.state != NodeState::Pending;
+    let is_admitted = |member: &Member| member.state != NodeState::Pending;
     let is_staying = |other: &Member| other.live && other.state != NodeState::Draining;
-    let target_member = view.members.get(&node).filter(|target_member| member(target_member))?;
+    let target_member = view.members.get(&node).filter(|target_member| is_admitted(target_member))?;
     if any_other_member(view, node, is_staying) {
         return None;
     }
@@ -130,7 +131,7 @@ fn removal_blocker(view: &View, node: NodeId) -> Option<String> {
             )
         });
     }
-    Some(match any_other_member(view, node, member) {
+    Some(match any_other_member(view, node, is_admitted) {
         true => format!(
             "no other member is reachable, so the cluster would have no leader without node {node}: \
              restart another member or add a new node, then try again"
@@ -189,13 +190,13 @@ async fn reject(
     Problem::new(Code::Refused, reason)
 }
 
-async fn change(
+async fn commit_node_change(
     server: &NodeServer,
     authorization: &AuthorizedAction,
     node: NodeId,
     command: ControlCommand,
 ) -> Result<ChangedNode, Problem> {
-    server.cluster.write_everywhere(authorization, command).await?;
+    server.cluster.write_and_await_all_nodes(authorization, command).await?;
     let view = server.cluster.view();
     let state = view.members.get(&node).map_or(NodeState::Removed, |member| member.state);
     Ok(ChangedNode { id: node.to_string(), state })

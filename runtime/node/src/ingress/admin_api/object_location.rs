@@ -26,7 +26,7 @@ pub async fn locate(
     let workload = view.workloads.get(&name).ok_or_else(unknown)?;
     let shard = server.router.shard_for_key(&view, workload, &key).await?;
     let owner = view.map.owner(shard);
-    let calls = server.router.records.last.for_key(&name, &key);
+    let calls = server.router.records.recent_calls.for_key(&name, &key);
     let local_location = ObjectPlace { shard: shard.0, owner: owner.map(id), calls, not_told: None };
     let Some(owner) = owner.filter(|owner| !here && *owner != view.this_node) else {
         return Ok(Json(local_location));

@@ -60,7 +60,10 @@ pub async fn start(
             return Err(Problem::new(Code::BadRequest, detail));
         }
     };
-    server.cluster.write_everywhere(&request.by, operations::begin(invocation, first)).await?;
+    server
+        .cluster
+        .write_and_await_all_nodes(&request.authorization, operations::begin(invocation, first))
+        .await?;
     let view = server.cluster.view();
     // Another entry may have ended the operation already. The client learns that at its next step.
     let ended_operations = view.operations.ended().rev().map(|ended_operations| &ended_operations.operation);
@@ -77,14 +80,15 @@ pub async fn start(
 /// `POST /v1/admin/operations/{id}/complete`
 pub async fn complete(server: Arc<NodeServer>, request: AdminRequest) -> Result<Completed, Problem> {
     let step = AdminStep::Complete { operation: parse_id(&request.parameter)? };
-    server.cluster.write_everywhere(&request.by, step.into()).await?;
+    server.cluster.write_and_await_all_nodes(&request.authorization, step.into()).await?;
     Ok(Completed {})
 }
 
 /// `DELETE /v1/admin/operations/{id}`
 pub async fn abort(server: Arc<NodeServer>, request: AdminRequest) -> Result<Aborted, Problem> {
     Ok(Aborted {
-        rows_deleted: operations::abort(&server, &request.by, parse_id(&request.parameter)?).await?,
+        rows_deleted: operations::abort(&server, &request.authorization, parse_id(&request.parameter)?)
+            .await?,
     })
 }
 

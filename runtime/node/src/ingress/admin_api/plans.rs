@@ -55,7 +55,7 @@ pub async fn rebalance(
     let outcome =
         plans::execute(&server, plan.map_or(leader::RebalanceOrder::Now, leader::RebalanceOrder::Plan)).await;
     let rejection = outcome.as_ref().err().map(|problem| problem.detail.clone());
-    server.cluster.record_audit(&request.by, action, None, rejection).await;
+    server.cluster.record_audit(&request.authorization, action, None, rejection).await;
     let outcome = outcome?;
     Ok(Ordered { plan: outcome.id.to_string(), moves: outcome.moves })
 }

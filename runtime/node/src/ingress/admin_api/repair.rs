@@ -33,7 +33,7 @@ pub async fn repair(
     }
     let shards: Vec<ShardId> = shards.into_iter().map(ShardId).collect();
     let nothing_left = if accept_empty { EmptyShardPolicy::StartEmpty } else { EmptyShardPolicy::Reject };
-    let outcome = repair::repair(&server, &request.by, &shards, nothing_left).await?;
+    let outcome = repair::repair(&server, &request.authorization, &shards, nothing_left).await?;
     Ok(rows(&server.cluster.view(), &outcome))
 }
 

@@ -46,7 +46,7 @@ fn restore_row(restore: u64, backup: Digest) -> Restore {
 /// `POST /v1/admin/restore`
 pub async fn start(server: Arc<NodeServer>, request: AdminRequest<(), Begin>) -> Result<Restore, Problem> {
     let backup = request.body.backup;
-    let restore = restore::begin(&server, &request.by, request.body).await?;
+    let restore = restore::begin(&server, &request.authorization, request.body).await?;
     Ok(restore_row(restore, backup))
 }
 
@@ -55,20 +55,26 @@ pub async fn put_workload(
     server: Arc<NodeServer>,
     request: AdminRequest<Which, Kept>,
 ) -> Result<Done, Problem> {
-    restore::record_name(&server, &request.by, request.query.restore, request.parameter, request.body.0)
-        .await?;
+    restore::record_name(
+        &server,
+        &request.authorization,
+        request.query.restore,
+        request.parameter,
+        request.body.0,
+    )
+    .await?;
     Ok(Done {})
 }
 
 /// `POST /v1/admin/restore/end?restore=NUMBER`
 pub async fn finish(server: Arc<NodeServer>, request: AdminRequest<Which>) -> Result<Done, Problem> {
-    restore::end(&server, &request.by, request.query.restore).await?;
+    restore::end(&server, &request.authorization, request.query.restore).await?;
     Ok(Done {})
 }
 
 /// `DELETE /v1/admin/restore`
 pub async fn abort(server: Arc<NodeServer>, request: AdminRequest) -> Result<GivenUp, Problem> {
-    Ok(GivenUp { rows_deleted: restore::abort(&server, &request.by).await? })
+    Ok(GivenUp { rows_deleted: restore::abort(&server, &request.authorization).await? })
 }
 
 /// `POST /v1/admin/restore/shards/{shard}?restore=NUMBER`, or `?backup=SHA256&step=begin|rows|end`

@@ -28,6 +28,6 @@ pub async fn change(
     let SecretsChange { set, remove } = request.body;
     let changed_secrets =
         ChangedSecrets { set: set.keys().cloned().collect(), removed: remove.iter().cloned().collect() };
-    secrets::change(&server, &request.by, &request.parameter, set, remove).await?;
+    secrets::change(&server, &request.authorization, &request.parameter, set, remove).await?;
     Ok(changed_secrets)
 }

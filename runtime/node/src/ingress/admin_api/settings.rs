@@ -27,7 +27,13 @@ pub async fn set(
     if values.is_empty() {
         return Err(Problem::new(Code::BadRequest, "specify at least one setting"));
     }
-    server.cluster.write_everywhere(&request.by, ControlCommand::SetSettings(SetSettings { values })).await?;
+    server
+        .cluster
+        .write_and_await_all_nodes(
+            &request.authorization,
+            ControlCommand::SetSettings(SetSettings { values }),
+        )
+        .await?;
     Ok(list(&server.cluster.view().settings))
 }
 

@@ -173,7 +173,7 @@ fn node_list(view: &View, builds: &BTreeMap<NodeId, MemberBuild>) -> Vec<Node> {
             drained: Some(member.drained),
             removal_warning: None,
             shards_owned: view.map.owned(*node),
-            shards_held: view.map.held(*node),
+            shards_held: view.map.replica_count(*node),
             build: builds::build_row(builds.get(node)),
         }
     };

@@ -21,7 +21,7 @@ pub async fn change(
     server: Arc<NodeServer>,
     request: AdminRequest<(), TimerChange>,
 ) -> Result<TimerAck, Problem> {
-    listing::change(&server, &request.by, &request.parameter, request.body).await
+    listing::change(&server, &request.authorization, &request.parameter, request.body).await
 }
 
 /// `POST /v1/workloads/{name}/timers/many`
@@ -30,7 +30,8 @@ pub async fn change_many(
     request: AdminRequest<(), ManyTimers>,
 ) -> Result<TimersChanged, Problem> {
     let outcome =
-        listing::change_many(&server, &request.by, &request.parameter, request.body.changes).await?;
+        listing::change_many(&server, &request.authorization, &request.parameter, request.body.changes)
+            .await?;
     Ok(TimersChanged { changed: outcome })
 }
 
@@ -50,6 +51,6 @@ async fn set_paused(
     is_paused: bool,
 ) -> Result<TimerAck, Problem> {
     let command = ControlCommand::SetPaused(SetPaused { name: request.parameter, paused: is_paused });
-    server.cluster.write_everywhere(&request.by, command).await?;
+    server.cluster.write_and_await_all_nodes(&request.authorization, command).await?;
     Ok(TimerAck {})
 }

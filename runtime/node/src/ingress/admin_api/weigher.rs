@@ -54,7 +54,7 @@ pub async fn show(server: Arc<NodeServer>, _: AdminRequest) -> Result<api::Weigh
 pub async fn set(server: Arc<NodeServer>, request: AdminRequest<(), api::Choice>) -> Result<Run, Problem> {
     let no_weigher_error = || Problem::new(Code::BadRequest, "specify a component or a built-in weigher");
     let choice = parse_choice(request.body.component, request.body.built_in)?.ok_or_else(no_weigher_error)?;
-    let weights = to_api_weights(weigh::set(&server, &request.by, choice).await?);
+    let weights = to_api_weights(weigh::set(&server, &request.authorization, choice).await?);
     let (component, built_in) = to_api_fields(Some(choice));
     Ok(Run { component, built_in, weights, ..Run::default() })
 }
@@ -83,7 +83,10 @@ pub async fn run(
         let run_result = weigh::run(&server).await;
         let rejection = run_result.as_ref().err().map(|problem| problem.detail.clone());
         let component = effective.map(WeigherChoice::digest);
-        server.cluster.record_audit(&request.by, "run the weigher".into(), component, rejection).await;
+        server
+            .cluster
+            .record_audit(&request.authorization, "run the weigher".into(), component, rejection)
+            .await;
         (run_result?, None)
     };
     let (component, built_in) = to_api_fields(effective);
@@ -92,7 +95,7 @@ pub async fn run(
 
 /// `DELETE /v1/admin/weigher`
 pub async fn unset(server: Arc<NodeServer>, request: AdminRequest) -> Result<Done, Problem> {
-    server.cluster.write_everywhere(&request.by, ControlCommand::UnsetWeigher).await?;
+    server.cluster.write_and_await_all_nodes(&request.authorization, ControlCommand::UnsetWeigher).await?;
     Ok(Done {})
 }
 

@@ -34,7 +34,7 @@ const HIDDEN: &str = "(hidden from readers)";
 /// `GET /v1/workloads`. Lists only the workloads that the token has access to.
 pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<Vec<Workload>, Problem> {
     let view = server.cluster.view();
-    let visible = view.workloads.values().filter(|workload| request.by.covers(&workload.name));
+    let visible = view.workloads.values().filter(|workload| request.authorization.covers(&workload.name));
     Ok(visible.map(|workload| row(&server, &view, workload, request.role)).collect())
 }
 
@@ -135,7 +135,8 @@ pub async fn deploy(server: Arc<NodeServer>, request: AdminRequest<(), Manifest>
     let (name, Manifest { spec, canary, require_labels }) = (request.parameter, request.body);
     let component = spec.component;
     let rollout = canary.map_or(Rollout::All, Rollout::Canary);
-    let outcome = deploy::deploy(&server, &request.by, &name, spec, rollout, require_labels.clone()).await?;
+    let outcome =
+        deploy::deploy(&server, &request.authorization, &name, spec, rollout, require_labels.clone()).await?;
     Ok(Deploy {
         name,
         version: outcome.version,
@@ -152,7 +153,7 @@ pub async fn deploy(server: Arc<NodeServer>, request: AdminRequest<(), Manifest>
 
 /// `POST /v1/workloads/{name}/erase`
 pub async fn erase(server: Arc<NodeServer>, request: AdminRequest<(), Erase>) -> Result<Erased, Problem> {
-    inspect::erase(&server, &request.by, &request.parameter, &request.body.key).await
+    inspect::erase(&server, &request.authorization, &request.parameter, &request.body.key).await
 }
 
 /// `GET /v1/workloads/{name}/state`. Also works for a workload that is not currently deployed.
@@ -176,10 +177,10 @@ pub async fn rows(server: Arc<NodeServer>, request: AdminRequest<RowsQuery>) -> 
     let (name, key, is_first) = (request.parameter, request.query.key.clone(), request.query.after.is_none());
     let rows = inspect::rows(&server, &name, request.query).await?;
     let audit_message = is_first
-        .then(|| server.audited_reads.message_for(&request.by.author().to_string(), &name, &key))
+        .then(|| server.audited_reads.message_for(&request.authorization.author().to_string(), &name, &key))
         .flatten();
     if let Some(action) = audit_message {
-        server.cluster.record_audit(&request.by, action, None, None).await;
+        server.cluster.record_audit(&request.authorization, action, None, None).await;
     }
     Ok(rows)
 }
@@ -189,12 +190,12 @@ pub async fn edit_rows(
     server: Arc<NodeServer>,
     request: AdminRequest<(), RowPatch>,
 ) -> Result<RowPatchResult, Problem> {
-    inspect::edit_rows(&server, &request.by, &request.parameter, request.body).await
+    inspect::edit_rows(&server, &request.authorization, &request.parameter, request.body).await
 }
 
 /// `POST /v1/workloads/{name}/promote`
 pub async fn promote(server: Arc<NodeServer>, request: AdminRequest) -> Result<VersionChange, Problem> {
-    let outcome = versions::promote(&server, &request.by, &request.parameter).await?;
+    let outcome = versions::promote(&server, &request.authorization, &request.parameter).await?;
     Ok(change_row(&server, request.parameter, outcome))
 }
 
@@ -203,7 +204,8 @@ pub async fn roll_back(
     server: Arc<NodeServer>,
     request: AdminRequest<RollBackQuery>,
 ) -> Result<VersionChange, Problem> {
-    let outcome = versions::roll_back(&server, &request.by, &request.parameter, request.query.to).await?;
+    let outcome =
+        versions::roll_back(&server, &request.authorization, &request.parameter, request.query.to).await?;
     Ok(change_row(&server, request.parameter, outcome))
 }
 
@@ -226,6 +228,6 @@ pub async fn undeploy(
 ) -> Result<Undeployed, Problem> {
     let UndeployQuery { delete_state, since } = request.query;
     let mode = if delete_state { UndeployMode::DeleteState { since } } else { UndeployMode::KeepState };
-    let rows = undeploy::undeploy(&server, &request.by, request.parameter, mode).await?;
+    let rows = undeploy::undeploy(&server, &request.authorization, request.parameter, mode).await?;
     Ok(Undeployed { rows_deleted: delete_state.then_some(rows) })
 }

@@ -165,7 +165,7 @@ pub async fn change(
     server: Arc<NodeServer>,
     request: AdminRequest<(), MessageChange>,
 ) -> Result<MessageAck, Problem> {
-    listing::change(&server, &request.by, &request.parameter, request.body).await
+    listing::change(&server, &request.authorization, &request.parameter, request.body).await
 }
 
 /// `POST /v1/workloads/{name}/messages/many`
@@ -174,6 +174,7 @@ pub async fn change_many(
     request: AdminRequest<(), ManyMessages>,
 ) -> Result<MessagesChanged, Problem> {
     let outcome =
-        listing::change_many(&server, &request.by, &request.parameter, request.body.changes).await?;
+        listing::change_many(&server, &request.authorization, &request.parameter, request.body.changes)
+            .await?;
     Ok(MessagesChanged { changed: outcome })
 }

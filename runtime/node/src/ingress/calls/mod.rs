@@ -29,7 +29,7 @@ use shardloom_host::fields;
 use shardloom_protocol::call::{CALLER, Executed, GuestRequest, HttpTarget, is_preflight};
 use shardloom_protocol::credentials::Credentials;
 use shardloom_protocol::key_from::KeyFrom;
-use shardloom_protocol::trailers::{join, split};
+use shardloom_protocol::trailers::{append_trailers, take_trailers};
 use tokio::time::{Instant, timeout_at};
 
 use super::auth::{CATCH_UP_TIMEOUT, bearer};
@@ -41,7 +41,7 @@ use crate::calls::in_flight::{InFlightLimiter, InFlightPermit};
 use crate::calls::lookup::not_deployed;
 use crate::calls::outcome::{CallResponse, failure_code, failure_problem};
 use crate::calls::records::current_interval;
-use crate::calls::records::version_counts::HTTP_ERRORS_FROM;
+use crate::calls::records::version_counts::SERVER_ERROR_STATUS_MIN;
 use crate::calls::request::{CallKind, CallRequest};
 use crate::config::limits::{Limits, Timings};
 use crate::problem::{Code, INVALID_TOKEN, Problem};
@@ -203,7 +203,7 @@ pub(super) async fn execute(
     }
     let AdmittedCall { headers: mut guest_headers, identity, permit: _permit } =
         admit(server, view, version, &target, request.headers()).await?;
-    let mut reservation = server.router.in_flight.enter(0)?;
+    let mut reservation = server.router.in_flight.reserve(0)?;
     idempotency::check(&guest_headers)?;
     let idle_max = Duration::from_millis(server.timings.body_idle_ms);
     let (parts, body) = request.into_parts();
@@ -217,17 +217,17 @@ pub(super) async fn execute(
         guest_headers.push((header::CONTENT_LENGTH.as_str().to_owned(), body.len().to_string()));
     }
     if http.is_some() && matches!(kind, CallKind::Call) && view.format_level >= features::TRAILERS {
-        join(&mut guest_headers, trailers);
+        append_trailers(&mut guest_headers, trailers);
     }
     let span = server.router.records.traces.start_call(&workload, &method, &mut guest_headers);
     let request = GuestRequest { key, method, headers: guest_headers, body, http };
-    let open_call = server.router.begin();
+    let open_call = server.router.register_call();
     let call = CallRequest {
         id: open_call.id(),
         request: Arc::new(request),
         kind,
         identity,
-        bodies: None,
+        streamed_bodies: None,
         in_flight: Some(Arc::new(reservation)),
         deadline,
     };
@@ -258,8 +258,8 @@ pub(super) async fn admit(
     request_headers: &HeaderMap,
 ) -> Result<AdmittedCall, Problem> {
     let mut guest_headers = headers::for_guest(request_headers, &view.access);
-    // Decide by the forwarded headers, as the shard's owner does. The owner persists nothing from a
-    // preflight.
+    // Detect a preflight from the guest's headers, as the shard's owner does. It needs no authentication,
+    // because the owner persists nothing from a preflight.
     let (identity, trigger) = match target.is_preflight && is_preflight(&target.method, &guest_headers) {
         true => (Identity::Client(Credentials::Nothing), Trigger::Preflight),
         false => (server.admission.identify(workload, bearer(request_headers)).await?, Trigger::Client),
@@ -274,7 +274,10 @@ pub(super) async fn admit(
         )?
         .caller();
     }
-    let permit = server.admission.enter(&server.cluster, workload, &target.key, view.format_level).await?;
+    let permit = server
+        .admission
+        .acquire_key_permit(&server.cluster, workload, &target.key, view.format_level)
+        .await?;
     if workload.spec.http.is_some() {
         guest_headers.retain(|(name, _)| !forwarded::NAMES.contains(&name.as_str()));
         guest_headers.extend(target.forwarded_headers.iter().cloned());
@@ -449,7 +452,7 @@ pub(super) fn end_span(span: CallSpan, result: &Result<CallResponse, Problem>) {
 /// Returns the outcome label for metrics and traces.
 fn outcome_label(result: &Result<CallResponse, Problem>) -> &'static str {
     match result {
-        Ok(CallResponse { result: Ok(reply), .. }) if reply.status >= HTTP_ERRORS_FROM => STATUS_5XX,
+        Ok(CallResponse { result: Ok(reply), .. }) if reply.status >= SERVER_ERROR_STATUS_MIN => STATUS_5XX,
         Ok(CallResponse { result: Ok(_), .. }) => "ok",
         Ok(CallResponse { result: Err(failure), .. }) => failure_code(failure).name(),
         Err(problem) => problem.code.name(),
@@ -471,7 +474,7 @@ fn guest_response(call_response: CallResponse, default_type: Option<&'static str
     let location = call_response.location;
     let mut response = match call_response.result {
         Ok(mut reply) => {
-            let trailer_fields = split(&mut reply.headers);
+            let trailer_fields = take_trailers(&mut reply.headers);
             let body = reply.body;
             let mut response = Response::default();
             *response.status_mut() = StatusCode::from_u16(reply.status).unwrap_or(StatusCode::BAD_GATEWAY);

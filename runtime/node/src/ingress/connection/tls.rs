@@ -104,12 +104,12 @@ impl Listener for TlsListener {
                 _ = self.reload_timer.tick(), if self.files.is_some() => {
                     if let Some(mut files) = self.files.take() {
                         self.reloads.spawn_blocking(move || {
-                            let read = files.reload();
-                            (files, read)
+                            let reload_result = files.reload();
+                            (files, reload_result)
                         });
                     }
                 }
-                Some(read) = self.reloads.join_next(), if !self.reloads.is_empty() => self.apply_reload(read),
+                Some(reload_result) = self.reloads.join_next(), if !self.reloads.is_empty() => self.apply_reload(reload_result),
                 Some(done) = self.handshakes.join_next(), if !self.handshakes.is_empty() => match done {
                     Ok(Ok(accepted)) => return accepted,
                     Ok(Err(error)) => tracing::debug!(target: LOG_TARGET, %error, "a client did not finish its TLS handshake"),

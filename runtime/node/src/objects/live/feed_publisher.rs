@@ -142,7 +142,11 @@ pub async fn events_after(
             if let FeedBacklog::All(calls) | FeedBacklog::Some(calls) = &catch_up {
                 bytes += calls.iter().map(PublishedEntries::bytes).sum::<usize>();
             }
-            Some((catch_up, handle.state.committed(), feed::event_gate(AllRules, handle.state.last())))
+            Some((
+                catch_up,
+                handle.state.committed(),
+                feed::event_gate(AllRules, handle.state.last_write_position()),
+            ))
         }));
         if count % READS_PER_YIELD == 0 {
             tokio::task::yield_now().await;

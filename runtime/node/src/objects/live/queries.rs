@@ -67,7 +67,7 @@ pub async fn query_object(
         ),
         None => (method, None),
     };
-    let open_call = server.router.begin();
+    let open_call = server.router.register_call();
     let request = GuestRequest { key, method, headers: Vec::new(), body, http };
     let (kind, deadline) = (CallKind::Query(Arc::new(origin)), Instant::now() + QUERY_TIMEOUT);
     let call = CallRequest::internal(open_call.id(), request, kind, view.this_node, deadline);

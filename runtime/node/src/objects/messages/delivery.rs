@@ -47,7 +47,7 @@ pub async fn deliver(server: &NodeServer, channel: &ChannelId) -> Result<Deliver
                 .await
                 .map(|()| DeliveryProgress::Delivered);
         }
-        let leaves_after = outbox::send_gate(AllRules, handle.state.last());
+        let leaves_after = outbox::send_gate(AllRules, handle.state.last_write_position());
         handle.state.await_commit(leaves_after).await.map_err(|_| not_written(ShardWriteError::NotServed))?;
         let shards = destination_shards(server, &view, channel, &message_batch, &mut unroutable).await?;
         if shards.iter().any(|shard| *shard != channel.shard) {
@@ -143,7 +143,7 @@ async fn send(
     channel: &ChannelId,
     message_batch: &DeliveryBatch,
 ) -> Result<(), BlockReason> {
-    let open_call = server.router.begin();
+    let open_call = server.router.register_call();
     let request = GuestRequest {
         key: message_batch.keys().flatten().next().unwrap_or_default().to_owned(),
         method: String::new(),

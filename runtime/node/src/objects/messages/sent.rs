@@ -82,7 +82,7 @@ pub async fn local_status(
     let handle =
         server.router.state_handle(params.shard, &params.workload).ok_or(TransferError::NotServed)?;
     let status = read_status(&handle, params).map_err(|error| TransferError::Failed(error.to_string()))?;
-    handle.state.await_commit(handle.state.last()).await?;
+    handle.state.await_commit(handle.state.last_write_position()).await?;
     if permit.may_reply() { Ok(status) } else { Err(TransferError::NotServed) }
 }
 

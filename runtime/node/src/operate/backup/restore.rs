@@ -66,7 +66,7 @@ pub async fn begin(
             None => ControlCommand::Restore(Box::new(change)),
         }
     };
-    server.cluster.write_everywhere(authorization, command).await?;
+    server.cluster.write_and_await_all_nodes(authorization, command).await?;
     let view = server.cluster.view();
     let in_progress = view.restores.under_way.as_ref().filter(|restore| restore.backup == backup);
     let already_ended =
@@ -129,7 +129,11 @@ async fn write(
     authorization: &AuthorizedAction,
     change: RestoreChange,
 ) -> Result<u64, Problem> {
-    Ok(server.cluster.write_everywhere(authorization, ControlCommand::Restore(Box::new(change))).await?.index)
+    Ok(server
+        .cluster
+        .write_and_await_all_nodes(authorization, ControlCommand::Restore(Box::new(change)))
+        .await?
+        .index)
 }
 
 /// Writes rows to a shard, forwarding them to its owner if necessary. Idempotent. After an error, some of the

@@ -50,7 +50,7 @@ impl<'a> RestoreWriter<'a> {
             check_format_level(&batch, self.server.cluster.view().format_level)?;
             loop {
                 // The order matters: see the module doc.
-                let last = self.state.last();
+                let last = self.state.last_write_position();
                 check(&self.server.cluster.view()).map_err(TransferError::Refused)?;
                 // Earlier calls may have cached that there are no expiring or large values.
                 if let Some(opened) = self.server.router.state_handle(self.shard, &batch.workload) {
@@ -73,7 +73,7 @@ impl<'a> RestoreWriter<'a> {
     /// Waits until every write that the reply depends on is committed. Fails if the shard is no longer
     /// served.
     pub(crate) async fn wait_committed(&self) -> Result<(), TransferError> {
-        let last: Position = self.state.last();
+        let last: Position = self.state.last_write_position();
         self.state.await_commit(last).await?;
         if self.permit.may_reply() { Ok(()) } else { Err(TransferError::NotServed) }
     }

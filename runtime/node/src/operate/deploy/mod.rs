@@ -146,7 +146,7 @@ pub async fn deploy(
             ControlCommand::ChangeVersion(ChangeVersion { name: name.to_owned(), base, change })
         }
     };
-    match server.cluster.write_everywhere(authorization, command).await?.outcome {
+    match server.cluster.write_and_await_all_nodes(authorization, command).await?.outcome {
         ControlOutcome::Deployed { version } => {
             Ok(DeployOutcome { version, is_unchanged: false, confirmed_by, diff, notes })
         }
@@ -179,7 +179,8 @@ async fn confirm_unchanged(
 ) -> Result<(), Problem> {
     let note =
         Note { what: format!("deploy {name}, the same as version {version}"), digest: None, refused: None };
-    let index = server.cluster.write_everywhere(authorization, ControlCommand::Note(note)).await?.index;
+    let index =
+        server.cluster.write_and_await_all_nodes(authorization, ControlCommand::Note(note)).await?.index;
     let view = server.cluster.view();
     if view.applied >= index && view.workloads.get(name).is_some_and(|now| now.activation == activation) {
         return Ok(());

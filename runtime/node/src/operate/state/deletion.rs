@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use shardloom_control::{Erasures, namespace_workload};
+use shardloom_control::{Erasures, workload_of_namespace};
 use shardloom_protocol::peer::{DeletionProgress, rpc};
 use shardloom_sharding::ids::ShardId;
 use shardloom_transport::TrafficClass;
@@ -98,7 +98,7 @@ pub async fn remove_local(
         }
         let Some(mut namespaces) = namespaces(server, shard) else { continue };
         namespaces.retain(|namespace| {
-            namespace_workload(namespace) == name && is_deleted(&view.erasures, namespace)
+            workload_of_namespace(namespace) == name && is_deleted(&view.erasures, namespace)
         });
         // A wrong recorded size may make the namespace look empty.
         namespaces.insert(name.to_owned());
@@ -165,12 +165,12 @@ impl LeftoverNamespaces {
 /// Returns whether a namespace predates the last deletion of its workload's state. `erasures` may be stale: a
 /// namespace created by a later restore or deletion has no owner in it either, but holds live rows.
 fn is_deleted(erasures: &Erasures, namespace: &str) -> bool {
-    created_at(namespace) < erasures.last(namespace_workload(namespace))
+    created_at(namespace) < erasures.last(workload_of_namespace(namespace))
 }
 
 /// Returns the index of the entry that created a namespace, or 0 for a workload's first namespace.
 fn created_at(namespace: &str) -> u64 {
-    let suffix = namespace.get(namespace_workload(namespace).len() + 1..);
+    let suffix = namespace.get(workload_of_namespace(namespace).len() + 1..);
     suffix.and_then(|index| index.parse().ok()).unwrap_or(0)
 }
 

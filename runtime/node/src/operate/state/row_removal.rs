@@ -123,7 +123,7 @@ pub async fn erase_shard(
     loop {
         // Read the log end before checking what is deployed. If the workload is redeployed in between, its
         // calls write after this position, which voids the batch.
-        let last = state.last();
+        let last = state.last_write_position();
         check(&server.cluster.view())?;
         let rows = match state.scan(namespace, &[], None, BATCH_ROWS, SCAN_BYTES) {
             Ok(rows) => rows,
@@ -135,7 +135,7 @@ pub async fn erase_shard(
             if state.bytes(namespace) == 0 {
                 return Ok(EraseProgress { is_complete: true, ..progress });
             }
-            state.recount(namespace).await.map(|()| state.last())
+            state.recount(namespace).await.map(|()| state.last_write_position())
         } else {
             let changes =
                 rows.into_iter().map(|(key, _): (Bytes, Bytes)| Change { key, value: None }).collect();

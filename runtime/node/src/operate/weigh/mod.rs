@@ -86,7 +86,7 @@ pub async fn set(
     }
     // The leader runs the weigher, and may be another node.
     let command = ControlCommand::SetWeigher(SetWeigher { component: choice.digest() });
-    server.cluster.write_everywhere(authorization, command).await?;
+    server.cluster.write_and_await_all_nodes(authorization, command).await?;
     run(server).await
 }
 
@@ -188,7 +188,7 @@ pub async fn run_local(server: &NodeServer) -> Result<WeightsSummary, WeighError
     let authorization =
         check_access(&Identity::Node(view.this_node), ClusterAction::RecordWeights, &view.access)
             .expect("nodes may record weights");
-    match (server.cluster.write_everywhere(&authorization, command).await, result) {
+    match (server.cluster.write_and_await_all_nodes(&authorization, command).await, result) {
         (Ok(_), result) => result.map(|weights| summarize(&weights)).map_err(WeighError::Failed),
         (Err(problem), Ok(_)) => {
             Err(WeighError::Failed(format!("failed to save the weights: {}", problem.detail)))

@@ -76,7 +76,7 @@ impl LeaseGrantor {
     /// Discards the last acknowledgement after the clock was paused, because no heartbeat counts as recent
     /// then.
     pub(super) fn handle_pause<R: Rules>(&mut self, rules: R) {
-        self.quorum_acked = self.quorum_acked.filter(|_| !rules.holds(Rule::WallClockEndsLease));
+        self.quorum_acked = self.quorum_acked.filter(|_| !rules.is_enabled(Rule::WallClockEndsLease));
     }
 
     /// Whether a quorum has recently acknowledged this leader.
@@ -95,12 +95,12 @@ impl LeaseGrantor {
     pub(super) fn lease<R: Rules>(&self, rules: R, now: Time, timing: &Timing) -> Option<LeaseLength> {
         let (timing, stated) = match self.bound.ms() {
             None => (implicit_timing(timing), None),
-            Some(ms) if LeaseBound::needed(timing) > ms && rules.holds(Rule::GrantWithinBound) => {
+            Some(ms) if LeaseBound::needed(timing) > ms && rules.is_enabled(Rule::GrantWithinBound) => {
                 return None;
             }
             Some(_) => (*timing, Some(timing.lease)),
         };
-        let may_grant = self.has_quorum(now, &timing) || !rules.holds(Rule::GrantWithQuorum);
+        let may_grant = self.has_quorum(now, &timing) || !rules.is_enabled(Rule::GrantWithQuorum);
         may_grant.then_some(LeaseLength { at_most: timing.lease, stated })
     }
 
@@ -117,7 +117,7 @@ impl LeaseGrantor {
             None => needed_bound.max(LeaseBound::needed(&implicit_timing(timing))),
             Some(ms) => {
                 let has_expired = now.since(self.started_at) >= add_drift_margin(from_ms(ms))
-                    || !rules.holds(Rule::BoundOutlasted);
+                    || !rules.is_enabled(Rule::BoundOutlasted);
                 Some(needed_bound)
                     .filter(|needed_bound| *needed_bound > ms || *needed_bound < ms && has_expired)?
             }

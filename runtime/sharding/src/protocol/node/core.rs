@@ -200,7 +200,7 @@ impl<R: Rules> NodeCore<R> {
     /// Whether the reply to a call from this epoch may be sent (rule 18). The lease must be valid, and the
     /// shard must be unsealed and served in that epoch.
     pub fn may_reply(&self, now: Time, shard: ShardEpoch) -> bool {
-        let live = self.lease.is_live(now) || !self.rules.holds(Rule::ReplyWithLease);
+        let live = self.lease.is_live(now) || !self.rules.is_enabled(Rule::ReplyWithLease);
         live && self.serving(shard.shard) == Some(shard.epoch)
     }
 
@@ -436,7 +436,7 @@ impl<R: Rules> NodeCore<R> {
 
     /// Returns the reason why this node is not renewing its lease, if it is stalled.
     pub fn stall(&self, now: Time) -> Option<Stall> {
-        self.stalls.check(now, &self.timing).filter(|_| self.rules.holds(Rule::RenewWithProgress))
+        self.stalls.check(now, &self.timing).filter(|_| self.rules.is_enabled(Rule::RenewWithProgress))
     }
 
     /// Asks the leader, if one is known, to extend the lease. A stalled node does not renew.
@@ -466,7 +466,7 @@ impl<R: Rules> NodeCore<R> {
 
     /// Shortens the lease by the length of a machine pause, because the leader's clock kept running.
     fn handle_pause(&mut self, now: Time, span: Duration, commands: &mut Vec<NodeCommand>) {
-        if self.rules.holds(Rule::WallClockEndsLease) {
+        if self.rules.is_enabled(Rule::WallClockEndsLease) {
             self.lease.deduct_pause(span);
             self.outbox.push(NodeCommand::LeaseUntil(self.lease.until()));
         }
@@ -559,11 +559,11 @@ impl<R: Rules> NodeCore<R> {
                 let epoch = control.pending(shard)?.epoch;
                 let replica = self.shards.get(shard.index())?.replica();
                 let mut committed = control.committed().replicas(shard);
-                let counts = match self.rules.holds(Rule::TailsOfSameDisk) {
+                let counts = match self.rules.is_enabled(Rule::TailsOfSameDisk) {
                     true => committed.any(|committed| committed == self.me),
                     false => committed.any(|committed| committed.node == self.me.node),
                 };
-                let counts = counts || !self.rules.holds(Rule::TailsOfCommitted);
+                let counts = counts || !self.rules.is_enabled(Rule::TailsOfCommitted);
                 let has_tail = || replica.knows_tail() || control.survivors(shard).is_some();
                 let counts = counts && replica.is_sealed_at(epoch) && has_tail();
                 counts.then(|| (ShardEpoch { shard, epoch }, replica.sealed_tail(self.rules)))

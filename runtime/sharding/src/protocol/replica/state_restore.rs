@@ -38,7 +38,7 @@ pub(crate) fn disjoint_log() -> LogIndex {
 impl ReplicaCore {
     /// Whether the state that precedes the log is intact.
     pub fn has_state<R: Rules>(&self, rules: R) -> bool {
-        self.restoring.is_none() || !rules.holds(Rule::OwnWithState)
+        self.restoring.is_none() || !rules.is_enabled(Rule::OwnWithState)
     }
 
     /// Whether the replica is waiting for its state.

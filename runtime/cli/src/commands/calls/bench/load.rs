@@ -257,7 +257,7 @@ impl LoadGenerator {
         head: &ResponseHead,
     ) -> CallResult {
         let mut nodes = self.nodes.borrow_mut();
-        let ran_on = head.node.and_then(|id| nodes.identify(id, connection.advertised_address(head)));
+        let ran_on = head.node.and_then(|id| nodes.find_or_insert(id, connection.advertised_address(head)));
         if let (Some(node), Some(shard)) = (ran_on, head.shard) {
             self.owners.borrow_mut().record(key, shard, node);
         }

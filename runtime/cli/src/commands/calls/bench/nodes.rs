@@ -120,7 +120,7 @@ impl NodePool {
 
     /// Returns the index of a node that responded, and adds the node if it is new. `advertised_authority` is its
     /// address for clients.
-    pub(super) fn identify(&mut self, id: NodeId, advertised_authority: &str) -> Option<usize> {
+    pub(super) fn find_or_insert(&mut self, id: NodeId, advertised_authority: &str) -> Option<usize> {
         if let Some(index) = self.index_of(id) {
             return Some(index);
         }
@@ -197,13 +197,13 @@ mod tests {
     #[test]
     fn identifies_nodes_by_id_or_address() {
         let mut nodes = nodes(&["localhost:1", "127.0.0.1:2"]);
-        assert_eq!(nodes.identify(NodeId(7), "127.0.0.1:2"), Some(1));
-        assert_eq!(nodes.identify(NodeId(7), "elsewhere:9"), Some(1));
-        assert_eq!(nodes.identify(NodeId(5), "127.0.0.1:1"), Some(0));
-        assert_eq!(nodes.identify(NodeId(6), "127.0.0.1:3"), Some(2));
+        assert_eq!(nodes.find_or_insert(NodeId(7), "127.0.0.1:2"), Some(1));
+        assert_eq!(nodes.find_or_insert(NodeId(7), "elsewhere:9"), Some(1));
+        assert_eq!(nodes.find_or_insert(NodeId(5), "127.0.0.1:1"), Some(0));
+        assert_eq!(nodes.find_or_insert(NodeId(6), "127.0.0.1:3"), Some(2));
         assert_eq!(nodes.name(2), (Some(NodeId(6)), "127.0.0.1:3"));
         assert!(nodes.is_usable(2, Instant::now()));
-        assert_eq!(nodes.identify(NodeId(8), "0.0.0.0:4"), Some(3));
+        assert_eq!(nodes.find_or_insert(NodeId(8), "0.0.0.0:4"), Some(3));
         assert!(!nodes.is_usable(3, Instant::now()));
         assert_eq!(nodes.initial_count, 2);
     }

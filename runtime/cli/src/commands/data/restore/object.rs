@@ -32,7 +32,7 @@ pub(crate) fn find(backup: &VerifiedBackup, workload: &str, key: &str) -> anyhow
             })
         };
         read_rows(&mut extract)?;
-        if extract.lacks_parts() {
+        if extract.has_missing_parts() {
             read_rows(&mut extract)?;
         }
         rows.extend(extract.into_rows()?);

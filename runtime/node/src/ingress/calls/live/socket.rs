@@ -129,7 +129,7 @@ async fn relay(
                     (None | Some(Message::Close(_)), _) => return Ok(None),
                     (Some(message @ (Message::Text(_) | Message::Binary(_))), Ok(permit)) => {
                         let body = message.into_data();
-                        permit.send(in_flight.enter(body.len() as u64).map(|reservation| (body, reservation)));
+                        permit.send(in_flight.reserve(body.len() as u64).map(|reservation| (body, reservation)));
                     }
                     // Flush, or pongs would pile up for a client that never reads.
                     (Some(Message::Ping(_)), _) => websocket.flush().await?,

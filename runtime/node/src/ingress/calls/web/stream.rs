@@ -57,7 +57,7 @@ pub(crate) async fn execute(
     }
     let AdmittedCall { headers: mut guest_headers, identity, permit } =
         calls::admit(server, view, version, &target, request.headers()).await?;
-    let reservation = server.router.in_flight.enter(RESERVED_BYTES)?;
+    let reservation = server.router.in_flight.reserve(RESERVED_BYTES)?;
     let declared_length = content_length(request.headers())?;
     if let Some(bytes) = declared_length.filter(|_| request.headers().contains_key(header::CONTENT_LENGTH)) {
         guest_headers.push((header::CONTENT_LENGTH.as_str().to_owned(), bytes.to_string()));
@@ -71,13 +71,13 @@ pub(crate) async fn execute(
     let CallTarget { workload, key, key_from, method, http, kind, .. } = target;
     let span = server.router.records.traces.start_call(&workload, &method, &mut guest_headers);
     let request = GuestRequest { key, method, headers: guest_headers, body: Bytes::new(), http };
-    let open_call = server.router.begin();
+    let open_call = server.router.register_call();
     let call = CallRequest {
         id: open_call.id(),
         request: Arc::new(request),
         kind,
         identity,
-        bodies: Some(Arc::clone(&bodies)),
+        streamed_bodies: Some(Arc::clone(&bodies)),
         in_flight: None,
         deadline,
     };
@@ -142,7 +142,7 @@ mod tests {
         let in_flight = InFlightLimiter::new(1, RESERVED_BYTES, Gauge::default());
         for (last, is_complete) in [(Some(BodyPart::End), true), (None, false)] {
             let (parts, part_receiver) = mpsc::channel(CHUNKS_MAX);
-            let body = response_body(part_receiver, in_flight.enter(RESERVED_BYTES).unwrap(), None);
+            let body = response_body(part_receiver, in_flight.reserve(RESERVED_BYTES).unwrap(), None);
             parts.send(BodyPart::Data(Bytes::from_static(b"some"))).await.unwrap();
             if let Some(last) = last {
                 parts.send(last).await.unwrap();

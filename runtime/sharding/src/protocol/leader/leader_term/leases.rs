@@ -49,9 +49,9 @@ impl LeaderTerm {
         epoch: Epoch,
     ) -> bool {
         let own_expired = self.nodes.leases_expired_before(old_owner, now, epoch)
-            || !config.rules.holds(Rule::WaitForLease);
+            || !config.rules.is_enabled(Rule::WaitForLease);
         let earlier_expired =
-            self.grantor.earlier_leases_expired(now) || !config.rules.holds(Rule::WaitAfterElection);
+            self.grantor.earlier_leases_expired(now) || !config.rules.is_enabled(Rule::WaitAfterElection);
         self.nodes.sealed_through(old_owner) >= epoch || (own_expired && earlier_expired)
     }
 
