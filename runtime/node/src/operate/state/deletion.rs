@@ -50,7 +50,7 @@ pub async fn remove(server: &NodeServer, name: &str, deletion_index: u64) -> Res
                     tracing::debug!(%node, name, %error, "failed to get state deletion progress from node");
                     continue;
                 }
-                Err(error) => Err(format!("unexpected reply from node {node}: {error:?}")),
+                Err(error) => Err(format!("node {node}: {error}")),
             };
             let DeletionProgress { rows: removed_rows, shards } = progress.map_err(|reason| {
                 let detail = format!(

@@ -18,7 +18,6 @@ use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::usage::{StateUsage, collect_usage, format_shards, local_sizes};
-use crate::cluster::peers::RpcError;
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -72,10 +71,7 @@ pub async fn erase(server: &NodeServer, name: &str) -> Result<u64, Problem> {
         for (node, reply) in
             server.cluster.fan_out(nodes, TrafficClass::Bulk, request, time_left, local).await
         {
-            let count = reply.unwrap_or_else(|error| match error {
-                RpcError::NoReply(error) => Err(format!("node {node}: {error}")),
-                error => Err(format!("unexpected reply from node {node}: {error:?}")),
-            });
+            let count = reply.unwrap_or_else(|error| Err(format!("node {node}: {error}")));
             rows += count.map_err(|reason| {
                 let detail = format!("the state of {name} was not completely deleted: {reason}; try again");
                 incomplete(detail)
