@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shardloom_api::Endpoint;
 use shardloom_api::health::HEALTHZ;
+use shardloom_api::status::ClusterStatus;
 use ureq::http::{HeaderMap, Method, Request, Response};
 use ureq::{AsSendBody, Body, RequestExt, SendBody};
 
@@ -152,6 +153,15 @@ impl Client {
         &self.servers
     }
 
+    /// Returns the addresses of all nodes, starting with the client's own servers.
+    pub(crate) fn cluster_servers(&self, status: &ClusterStatus) -> Vec<String> {
+        let is_https = self.servers().iter().any(|server| server.starts_with("https:"));
+        let scheme = if is_https { "https" } else { "http" };
+        let other_servers = status.nodes.iter().filter(|node| !node.http.is_empty());
+        let other_servers = other_servers.map(|node| format!("{scheme}://{}", node.http));
+        self.servers().iter().cloned().chain(other_servers).collect()
+    }
+
     /// Calls an endpoint that has no parameters.
     pub fn read<R>(&self, endpoint: &Endpoint<(), (), R>) -> Result<ApiResponse<R>, ClientError>
     where
@@ -254,8 +264,8 @@ impl Client {
         }))
     }
 
-    /// Streams a response body to `output`. There is no total timeout, only `idle_timeout`. On failure, part of
-    /// the body may have been written.
+    /// Streams a response body to `output`. There is no total timeout, only `idle_timeout`. On failure, part
+    /// of the body may have been written.
     pub fn download(
         &self,
         path: &str,

@@ -147,8 +147,8 @@ impl ControlCommand {
         ControlCommand::Note(Note { what: audit::truncate(summary), digest, refused: Some(reason) })
     }
 
-    /// Returns the command that deploys a workload. `replaced_activation` is the workload's current activation, or 0 if
-    /// it is not deployed.
+    /// Returns the command that deploys a workload. `replaced_activation` is the workload's current
+    /// activation, or 0 if it is not deployed.
     pub fn deploy(
         name: String,
         spec: WorkloadSpec,

@@ -223,8 +223,8 @@ pub fn apply_manual_action(
     Ok(InboxUpdate { writes, pending_delta: -1 })
 }
 
-/// Updates a key's timer after the message `finished_number` left the queue. The timer is removed with the last
-/// message.
+/// Updates a key's timer after the message `finished_number` left the queue. The timer is removed with the
+/// last message.
 fn advance_timer(
     view: &dyn StateView,
     key: &str,

@@ -195,8 +195,8 @@ impl IdempotentCall {
         })
     }
 
-    /// Returns the writes to add to the call's own, so that a retry gets this reply. `served_time` is how long
-    /// this owner has served the shard since it last recorded a reply, or since it took over.
+    /// Returns the writes to add to the call's own, so that a retry gets this reply. `served_time` is how
+    /// long this owner has served the shard since it last recorded a reply, or since it took over.
     /// `state_bytes_max` is the workload's quota on the shard.
     pub fn record_reply(
         &self,

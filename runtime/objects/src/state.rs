@@ -21,8 +21,9 @@ pub trait StateView: Send + Sync {
     /// Reads the value of a key. An error aborts the call.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError>;
 
-    /// Reads up to `max_rows` rows in `start..end`, in order, stopping after the row that brings keys and values
-    /// to at least `max_bytes`. A page that reaches neither limit is the last. An error aborts the call.
+    /// Reads up to `max_rows` rows in `start..end`, in order, stopping after the row that brings keys and
+    /// values to at least `max_bytes`. A page that reaches neither limit is the last. An error aborts the
+    /// call.
     fn scan(
         &self,
         start: &[u8],

@@ -207,8 +207,8 @@ impl ShardMap {
         Ok(())
     }
 
-    /// Builds a map from rows whose slots are indices into `replicas`. `shard_counts` has the shard counts of each
-    /// replica.
+    /// Builds a map from rows whose slots are indices into `replicas`. `shard_counts` has the shard counts of
+    /// each replica.
     pub(crate) fn from_parts(
         rows: Vec<MapRow>,
         replicas: &[Replica],

@@ -1,8 +1,8 @@
 //! Tracks free disk space, and whether it is enough to accept more work.
 //!
 //! The two watermarks provide hysteresis, so that a node does not flap between full and not full. Work that
-//! was already accepted is written to the space below the low watermark. [`DiskSpace::leaves_wal_reserve`] checks
-//! how much of that space is left for work that can wait.
+//! was already accepted is written to the space below the low watermark. [`DiskSpace::leaves_wal_reserve`]
+//! checks how much of that space is left for work that can wait.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! A failpoint that drops the traffic of chosen addresses. It sits below QUIC, so everything above behaves as in
-//! a real network partition.
+//! A failpoint that drops the traffic of chosen addresses. It sits below QUIC, so everything above behaves as
+//! in a real network partition.
 
 use std::collections::HashSet;
 use std::net::SocketAddr;

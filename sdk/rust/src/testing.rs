@@ -299,7 +299,8 @@ impl Shard {
 
     /// Returns all rows of the state that the last call used, in key order.
     pub fn rows(&self) -> impl Iterator<Item = Row> + use<> {
-        // Each row is (bucket, key, value). This SDK never sets a bucket, so flattening leaves key-value pairs.
+        // Each row is (bucket, key, value). This SDK never sets a bucket, so flattening leaves key-value
+        // pairs.
         let mut values = self.host.command("values", &[]).into_iter().flatten();
         std::iter::from_fn(move || values.next().zip(values.next()))
     }

@@ -19,8 +19,8 @@ impl std::fmt::Display for FatalError {
 
 impl std::error::Error for FatalError {}
 
-/// Polls `condition` until it succeeds or fails with [`FatalError`]. On a timeout, the error names `description` and
-/// includes the last failure.
+/// Polls `condition` until it succeeds or fails with [`FatalError`]. On a timeout, the error names
+/// `description` and includes the last failure.
 pub fn until<T>(description: &str, timeout: Duration, mut condition: impl FnMut() -> Result<T>) -> Result<T> {
     let deadline = Instant::now() + timeout;
     loop {

@@ -14,17 +14,17 @@ type Graph = BTreeMap<ModulePath, BTreeMap<String, BTreeSet<String>>>;
 
 /// Reports each module cycle on one line.
 pub fn find_cycles(tree: &Tree) -> Vec<String> {
-    let mut violation = Vec::new();
+    let mut violations = Vec::new();
     let crates = tree.manifests().map(|(folder, _)| format!("{folder}/src/"));
     for source in crates {
         for (parent, children) in graph(&modules(tree, &source)) {
             if let Some(cycle) = find_cycle(&children) {
                 let prefix = parent.iter().map(|name| format!("{name}/")).collect::<String>();
-                violation.push(format!("{source}{prefix}: {}", cycle.join(" -> ")));
+                violations.push(format!("{source}{prefix}: {}", cycle.join(" -> ")));
             }
         }
     }
-    violation
+    violations
 }
 
 /// Returns the dependencies between the top-level modules of a crate.

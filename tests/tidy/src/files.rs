@@ -19,29 +19,29 @@ pub fn undocumented(tree: &Tree) -> Vec<String> {
         let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         lines.find(|line| !line.starts_with("#![")).is_some_and(|line| line.starts_with("//!"))
     };
-    let violation = tree.sources().filter(|(_, text)| !is_documented(text));
-    violation.map(|(path, _)| format!("{path} does not begin with a module doc (//!)")).collect()
+    let violations = tree.sources().filter(|(_, text)| !is_documented(text));
+    violations.map(|(path, _)| format!("{path} does not begin with a module doc (//!)")).collect()
 }
 
 /// Reports source files with vague names.
 pub fn vague_names(tree: &Tree) -> Vec<String> {
     let is_vague =
         |path: &str| path.split('/').any(|part| VAGUE_NAMES.contains(&part.trim_end_matches(".rs")));
-    let violation = tree.sources().filter(|(path, _)| is_vague(path));
-    violation.map(|(path, _)| format!("{path}: the name says nothing about what is inside")).collect()
+    let violations = tree.sources().filter(|(path, _)| is_vague(path));
+    violations.map(|(path, _)| format!("{path}: the name says nothing about what is inside")).collect()
 }
 
 /// Reports unfinished work and ignored tests.
 pub fn unfinished_work(tree: &Tree) -> Vec<String> {
-    let mut violation = Vec::new();
+    let mut violations = Vec::new();
     for (path, text) in tree.sources() {
         for (number, line) in text.lines().enumerate() {
             if let Some(marker) = UNFINISHED_MARKERS.iter().find(|marker| line.contains(*marker)) {
-                violation.push(format!("{path}:{}: {marker}", number + 1));
+                violations.push(format!("{path}:{}: {marker}", number + 1));
             }
         }
     }
-    violation
+    violations
 }
 
 #[cfg(test)]

@@ -58,27 +58,27 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
 
 /// Reports heavy libraries that are used outside their designated crate.
 pub fn misplaced_libraries(tree: &Tree) -> Vec<String> {
-    let mut violation = Vec::new();
+    let mut violations = Vec::new();
     for (folder, text) in tree.manifests() {
         for name in dependencies(text) {
             let owner = LIBRARY_OWNERS.iter().find(|(library, _)| belongs_to(&name, library));
             if let Some((library, owner)) = owner.filter(|(_, owner)| *owner != folder) {
-                violation
+                violations
                     .push(format!("{folder}/Cargo.toml names {name}: {library} belongs to {owner} alone"));
             }
         }
     }
-    violation
+    violations
 }
 
 /// Reports dependencies between runtime crates that violate the layering.
 pub fn layering_violations(tree: &Tree) -> Vec<String> {
-    let mut violation = Vec::new();
+    let mut violations = Vec::new();
     for (folder, text) in tree.manifests() {
         let Some((_, allowed_dependencies)) = ALLOWED_DEPENDENCIES.iter().find(|(name, _)| *name == folder)
         else {
             if folder.starts_with("runtime/") && folder.matches('/').count() == 1 {
-                violation.push(format!("{folder} is not in the table of layers: give it a place"));
+                violations.push(format!("{folder} is not in the table of layers: give it a place"));
             }
             continue;
         };
@@ -86,11 +86,11 @@ pub fn layering_violations(tree: &Tree) -> Vec<String> {
             if let Some(part) =
                 name.strip_prefix("shardloom-").filter(|part| !allowed_dependencies.contains(part))
             {
-                violation.push(format!("{folder} must not depend on {part}: dependencies point one way"));
+                violations.push(format!("{folder} must not depend on {part}: dependencies point one way"));
             }
         }
     }
-    violation
+    violations
 }
 
 /// Returns whether `name` is the library or one of its companion crates, such as `wasmtime-wasi` for
@@ -120,6 +120,9 @@ pub(crate) fn dependencies(manifest: &str) -> Vec<String> {
     {
         collect(target);
     }
+    // A crate depends on itself to enable a feature in its own tests.
+    let own_name = manifest.get("package").and_then(|package| package.get("name")?.as_str());
+    dependencies.retain(|name| Some(name.as_str()) != own_name);
     dependencies
 }
 

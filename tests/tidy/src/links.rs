@@ -7,17 +7,17 @@ use crate::Tree;
 
 /// Reports broken links. External links are not checked.
 pub fn broken(tree: &Tree) -> Vec<String> {
-    let mut violation = Vec::new();
+    let mut violations = Vec::new();
     for (page, text) in tree.files().filter(|(path, _)| path.ends_with(".md")) {
         for (number, line) in prose(text) {
             for link in links(line).iter().filter(|link| !link.contains(':')) {
                 if let Err(reason) = check_link(tree, page, link) {
-                    violation.push(format!("{page}:{number}: {link} {reason}"));
+                    violations.push(format!("{page}:{number}: {link} {reason}"));
                 }
             }
         }
     }
-    violation
+    violations
 }
 
 fn check_link(tree: &Tree, page: &str, link: &str) -> Result<(), &'static str> {

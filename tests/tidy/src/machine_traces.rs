@@ -19,17 +19,17 @@ const HOSTS: [&str; 8] = [
 
 /// Reports machine-specific absolute paths and registry hosts in any tracked text file.
 pub fn traces(tree: &Tree) -> Vec<String> {
-    let mut violation = Vec::new();
+    let mut violations = Vec::new();
     for (path, text) in tree.files() {
         for (number, line) in text.lines().enumerate() {
             let matched_trace = PATHS.iter().find(|trace| contains_path(line, trace));
             let matched_trace = matched_trace.or_else(|| HOSTS.iter().find(|host| line.contains(*host)));
             if let Some(trace) = matched_trace {
-                violation.push(format!("{path}:{}: {trace}", number + 1));
+                violations.push(format!("{path}:{}: {trace}", number + 1));
             }
         }
     }
-    violation
+    violations
 }
 
 /// Returns whether `line` contains a path that starts with `start`, as opposed to containing it in the

@@ -36,13 +36,13 @@ pub fn mismatches(tree: &Tree) -> Vec<String> {
 /// Reports citations of rules that the page does not define.
 pub fn unknown_citations(tree: &Tree) -> Vec<String> {
     let known_rules: BTreeSet<u32> = text(tree, PAGE).lines().filter_map(parse_heading).collect();
-    let mut violation = Vec::new();
+    let mut violations = Vec::new();
     for (path, text) in tree.sources().filter(|(path, _)| path.starts_with(CITATION_ROOT)) {
         for (line, rule) in citations(text).into_iter().filter(|(_, rule)| !known_rules.contains(rule)) {
-            violation.push(format!("{path}:{line} cites rule {rule}, which {PAGE} does not have"));
+            violations.push(format!("{path}:{line} cites rule {rule}, which {PAGE} does not have"));
         }
     }
-    violation
+    violations
 }
 
 /// A rule number and a variant name.

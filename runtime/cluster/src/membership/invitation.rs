@@ -27,7 +27,8 @@ pub enum CreateTokenError {
     Write(#[from] WriteError),
 }
 
-/// Creates a join token that is valid for `lifetime`, in whole seconds. Only the digest of its secret is stored.
+/// Creates a join token that is valid for `lifetime`, in whole seconds. Only the digest of its secret is
+/// stored.
 pub(crate) async fn create_join_token(
     writer: &ControlWriter,
     applied: &SharedAppliedState,

@@ -1,8 +1,8 @@
 //! Snapshot encoding of the control state that format levels above 1 added.
 //!
-//! Levels 2 to 8 append fields by position, and are frozen. Later additions are sections with a name, a length
-//! and bytes. A missing section takes its default value, so a new part of the state needs only one line each
-//! in [`encode_sections`] and [`decode_sections`].
+//! Levels 2 to 8 append fields by position, and are frozen. Later additions are sections with a name, a
+//! length and bytes. A missing section takes its default value, so a new part of the state needs only one
+//! line each in [`encode_sections`] and [`decode_sections`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

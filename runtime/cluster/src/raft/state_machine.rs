@@ -35,7 +35,8 @@ impl StateMachine {
     /// damaged or has a newer format.
     ///
     /// Applied batches are sent on `events`, which is bounded, so a slow shell applies backpressure. The
-    /// highest format level is recorded in `mark`, and data from a newer build is reported to `outdated_signal`.
+    /// highest format level is recorded in `mark`, and data from a newer build is reported to
+    /// `outdated_signal`.
     pub fn open(
         snapshots: Arc<SnapshotStore>,
         events: mpsc::Sender<AppliedEvent>,

@@ -195,8 +195,8 @@ impl GroupView {
         }
     }
 
-    /// Returns whether `ideal_voters` tolerates more than `present`: first the loss of a zone, then node failures. If
-    /// both are equal, an even spread over the zones decides.
+    /// Returns whether `ideal_voters` tolerates more than `present`: first the loss of a zone, then node
+    /// failures. If both are equal, an even spread over the zones decides.
     fn improves(&self, present: &BTreeSet<NodeId>, ideal_voters: &BTreeSet<NodeId>) -> bool {
         let now = (self.survives_zone_loss(present), self.tolerated_failures(present));
         let ideal_score = (self.survives_zone_loss(ideal_voters), ideal_voters.len() / 2);

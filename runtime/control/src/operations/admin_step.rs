@@ -249,7 +249,8 @@ impl ControlState {
         Ok(())
     }
 
-    /// Checks that none of these workloads was deployed, rolled back, deleted or restored after `since_index`.
+    /// Checks that none of these workloads was deployed, rolled back, deleted or restored after
+    /// `since_index`.
     fn check_unchanged(&self, names: &[&str], since_index: u64) -> Result<(), OperationError> {
         let changed_name = names.iter().find(|name| {
             let activation = self.workloads.get(**name).map_or(0, |workload| workload.activation);

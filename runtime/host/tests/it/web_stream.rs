@@ -48,8 +48,8 @@ pub(crate) struct StreamedResponse {
     pub(crate) result: Result<(), ResponseStreamError>,
 }
 
-/// Runs a streamed call and reads its response. `keep_reading` receives the byte count so far, and returns whether to
-/// continue.
+/// Runs a streamed call and reads its response. `keep_reading` receives the byte count so far, and returns
+/// whether to continue.
 pub(crate) async fn run(
     state: &TestState,
     instance: &mut HandlerInstance,

@@ -10,33 +10,12 @@ use shardloom_protocol::grant::Grant;
 use shardloom_protocol::live::{EphemeralEvent, FeedEvent, FeedNotification, ObjectName};
 use shardloom_sharding::ids::{Epoch, ShardId};
 use shardloom_sharding::protocol::rules::AllRules;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
+use super::follow_up::queries::QueryQueue;
 use super::follow_up::subscriptions::{CommitBarrier, Subscriptions};
 use crate::cluster::ClusterClient;
 use crate::cluster::workload_state::WorkloadState;
-
-/// The capacity of the guest query queue. Guests wait while it is full.
-const WAITING_MAX: usize = 1_024;
-
-/// A query and its reply channel.
-pub type PendingQuery = (GuestQuery, oneshot::Sender<Result<Vec<u8>, GuestQueryError>>);
-
-/// The queue of queries from this node's guests. They are routed on separate tasks, because a guest's stack
-/// may be nearly full.
-#[derive(Debug)]
-pub struct QueryQueue {
-    sender: mpsc::Sender<PendingQuery>,
-    /// The receiver for the single task that routes the queries.
-    pub waiting: tokio::sync::Mutex<mpsc::Receiver<PendingQuery>>,
-}
-
-impl Default for QueryQueue {
-    fn default() -> QueryQueue {
-        let (sender, receiver) = mpsc::channel(WAITING_MAX);
-        QueryQueue { sender, waiting: receiver.into() }
-    }
-}
 
 /// The outlet for the queries and ephemeral events of one workload version.
 pub struct GuestEgress {

@@ -30,7 +30,8 @@ pub(crate) fn batch(workload: &str, changes: Vec<Change>) -> WriteBatch {
     WriteBatch { request: 0, workload: workload.to_owned(), changes, reply: None, idempotency: None }
 }
 
-/// A write precondition, given the position of the newest write ([`ShardState::last_write_position`]). It must not block.
+/// A write precondition, given the position of the newest write ([`ShardState::last_write_position`]). It
+/// must not block.
 pub type WriteCondition<'a> = dyn Fn(Position) -> bool + Send + Sync + 'a;
 
 /// A shard's state in the epoch for which it was opened. Calls of one workload must not overlap.
@@ -131,8 +132,8 @@ impl ShardState {
         self.served.committed()
     }
 
-    /// Waits until a write quorum has the log up to `position`. Fails after `COMMIT_TIMEOUT`, or if the shard is
-    /// no longer served.
+    /// Waits until a write quorum has the log up to `position`. Fails after `COMMIT_TIMEOUT`, or if the shard
+    /// is no longer served.
     pub async fn await_commit(&self, position: Position) -> Result<(), TransferError> {
         match timeout(
             COMMIT_TIMEOUT,

@@ -59,8 +59,8 @@ pub struct DamageReport {
     reachable: Vec<Replica>,
 }
 
-/// Finds the shards among `requested_shards` that have too few replicas left to recover. Checks all shards if `requested_shards` is
-/// empty. Fails if a named shard does not exist or has enough replicas.
+/// Finds the shards among `requested_shards` that have too few replicas left to recover. Checks all shards if
+/// `requested_shards` is empty. Fails if a named shard does not exist or has enough replicas.
 pub async fn find_damaged(
     server: &NodeServer,
     requested_shards: &[ShardId],

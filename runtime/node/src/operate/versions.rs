@@ -48,7 +48,8 @@ pub async fn promote(
     Ok(VersionChangeOutcome { canary: None, ..outcome })
 }
 
-/// Ends the canary. If there is none, rolls back to version `target_version`, or by default to the previous version.
+/// Ends the canary. If there is none, rolls back to version `target_version`, or by default to the previous
+/// version.
 ///
 /// Fails without changing anything: with `refused` if that version is not retained, with `deploy-conflict`,
 /// or as [`activation::check`] does.

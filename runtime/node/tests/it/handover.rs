@@ -240,8 +240,8 @@ fn large_reply_script() -> Vec<u8> {
     format!("add sum 5{}", "\nget nothing".repeat(1_000)).into_bytes()
 }
 
-/// Makes a call whose first reply from node 1 is lost. `retention` determines what the shard still knows about
-/// the call when it is retried.
+/// Makes a call whose first reply from node 1 is lost. `retention` determines what the shard still knows
+/// about the call when it is retried.
 async fn call_with_lost_reply(
     cluster: &TestCluster,
     key: &str,

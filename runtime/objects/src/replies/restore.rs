@@ -66,7 +66,8 @@ impl RecordOwner {
         Ok(extracted_rows)
     }
 
-    /// Returns the writes that replace the key's records with those in `saved_rows`. Only differences are written.
+    /// Returns the writes that replace the key's records with those in `saved_rows`. Only differences are
+    /// written.
     pub(crate) fn restore(
         &self,
         state: &dyn StateView,

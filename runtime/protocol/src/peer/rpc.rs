@@ -55,8 +55,8 @@ macro_rules! impl_rpc {
     };
 }
 
-/// For each row `request variant => reply variant`, defines an [`Rpc`] with the name and fields of the request
-/// variant.
+/// For each row `request variant => reply variant`, defines an [`Rpc`] with the name and fields of the
+/// request variant.
 macro_rules! rpcs {
     ($($name:ident $(($payload:ty))? $({ $($fields:tt)* })? => $variant:ident $(($reply:ty))?;)*) => {
         $(rpcs!(@request $name [$(($payload))? $({ $($fields)* })?] $variant $($reply)?);)*

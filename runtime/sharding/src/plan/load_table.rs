@@ -176,7 +176,8 @@ impl LoadTable {
         after < before || (after == before && is_more_even())
     }
 
-    /// Returns how far the peer would be outside its limits after gaining `added_weight` and losing `removed_weight`.
+    /// Returns how far the peer would be outside its limits after gaining `added_weight` and losing
+    /// `removed_weight`.
     pub(super) fn deviation_after(&self, peer: Peer, added_weight: u64, removed_weight: u64) -> u64 {
         let load = &self.loads[usize::from(peer)];
         load.deviation((load.load + added_weight).saturating_sub(removed_weight))

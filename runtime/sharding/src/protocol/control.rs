@@ -74,8 +74,8 @@ impl ShardRow {
         true
     }
 
-    /// Applies a commit that was decided in term `decided_term` and written in term `written_term`. Returns false if it
-    /// has no effect.
+    /// Applies a commit that was decided in term `decided_term` and written in term `written_term`. Returns
+    /// false if it has no effect.
     pub fn commit<R: Rules>(
         &mut self,
         rules: R,
@@ -252,8 +252,8 @@ impl ShardControl {
         changed_shards
     }
 
-    /// Applies a `Commit` entry that was decided in term `decided_term` and written to the control log in term
-    /// `written_term`. Returns the shards that changed.
+    /// Applies a `Commit` entry that was decided in term `decided_term` and written to the control log in
+    /// term `written_term`. Returns the shards that changed.
     pub fn apply_commit(
         &mut self,
         written_term: Term,

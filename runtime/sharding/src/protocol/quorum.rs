@@ -34,8 +34,8 @@ pub enum RecoverySource {
     Copy(Replica),
 }
 
-/// Chooses the log from which a new owner recovers (rule 11). On a tie, `preferred_node` wins, because it does not
-/// have to copy its own log.
+/// Chooses the log from which a new owner recovers (rule 11). On a tie, `preferred_node` wins, because it
+/// does not have to copy its own log.
 pub fn choose_source<R: Rules>(
     rules: R,
     committed: &[Replica],

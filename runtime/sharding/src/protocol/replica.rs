@@ -131,7 +131,8 @@ impl ReplicaCore {
         out.push(ShardEffect::Seal(epoch));
     }
 
-    /// Records that all writes up to `durable_seq` are durable. Returns whether this made the newest seal durable.
+    /// Records that all writes up to `durable_seq` are durable. Returns whether this made the newest seal
+    /// durable.
     pub fn handle_durable<R: Rules>(
         &mut self,
         cx: &StepContext<R>,

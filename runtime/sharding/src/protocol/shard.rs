@@ -173,8 +173,9 @@ impl ShardCore {
         }
     }
 
-    /// Records that all writes up to `durable_seq` are durable. If the leader requested a recovery before the seal
-    /// was durable, it can start now, and the caller must call `recover` with the returned epoch and source.
+    /// Records that all writes up to `durable_seq` are durable. If the leader requested a recovery before the
+    /// seal was durable, it can start now, and the caller must call `recover` with the returned epoch and
+    /// source.
     pub fn handle_durable<R: Rules>(
         &mut self,
         cx: &StepContext<R>,

@@ -42,7 +42,8 @@ mod tests {
         nodes.into_iter().map(NodeId).collect()
     }
 
-    /// Returns the quorum time if each voter in `acked_nodes` has acknowledged at the time that equals its node ID.
+    /// Returns the quorum time if each voter in `acked_nodes` has acknowledged at the time that equals its
+    /// node ID.
     fn ack_time(sets: &[BTreeSet<NodeId>], acked_nodes: &[u64]) -> Option<u64> {
         let last_ack = |voter: NodeId| acked_nodes.contains(&voter.0).then_some(Time(voter.0));
         quorum_ack_time(AllRules, sets, last_ack).map(|time| time.0)

@@ -48,8 +48,8 @@ pub struct RequestHistory {
 }
 
 impl RequestHistory {
-    /// Records that the entry at `position` has executed a request. Calls `forget` for each entry whose request can
-    /// no longer be retried. Returns whether this request can still be retried.
+    /// Records that the entry at `position` has executed a request. Calls `forget` for each entry whose
+    /// request can no longer be retried. Returns whether this request can still be retried.
     pub fn record(&mut self, id: RequestId, position: Position, mut forget: impl FnMut(Position)) -> bool {
         self.count += 1;
         let process = self.processes.entry(id.process()).or_default();

@@ -311,8 +311,8 @@ fn assert_balanced(cluster: &PlannerFixture) {
     assert!(spread(|load| load.1) <= 1, "owned and held: {loads:?}");
 }
 
-/// Returns the fewest moves that bring the `staying_loads` nodes and the new, empty nodes to equal shares, give or
-/// take one.
+/// Returns the fewest moves that bring the `staying_loads` nodes and the new, empty nodes to equal shares,
+/// give or take one.
 fn minimum_moves(total: u64, staying_loads: &[u64], nodes: usize) -> u64 {
     let base_share = total / nodes as u64;
     let mut remainder = total % nodes as u64;

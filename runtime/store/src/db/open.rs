@@ -158,8 +158,8 @@ fn prepare(dir: &Path, name: &str) -> Result<std::path::PathBuf, DbError> {
     Ok(staging_dir)
 }
 
-/// Creates an empty database in `staging_dir` and moves it into place. A database without a summary is therefore
-/// damaged, not new.
+/// Creates an empty database in `staging_dir` and moves it into place. A database without a summary is
+/// therefore damaged, not new.
 fn create(dir: &Path, staging_dir: &Path, name: &str) -> Result<(), DbError> {
     let sled = open(staging_dir, "create", SEGMENT_BYTES)?;
     Db::new(staging_dir, sled, DbMetadata { summary: DbSummary::new(name), counters: None, bytes: 0 })

@@ -118,8 +118,8 @@ pub(super) fn remove_damaged(dir: &Path) -> Result<(), DbError> {
     Ok(())
 }
 
-/// Fills a new database in `staging_dir`, makes it durable, swaps it with the old one, and returns it open. If
-/// the old database is open, its files are unlinked. Leaves the database unchanged on error.
+/// Fills a new database in `staging_dir`, makes it durable, swaps it with the old one, and returns it open.
+/// If the old database is open, its files are unlinked. Leaves the database unchanged on error.
 pub(super) fn replace(
     dir: &Path,
     staging_dir: &Path,

@@ -62,7 +62,8 @@ fn formats(cluster: &Cluster, node: usize) -> Result<Value> {
     Ok(status["formats"].clone())
 }
 
-/// Waits until `node` reports the older format level, and that the upgrade is waiting for exactly `other_nodes`.
+/// Waits until `node` reports the older format level, and that the upgrade is waiting for exactly
+/// `other_nodes`.
 fn wait_for_blockers(cluster: &Cluster, node: usize, other_nodes: &[usize]) -> Result<()> {
     let mut names: Vec<String> =
         other_nodes.iter().map(|other| cluster.id_of(*other)).collect::<Result<_>>()?;

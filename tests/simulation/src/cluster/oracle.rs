@@ -119,8 +119,8 @@ impl Oracle {
         self.require(shard, position, id, epoch)
     }
 
-    /// Records and checks a read that returned `visible_values`. Fails if a value that a client already knew of is
-    /// missing.
+    /// Records and checks a read that returned `visible_values`. Fails if a value that a client already knew
+    /// of is missing.
     pub(super) fn check_read(
         &mut self,
         ShardEpoch { shard, epoch }: ShardEpoch,
@@ -146,7 +146,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Checks that a node that starts serving a shard with the log `visible_values` has every acknowledged write.
+    /// Checks that a node that starts serving a shard with the log `visible_values` has every acknowledged
+    /// write.
     pub(super) fn check_serving(
         &self,
         ShardEpoch { shard, epoch }: ShardEpoch,

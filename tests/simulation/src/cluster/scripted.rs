@@ -118,8 +118,8 @@ impl ScriptedCluster {
         self.transcript.take()
     }
 
-    /// Runs events until none is left, or until one records a line that contains `stop_text`. Returns whether it
-    /// stopped at such a line.
+    /// Runs events until none is left, or until one records a line that contains `stop_text`. Returns whether
+    /// it stopped at such a line.
     fn settle(&mut self, stop_text: Option<&str>) -> Result<bool, Violation> {
         while !stop_text.is_some_and(|text| self.transcript.contains(text)) {
             match self.events.pop_front() {
@@ -258,7 +258,8 @@ impl ScriptedCluster {
         self.leader_step(id, LeaderEvent::QuorumAcked { sent: self.now })
     }
 
-    /// Drops all messages between `id` and `other_nodes`, or between `id` and every node if `other_nodes` is empty.
+    /// Drops all messages between `id` and `other_nodes`, or between `id` and every node if `other_nodes` is
+    /// empty.
     pub fn partition(&mut self, id: NodeId, other_nodes: &[NodeId]) {
         let mut other_nodes = if other_nodes.is_empty() { self.node_ids() } else { other_nodes.to_vec() };
         other_nodes.retain(|other| *other != id);

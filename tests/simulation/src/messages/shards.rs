@@ -76,9 +76,9 @@ impl StateLog {
     }
 }
 
-/// Checks the `finished_messages` messages. Each `required_messages` message must appear exactly once, each `optional` one at
-/// most once, and no others. Messages that satisfy `in_order` must be in numerical order for each pair of
-/// sender and receiver.
+/// Checks the `finished_messages` messages. Each `required_messages` message must appear exactly once, each
+/// `optional` one at most once, and no others. Messages that satisfy `in_order` must be in numerical order
+/// for each pair of sender and receiver.
 pub(super) fn find_violation(
     finished_messages: &[TrackedMessage],
     required_messages: &BTreeSet<TrackedMessage>,

@@ -8,7 +8,6 @@ use clap::Args;
 use shardloom_api::status::STATUS;
 use shardloom_api::text::{decode, trim_token};
 
-use crate::commands::monitor::status;
 use crate::credentials::{Credentials, TOKEN_BYTES_MAX, read_token_file};
 use crate::global::Global;
 use crate::waiting::WaitReporter;
@@ -32,7 +31,7 @@ impl Login {
         let client = global.client_with_token(Some(token.clone()))?;
         let status = client.read(&STATUS)?.value;
 
-        let servers = status::servers(&client, &status);
+        let servers = client.cluster_servers(&status);
         let credentials = Credentials::for_current_user()?;
         credentials.save(&status.cluster_id, &servers, &token)?;
         let reply = serde_json::json!({

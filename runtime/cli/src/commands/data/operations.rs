@@ -10,10 +10,10 @@ use shardloom_api::operations::{
 };
 
 use super::backup;
+use super::backup::conversion_plan::ConversionPlan;
 use super::backup::dir::BackupDir;
 use super::restore::Restore;
 use super::to_objects::ToObjects;
-use super::to_objects::plan::ConversionPlan;
 use crate::client::Client;
 use crate::global::Global;
 use crate::operation_client;

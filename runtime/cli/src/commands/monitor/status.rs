@@ -69,7 +69,7 @@ impl Status {
         let ApiResponse { json, value: status } = status;
         // Save the addresses of the other nodes, in case this one goes away.
         let _ = Credentials::for_current_user().and_then(|user| {
-            user.add_servers(client.servers(), &status.cluster_id, &servers(&client, &status))
+            user.add_servers(client.servers(), &status.cluster_id, &client.cluster_servers(&status))
         });
         global.output().print_colored(&json, || format_status(&status), line_style)?;
         if status.health == Health::Down {
@@ -79,19 +79,10 @@ impl Status {
     }
 }
 
-/// Returns the addresses of all nodes, starting with the client's own servers.
-pub(crate) fn servers(client: &Client, status: &ClusterStatus) -> Vec<String> {
-    let is_https = client.servers().iter().any(|server| server.starts_with("https:"));
-    let scheme = if is_https { "https" } else { "http" };
-    let other_servers = status.nodes.iter().filter(|node| !node.http.is_empty());
-    let other_servers = other_servers.map(|node| format!("{scheme}://{}", node.http));
-    client.servers().iter().cloned().chain(other_servers).collect()
-}
-
 /// Returns the nodes that respond but are not ready, for example because they are still compiling workloads.
 fn not_ready(global: &Global, client: &Client, status: &ClusterStatus) -> Result<Vec<String>, ClientError> {
     let mut blockers = Vec::new();
-    for server in servers(client, status) {
+    for server in client.cluster_servers(status) {
         // Ignore nodes that cannot be reached from here. The status reports the ones that are down.
         if !blockers.contains(&server) && global.client_for_server(&server)?.fails_check(&READYZ) {
             blockers.push(server);

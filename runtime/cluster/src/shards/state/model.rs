@@ -285,8 +285,8 @@ fn reopen(
     (open(&dir, &wal, recovery.disk, &space, peers), wal, recovery.disk)
 }
 
-/// Creates a disk with 200 flushed entries, and copies the database to `old_dir` after the first 100. Returns the
-/// position up to which the log is purged.
+/// Creates a disk with 200 flushed entries, and copies the database to `old_dir` after the first 100. Returns
+/// the position up to which the log is purged.
 fn flushed_twice(runtime: &Runtime, path: &Path, old_dir: &Path) -> Position {
     let mut disk = TestDisk::open(path);
     let (mut model, mut purgeable) = (Model::default(), Position(0));

@@ -131,7 +131,8 @@ impl Overlay {
         self.rows.range(start..end).next().is_some()
     }
 
-    /// Evicts at most `writes` flushed writes, up to position `flushed_position`. Returns true if none remain.
+    /// Evicts at most `writes` flushed writes, up to position `flushed_position`. Returns true if none
+    /// remain.
     pub(crate) fn evict_flushed(&mut self, flushed_position: Position, writes: usize) -> bool {
         for _ in 0..writes {
             let Some((position, key)) =

@@ -17,8 +17,8 @@ pub struct ScanLimit {
 type OverlayRows = Vec<(Bytes, Option<Bytes>)>;
 type DbRows = Vec<(Bytes, Bytes)>;
 
-/// Merges the pages of two readers. `scan_overlay` is read first, so that a row that is flushed during the scan is
-/// seen at least once.
+/// Merges the pages of two readers. `scan_overlay` is read first, so that a row that is flushed during the
+/// scan is seen at least once.
 pub(crate) fn merge<E>(
     mut start: Bytes,
     end: Bytes,

@@ -5,16 +5,17 @@
 //! - [`subscriptions`] tracks the nodes that subscribe to an object, and their pending notifications.
 
 pub mod location_set;
+pub mod queries;
 pub mod subscriptions;
 pub mod timer_queue;
 pub mod undelivered;
 
 use std::sync::Arc;
 
+use self::queries::QueryQueue;
 use self::subscriptions::Subscriptions;
 use self::timer_queue::TimerQueue;
 use self::undelivered::DeliveryQueue;
-use super::other_objects::QueryQueue;
 
 /// The queues that shard tasks fill and background tasks drain. Clones share the queues.
 #[derive(Clone)]

@@ -1,5 +1,7 @@
 //! Forwards a call to its shard's owner.
 
+pub mod streams;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +19,12 @@ use shardloom_transport::{PeerOptions, TrafficClass};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use self::streams::forward_stream;
 use super::peer_clocks::UPDATE_AGE;
 use super::relays::{PeerPath, Relays};
-use super::streams::forward_stream;
 use super::{CallRouter, RouteState, RouteStep, ShardOwner, deadline_exceeded};
 use crate::calls::outcome::{CallLocation, CallResponse, to_wire};
-use crate::calls::request::Attempt;
-use crate::calls::request::{CallKind, CallRequest};
+use crate::calls::request::{Attempt, CallKind, CallRequest};
 use crate::cluster::ClusterClient;
 use crate::cluster::peers::PeerRequestError;
 use crate::problem::{Code, Problem};

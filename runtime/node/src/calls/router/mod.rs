@@ -13,7 +13,6 @@ mod forward;
 mod from_peer;
 mod peer_clocks;
 pub mod relays;
-pub mod streams;
 mod wait;
 
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -38,6 +37,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use self::forward::BulkCallLimiter;
+pub use self::forward::streams;
 use self::relays::Relays;
 use self::streams::redirect_to_owner;
 use self::wait::{RECHECK_INTERVAL, REJECTED_RETRY_DELAY, rejection_problem};

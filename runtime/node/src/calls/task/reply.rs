@@ -115,8 +115,8 @@ impl CallContext<'_> {
         full_for < FULL_MOVE_WAIT && self.services.cluster.view().has_space_elsewhere()
     }
 
-    /// Returns `write_result`, or an error if the workload's state was deleted after the call was received. The
-    /// guest may then have read partial state, and its writes are unreachable.
+    /// Returns `write_result`, or an error if the workload's state was deleted after the call was received.
+    /// The guest may then have read partial state, and its writes are unreachable.
     pub(super) fn check_not_deleted(
         &self,
         write_result: Result<LogEffect, ShardWriteError>,

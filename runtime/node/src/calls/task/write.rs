@@ -219,8 +219,8 @@ impl CallContext<'_> {
                 self.pin_keys().await?;
                 continue;
             }
-            // If anything has changed, check again at the moment the write becomes visible. A deploy that asks
-            // this node whether the workload has state then either sees the write, or is seen here.
+            // If anything has changed, check again at the moment the write becomes visible. A deploy that
+            // asks this node whether the workload has state then either sees the write, or is seen here.
             let is_placed = || {
                 *view_changes.borrow() == change_count || may_write(self.call, &self.services.cluster.view())
             };

@@ -26,8 +26,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval between scans for leftover rows.
 const LEFTOVER_SCAN_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Makes all shard owners remove the state that `name` had before control log index `deletion_index`. Returns the
-/// number of rows removed.
+/// Makes all shard owners remove the state that `name` had before control log index `deletion_index`. Returns
+/// the number of rows removed.
 ///
 /// Fails with `not-confirmed` if rows remain. Those rows are invisible.
 pub async fn remove(server: &NodeServer, name: &str, deletion_index: u64) -> Result<u64, Problem> {
@@ -79,8 +79,8 @@ pub async fn remove(server: &NodeServer, name: &str, deletion_index: u64) -> Res
     }
 }
 
-/// Removes the state that `name` had before index `deletion_index` from the shards that this node serves, for at
-/// most one time slice. After an error, some rows may have been removed.
+/// Removes the state that `name` had before index `deletion_index` from the shards that this node serves, for
+/// at most one time slice. After an error, some rows may have been removed.
 pub async fn remove_local(
     server: &NodeServer,
     name: &str,

@@ -74,8 +74,8 @@ fn resource(detected_resource: &Resource, node: NodeId) -> Resource {
 }
 
 impl Traces {
-    /// Starts exporting traces to the configured collector, if any. `dropped_counter` counts the spans that do not
-    /// reach it. Fails if the collector's address is invalid.
+    /// Starts exporting traces to the configured collector, if any. `dropped_counter` counts the spans that
+    /// do not reach it. Fails if the collector's address is invalid.
     pub fn start(&self, config: &TraceConfig, node: NodeId, dropped_counter: Counter) -> anyhow::Result<()> {
         let Some(collector) = &config.collector else { return Ok(()) };
         let exporter = SpanExporter::builder()

@@ -33,7 +33,8 @@ struct CountingExporter<E> {
 }
 
 impl SpanQueue {
-    /// Creates a queue in front of `exporter`. `dropped_counter` counts the spans that do not reach the collector.
+    /// Creates a queue in front of `exporter`. `dropped_counter` counts the spans that do not reach the
+    /// collector.
     pub(crate) fn new(exporter: impl SpanExporter + 'static, dropped_counter: Counter) -> SpanQueue {
         let queue_length = Arc::<AtomicUsize>::default();
         let exporter = CountingExporter {

@@ -45,8 +45,8 @@ fn implicit_timing(timing: &Timing) -> Timing {
 }
 
 impl LeaseGrantor {
-    /// Starts the term of a leader that won the election at `election_time`. `bound` is the bound in the control
-    /// log.
+    /// Starts the term of a leader that won the election at `election_time`. `bound` is the bound in the
+    /// control log.
     pub(super) fn new(now: Time, election_time: Time, bound: LeaseBound, timing: &Timing) -> LeaseGrantor {
         // Without a bound, an earlier leader may have used the default window, regardless of this leader's
         // configuration.

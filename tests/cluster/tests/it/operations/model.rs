@@ -146,8 +146,9 @@ impl WorkloadModel {
         self.phase = phase;
     }
 
-    /// Whether a backup may contain `found_snapshot`. Shards are read at different times, so each key may have any
-    /// value that it had during the backup, but all must come from between the same two replacements.
+    /// Whether a backup may contain `found_snapshot`. Shards are read at different times, so each key may
+    /// have any value that it had during the backup, but all must come from between the same two
+    /// replacements.
     fn backup_may_contain(&self, directory: &str, found_snapshot: &WorkloadSnapshot) -> bool {
         self.history[self.backups[directory].clone()].split(Option::is_none).any(|period| {
             let snapshots = || period.iter().flatten();

@@ -118,8 +118,8 @@ impl NodePool {
         }
     }
 
-    /// Returns the index of a node that responded, and adds the node if it is new. `advertised_authority` is its
-    /// address for clients.
+    /// Returns the index of a node that responded, and adds the node if it is new. `advertised_authority` is
+    /// its address for clients.
     pub(super) fn find_or_insert(&mut self, id: NodeId, advertised_authority: &str) -> Option<usize> {
         if let Some(index) = self.index_of(id) {
             return Some(index);

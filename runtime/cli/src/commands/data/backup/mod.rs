@@ -1,6 +1,7 @@
 //! `shardloom backup`: saves a running cluster's data to a directory.
 
 pub(super) mod contents;
+pub(super) mod conversion_plan;
 pub(super) mod dir;
 pub(super) mod manifest;
 pub(super) mod sent_messages;
@@ -22,7 +23,7 @@ use shardloom_api::{Code, restore, secrets, settings, weigher};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 
-use super::to_objects::plan::ConversionPlan;
+use self::conversion_plan::ConversionPlan;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::global::Global;
 use crate::shard_work::{PART_IDLE_TIMEOUT, map_shards, with_retry};

@@ -86,8 +86,8 @@ impl VerifiedBackup {
         Ok(())
     }
 
-    /// Uploads the components that are `required_digests` or `is_useful`. Ignores the rejection of one that is not
-    /// needed, such as the shard function of an undeployed workload.
+    /// Uploads the components that are `required_digests` or `is_useful`. Ignores the rejection of one that
+    /// is not needed, such as the shard function of an undeployed workload.
     pub(crate) fn upload(
         &self,
         client: &Client,

@@ -3,7 +3,6 @@
 //! The workload is undeployed, backed up, and then restored on its own with its rows converted. The original
 //! state therefore remains in the backup.
 
-pub(super) mod plan;
 mod row_pattern;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +34,7 @@ use shardloom_sharding::key::shard_of_str;
 
 use super::backup;
 use super::backup::contents;
+use super::backup::conversion_plan::ConversionPlan;
 use super::backup::dir::BackupDir;
 use super::restore::partial;
 use super::restore::partial::RowSource;
@@ -44,7 +44,6 @@ use crate::global::Global;
 use crate::prompt::{self, PromptMode};
 use crate::shard_work::map_shards;
 use crate::{operation_client, output};
-use plan::ConversionPlan;
 use row_pattern::RowPattern;
 
 /// Format level that the conversion requires.
@@ -117,7 +116,8 @@ impl ToObjects {
         self.run_since(global, &client, &operation_client::list(&client)?)
     }
 
-    /// Runs the command. It does not start a conversion if the workload has changed since `known_operations` was read.
+    /// Runs the command. It does not start a conversion if the workload has changed since `known_operations`
+    /// was read.
     pub(crate) fn run_since(
         mut self,
         global: &Global,

@@ -62,8 +62,8 @@ impl Drop for OpenSocketGuard {
     }
 }
 
-/// Serves a WebSocket until it closes. `buffered_bytes` holds the bytes read after the upgrade request, and `first`
-/// is the reply to that request.
+/// Serves a WebSocket until it closes. `buffered_bytes` holds the bytes read after the upgrade request, and
+/// `first` is the reply to that request.
 pub(crate) async fn serve(
     io: Box<dyn Duplex>,
     buffered_bytes: Bytes,

@@ -190,8 +190,8 @@ struct AcceptedQuery {
 }
 
 impl Subscription {
-    /// Runs the client's query and subscribes. The subscription resumes at `resume_cursor` if possible, and otherwise
-    /// starts right after the reply.
+    /// Runs the client's query and subscribes. The subscription resumes at `resume_cursor` if possible, and
+    /// otherwise starts right after the reply.
     pub(crate) async fn open(
         stored_request: StoredRequest,
         resume_cursor: Option<ClientCursor>,

@@ -8,7 +8,7 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::saved::SavedWorkload;
 
-use crate::commands::data::backup::dir::BackupDir;
+use super::dir::BackupDir;
 
 const FILE: &str = "to-objects.json";
 

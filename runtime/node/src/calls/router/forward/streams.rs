@@ -27,11 +27,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{timeout, timeout_at};
 use tokio_util::task::TaskTracker;
 
-use super::forward::{ForwardAttempt, owner_changed};
-use super::{CallRouter, RouteState, RouteStep, ShardOwner};
+use super::{ForwardAttempt, owner_changed};
 use crate::access::Identity;
 use crate::calls::outcome::{CallLocation, CallResponse};
 use crate::calls::request::{CallKind, CallRequest, StreamedBodies};
+use crate::calls::router::{CallRouter, RouteState, RouteStep, ShardOwner};
 use crate::cluster::peers::PeerRequestError;
 use crate::problem::{Code, Problem};
 use crate::view::{View, Workload};
@@ -232,7 +232,7 @@ fn receive_request_body(reader: impl AsyncRead + Send + Unpin + 'static, idle_ma
 
 /// Redirects the caller to the shard's owner, which can read the body. Fails with `shard-unavailable` if the
 /// owner's address is unknown.
-pub(super) fn redirect_to_owner(
+pub(in crate::calls::router) fn redirect_to_owner(
     view: &View,
     owner: ShardOwner,
     workload: &Workload,
