@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shardloom_api::Endpoint;
 use shardloom_api::health::HEALTHZ;
-use shardloom_api::status::ClusterStatus;
+use shardloom_api::status::Status as ClusterStatus;
 use ureq::http::{HeaderMap, Method, Request, Response};
 use ureq::{AsSendBody, Body, RequestExt, SendBody};
 

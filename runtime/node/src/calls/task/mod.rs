@@ -1,7 +1,7 @@
 //! A shard task runs the calls of one workload on one shard, one at a time. In shard scope it keeps a warm
 //! instance. In object scope each object has its own task, which borrows an instance for each call.
 //!
-//! A write passes through [`call`], [`execute`], [`warm_instance`], [`write`](mod@write) and [`reply`], and
+//! A write passes through `call`, `execute`, `warm_instance`, `write` and `reply`, and
 //! then waits at the [`gate`].
 //!
 //! | topic | modules |
