@@ -37,9 +37,10 @@ mod source;
 mod table;
 pub mod terminal;
 mod terms;
+mod upload;
 mod waiting;
 
 pub use commands::Command;
 pub use commands::cluster::{members, repair};
-pub use commands::develop::watch;
+pub use commands::deployment::watch;
 pub use global::Global;

@@ -5,19 +5,20 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::Args;
 use sha2::{Digest as _, Sha256};
-use shardloom_api::components::{UPLOAD, UploadQuery, Uploaded};
+use shardloom_api::components::UploadQuery;
 use shardloom_api::manifest::Manifest;
 use shardloom_api::workloads::{DEPLOY, Deploy as Deployed};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::canary::CanaryShare;
 
 use super::differences;
-use crate::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
+use crate::client::{ApiResponse, Client, LONG_TIMEOUT};
 use crate::commands::develop::build::build_if_needed;
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::progress;
 use crate::project::Project;
+use crate::upload::upload_bytes;
 
 /// The largest file that the CLI uploads. Nodes have their own, lower limit.
 const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
@@ -173,24 +174,6 @@ pub(crate) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyho
     let digest = Digest(Sha256::digest(&bytes).into());
     upload_bytes(client, &digest, &bytes, query).with_context(|| display_path.to_string())?;
     Ok(digest)
-}
-
-/// Uploads the bytes of a component.
-pub(crate) fn upload_bytes(
-    client: &Client,
-    digest: &Digest,
-    bytes: &[u8],
-    query: &UploadQuery,
-) -> Result<(), ClientError> {
-    let bar = progress::upload(bytes.len());
-    let outgoing = OutgoingRequest::for_endpoint(&UPLOAD, &digest.to_string(), query)
-        .header("content-type", "application/wasm")
-        .body(bytes)
-        .deadline(LONG_TIMEOUT)
-        .progress(bar.clone());
-    let upload_result = client.send_json::<Uploaded>(outgoing);
-    bar.finish_and_clear();
-    upload_result.map(drop)
 }
 
 fn name_from_file(file: &Path) -> anyhow::Result<String> {

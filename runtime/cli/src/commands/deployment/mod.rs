@@ -6,4 +6,5 @@ pub(super) mod promote;
 pub(super) mod rollback;
 pub(super) mod secrets;
 pub(super) mod undeploy;
+pub mod watch;
 pub(super) mod workloads;

@@ -4,4 +4,3 @@ pub(super) mod build;
 pub(super) mod inspect;
 pub(super) mod new;
 pub(super) mod test_host;
-pub mod watch;

@@ -9,6 +9,7 @@
 //!
 //! [`streams`] forwards calls with streamed bodies. `peer_clocks` converts deadlines to the owner's clock.
 
+mod clock_polling;
 mod forward;
 mod from_peer;
 mod peer_clocks;

@@ -15,9 +15,9 @@ use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::commands::data::backup::contents::ShardSummary;
 use crate::commands::data::backup::dir::BackupDir;
 use crate::commands::data::backup::manifest::BackupManifest;
-use crate::commands::deployment::deploy::upload_bytes;
 use crate::progress;
 use crate::shard_work::with_retry;
+use crate::upload::upload_bytes;
 
 /// Size of the rows in one request, below a node's body limit.
 const BATCH_BYTES: usize = 768 << 10;

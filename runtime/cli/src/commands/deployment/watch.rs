@@ -5,10 +5,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use shardloom_api::Code;
 
-use super::build::build;
+use super::deploy::{deploy, format_result};
+use super::differences;
 use crate::client::{Client, ClientError};
-use crate::commands::deployment::deploy::{deploy, format_result};
-use crate::commands::deployment::differences;
+use crate::commands::develop::build::build;
 use crate::output;
 use crate::project::Project;
 use crate::source::files;
