@@ -108,7 +108,7 @@ impl SocketSimulation {
             return Ok(());
         }
         if self.count_close_reports(message.socket)? > 0 {
-            return Err(Violation(format!("a message of socket {index} is carried out after its end")));
+            return Err(Violation(format!("a message of socket {index} ran after the socket closed")));
         }
         let mut batch = sockets::watch(self.rules, rows, KEY, message, "left", 0)?;
         batch.push(append_number(rows, JOINED, index as u64));

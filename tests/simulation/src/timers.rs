@@ -272,7 +272,7 @@ impl TimerSimulation {
         }
         for (_, name) in self.rows().0.keys().filter_map(|row| parse_due_row(row)) {
             let timer = name.read(self.rows())?.context("a date without its timer")?;
-            ensure!(!timer.fires(RuleSet(None), name.name, self.time()), "{name:?} stands still: {timer:?}");
+            ensure!(!timer.fires(RuleSet(None), name.name, self.time()), "{name:?} is stalled: {timer:?}");
         }
         for key in KEYS {
             let is_scheduled = TimerName { key, name: MESSAGES }.read(self.rows())?.is_some();

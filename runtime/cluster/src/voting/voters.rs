@@ -434,11 +434,7 @@ mod tests {
         assert_eq!(two_nodes.next_step(), MembershipStep::Idle, "a silent node cannot take it");
         let mut drained_group = group(4, &[2, 3, 4]);
         drained_group.peers[0].lifecycle = NodeLifecycle::Draining;
-        assert_eq!(
-            drained_group.next_step(),
-            MembershipStep::StepDown,
-            "who has no vote does not go on leading"
-        );
+        assert_eq!(drained_group.next_step(), MembershipStep::StepDown, "a non-voter must step down");
     }
 
     #[test]

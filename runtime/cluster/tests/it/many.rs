@@ -144,7 +144,7 @@ impl SharedRuntimeCluster {
     /// Waits until a node fails, and returns the error.
     pub(crate) async fn failed(&mut self, index: usize) -> ClusterError {
         let cluster = self.nodes[index].cluster.as_mut().expect("the node runs");
-        tokio::time::timeout(HEAL_TIMEOUT, cluster.failed()).await.expect("the node goes on")
+        tokio::time::timeout(HEAL_TIMEOUT, cluster.failed()).await.expect("the node did not fail")
     }
 
     pub(crate) fn size(&self) -> usize {

@@ -99,5 +99,5 @@ pub(super) fn find_violation(
             return Some(format!("{message:?} is carried out, and was never sent to this state"));
         }
     }
-    required_messages.difference(&seen).next().map(|message| format!("{message:?} is lost, or stands still"))
+    required_messages.difference(&seen).next().map(|message| format!("{message:?} is lost or stalled"))
 }
