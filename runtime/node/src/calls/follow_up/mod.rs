@@ -3,6 +3,7 @@
 //! - [`timer_queue`] tracks due timers, and [`undelivered`] tracks outgoing messages. Both use a
 //!   [`location_set`].
 //! - [`subscriptions`] tracks the nodes that subscribe to an object, and their pending notifications.
+//! - [`queries`] holds the queries that guests make to other objects.
 
 pub mod location_set;
 pub mod queries;

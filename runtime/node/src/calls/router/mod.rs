@@ -7,7 +7,8 @@
 //! | served elsewhere | `forward` and `from_peer`, through [`relays`] if the owner is unreachable |
 //! | not served | `wait` |
 //!
-//! [`streams`] forwards calls with streamed bodies. `peer_clocks` converts deadlines to the owner's clock.
+//! [`streams`] forwards calls with streamed bodies. `peer_clocks` converts deadlines to the owner's clock,
+//! using the readings that `clock_polling` requests.
 
 mod clock_polling;
 mod forward;

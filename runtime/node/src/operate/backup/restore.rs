@@ -25,7 +25,7 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// How long to wait for [`features::RESTORE`]. A new cluster reaches it within seconds.
+/// The timeout for reaching [`features::RESTORE`]. A new cluster reaches that level within seconds.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long an owner waits to apply the control log entry that started the restore.
 const APPLIED_TIMEOUT: Duration = Duration::from_secs(5);
