@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 use shardloom_store::{LogId, Record, Wal, WalError};
 
-use crate::fixtures::{DiskImage, WalContent, append, batches, content, open, small_options};
+use crate::fixtures::{DiskImage, WalContent, append, batches, content, open, segment_files, small_options};
 
 /// An operation in a test case.
 #[derive(Clone, Debug)]
@@ -81,13 +82,24 @@ fn read_back(dir: &Path, image: &DiskImage) -> Result<WalContent, WalError> {
     content(&wal)
 }
 
+/// Captures a log that is closed or new, so that no cleaning is in progress. Hard links in `links` preserve
+/// the final contents of the segments that are deleted later.
+fn capture_start(dir: &Path, links: &Path) -> DiskImage {
+    DiskImage(BTreeMap::new()).restore(links);
+    for segment in segment_files(dir) {
+        fs::hard_link(&segment, links.join(segment.file_name().unwrap())).unwrap();
+    }
+    DiskImage::capture(links)
+}
+
 /// Runs one case, and returns the number of segments deleted.
 async fn run(steps: Vec<WalOp>) -> usize {
     let dir = tempfile::tempdir().unwrap();
     let (wal_dir, copy) = (dir.path().join("wal"), dir.path().join("copy"));
     let (mut wal, _) = open(&wal_dir);
     let (mut model, mut count, mut deleted_count) = (WalContent::default(), 0, 0);
-    let mut start = DiskImage(BTreeMap::new());
+    let links = dir.path().join("links");
+    let mut start = capture_start(&wal_dir, &links);
     let mut states = vec![model.clone()];
     for step in steps {
         if let WalOp::Submit(specs) = step {
@@ -110,10 +122,11 @@ async fn run(steps: Vec<WalOp>) -> usize {
             WalOp::Undelete => {
                 let mut undeleted_image = image.clone();
                 for name in removed_segments {
-                    undeleted_image.0.insert(name.clone(), start.0[&name].clone());
+                    undeleted_image.0.insert(name.clone(), fs::read(links.join(name)).unwrap());
                 }
                 assert_eq!(read_back(&copy, &undeleted_image).unwrap(), model, "undeleted");
             }
+            // A segment is deleted only after the batch that retires it is durable, so that batch cannot tear.
             WalOp::Tear(newest) if removed_segments.is_empty() => {
                 let mut torn = image.clone();
                 let name = torn.0.keys().rfind(|name| name.ends_with(".wal")).unwrap().clone();
@@ -130,9 +143,9 @@ async fn run(steps: Vec<WalOp>) -> usize {
             }
             _ => {}
         }
+        start = capture_start(&wal_dir, &links);
         wal = open(&wal_dir).0;
         assert_eq!(content(&wal).unwrap(), model, "after opening");
-        start = DiskImage::capture(&wal_dir);
         states = vec![model.clone()];
     }
     wal.close().unwrap();
