@@ -126,7 +126,7 @@ async fn run(steps: Vec<WalOp>) -> usize {
                 }
                 assert_eq!(read_back(&copy, &undeleted_image).unwrap(), model, "undeleted");
             }
-            // A segment is deleted only after the batch that retires it is durable, so that batch cannot tear.
+            // A batch cannot tear once a segment that it retired has been deleted.
             WalOp::Tear(newest) if removed_segments.is_empty() => {
                 let mut torn = image.clone();
                 let name = torn.0.keys().rfind(|name| name.ends_with(".wal")).unwrap().clone();
