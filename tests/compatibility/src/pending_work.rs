@@ -76,7 +76,7 @@ pub fn verify_pending_work(cli: &CommandLine) -> Result<()> {
     ];
     for key in (0..KEYS).map(|number| format!("key-{number}")) {
         for (workload, method, body, expected_reply) in expected {
-            until("all to be carried out", READY_TIMEOUT, || {
+            until("the pending work to run", READY_TIMEOUT, || {
                 let reply = run(&["call", workload, &key, "--method", method, "--body", body])?;
                 ensure!(
                     reply.trim() == expected_reply,

@@ -458,7 +458,7 @@ mod tests {
         let second_restore = cluster.restore(RestoreChange::Begin { backup: Digest([8; 32]) });
         assert_eq!(second_restore, Err(ControlRejection::Restore(RestoreError::Another)));
         cluster.restore(RestoreChange::Begin { backup: BACKUP }).unwrap();
-        assert_eq!(cluster.state().restores.running(restore).unwrap().names.len(), 2, "it goes on");
+        assert_eq!(cluster.state().restores.running(restore).unwrap().names.len(), 2, "resumed");
         let delete = |name: &str| ControlCommand::DeleteState(DeleteState { name: name.into() });
         let rejection = cluster.apply(delete("w"));
         assert_eq!(rejection, Err(ControlRejection::Restore(RestoreError::Comes { name: "w".into() })));

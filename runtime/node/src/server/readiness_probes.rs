@@ -112,7 +112,7 @@ mod tests {
         let (probers, begin) = (ReadinessProbes::default(), Instant::now());
         let time_at = |ms| begin + Duration::from_millis(ms);
         probers.record((None, "caddy".to_owned()), false, begin);
-        assert!(!probers.all_notified(time_at(3000)), "it asks every three seconds");
-        assert!(probers.all_notified(time_at(4000)), "somebody has looked once");
+        assert!(!probers.all_notified(time_at(3000)), "it may probe every three seconds");
+        assert!(probers.all_notified(time_at(4000)), "stop waiting after a single probe");
     }
 }

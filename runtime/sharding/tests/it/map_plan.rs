@@ -120,7 +120,7 @@ fn check_shard(cluster: &PlannerFixture, before: &ShardMap, shard: ShardId, targ
     if cluster.eligible_count() >= target_replicas {
         let draining_replicas =
             replicas.iter().filter(|replica| cluster.status(**replica) == MemberStatus::Draining);
-        assert_eq!(draining_replicas.count(), 0, "who leaves is replaced where somebody can");
+        assert_eq!(draining_replicas.count(), 0, "draining replicas must be replaced where possible");
     }
 }
 
@@ -417,7 +417,7 @@ fn drain_waits_for_unreachable_replacement() {
     assert_eq!(cluster.map.owned(draining_replica.node), 0);
     assert!(
         cluster.map.shards().all(|shard| cluster.map.replicas(shard).len() == 3),
-        "no replica is given up"
+        "every shard must keep three replicas"
     );
     cluster.set_status(3, MemberStatus::Lost);
     cluster.settle(1);

@@ -192,7 +192,7 @@ impl Oracle {
                     {
                         let position = start + i + 1;
                         return Err(Violation(format!(
-                            "(d) shard {shard}: {id} is carried out again at {position}"
+                            "(d) shard {shard}: {id} is executed again at {position}"
                         )));
                     }
                 }

@@ -93,10 +93,10 @@ pub(super) fn find_violation(
             return Some(format!("{message:?} is overtaken"));
         }
         if !seen.insert(*message) {
-            return Some(format!("{message:?} is carried out twice"));
+            return Some(format!("{message:?} is executed twice"));
         }
         if !required_messages.contains(message) && !optional.contains(message) {
-            return Some(format!("{message:?} is carried out, and was never sent to this state"));
+            return Some(format!("{message:?} is executed, but was never sent to this state"));
         }
     }
     required_messages.difference(&seen).next().map(|message| format!("{message:?} is lost or stalled"))

@@ -120,7 +120,7 @@ fn check_rolling_restart(kinds: &[ProxyKind], clients: usize) {
             }
         }
         ensure!(errors.is_empty(), "{}", errors.join("\n"));
-        println!("{total} requests, each answered well and carried out once");
+        println!("{total} requests succeeded, and each was executed once");
         Ok(())
     });
 }
