@@ -17,7 +17,8 @@ use shardloom_sharding::canary::CanaryShare;
 
 use crate::spec_fields::SpecFields;
 
-/// A deploy request. Upload its components first.
+/// A deploy request. Upload its components first. Omit `shard_function` to keep the workload's current
+/// function, or set it to null for the built-in one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema)]
 #[schemars(deny_unknown_fields, extend("required" = [COMPONENT]))]
 pub struct Manifest {
@@ -29,9 +30,20 @@ pub struct Manifest {
     pub canary: Option<CanaryShare>,
     /// The labels that a node must have to own shards.
     pub require_labels: BTreeMap<String, String>,
+    /// Whether `shard_function` is null, as opposed to omitted.
+    #[schemars(skip)]
+    pub uses_built_in_function: bool,
+}
+
+impl Manifest {
+    /// Returns whether the deploy chooses a shard function. Otherwise the workload keeps its current one.
+    pub fn names_shard_function(&self) -> bool {
+        self.uses_built_in_function || self.spec.shard_function.is_some()
+    }
 }
 
 const COMPONENT: &str = "component";
+const SHARD_FUNCTION: &str = "shard_function";
 const CANARY: &str = "canary";
 const REQUIRE_LABELS: &str = "require_labels";
 
@@ -42,8 +54,9 @@ static FIELD_NAMES: LazyLock<Vec<&str>> =
 impl Serialize for Manifest {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
-        for (name, value) in SpecFields::non_default(&self.spec, &[COMPONENT, "config", "limits", "grants"]).0
-        {
+        let mut always = vec![COMPONENT, "config", "limits", "grants"];
+        always.extend(self.uses_built_in_function.then_some(SHARD_FUNCTION));
+        for (name, value) in SpecFields::non_default(&self.spec, &always).0 {
             map.serialize_entry(&name, &value)?;
         }
         if let Some(share) = &self.canary {
@@ -75,7 +88,9 @@ impl<'de> Visitor<'de> for ManifestVisitor {
         if !splitter.seen_fields.contains(&COMPONENT) {
             return Err(Error::missing_field(COMPONENT));
         }
-        Ok(Manifest { spec, ..splitter.rest })
+        let uses_built_in_function =
+            spec.shard_function.is_none() && splitter.seen_fields.contains(&SHARD_FUNCTION);
+        Ok(Manifest { spec, uses_built_in_function, ..splitter.rest })
     }
 
     /// Accepts a sequence of field values, like every other request body.
@@ -88,7 +103,8 @@ impl<'de> Visitor<'de> for ManifestVisitor {
             ));
         }
         let canary = list.next_element()?.flatten();
-        Ok(Manifest { spec, canary, require_labels: list.next_element()?.unwrap_or_default() })
+        let require_labels = list.next_element()?.unwrap_or_default();
+        Ok(Manifest { spec, canary, require_labels, uses_built_in_function: false })
     }
 }
 
@@ -140,6 +156,17 @@ mod tests {
         let text = text.replace("DIGEST", &"07".repeat(32));
         let manifest: Manifest = serde_json::from_str(&text).unwrap();
         assert_eq!(serde_json::to_string(&manifest).unwrap(), text);
+    }
+
+    #[test]
+    fn null_function_differs_from_omitted_one() {
+        let digest = "07".repeat(32);
+        for (field, is_named) in [("", false), (r#","shard_function":null"#, true)] {
+            let manifest: Manifest = serde_json::from_str(&format!(r#"{{"component":"{digest}"{field}}}"#)).unwrap();
+            assert_eq!(manifest.names_shard_function(), is_named);
+            let text = serde_json::to_string(&manifest).unwrap();
+            assert_eq!(serde_json::from_str::<Manifest>(&text).unwrap(), manifest);
+        }
     }
 
     #[test]

@@ -52,7 +52,7 @@ string_enum! {
         Completed = "completed",
         /// An operator or the operation's client aborted it.
         Aborted = "aborted",
-        /// State was deleted or restored while the backup ran.
+        /// State was deleted or restored, or a shard function was replaced, while the backup ran.
         Superseded = "superseded",
         /// The backup's client stopped renewing it.
         Expired = "expired",

@@ -89,7 +89,7 @@ pub enum EndReason {
     Completed,
     /// An operator or its client aborted it.
     Aborted,
-    /// State was deleted or restored while the backup ran.
+    /// State was deleted or restored, or a shard function was replaced, while the backup ran.
     Superseded,
     /// The client stopped renewing the backup.
     Expired,
@@ -145,7 +145,9 @@ fn describe(end_reason: Option<EndReason>) -> &'static str {
         None => "is not running: list running operations with `shardloom operations`",
         Some(EndReason::Completed) => "has already completed",
         Some(EndReason::Aborted) => "was aborted",
-        Some(EndReason::Superseded) => "ended because state was deleted or restored while it ran",
+        Some(EndReason::Superseded) => {
+            "ended because state was deleted or restored, or a shard function was replaced, while it ran"
+        }
         Some(EndReason::Expired) => "expired because its client did not renew it in time",
     }
 }

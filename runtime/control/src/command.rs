@@ -72,6 +72,7 @@ pub enum ControlCommand {
     RetainForBackup(RetainForBackup),
     // Level 10.
     AdminStep(Box<AdminStep>),
+    ReplaceFunction(Box<ReplaceFunction>),
 }
 
 impl ControlCommand {
@@ -119,6 +120,7 @@ impl ControlCommand {
             ControlCommand::EndToken(operation) => operation,
             ControlCommand::RetainForBackup(operation) => operation,
             ControlCommand::AdminStep(step) => &**step,
+            ControlCommand::ReplaceFunction(step) => &**step,
         }
     }
 

@@ -63,6 +63,8 @@ pub const TRAILERS: FormatLevel = FormatLevel(9);
 /// A node can fetch a snapshot from a peer. Older builds treat an unknown Raft request as a sign that they
 /// are outdated, and stop.
 pub const FETCH: FormatLevel = FormatLevel(10);
+/// A deploy can replace the shard function of a workload that has objects.
+pub const FUNCTION_LOCKS: FormatLevel = FormatLevel(10);
 /// Snapshots can exceed 64 MiB. Older builds stop on such a snapshot.
 pub const LARGE_SNAPSHOTS: FormatLevel = FormatLevel(10);
 /// Forwarded calls carry a start limit.

@@ -24,6 +24,7 @@ use crate::exclusions::Exclusions;
 use crate::history::{self, AbsenceReason, ProposalContext, ShardHistory};
 use crate::level::FormatLevel;
 use crate::member::{JoinRecords, Member};
+use crate::operations::FunctionLock;
 use crate::outcome::ControlRejection;
 use crate::restores::Restores;
 use crate::secrets::Secrets;
@@ -77,9 +78,12 @@ pub struct ControlState {
     #[serde(skip)]
     pub paused: BTreeSet<String>,
     /// The workloads whose keys a deploy may map to other shards, each with the index of the entry that
-    /// marked it. Nothing is written for these workloads.
+    /// marked it. Nothing is written for these workloads, except as a [`FunctionLock`] permits.
     #[serde(skip)]
     pub movable: BTreeMap<String, u64>,
+    /// The latest lock of each workload. Use [`ControlState::function_lock`] to find out whether it holds.
+    #[serde(skip)]
+    pub function_locks: BTreeMap<String, FunctionLock>,
     /// Workload secrets, which only guests can read.
     #[serde(skip)]
     pub secrets: Secrets,
@@ -155,6 +159,7 @@ impl ControlState {
             retired: BTreeMap::new(),
             paused: BTreeSet::new(),
             movable: BTreeMap::new(),
+            function_locks: BTreeMap::new(),
             secrets: Secrets::default(),
             weigher: None,
             weights: vec![1; bootstrap_config.shard_count as usize],

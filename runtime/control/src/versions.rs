@@ -1,13 +1,14 @@
 //! Workload versions: which one runs on each shard, which are retained for rollbacks, and how both change.
 //!
-//! A deploy creates a version, which is immutable. Only control log entries determine which version a shard
-//! runs, so the log index identifies that state. A workload's *activation* is the last index that changed its
-//! version on any shard.
+//! A deploy creates a version, which is immutable except for its shard function. Only control log entries
+//! determine which version a shard runs, so the log index identifies that state. A workload's *activation* is
+//! the last index that changed its version on any shard.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use shardloom_protocol::digest::Digest;
 use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_sharding::canary::CanaryShare;
 use shardloom_sharding::ids::ShardId;
@@ -256,6 +257,14 @@ impl Workload {
         Ok(self.current.version)
     }
 
+    /// Sets the shard function of all retained versions.
+    pub(crate) fn set_shard_function(&mut self, function: Option<Digest>) {
+        let canary = self.canary.as_mut().map(|canary| &mut canary.tried);
+        for version in self.others.values_mut().chain([&mut self.current]).chain(canary) {
+            Arc::make_mut(version).spec.shard_function = function;
+        }
+    }
+
     /// Returns all retained versions, in ascending order.
     pub fn retained_versions(&self) -> Vec<Arc<WorkloadVersion>> {
         let canary_version = self.canary.as_ref().map(|canary| &canary.tried);
@@ -300,7 +309,6 @@ impl Workload {
 
 #[cfg(test)]
 mod tests {
-    use shardloom_protocol::digest::Digest;
     use shardloom_protocol::key_from::KeyFrom;
     use shardloom_protocol::workload::{BodyMode, HttpSpec, InstanceReuse};
 

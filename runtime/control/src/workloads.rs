@@ -123,7 +123,7 @@ impl ControlState {
 
     /// Returns the placement of a workload's keys. For an undeployed workload, this is the placement of its
     /// last deploy.
-    fn placement(&self, name: &str) -> Option<KeyPlacement<'_>> {
+    pub(crate) fn placement(&self, name: &str) -> Option<KeyPlacement<'_>> {
         if let Some(workload) = self.workloads.get(name) {
             return Some(workload.current.spec.placement());
         }

@@ -17,6 +17,7 @@
 //!   node; [`sockets`]: notifying an object of closed sockets;
 //! - [`extract`]: restoring one object from a backup; [`scope_migration`]: converting shard scope to object
 //!   scope; [`in_flight`]: which sent messages in a backup are already delivered;
+//! - [`stored_keys`]: the keys that a new shard function must not move;
 //! - [`timer_scheduler`] with [`timer_scan`]: which timers a node runs next; [`channels`]: which channel it
 //!   delivers next; [`waits`]: why a timer or message has not run;
 //! - [`test_host`]: all of the above for one workload, without a node, for handler tests.
@@ -47,6 +48,7 @@ pub mod scan;
 pub mod scope_migration;
 pub mod sockets;
 pub mod state;
+pub mod stored_keys;
 pub mod subscription;
 pub mod sweep;
 pub mod test_host;

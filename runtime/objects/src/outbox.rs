@@ -5,8 +5,8 @@
 //! 1. [`DeliveryBatch::oldest`] reads a batch. Messages whose receiver's state has since been deleted are
 //!    dropped ([`DeliveryBatch::drop_obsolete`]).
 //! 2. The sender waits until the rows that it read are committed ([`send_gate`]).
-//! 3. Messages that belong to another shard move to that channel ([`DeliveryBatch::reroute`]). A shard
-//!    function can change only while its workload has no state, so none of them has arrived.
+//! 3. Messages that belong to another shard move to that channel ([`DeliveryBatch::reroute`]). A new
+//!    shard function never moves the key of a message that may have arrived.
 //! 4. Otherwise the batch is sent ([`DeliveryBatch::delivery`]), and removed once the receiver replies
 //!    ([`DeliveryBatch::confirm`]).
 //!

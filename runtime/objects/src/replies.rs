@@ -268,7 +268,12 @@ fn count(state: &dyn StateView) -> Result<RecordNumbers, StateError> {
     state.get(&[COUNT])?.map_or_else(|| Ok(RecordNumbers::default()), |row| read(&row))
 }
 
-fn owner(key: &str) -> [u8; OWNER_BYTES] {
+/// Returns the hash of a record's key, or `None` if the record is unreadable or predates that hash.
+pub(crate) fn stored_owner(record: &[u8]) -> Option<[u8; OWNER_BYTES]> {
+    postcard::take_from_bytes::<IdempotencyRecord>(record).ok()?.1.try_into().ok()
+}
+
+pub(crate) fn owner(key: &str) -> [u8; OWNER_BYTES] {
     digest(&[key.as_bytes()]).first_chunk().copied().unwrap_or_default()
 }
 

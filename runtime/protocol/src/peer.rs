@@ -26,6 +26,7 @@ use crate::messages::{
     SentStatusRequest,
 };
 use crate::objects::{ObjectEdit, ObjectRowsRequest, ObjectsRequest};
+use crate::placement::{ComparisonReport, ComparisonRequest};
 use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
 use crate::timers::{ListedTimer, TimerAlert, TimerCall, TimersRequest};
@@ -150,6 +151,8 @@ pub enum PeerRequest {
     Clock,
     /// Drops the failure lines and recent calls of these erased objects. Since format level 10.
     ForgetObjects(Vec<ObjectName>),
+    /// Runs a new shard function on the keys that these shards store. Since format level 10.
+    CompareFunction(Box<ComparisonRequest>),
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.
@@ -215,6 +218,7 @@ pub enum PeerReply {
     Live(LiveReply),
     CallsInFlight(u32),
     Clock(ClockReading),
+    ComparedFunction(Result<ComparisonReport, String>),
 }
 
 /// One node's part of a list of objects, timers or messages.

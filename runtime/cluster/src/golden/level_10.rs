@@ -2,7 +2,7 @@
 
 use shardloom_control::admin_operations::{EndReason, Invocation};
 use shardloom_control::level::FormatLevel;
-use shardloom_control::operations::{AdminStep, FirstStep, RaiseLevel, RetainForBackup, StartConversion};
+use shardloom_control::operations::{AdminStep, FirstStep, FunctionLock, RaiseLevel, RetainForBackup, StartConversion};
 use shardloom_control::{ControlCommand, RestoreChange};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
@@ -63,4 +63,17 @@ fn level_10_encoding_is_stable() {
     assert_eq!(endings, expected);
     assert_eq!(table.get(restore + 10).unwrap().restore(), Some(restore + 11));
     assert_golden(LEVEL_10, &encodings);
+}
+
+#[test]
+fn snapshot_retains_function_locks() {
+    let mut state = level_9::applied();
+    let restore = state.last.unwrap().index;
+    level_2::apply_and_encode(&mut state, commands(restore));
+    let lock = FunctionLock { index: restore, candidate: Some(Digest([11; 32])), until: 900 };
+    let control = state.control.as_mut().unwrap();
+    control.movable.insert("w".into(), restore);
+    control.function_locks.insert("w".into(), lock);
+    let decoded_state = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap();
+    assert_eq!(decoded_state.control.unwrap().function_lock("w"), Some(lock));
 }

@@ -76,12 +76,16 @@ fn encode_sections(control: &ControlState) -> Result<Sections, postcard::Error> 
     if control.level() >= features::OPERATIONS {
         sections.insert("admin-operations".to_owned(), postcard::to_stdvec(&control.admin_operations)?);
     }
+    if !control.function_locks.is_empty() {
+        sections.insert("function-locks".to_owned(), postcard::to_stdvec(&control.function_locks)?);
+    }
     Ok(sections)
 }
 
 fn decode_sections(control: &mut ControlState, sections: &Sections) -> Result<(), postcard::Error> {
     control.admin_operations = section(sections, "admin-operations")?;
     control.backups = section(sections, "backups")?;
+    control.function_locks = section(sections, "function-locks")?;
     Arc::make_mut(&mut control.restores).partial = section(sections, "partial-restores")?;
     control.access.set_limits(section(sections, "token-limits")?);
     Ok(())

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use shardloom_control::admin_operations::OperationError;
+use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key;
 
@@ -58,7 +59,17 @@ pub async fn shard_of(
     workload: &Workload,
     key: &str,
 ) -> Result<ShardId, ShardLookupError> {
-    let Some(component) = &workload.spec.shard_function else {
+    shard_by_function(guests, view, workload.spec.shard_function.as_ref(), key).await
+}
+
+/// Returns the shard of a key under `function`, or under the built-in function if it is `None`.
+pub async fn shard_by_function(
+    guests: &GuestRuntime,
+    view: &View,
+    function: Option<&Digest>,
+    key: &str,
+) -> Result<ShardId, ShardLookupError> {
+    let Some(component) = function else {
         return Ok(key::shard_of_str(key, view.shard_count()));
     };
     // Boxed to keep the future of every call small. Only the first call loads the function.

@@ -20,7 +20,7 @@ use crate::calls::request::CallKind;
 use crate::calls::router::{relays, streams};
 use crate::objects::{inspect, live, messages, timers};
 use crate::operate::backup::{self, restore, restore_by_shard};
-use crate::operate::deploy::sample_keys;
+use crate::operate::deploy::{comparison, sample_keys};
 use crate::operate::state::{deletion, row_removal, usage};
 use crate::operate::status::{serving, state_limit};
 use crate::operate::weigh;
@@ -135,6 +135,9 @@ impl NodeServer {
             PeerRequest::SampleShards { function, keys, shard_count } => {
                 let sampled_shards = sample_keys::sample_local(&self.guests, &function, keys, shard_count);
                 PeerReply::SampledShards(Box::pin(sampled_shards).await)
+            }
+            PeerRequest::CompareFunction(request) => {
+                PeerReply::ComparedFunction(Box::pin(comparison::compare_local(self, &request)).await)
             }
             PeerRequest::VersionCounts(name) => {
                 PeerReply::VersionCounts(self.router.version_counts.read(&name))

@@ -8,9 +8,8 @@ use shardloom_control::operations::ChangeVersion;
 use shardloom_control::{ControlCommand, ControlOutcome, Labels, VersionChange, WorkloadVersion};
 use shardloom_protocol::workload::WorkloadSpec;
 
-use super::deploy::activation;
 use super::deploy::differences::differences;
-use super::state::usage;
+use super::deploy::{activation, commit};
 use crate::access::AuthorizedAction;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -98,12 +97,14 @@ async fn commit_change(
     let differences =
         target.map_or_else(Vec::new, |target| differences(&workload.spec, &no_labels, target, &no_labels));
     let change = ChangeVersion { name: name.clone(), base: workload.activation, change };
-    let mut command = ControlCommand::ChangeVersion(change);
-    if let Some(target) = target {
-        activation::check(server, authorization, &server.cluster.view(), name, target, &no_labels).await?;
-        command = usage::guard_placement_change(server, name, target, command).await?;
-    }
-    let receipt = server.cluster.write_and_await_all_nodes(authorization, command).await?;
+    let command = ControlCommand::ChangeVersion(change);
+    let receipt = match target {
+        Some(target) => {
+            activation::check(server, authorization, &server.cluster.view(), name, target, &no_labels).await?;
+            commit::write(server, authorization, name, target, command).await?.entry
+        }
+        None => server.cluster.write_and_await_all_nodes(authorization, command).await?,
+    };
     match receipt.outcome {
         ControlOutcome::Deployed { version } => Ok(VersionChangeOutcome {
             version,

@@ -64,6 +64,7 @@ pub(crate) fn snapshot(cluster: &ClusterHandle) -> View {
         undeployed_key_sources: BTreeMap::new(),
         undeployed_object_scoped: BTreeSet::new(),
         movable: BTreeSet::new(),
+        function_locks: BTreeMap::new(),
         paused: BTreeSet::new(),
         messages_retained_until: 0,
         secrets: Arc::default(),

@@ -12,6 +12,7 @@ use std::time::Duration;
 use shardloom_api::nodes::{NodeRole, NodeState};
 use shardloom_cluster::leadership::inputs::MovesSummary;
 use shardloom_control::admin_operations::AdminOperations;
+use shardloom_control::operations::FunctionLock;
 use shardloom_control::{
     self as control, AccessTokens, ControlState, Erasures, FormatLevel, Labels, Restores, Secrets, Settings,
     WeigherState, WorkloadSecrets, WorkloadVersion,
@@ -73,8 +74,10 @@ pub struct View {
     /// Undeployed workloads whose state has object scope.
     pub undeployed_object_scoped: BTreeSet<String>,
     /// Workloads whose key placement a deploy may be about to change. A write by such a workload must clear
-    /// this flag first.
+    /// this flag first, unless its lock permits the write.
     pub movable: BTreeSet<String>,
+    /// The movable workloads for which a new shard function is being compared.
+    pub function_locks: BTreeMap<String, FunctionLock>,
     /// Workloads whose timers and incoming messages are paused.
     pub paused: BTreeSet<String>,
     /// Senders retain messages until this time, in Unix milliseconds, even after delivery is confirmed.
@@ -361,6 +364,8 @@ impl View {
         self.undeployed_key_sources = state.keys_left_by.clone();
         self.undeployed_object_scoped = state.objects_left.clone();
         self.movable = state.movable.keys().cloned().collect();
+        let held_lock = |name: &String| Some((name.clone(), state.function_lock(name)?));
+        self.function_locks = state.movable.keys().filter_map(held_lock).collect();
         self.paused = state.paused.clone();
         self.messages_retained_until = state.messages_retained_until();
         self.secrets = Arc::new(secrets.clone());

@@ -395,7 +395,8 @@ async fn messages_follow_shard_function_change() {
     let sent_to =
         cluster.server(0).router.follow_up.deliveries.channels().blocked().keys().next().unwrap().shard;
     assert_ne!(sent_to, shard_of_str("t1:x", SHARDS));
-    assert_eq!(deploy(&client, "other", "shard", &[]).await, 200);
+    let manifest = json!({ "component": client.upload(&guest("posted")).await, "shard_function": null });
+    assert_eq!(client.admin("PUT", "/v1/workloads/other", manifest.to_string().as_bytes()).await.status, 200);
     wait_for_reply(&client, "other", "t1:x", "notes", "hello\n").await;
 }
 

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use shardloom_control::ControlCommand;
-use shardloom_control::operations::SetMovable;
+use shardloom_control::operations::{ReplaceFunction, SetMovable};
 use shardloom_sharding::ids::ShardId;
+use shardloom_sharding::key::shard_of_str;
 
 use crate::client::{Client, Reply};
 use crate::guests::guest;
@@ -132,6 +133,33 @@ async fn write_clears_movable_flag() {
     assert!(cluster.view(0).movable.is_empty());
     deploy(&client, "w", "word-count", Some("by-tenant")).await.problem(409, "refused", "no");
     assert_eq!(client.call("w", "acme:1", "get", b"").await.text(), "5");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lock_holds_until_a_write_for_a_moving_key() {
+    let cluster = TestCluster::start(2).await;
+    let client = cluster.client(0);
+    let component = client.upload(&guest("word-count")).await;
+    // This function maps all ordinary keys to shard 0.
+    let function = client.upload(&guest("faulty-shard-function")).await;
+    let manifest = json!({ "component": component, "shard_function": function, "state_scope": "object" });
+    assert_eq!(put_manifest(&client, "w", &manifest).await.status, 200);
+    let key = |stays: bool| {
+        let mut keys = (0..1_000).map(|number| format!("k{number}"));
+        keys.find(|key| (shard_of_str(key, SHARDS) == ShardId(0)) == stays).unwrap()
+    };
+    // Each lock simulates a deploy of the built-in function whose node dies during the comparison.
+    for (until, stays, holds) in [(u64::MAX, true, true), (u64::MAX, false, false), (0, true, false)] {
+        cluster.write(ReplaceFunction::Lock { name: "w".into(), candidate: None, until }.into()).await;
+        until_locked(&cluster, true).await;
+        assert_eq!(client.call("w", &key(stays), "add", b"1").await.status, 200);
+        until_locked(&cluster, holds).await;
+    }
+}
+
+async fn until_locked(cluster: &TestCluster, is_locked: bool) {
+    let agrees = |node| cluster.view(node).function_locks.contains_key("w") == is_locked;
+    until("all nodes have applied the lock's state", || (0..2).all(agrees)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

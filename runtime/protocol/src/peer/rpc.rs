@@ -20,6 +20,7 @@ use crate::live::{
 };
 use crate::messages::{self, ListedMessage, MessageAlert, MessagesRequest, SentStatusRequest};
 use crate::objects::{ObjectRowsRequest, ObjectsRequest};
+use crate::placement::{ComparisonReport, ComparisonRequest};
 use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
 use crate::timers::{ListedTimer, TimerAlert, TimersRequest};
@@ -99,6 +100,7 @@ rpcs! {
     TryOut(ComponentTrial) => TriedOut(Result<(), String>);
     SampleShards { function: Digest, keys: Vec<String>, shard_count: u32 }
         => SampledShards(Result<Vec<Option<u32>>, String>);
+    CompareFunction(Box<ComparisonRequest>) => ComparedFunction(Result<ComparisonReport, String>);
     StoreKeys(Vec<SecretKey>) => StoredKeys(Result<(), String>);
     Keys(Vec<u64>) => Keys(Vec<SecretKey>);
 

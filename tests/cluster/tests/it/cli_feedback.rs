@@ -41,7 +41,7 @@ fn first_stderr_line(mut command: Command) -> Result<String> {
 }
 
 /// Runs a command in a pseudo-terminal with `input` as input. Returns whether it succeeded, and its output.
-fn at_terminal(cluster: &Cluster, args: &[&str], input: &str) -> Result<(bool, String)> {
+pub(crate) fn at_terminal(cluster: &Cluster, args: &[&str], input: &str) -> Result<(bool, String)> {
     let inner = cluster.cli_command(args)?;
     let line = [inner.get_program()].into_iter().chain(inner.get_args());
     let line: Vec<String> = line.map(|word| format!("'{}'", word.to_string_lossy())).collect();

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use shardloom_harness::ClusterOptions;
+use shardloom_harness::{ClusterOptions, artefacts};
 use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 
+use crate::cli_feedback::at_terminal;
 use crate::upgrades::wait_for_latest_format_level;
 
 /// Timeout for shards to move.
@@ -49,7 +50,14 @@ fn required_label_restricts_owners() {
         let shards = cluster.shards(0)?;
         let other_shard = shards.iter().find(|shard| shard.owner.as_deref() != Some(with_label));
         let moved_shard = other_shard.context("one node owns all shards")?.shard;
-        cluster.deploy("counter", "counter", &label_flags)?;
+        let counter = artefacts::guest("counter")?.display().to_string();
+        let args = [&["deploy", counter.as_str()], &label_flags[..]].concat();
+        let (is_deployed, prompt) = at_terminal(cluster, &args, "no\n")?;
+        ensure!(!is_deployed && prompt.contains("applies to all workloads"), "{prompt}");
+        let output = cluster.cli_output(&args)?;
+        let notice = String::from_utf8_lossy(&output.stderr);
+        let expected = format!("of {} shards will move to the 1 node(s) with disk=nvme", shards.len());
+        ensure!(output.status.success() && notice.contains(&expected), "{notice}");
         wait_for_owners(cluster, &[with_label])?;
         for index in 0..4 {
             for key in 0..8 {

@@ -55,6 +55,7 @@ mod repair;
 mod replica_moves;
 mod secrets;
 mod shard_function_race;
+mod shard_function_rebuild;
 mod slow_link;
 mod sockets;
 mod streaming;

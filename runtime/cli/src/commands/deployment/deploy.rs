@@ -11,13 +11,14 @@ use shardloom_api::workloads::{DEPLOY, Deploy as Deployed};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::canary::CanaryShare;
 
-use super::differences;
+use super::{differences, label_notice};
 use crate::client::{ApiResponse, Client, LONG_TIMEOUT};
 use crate::commands::develop::build::build_if_needed;
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::progress;
 use crate::project::Project;
+use crate::prompt::PromptMode;
 use crate::upload::upload_bytes;
 
 /// The largest file that the CLI uploads. Nodes have their own, lower limit.
@@ -28,8 +29,9 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// All nodes switch to the new version together. When you deploy a project, flags override the values in its
 /// `shardloom.toml`. Lists and tables in that file are extended instead of replaced.
 ///
-/// Settings are not inherited from the previous version: any setting that you omit returns to its default.
-/// Differences from the previous version are printed to standard error, or included in the `--json` output.
+/// Only the shard function is inherited from the previous version. Any other setting that you omit returns to
+/// its default. Differences from the previous version are printed to standard error, or included in the
+/// `--json` output.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom deploy greeter
@@ -52,6 +54,9 @@ pub struct Deploy {
     #[arg(long)]
     name: Option<String>,
     /// Component that maps keys to shards.
+    ///
+    /// Pass `built-in` for the default function. If omitted, the workload keeps its current function. A
+    /// workload with state accepts a new function only if it uses object scope and no object would move.
     #[arg(long, value_name = "FILE")]
     shard_function: Option<PathBuf>,
     /// Configuration value that the handler can read. Can be repeated.
@@ -69,14 +74,18 @@ pub struct Deploy {
     canary: Option<CanaryShare>,
     /// Allow only nodes with this label to own shards. Can be repeated.
     ///
-    /// The requirement affects all workloads, because all workloads use the same shards. Nodes without the
-    /// label can still hold replicas. Deploying again without this flag removes the requirement.
+    /// The requirement affects all workloads, because all workloads use the same shards. The command says how
+    /// many shards will move, and asks for confirmation in a terminal. Nodes without the label can still hold
+    /// replicas. Deploying again without this flag removes the requirement.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_key_value, conflicts_with = "canary")]
     require_label: Vec<(String, String)>,
     /// Deploy even if the component has imports that the runtime does not provide. A call fails only if it
     /// uses a missing import.
     #[arg(long)]
     allow_missing_imports: bool,
+    /// Do not ask for confirmation before `--require-label` moves shards.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 impl Deploy {
@@ -108,9 +117,11 @@ impl Deploy {
             (name, self.file, flags)
         };
         let labels = self.require_label.into_iter().collect();
+        label_notice::announce(&client, &name, &labels, PromptMode::detect(self.yes))?;
         let response = deploy(&client, &name, &component, options, |mut manifest| {
-            let shard_function =
-                self.shard_function.map(|file| upload(&client, &file, &UploadQuery::default()));
+            manifest.uses_built_in_function = self.shard_function.as_deref().is_some_and(is_built_in);
+            let file = self.shard_function.filter(|path| !is_built_in(path));
+            let shard_function = file.map(|file| upload(&client, &file, &UploadQuery::default()));
             manifest.spec.shard_function = shard_function.transpose()?;
             Ok(Manifest { require_labels: labels, canary: self.canary, ..manifest })
         })?;
@@ -174,6 +185,11 @@ pub(crate) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyho
     let digest = Digest(Sha256::digest(&bytes).into());
     upload_bytes(client, &digest, &bytes, query).with_context(|| display_path.to_string())?;
     Ok(digest)
+}
+
+/// Returns whether a shard function argument names the built-in one. A file of that name is `./built-in`.
+pub(crate) fn is_built_in(path: &Path) -> bool {
+    path.as_os_str() == "built-in"
 }
 
 fn name_from_file(file: &Path) -> anyhow::Result<String> {

@@ -1,5 +1,5 @@
-//! Reports how a deploy differs from the previous version. A deploy inherits nothing, so any setting that it
-//! omits is removed.
+//! Reports how a deploy differs from the previous version. A deploy inherits only the shard function, so any
+//! other setting that it omits is removed.
 
 use std::fmt::Write;
 

@@ -2,6 +2,7 @@
 
 pub(super) mod deploy;
 pub(super) mod differences;
+mod label_notice;
 pub(super) mod promote;
 pub(super) mod rollback;
 pub(super) mod secrets;

@@ -348,8 +348,8 @@ impl CallRouter {
         }
     }
 
-    /// Returns the shard of the call's key. It is computed once per activation, because the shard function
-    /// may change while the workload has no state.
+    /// Returns the shard of the call's key. It is computed once per activation, because a deploy may
+    /// change the shard function.
     async fn cached_shard(
         &self,
         view: &View,
@@ -362,6 +362,11 @@ impl CallRouter {
             return Ok(shard);
         }
         let shard = self.shard_for_key(view, workload, &route_state.call.request.key).await?;
+        if route_state.attempt == Attempt::Repeated && route_state.shard.is_some_and(|(_, old)| old != shard) {
+            // Only the old shard's log knows whether the earlier attempt was executed.
+            let message = format!("a new shard function of {} moved the key", workload.name);
+            return Err(Problem::new(Code::Resharding, message));
+        }
         route_state.shard = Some((workload.activation, shard));
         Ok(shard)
     }

@@ -10,7 +10,7 @@
 //! | calls without a guest | `row_edits`, `erasure`, `expiry`; `closed_sockets` enqueues messages |
 //! | deduplication | [`earlier_attempts`] |
 //! | instances | the pool of [`instances`]; `request_gate` holds back outgoing requests |
-//! | writes | `large_values`, and the [`query_lock`] |
+//! | writes | `large_values`, `placement_guard`, and the [`query_lock`] |
 //! | statistics | `failure_report`, [`commit_latency`] |
 
 mod call;
@@ -25,6 +25,7 @@ pub mod gate;
 pub mod instances;
 mod large_values;
 mod messages;
+mod placement_guard;
 mod query;
 pub mod query_lock;
 mod reply;

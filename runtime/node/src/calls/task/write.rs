@@ -1,11 +1,7 @@
 //! Writes a call's changes: adds the rows that are derived from them, and appends the batch to the shard's
 //! log. [`large_values`](super::large_values) splits values that do not fit into one batch.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use shardloom_control::ControlCommand;
-use shardloom_control::operations::SetMovable;
 use shardloom_host::{StateError, StateView, Write};
 use shardloom_objects::expiry::parse_ttl_row;
 use shardloom_objects::expiry_index::with_expiry;
@@ -25,10 +21,9 @@ use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::timeout_at;
 
 use super::TaskContext;
-use super::call::{CallContext, QueuedCall};
+use super::call::CallContext;
 use super::gate::LogEffect;
 use super::query_lock::ExclusiveGuard;
-use crate::access::{ClusterAction, Identity, check_access};
 use crate::calls::follow_up::subscriptions::CommitBarrier;
 use crate::calls::lookup::shard_of;
 use crate::calls::outcome::encode_for_log;
@@ -36,7 +31,6 @@ use crate::calls::shared_rows::{SharedRows, UNDELIVERED_MAX};
 use crate::calls::state_handles::StateHandle;
 use crate::cluster::state::{ShardWriteError, to_changes};
 use crate::guests;
-use crate::view::{View, Workload};
 
 /// The changes of one call.
 #[derive(Default)]
@@ -212,17 +206,14 @@ impl CallContext<'_> {
             if self.call.is_deleted(&view) {
                 return Err(ShardWriteError::Deleted);
             }
-            if is_misplaced(self.call, &view) {
-                return Err(ShardWriteError::NotServed);
-            }
-            if view.movable.contains(&self.call.workload.name) {
-                self.pin_keys().await?;
+            // Boxed because the slow path is rare.
+            if !self.is_placement_stable(&view) && !Box::pin(self.check_placement(&view)).await? {
                 continue;
             }
             // If anything has changed, check again at the moment the write becomes visible. A deploy that
             // asks this node whether the workload has state then either sees the write, or is seen here.
             let is_placed = || {
-                *view_changes.borrow() == change_count || may_write(self.call, &self.services.cluster.view())
+                *view_changes.borrow() == change_count || self.has_same_placement(&view, &self.services.cluster.view())
             };
             // A query that is registered after this check reads after the batch.
             let must_wait = || {
@@ -255,25 +246,6 @@ impl CallContext<'_> {
         }
     }
 
-    /// Pins the workload's keys to their shards. The deploy that was about to move them detects this.
-    async fn pin_keys(&self) -> Result<(), ShardWriteError> {
-        let deadline = self.call.deadline.into();
-        let command =
-            ControlCommand::SetMovable(SetMovable { name: self.call.workload.name.clone(), movable: false });
-        let view = self.services.cluster.view();
-        let authorization =
-            check_access(&Identity::Node(self.services.node), ClusterAction::PinKeys, &view.access)
-                .expect("it is for nodes");
-        match timeout_at(deadline, self.services.cluster.write(&authorization, command)).await {
-            Ok(Ok(response)) => {
-                self.services.cluster.view_when(|view| view.applied >= response.index, deadline).await;
-                Ok(())
-            }
-            // The call counts as not run, so the router retries it until its deadline.
-            Ok(Err(_)) | Err(_) => Err(ShardWriteError::NotServed),
-        }
-    }
-
     /// Waits until no query of the call's object is running.
     async fn exclude_queries(&self) -> ExclusiveGuard {
         // Boxed to keep the future of every call small.
@@ -295,19 +267,6 @@ impl CallContext<'_> {
             Ok(Err(_)) | Err(_) => Err(ShardWriteError::NotServed),
         }
     }
-}
-
-/// Returns whether the call's writes would be unreachable here, because its workload was undeployed (with or
-/// without its state) or now maps keys differently.
-fn is_misplaced(call: &QueuedCall, view: &View) -> bool {
-    let keeps_placement =
-        |now: &Arc<Workload>| now.spec.placement().is_compatible_with(call.workload.spec.placement());
-    !view.workloads.get(&call.workload.name).is_some_and(keeps_placement) || call.is_deleted(view)
-}
-
-/// Returns whether the call may write, according to `view`.
-fn may_write(call: &QueuedCall, view: &View) -> bool {
-    !is_misplaced(call, view) && !view.movable.contains(&call.workload.name)
 }
 
 /// Returns the destination shard of each message in a call's writes, in write order.

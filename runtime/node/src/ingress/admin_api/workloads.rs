@@ -18,7 +18,7 @@ use shardloom_protocol::workload::WorkloadSpec;
 use super::status::format_node_ids;
 use crate::ingress::admin_request::AdminRequest;
 use crate::objects::inspect;
-use crate::operate::deploy::{self, Rollout};
+use crate::operate::deploy::{self, FunctionChoice, Rollout};
 use crate::operate::state::usage::{StateUsage, collect_usage};
 use crate::operate::status::version_stats;
 use crate::operate::undeploy::{self, UndeployMode};
@@ -132,11 +132,15 @@ fn version_row(
 
 /// `PUT /v1/workloads/{name}`
 pub async fn deploy(server: Arc<NodeServer>, request: AdminRequest<(), Manifest>) -> Result<Deploy, Problem> {
-    let (name, Manifest { spec, canary, require_labels }) = (request.parameter, request.body);
+    let function = match request.body.names_shard_function() {
+        true => FunctionChoice::Specified,
+        false => FunctionChoice::Inherited,
+    };
+    let (name, Manifest { spec, canary, require_labels, .. }) = (request.parameter, request.body);
     let component = spec.component;
     let rollout = canary.map_or(Rollout::All, Rollout::Canary);
     let outcome =
-        deploy::deploy(&server, &request.authorization, &name, spec, rollout, require_labels.clone()).await?;
+        deploy::deploy(&server, &request.authorization, &name, spec, function, rollout, require_labels.clone()).await?;
     Ok(Deploy {
         name,
         version: outcome.version,

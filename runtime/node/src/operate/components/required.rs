@@ -31,6 +31,10 @@ pub(crate) fn required_components(view: &View) -> Vec<RequiredComponent> {
             components.extend(function.map(|function| requirement(function, ComponentRole::ShardFunction)));
         }
     }
+    // Writes evaluate the new function of a locked workload.
+    let candidates = view.function_locks.values().filter_map(|lock| lock.candidate);
+    let role = ComponentRole::ShardFunction;
+    components.extend(candidates.map(|component| RequiredComponent { component, role, preload: true }));
     let weigher = view.weigher.as_ref().map(|weigher| weigher.component);
     // A built-in weigher has no component to fetch.
     let weigher = weigher.filter(|component| built_in::find(component).is_none());

@@ -2,6 +2,8 @@
 //! log entry switches all nodes to the new version.
 
 pub mod activation;
+pub mod commit;
+pub mod comparison;
 pub mod differences;
 pub mod labels;
 pub mod sample_keys;
@@ -93,6 +95,15 @@ pub enum Rollout {
     Canary(CanaryShare),
 }
 
+/// The source of a new version's shard function.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FunctionChoice {
+    /// The spec's function, which may be the built-in one.
+    Specified,
+    /// The function that the workload has, or had when it was undeployed.
+    Inherited,
+}
+
 /// Deploys a workload on all live nodes. If `labels` is not empty, nodes without those labels can no longer
 /// own shards.
 ///
@@ -101,7 +112,8 @@ pub async fn deploy(
     server: &NodeServer,
     authorization: &AuthorizedAction,
     name: &str,
-    spec: WorkloadSpec,
+    mut spec: WorkloadSpec,
+    function: FunctionChoice,
     rollout: Rollout,
     labels: Labels,
 ) -> Result<DeployOutcome, Problem> {
@@ -118,6 +130,9 @@ pub async fn deploy(
     let _lock = server.workload_locks.acquire(WorkloadChange::Deploy, name).await?;
     let view = server.cluster.view();
     let current = view.workloads.get(name);
+    if function == FunctionChoice::Inherited {
+        spec.shard_function = usage::current_placement(&view, name).and_then(|now| now.shard_function);
+    }
     let no_labels = Labels::new();
     let has_labels = *view.required_labels.get(name).unwrap_or(&no_labels) == labels;
     let identical_version = current.and_then(|current| same_version(current, &spec, has_labels, rollout));
@@ -127,7 +142,12 @@ pub async fn deploy(
     activation::check(server, authorization, &view, name, &spec, &labels).await?;
     labels::check_satisfiable(&view, name, &labels)?;
     let base = current.map_or(0, |current| current.activation);
-    let ValidationReport { confirmed_by, notes } = validate_everywhere(server, name, &spec).await?;
+    let ValidationReport { confirmed_by, mut notes } = validate_everywhere(server, name, &spec).await?;
+    if let (FunctionChoice::Inherited, Some(digest)) = (function, spec.shard_function) {
+        notes.push(format!(
+            "{name} keeps its shard function {digest}. To use the built-in one, pass --shard-function built-in"
+        ));
+    }
     // The control log accepts the deploy only if this version is still current.
     let diff = current.map(|current| diff_versions(&view, current, &spec, rollout, &labels));
     if let Some(version) = identical_version {
@@ -136,17 +156,15 @@ pub async fn deploy(
     }
 
     let command = match rollout {
-        Rollout::All => {
-            let deploy = ControlCommand::deploy(name.to_owned(), spec.clone(), base, labels);
-            // Check again: compiling takes a while, and calls may have written new state in the meantime.
-            usage::guard_placement_change(server, name, &spec, deploy).await?
-        }
+        Rollout::All => ControlCommand::deploy(name.to_owned(), spec.clone(), base, labels),
         Rollout::Canary(share) => {
-            let change = VersionChange::Canary { spec: Box::new(spec), share };
+            let change = VersionChange::Canary { spec: Box::new(spec.clone()), share };
             ControlCommand::ChangeVersion(ChangeVersion { name: name.to_owned(), base, change })
         }
     };
-    match server.cluster.write_and_await_all_nodes(authorization, command).await?.outcome {
+    let receipt = commit::write(server, authorization, name, &spec, command).await?;
+    notes.extend(receipt.notes);
+    match receipt.entry.outcome {
         ControlOutcome::Deployed { version } => {
             Ok(DeployOutcome { version, is_unchanged: false, confirmed_by, diff, notes })
         }
@@ -283,7 +301,12 @@ fn check_canary_rules(
         )),
         (Some(_), Rollout::All) => Ok(()),
         (Some(current), Rollout::Canary(_)) => {
-            check_canary(name, &current.spec, spec).or_else(|error| reject(error.to_string()))
+            let mut current = current.spec.clone();
+            if current.placement().is_comparable_with(spec.placement()) {
+                // The new function will apply to the current version too.
+                current.shard_function = spec.shard_function;
+            }
+            check_canary(name, &current, spec).or_else(|error| reject(error.to_string()))
         }
     }
 }

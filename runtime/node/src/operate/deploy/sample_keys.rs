@@ -112,7 +112,7 @@ fn compare(
 
 /// Returns the sample keys: the typical ones, plus pseudorandom ones seeded with the function's digest. The
 /// result is the same on every node.
-fn keys(function: &Digest) -> Vec<String> {
+pub(super) fn keys(function: &Digest) -> Vec<String> {
     let [a, b, c, d, e, f, g, h, ..] = function.0;
     let mut seed = u64::from_le_bytes([a, b, c, d, e, f, g, h]);
     let random = (0..RANDOM_KEYS).map(|number| {

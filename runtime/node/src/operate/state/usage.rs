@@ -15,6 +15,7 @@ use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
 
 use crate::access::{ClusterAction, Identity, check_access};
+use crate::cluster::builds;
 use crate::cluster::peers::RpcError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -39,11 +40,23 @@ pub struct StateUsage {
 }
 
 /// Checks that `spec` would not make existing state unreachable by changing key placement, such as the shard
-/// function or the key source.
+/// function or the key source. A new function that [can be compared](is_comparable) passes, because it is
+/// checked when it is committed.
 ///
 /// Fails with `refused` if it would, and with `not-confirmed` if some shards cannot be checked now.
 pub async fn check_placement(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
+    if is_comparable(&server.cluster.view(), name, spec)
+        && builds::wait_for_level(&server.cluster, features::FUNCTION_LOCKS).await.is_ok()
+    {
+        return Ok(());
+    }
     check_no_state(server, name, spec, 0).await
+}
+
+/// Returns whether the workload uses object scope, and `spec` changes no part of its placement but the shard
+/// function.
+pub fn is_comparable(view: &View, name: &str, spec: &WorkloadSpec) -> bool {
+    current_placement(view, name).is_some_and(|current| current.is_comparable_with(spec.placement()))
 }
 
 /// Like [`check_placement`], but the check holds until `change` takes effect: a write by the workload in the
@@ -82,10 +95,7 @@ async fn check_no_state(
     let Some((before, after)) = placement_change(&view, name, spec) else { return Ok(()) };
     let StateUsage { with_state, unknown, .. } = collect_usage_since(server, &view, name, since_index).await;
     if !with_state.is_empty() {
-        let advice = match after == format!("`--state-scope {}`", StateScope::Object) {
-            true => "To convert its state to object scope, see `shardloom to-objects --help`",
-            false => "Keep the previous setting, or deploy under another name",
-        };
+        let advice = advice(&view, name, spec);
         return Err(Problem::new(
             Code::Refused,
             format!(
@@ -109,6 +119,24 @@ async fn check_no_state(
     Ok(())
 }
 
+/// Explains how to proceed when state prevents a change of placement.
+fn advice(view: &View, name: &str, spec: &WorkloadSpec) -> &'static str {
+    let current = current_placement(view, name);
+    let has_shard_scope = current.is_some_and(|current| current.state_scope == StateScope::Shard);
+    if has_shard_scope && spec.state_scope == StateScope::Object {
+        "To convert its state to object scope, see `shardloom to-objects --help`"
+    } else if has_shard_scope && current.is_some_and(|current| current.shard_function != spec.shard_function) {
+        "With shard scope, rows do not record the keys that they belong to, so not even a rebuilt function \
+         can be checked against them. Omit the shard function to keep the current one, deploy under another \
+         name, or convert the workload to object scope (`shardloom to-objects --help`)"
+    } else if is_comparable(view, name, spec) {
+        "Once all nodes are upgraded, a function that moves no object is accepted. Until then, omit the \
+         shard function to keep the current one"
+    } else {
+        "Keep the previous setting, or deploy under another name"
+    }
+}
+
 /// Returns the key source of the workload's most recent HTTP component. A shard handler gets its keys from
 /// the caller, so deploying one does not change where those keys are.
 fn last_key_from<'a>(view: &View, workload: &'a Workload) -> Option<&'a KeyFrom> {
@@ -117,10 +145,10 @@ fn last_key_from<'a>(view: &View, workload: &'a Workload) -> Option<&'a KeyFrom>
     later_versions.filter_map(|version| version.spec.http.as_ref()).map(|http| &http.key_from).next()
 }
 
-/// Describes the current key placement and the one that `spec` would use. Returns `None` if no key would
-/// move.
-fn placement_change(view: &View, name: &str, spec: &WorkloadSpec) -> Option<(String, String)> {
-    let before = match view.workloads.get(name) {
+/// Returns the placement of a workload's state, even if the workload is undeployed. Returns `None` if the
+/// name is new or its state was deleted.
+pub fn current_placement<'a>(view: &'a View, name: &str) -> Option<KeyPlacement<'a>> {
+    Some(match view.workloads.get(name) {
         Some(workload) => {
             let placement = workload.spec.placement();
             KeyPlacement {
@@ -133,8 +161,13 @@ fn placement_change(view: &View, name: &str, spec: &WorkloadSpec) -> Option<(Str
             key_from: view.undeployed_key_sources.get(name),
             state_scope: view.undeployed_scope(name),
         },
-    };
-    let after = spec.placement();
+    })
+}
+
+/// Describes the current key placement and the one that `spec` would use. Returns `None` if no key would
+/// move.
+fn placement_change(view: &View, name: &str, spec: &WorkloadSpec) -> Option<(String, String)> {
+    let (before, after) = (current_placement(view, name)?, spec.placement());
     if before.is_compatible_with(after) {
         return None;
     }

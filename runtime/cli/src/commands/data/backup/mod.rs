@@ -186,7 +186,9 @@ fn save_shards(
             return Ok((saved_shards, names));
         }
         bars::print_above(
-            "shardloom: state was deleted or restored, or the backup expired: starting over".into(),
+            "shardloom: state was deleted or restored, a shard function was replaced, or the backup expired: \
+             starting over"
+                .into(),
         );
     }
     bail!(

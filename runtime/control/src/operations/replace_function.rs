@@ -1,0 +1,151 @@
+//! Replaces the shard function of a workload that has objects.
+//!
+//! ```text
+//! Lock --> (the owners run the new function on all stored keys) --> Commit
+//! ```
+//!
+//! The invariant: while a lock holds, the workload writes only for keys that both functions map to the same
+//! shard. A lock is a [`SetMovable`](super::SetMovable) mark with that exception, so a call that writes for
+//! any other key clears it first. So does every change of the workload's versions or state. A lock never
+//! blocks anything, which is why an interrupted deploy needs no cleanup.
+
+use serde::{Deserialize, Serialize};
+use shardloom_protocol::digest::Digest;
+use shardloom_protocol::workload::StateScope;
+
+use crate::command::ControlCommand;
+use crate::features;
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation};
+use crate::outcome::{ControlOutcome, ControlRejection};
+use crate::state::ControlState;
+
+/// A step of a shard function's replacement.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplaceFunction {
+    /// Takes a [`FunctionLock`], in place of any earlier one.
+    Lock { name: String, candidate: Option<Digest>, until: u64 },
+    /// Gives all versions the new function, and applies a deploy, canary or rollback that uses it.
+    Commit {
+        /// The index of the `Lock` entry. The commit is rejected unless that lock still holds.
+        lock: u64,
+        change: Box<ControlCommand>,
+    },
+}
+
+/// Restricts a workload's writes while a new shard function is compared with the current one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FunctionLock {
+    /// The index of the entry that took the lock.
+    pub index: u64,
+    /// The new function, or `None` for the built-in one.
+    pub candidate: Option<Digest>,
+    /// The time after which any write releases the lock, in milliseconds since 1970. It only limits how long
+    /// an interrupted deploy makes writes evaluate two functions.
+    pub until: u64,
+}
+
+impl Operation for ReplaceFunction {
+    fn level(&self) -> FormatLevel {
+        match self {
+            ReplaceFunction::Lock { .. } => features::FUNCTION_LOCKS,
+            ReplaceFunction::Commit { change, .. } => change.level().max(features::FUNCTION_LOCKS),
+        }
+    }
+
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        context: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
+        match self {
+            ReplaceFunction::Lock { name, candidate, until } => {
+                state.lock_function(name, FunctionLock { index: context.index, candidate: *candidate, until: *until })
+            }
+            ReplaceFunction::Commit { lock, change } => state.commit_function(context, *lock, change),
+        }
+    }
+
+    fn workload(&self) -> Option<&str> {
+        match self {
+            ReplaceFunction::Lock { name, .. } => Some(name),
+            ReplaceFunction::Commit { change, .. } => change.operation().workload(),
+        }
+    }
+
+    fn changes_access(&self) -> bool {
+        matches!(self, ReplaceFunction::Commit { .. })
+    }
+
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        let ReplaceFunction::Commit { change, .. } = self else { return None };
+        let (summary, component) = change.operation().audit_summary()?;
+        Some((format!("{summary}, with a new shard function for all versions"), component))
+    }
+}
+
+impl From<ReplaceFunction> for ControlCommand {
+    fn from(step: ReplaceFunction) -> ControlCommand {
+        ControlCommand::ReplaceFunction(Box::new(step))
+    }
+}
+
+impl ControlState {
+    /// Returns a workload's lock, if it holds.
+    pub fn function_lock(&self, name: &str) -> Option<FunctionLock> {
+        self.function_locks.get(name).copied().filter(|lock| self.movable.get(name) == Some(&lock.index))
+    }
+
+    fn lock_function(&mut self, name: &str, lock: FunctionLock) -> Result<ControlOutcome, ControlRejection> {
+        match self.placement(name).map(|placement| placement.state_scope) {
+            None => return Err(ControlRejection::UnknownWorkload { name: name.to_owned() }),
+            Some(StateScope::Shard) => return Err(ControlRejection::KeysStay { name: name.to_owned() }),
+            Some(StateScope::Object) => {}
+        }
+        self.function_locks.retain(|other, lock| self.movable.get(other) == Some(&lock.index));
+        self.function_locks.insert(name.to_owned(), lock);
+        self.movable.insert(name.to_owned(), lock.index);
+        Ok(ControlOutcome::Done)
+    }
+
+    fn commit_function(
+        &mut self,
+        context: &mut ApplyContext,
+        lock_index: u64,
+        change: &ControlCommand,
+    ) -> Result<ControlOutcome, ControlRejection> {
+        let name = match change {
+            ControlCommand::DeployWorkload(deploy) => &deploy.name,
+            ControlCommand::DeployOnLabels(deploy) => &deploy.name,
+            ControlCommand::ChangeVersion(change) => &change.name,
+            _ => {
+                let reason = "invalid nested entry in a shard function change".into();
+                return Err(ControlRejection::Malformed { reason });
+            }
+        };
+        // A restore of the whole cluster writes rows without clearing the mark.
+        let is_ours = |lock: &FunctionLock| {
+            lock.index == lock_index && self.admin_operations.unlocked_at(name) < lock_index
+        };
+        let Some(lock) = self.function_lock(name).filter(is_ours) else {
+            return Err(ControlRejection::KeysStay { name: name.clone() });
+        };
+        // The change sees the new function, so its own checks reject any other difference in placement.
+        let (workload, left_by) = (self.workloads.get(name).cloned(), self.left_by.get(name).copied());
+        self.workloads.entry(name.clone()).and_modify(|workload| workload.set_shard_function(lock.candidate));
+        self.left_by.entry(name.clone()).and_modify(|function| *function = lock.candidate);
+        let outcome = change.operation().apply(self, context);
+        if outcome.is_ok() {
+            self.function_locks.remove(name);
+            // A backup records one function, but could contain objects that only the other one finds.
+            self.supersede_backups(context.index);
+        } else {
+            self.workloads.extend(workload.map(|workload| (name.clone(), workload)));
+            self.left_by.extend(left_by.map(|function| (name.clone(), function)));
+        }
+        outcome
+    }
+}
+
+#[cfg(test)]
+mod tests;
