@@ -162,7 +162,8 @@ mod tests {
     fn null_function_differs_from_omitted_one() {
         let digest = "07".repeat(32);
         for (field, is_named) in [("", false), (r#","shard_function":null"#, true)] {
-            let manifest: Manifest = serde_json::from_str(&format!(r#"{{"component":"{digest}"{field}}}"#)).unwrap();
+            let manifest: Manifest =
+                serde_json::from_str(&format!(r#"{{"component":"{digest}"{field}}}"#)).unwrap();
             assert_eq!(manifest.names_shard_function(), is_named);
             let text = serde_json::to_string(&manifest).unwrap();
             assert_eq!(serde_json::from_str::<Manifest>(&text).unwrap(), manifest);

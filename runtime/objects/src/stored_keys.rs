@@ -57,9 +57,12 @@ impl KeyScan {
     pub fn objects(shard: ShardId) -> KeyScan {
         let prefixes: [&[u8]; 7] =
             [&[TIMERS], &[PENDING], &[DEAD_LETTER], &ERASED, &HEADS, &WATCHED, &[RowKind::ObjectValue as u8]];
-        let keyed = prefixes.map(|prefix| (KeySource::RowKey { offset: prefix.len(), shard }, range_of(prefix)));
-        let others =
-            [(KeySource::Sender(shard), range_of(&[OUTBOX])), (KeySource::Record, range_of(&[RowKind::Reply as u8]))];
+        let keyed =
+            prefixes.map(|prefix| (KeySource::RowKey { offset: prefix.len(), shard }, range_of(prefix)));
+        let others = [
+            (KeySource::Sender(shard), range_of(&[OUTBOX])),
+            (KeySource::Record, range_of(&[RowKind::Reply as u8])),
+        ];
         KeyScan { ranges: keyed.into_iter().chain(others).collect(), ..KeyScan::default() }
     }
 
@@ -67,7 +70,8 @@ impl KeyScan {
     pub fn messages_to(receiver: &str) -> KeyScan {
         let outbox = KeySpace::outbox(receiver).key(&[]);
         // A message moves from the outbox to the retained rows, so the outbox is read first.
-        let ranges = [RETAINED, OUTBOX].map(|kind| (KeySource::Receiver, range_of(&[&[kind], &outbox[1..]].concat())));
+        let ranges =
+            [RETAINED, OUTBOX].map(|kind| (KeySource::Receiver, range_of(&[&[kind], &outbox[1..]].concat())));
         KeyScan { ranges: ranges.into(), ..KeyScan::default() }
     }
 
@@ -106,7 +110,9 @@ impl KeyScan {
                 let key = row[offset..].split(|byte| *byte == 0).next()?;
                 Some(StoredKey { key: str::from_utf8(key).ok()?.to_owned(), shard })
             }
-            KeySource::Sender(shard) => Some(StoredKey { key: decode::<SentMessage>(value).ok()?.from, shard }),
+            KeySource::Sender(shard) => {
+                Some(StoredKey { key: decode::<SentMessage>(value).ok()?.from, shard })
+            }
             KeySource::Receiver => {
                 let shard = Some(Channel::from_row(row)?.0.shard).filter(|shard| *shard != UNROUTABLE)?;
                 Some(StoredKey { key: decode::<SentMessage>(value).ok()?.to, shard })
@@ -162,8 +168,13 @@ mod tests {
     fn sent(state: &mut MemoryState, from: &str, (workload, shard, to): (&str, ShardId, &str)) -> Bytes {
         let name = MessageName::new(AllRules, Epoch(1), Position(0), state.0.len() as u32);
         let row = Channel { workload, shard, origin: 0 }.row(name);
-        let message =
-            SentMessage { from: from.into(), to: to.into(), method: String::new(), body: Bytes::new(), known: 0 };
+        let message = SentMessage {
+            from: from.into(),
+            to: to.into(),
+            method: String::new(),
+            body: Bytes::new(),
+            known: 0,
+        };
         state.0.insert(row.clone(), encode(&message).unwrap().into());
         row
     }
@@ -218,7 +229,9 @@ mod tests {
     #[test]
     fn lists_receivers_of_one_workload() {
         let mut state = MemoryState::default();
-        for receiver in [("w", ShardId(1), "a"), ("w", UNROUTABLE, "b"), ("x", SHARD, "c"), ("ww", SHARD, "d")] {
+        for receiver in
+            [("w", ShardId(1), "a"), ("w", UNROUTABLE, "b"), ("x", SHARD, "c"), ("ww", SHARD, "d")]
+        {
             sent(&mut state, "sender", receiver);
         }
         let row = sent(&mut state, "sender", ("w", ShardId(2), "retained"));

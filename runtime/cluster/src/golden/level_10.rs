@@ -2,7 +2,9 @@
 
 use shardloom_control::admin_operations::{EndReason, Invocation};
 use shardloom_control::level::FormatLevel;
-use shardloom_control::operations::{AdminStep, FirstStep, FunctionLock, RaiseLevel, RetainForBackup, StartConversion};
+use shardloom_control::operations::{
+    AdminStep, FirstStep, FunctionLock, RaiseLevel, RetainForBackup, StartConversion,
+};
 use shardloom_control::{ControlCommand, RestoreChange};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;

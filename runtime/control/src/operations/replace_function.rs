@@ -59,9 +59,10 @@ impl Operation for ReplaceFunction {
         context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         match self {
-            ReplaceFunction::Lock { name, candidate, until } => {
-                state.lock_function(name, FunctionLock { index: context.index, candidate: *candidate, until: *until })
-            }
+            ReplaceFunction::Lock { name, candidate, until } => state.lock_function(
+                name,
+                FunctionLock { index: context.index, candidate: *candidate, until: *until },
+            ),
             ReplaceFunction::Commit { lock, change } => state.commit_function(context, *lock, change),
         }
     }

@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Manage objects", &["objects", "state", "erase", "timers", "messages", "pause", "resume", "to-objects"]),
     ("Monitor", &["status", "health", "logs", "events", "audit"]),
     ("Manage the cluster", &["node", "nodes", "endpoints", "settings", "step-down"]),
-    ("Place shards", &["shards", "why", "plan", "rebalance", "weigher"]),
+    ("Place shards", &["shards", "why", "plan", "rebalance", "weigher", "shard-function"]),
     ("Back up and recover", &["backup", "restore", "operations", "repair"]),
     ("Access and setup", &["login", "token", "certificates", "completion"]),
 ];

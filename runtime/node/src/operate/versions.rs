@@ -100,7 +100,8 @@ async fn commit_change(
     let command = ControlCommand::ChangeVersion(change);
     let receipt = match target {
         Some(target) => {
-            activation::check(server, authorization, &server.cluster.view(), name, target, &no_labels).await?;
+            activation::check(server, authorization, &server.cluster.view(), name, target, &no_labels)
+                .await?;
             commit::write(server, authorization, name, target, command).await?.entry
         }
         None => server.cluster.write_and_await_all_nodes(authorization, command).await?,

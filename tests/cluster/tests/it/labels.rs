@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use shardloom_harness::{ClusterOptions, artefacts};
 use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
+use shardloom_harness::{ClusterOptions, artefacts};
 
 use crate::cli_feedback::at_terminal;
 use crate::upgrades::wait_for_latest_format_level;

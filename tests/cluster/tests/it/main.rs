@@ -56,6 +56,7 @@ mod replica_moves;
 mod secrets;
 mod shard_function_race;
 mod shard_function_rebuild;
+mod shard_function_try;
 mod slow_link;
 mod sockets;
 mod streaming;

@@ -78,7 +78,10 @@ fn rebuild_applies_to_all_versions_under_load() {
                 Ok(())
             })?;
             for number in (0..count).step_by(7) {
-                ensure!(call(cluster, "w", &key(client, number), "get", "")? == "-1", "object {number} is lost");
+                ensure!(
+                    call(cluster, "w", &key(client, number), "get", "")? == "-1",
+                    "object {number} is lost"
+                );
             }
         }
 
@@ -133,7 +136,10 @@ fn every_kind_of_object_prevents_a_move() {
 
         cluster.deploy("timed", "shared", &["--shard-function", &old])?;
         call(cluster, "shared", "a", "add", "1")?;
-        expect_rejection(cluster.deploy("timed", "shared", &["--shard-function", &rebuilt]), "With shard scope")
+        expect_rejection(
+            cluster.deploy("timed", "shared", &["--shard-function", &rebuilt]),
+            "With shard scope",
+        )
     });
 }
 

@@ -40,7 +40,8 @@ pub(super) fn announce(client: &Client, name: &str, labels: &Labels, mode: Promp
         (_, 0) => format!("only nodes with {texts} may own shards from now on. No shard has to move"),
         _ => format!("{moving} of {total} shards will move to the {labelled_count} node(s) with {texts}"),
     };
-    let notice = format!("--require-label applies to all workloads, because they share the same shards: {effect}.");
+    let notice =
+        format!("--require-label applies to all workloads, because they share the same shards: {effect}.");
     if mode == PromptMode::Interactive && (moving > 0 || nodes.is_empty()) {
         return prompt::confirm(&notice);
     }

@@ -2,6 +2,7 @@
 
 pub(super) mod plan;
 pub(super) mod rebalance;
+pub(super) mod shard_function;
 pub(super) mod shards;
 pub(super) mod weigher;
 pub(super) mod why;

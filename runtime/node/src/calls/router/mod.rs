@@ -362,7 +362,8 @@ impl CallRouter {
             return Ok(shard);
         }
         let shard = self.shard_for_key(view, workload, &route_state.call.request.key).await?;
-        if route_state.attempt == Attempt::Repeated && route_state.shard.is_some_and(|(_, old)| old != shard) {
+        if route_state.attempt == Attempt::Repeated && route_state.shard.is_some_and(|(_, old)| old != shard)
+        {
             // Only the old shard's log knows whether the earlier attempt was executed.
             let message = format!("a new shard function of {} moved the key", workload.name);
             return Err(Problem::new(Code::Resharding, message));

@@ -213,7 +213,8 @@ impl CallContext<'_> {
             // If anything has changed, check again at the moment the write becomes visible. A deploy that
             // asks this node whether the workload has state then either sees the write, or is seen here.
             let is_placed = || {
-                *view_changes.borrow() == change_count || self.has_same_placement(&view, &self.services.cluster.view())
+                *view_changes.borrow() == change_count
+                    || self.has_same_placement(&view, &self.services.cluster.view())
             };
             // A query that is registered after this check reads after the batch.
             let must_wait = || {

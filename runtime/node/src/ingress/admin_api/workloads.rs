@@ -139,8 +139,16 @@ pub async fn deploy(server: Arc<NodeServer>, request: AdminRequest<(), Manifest>
     let (name, Manifest { spec, canary, require_labels, .. }) = (request.parameter, request.body);
     let component = spec.component;
     let rollout = canary.map_or(Rollout::All, Rollout::Canary);
-    let outcome =
-        deploy::deploy(&server, &request.authorization, &name, spec, function, rollout, require_labels.clone()).await?;
+    let outcome = deploy::deploy(
+        &server,
+        &request.authorization,
+        &name,
+        spec,
+        function,
+        rollout,
+        require_labels.clone(),
+    )
+    .await?;
     Ok(Deploy {
         name,
         version: outcome.version,

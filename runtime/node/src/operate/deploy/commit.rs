@@ -49,8 +49,10 @@ pub async fn write(
         return write_if_stateless(server, authorization, name, spec, change).await;
     }
     // Without state, earlier versions keep their function, so that a rollback can undo a bad first choice.
-    let is_canary =
-        matches!(change, ControlCommand::ChangeVersion(ChangeVersion { change: VersionChange::Canary { .. }, .. }));
+    let is_canary = matches!(
+        change,
+        ControlCommand::ChangeVersion(ChangeVersion { change: VersionChange::Canary { .. }, .. })
+    );
     if !is_canary && usage::collect_usage(server, &view, name).await.with_state.is_empty() {
         match write_if_stateless(server, authorization, name, spec, change.clone()).await {
             // The first write came in between, or a shard is unavailable for now.
@@ -88,8 +90,10 @@ async fn replace_function(
         let lock = server.cluster.write(authorization, lock.into()).await?.index;
         let view = server.cluster.view_when(|view| view.applied >= lock, deadline).await;
         let current = usage::current_placement(&view, name).and_then(|placement| placement.shard_function);
-        let request = ComparisonRequest { workload: name.to_owned(), current, candidate, lock, shards: Vec::new() };
-        let is_locked = || server.cluster.view().function_locks.get(name).is_some_and(|held| held.index == lock);
+        let request =
+            ComparisonRequest { workload: name.to_owned(), current, candidate, lock, shards: Vec::new() };
+        let is_locked =
+            || server.cluster.view().function_locks.get(name).is_some_and(|held| held.index == lock);
         let problem = match check_objects(server, authorization, &request, deadline).await {
             Ok(notes) => {
                 let commit = ReplaceFunction::Commit { lock, change: Box::new(change.clone()) };

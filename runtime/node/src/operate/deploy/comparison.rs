@@ -113,7 +113,10 @@ async fn compare_on(
 }
 
 /// Compares those of the requested shards that this node serves. Errors are human-readable messages.
-pub async fn compare_local(server: &NodeServer, request: &ComparisonRequest) -> Result<ComparisonReport, String> {
+pub async fn compare_local(
+    server: &NodeServer,
+    request: &ComparisonRequest,
+) -> Result<ComparisonReport, String> {
     // From here on, every write on this node checks its own keys.
     let is_locked = |view: &View| view.applied >= request.lock;
     let view = server.cluster.view_when(is_locked, Instant::now() + APPLY_TIMEOUT).await;

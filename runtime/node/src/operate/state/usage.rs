@@ -125,7 +125,8 @@ fn advice(view: &View, name: &str, spec: &WorkloadSpec) -> &'static str {
     let has_shard_scope = current.is_some_and(|current| current.state_scope == StateScope::Shard);
     if has_shard_scope && spec.state_scope == StateScope::Object {
         "To convert its state to object scope, see `shardloom to-objects --help`"
-    } else if has_shard_scope && current.is_some_and(|current| current.shard_function != spec.shard_function) {
+    } else if has_shard_scope && current.is_some_and(|current| current.shard_function != spec.shard_function)
+    {
         "With shard scope, rows do not record the keys that they belong to, so not even a rebuilt function \
          can be checked against them. Omit the shard function to keep the current one, deploy under another \
          name, or convert the workload to object scope (`shardloom to-objects --help`)"

@@ -1,0 +1,123 @@
+//! Compiles a shard function as a node would, and runs it on this machine.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+use anyhow::{Context, bail};
+use shardloom_api::components::DOWNLOAD;
+use shardloom_host::{Compiler, Host, HostOptions, ShardFunction, World, inspect, parallelism};
+use shardloom_protocol::digest::Digest;
+use shardloom_sharding::key::shard_of_str;
+use tempfile::TempDir;
+
+use super::distribution::KeyResult;
+use crate::client::{Client, LONG_TIMEOUT};
+use crate::commands::deployment::deploy::is_built_in;
+use crate::progress;
+
+/// The number of failures after which the remaining keys are skipped. Each can take 10 ms of fuel.
+const FAILURES_MAX: usize = 1_000;
+/// The number of keys between two updates of the progress bar.
+const PROGRESS_KEYS: usize = 1_000;
+
+/// A function that is ready to run.
+pub(super) enum LocalFunction {
+    BuiltIn,
+    Component { function: ShardFunction, _host: Host, _directory: TempDir },
+}
+
+impl LocalFunction {
+    /// Loads the function that a command-line argument names.
+    pub(super) fn open(path: &Path) -> anyhow::Result<LocalFunction> {
+        if is_built_in(path) {
+            return Ok(LocalFunction::BuiltIn);
+        }
+        let bytes = std::fs::read(path).with_context(|| path.display().to_string())?;
+        LocalFunction::compile(&bytes).with_context(|| path.display().to_string())
+    }
+
+    /// Loads a function that the cluster stores, or the built-in one for `None`.
+    pub(super) fn download(client: &Client, digest: Option<Digest>) -> anyhow::Result<LocalFunction> {
+        let Some(digest) = digest else { return Ok(LocalFunction::BuiltIn) };
+        let (path, mut bytes) = (DOWNLOAD.target(&digest.to_string(), &()), Vec::new());
+        client
+            .download(&path, LONG_TIMEOUT, &mut bytes)
+            .context("cannot download the current shard function")?;
+        LocalFunction::compile(&bytes).context("cannot load the current shard function")
+    }
+
+    fn compile(bytes: &[u8]) -> anyhow::Result<LocalFunction> {
+        if let Some(world) = inspect(bytes)?.world.filter(|world| *world != World::ShardFunction) {
+            bail!("this component is a {world}, not a {}", World::ShardFunction);
+        }
+        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let mut options = HostOptions::new(directory.path(), Compiler::current_exe()?);
+        options.shard_function_instances = parallelism();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let spinner = progress::spinner("compiling the shard function");
+        let result = runtime.block_on(async {
+            let host = Host::new(options)?;
+            let digest = host.admit(bytes).await?.digest;
+            anyhow::Ok((host.shard_function(&digest).await?, host))
+        });
+        spinner.finish_and_clear();
+        let (function, host) = result?;
+        Ok(LocalFunction::Component { function, _host: host, _directory: directory })
+    }
+
+    /// Returns the component's digest, or `None` for the built-in function.
+    pub(super) fn digest(&self) -> Option<Digest> {
+        match self {
+            LocalFunction::BuiltIn => None,
+            LocalFunction::Component { function, .. } => Some(Digest(function.digest().0)),
+        }
+    }
+
+    /// Returns a warning if the function fails the trial call that every deploy makes.
+    pub(super) fn deploy_warning(&self) -> Option<String> {
+        let error = self.shard_of("", 1).err()?;
+        Some(format!(
+            "a deploy would reject this function, because it fails on the empty key with 1 shard: {error}"
+        ))
+    }
+
+    /// Runs the function on all cores, and returns one result per key, in order.
+    pub(super) fn run<'a>(&self, keys: &'a [String], shard_count: u32) -> Vec<(&'a str, KeyResult)> {
+        let (bar, failures) = (progress::count("keys", keys.len() as u64), AtomicUsize::new(0));
+        let evaluate = |key: &str| {
+            if failures.load(Ordering::Relaxed) >= FAILURES_MAX {
+                return KeyResult::Skipped;
+            }
+            self.shard_of(key, shard_count).map(KeyResult::Shard).unwrap_or_else(|error| {
+                failures.fetch_add(1, Ordering::Relaxed);
+                KeyResult::Failed(error.into())
+            })
+        };
+        let mut results: Vec<_> = keys.iter().map(|key| (key.as_str(), KeyResult::Skipped)).collect();
+        thread::scope(|scope| {
+            for share in results.chunks_mut(keys.len().div_ceil(parallelism()).max(1)) {
+                let (bar, evaluate) = (&bar, &evaluate);
+                scope.spawn(move || {
+                    for chunk in share.chunks_mut(PROGRESS_KEYS) {
+                        for (key, result) in &mut *chunk {
+                            *result = evaluate(key);
+                        }
+                        bar.inc(chunk.len() as u64);
+                    }
+                });
+            }
+        });
+        bar.finish_and_clear();
+        results
+    }
+
+    fn shard_of(&self, key: &str, shard_count: u32) -> Result<u32, String> {
+        match self {
+            LocalFunction::BuiltIn => Ok(shard_of_str(key, shard_count).0),
+            LocalFunction::Component { function, .. } => {
+                function.shard_of(key, shard_count).map_err(|error| error.to_string())
+            }
+        }
+    }
+}

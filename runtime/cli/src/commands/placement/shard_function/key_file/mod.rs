@@ -1,0 +1,142 @@
+//! Reads keys from a file as editors, shells and spreadsheets save it: one key per line, or a column of a
+//! [`table`]. Every guess about the file's layout is reported in a note.
+
+mod table;
+
+use std::io::{self, Read};
+use std::path::Path;
+use std::str::FromStr;
+
+use anyhow::{Context, bail, ensure};
+use shardloom_api::text;
+
+/// The largest key file, which holds tens of millions of keys. The file and its keys must fit in memory.
+const FILE_BYTES_MAX: u64 = 2 << 30;
+/// Header names that identify a first row as a header, in lower case.
+const HEADER_NAMES: [&str; 4] = ["key", "keys", "id", "name"];
+
+/// A column of a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Column {
+    Name(String),
+    /// Starts at 0.
+    Index(usize),
+}
+
+impl FromStr for Column {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Column, &'static str> {
+        match text.trim().parse::<usize>() {
+            Ok(0) => Err("column numbers start at 1"),
+            Ok(number) => Ok(Column::Index(number - 1)),
+            Err(_) if text.trim().is_empty() => Err("expected a column's name or number"),
+            Err(_) => Ok(Column::Name(text.to_owned())),
+        }
+    }
+}
+
+/// The user's description of a key file.
+#[derive(Debug, Default)]
+pub(super) struct KeyFormat {
+    pub(super) column: Option<Column>,
+    pub(super) has_header: Option<bool>,
+}
+
+/// The contents of a key file.
+#[derive(Debug, Default)]
+pub(super) struct KeyList {
+    /// Sorted and distinct, once the whole file is read.
+    pub(super) keys: Vec<String>,
+    pub(super) notes: Vec<String>,
+}
+
+/// Reads a file, or standard input for `-`. Fails if it contains no key.
+pub(super) fn read(path: &Path, format: &KeyFormat) -> anyhow::Result<KeyList> {
+    let is_stdin = path.as_os_str() == "-";
+    let read_keys = || {
+        let input: Box<dyn Read> =
+            if is_stdin { Box::new(io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
+        let mut bytes = Vec::new();
+        input.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+        ensure!(
+            bytes.len() as u64 <= FILE_BYTES_MAX,
+            "the input exceeds {FILE_BYTES_MAX} bytes: use a sample of it"
+        );
+        let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+        parse(bytes, extension == "csv" || extension == "tsv", format)
+    };
+    read_keys()
+        .with_context(|| if is_stdin { "standard input".to_owned() } else { path.display().to_string() })
+}
+
+fn parse(bytes: Vec<u8>, is_table: bool, format: &KeyFormat) -> anyhow::Result<KeyList> {
+    let text = decode(bytes)?;
+    let is_quoted = |line: &str| line.len() >= 2 && line.starts_with('"') && line.ends_with('"');
+    let mut list = if is_table || format.column.is_some() || lines(&text).all(is_quoted) {
+        table::read_column(&text, format)?
+    } else {
+        read_lines(&text, format.has_header)
+    };
+    ensure!(!list.keys.is_empty(), "found no keys");
+    let listed = list.keys.len();
+    list.keys.sort_unstable();
+    list.keys.dedup();
+    if listed > list.keys.len() {
+        list.notes.push(format!("ignored {} duplicate key(s)", listed - list.keys.len()));
+    }
+    Ok(list)
+}
+
+/// Decodes the file, and converts its line endings to `\n`.
+fn decode(mut bytes: Vec<u8>) -> anyhow::Result<String> {
+    match bytes[..] {
+        [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
+            bail!("this is a spreadsheet or an archive: export the keys as CSV")
+        }
+        // UTF-16 without a byte order mark.
+        [1..=255, 0, ..] => drop(bytes.splice(..0, [0xff, 0xfe])),
+        [0, 1..=255, ..] => drop(bytes.splice(..0, [0xfe, 0xff])),
+        _ => {}
+    }
+    let text = text::decode(&bytes).with_context(|| {
+        let valid = str::from_utf8(&bytes).err().map_or(0, |error| error.valid_up_to());
+        format!("line {}", 1 + bytes[..valid].iter().filter(|byte| **byte == b'\n').count())
+    })?;
+    ensure!(!text.contains('\0'), "this is not a text file, because it contains NUL bytes: save it as UTF-8");
+    // DOS programs end a file with 0x1a.
+    Ok(text.trim_end_matches('\u{1a}').replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+fn read_lines(text: &str, has_header: Option<bool>) -> KeyList {
+    let (mut list, mut keys) = (KeyList::default(), lines(text).peekable());
+    if let Some(header) = keys.next_if(|first| has_header.unwrap_or_else(|| is_header_name(first))) {
+        list.notes.push(header_note(header));
+    }
+    list.keys = keys.map(str::to_owned).collect();
+    if table::has_columns(text) {
+        list.notes.push("each whole line was read as a key. If the file has columns, pass --column".into());
+    }
+    list
+}
+
+/// Returns the lines that are not blank, trimmed.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(trim).filter(|line| !line.is_empty())
+}
+
+/// Removes spaces and invisible characters, such as the byte order marks of concatenated files.
+fn trim(text: &str) -> &str {
+    text.trim_matches(|letter: char| letter.is_whitespace() || matches!(letter, '\u{feff}' | '\u{200b}'))
+}
+
+fn is_header_name(cell: &str) -> bool {
+    HEADER_NAMES.iter().any(|name| cell.eq_ignore_ascii_case(name))
+}
+
+fn header_note(header: &str) -> String {
+    format!("skipped the header {header:?}. If it is a key, pass --header false")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,138 @@
+//! `shardloom shard-function try`: runs a shard function over a user's keys, on this machine.
+//!
+//! The keys come from a [`key_file`] or from a [`workload`]. [`function`] runs the function, [`distribution`]
+//! summarizes its results, and [`report`] formats them.
+
+mod distribution;
+mod function;
+mod key_file;
+mod report;
+mod workload;
+
+use std::path::PathBuf;
+
+use anyhow::{Context, ensure};
+use clap::{ArgGroup, Args, Subcommand};
+use shardloom_api::status::STATUS;
+use shardloom_sharding::map::SHARD_COUNT_MAX;
+
+use self::distribution::Distribution;
+use self::function::LocalFunction;
+use self::key_file::{Column, KeyFormat};
+use crate::global::Global;
+
+/// Test a shard function before you deploy it.
+#[derive(Args)]
+#[command(after_help = "Example:
+  shardloom shard-function try by-tenant.wasm --keys keys.txt --shards 64")]
+pub struct ShardFunction {
+    #[command(subcommand)]
+    action: ShardFunctionAction,
+}
+
+#[derive(Subcommand)]
+enum ShardFunctionAction {
+    Try(Trial),
+}
+
+/// Show how a shard function distributes your keys.
+///
+/// Prints a histogram, the fullest shards, and any keys on which the function fails, and warns about heavy
+/// skew. The function runs on this machine with a node's limits, and nothing in the cluster changes. With
+/// `--keys` and `--shards`, no cluster is needed. Exits with 1 if the function fails on any key.
+#[derive(Args)]
+#[command(group = ArgGroup::new("source").required(true), after_help = "Examples:
+  shardloom shard-function try by-tenant.wasm --keys keys.txt --shards 64
+  shardloom shard-function try built-in --keys customers.csv --column email
+  shardloom shard-function try by-tenant.wasm --workload carts --json")]
+struct Trial {
+    /// Component file, or `built-in` for the default function.
+    function: PathBuf,
+    /// File with one key per line, or a CSV file. Use `-` for standard input.
+    ///
+    /// Blank lines, duplicates and spaces around a key are ignored.
+    #[arg(long, value_name = "FILE", group = "source")]
+    keys: Option<PathBuf>,
+    /// CSV column that contains the keys, by its header or by its number, starting at 1.
+    ///
+    /// Columns can be separated by commas, semicolons, tabs or `|`.
+    #[arg(long, value_name = "NAME_OR_NUMBER", conflicts_with = "workload")]
+    column: Option<Column>,
+    /// Whether the file starts with a header row. By default, this is detected.
+    #[arg(long, value_name = "BOOL", conflicts_with = "workload")]
+    header: Option<bool>,
+    /// Use the objects of this deployed workload, and count those that would move. Requires the admin role.
+    #[arg(long, value_name = "NAME", group = "source")]
+    workload: Option<String>,
+    /// Number of shards. Defaults to the cluster's.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARD_COUNT_MAX)))]
+    shards: Option<u32>,
+}
+
+impl ShardFunction {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let ShardFunctionAction::Try(trial) = self.action;
+        let distribution = match &trial.workload {
+            Some(name) => trial.on_workload(global, name)?,
+            None => trial.on_file(global)?,
+        };
+        let json = serde_json::to_value(&distribution)?;
+        global.output().print(&json, || report::format(&distribution))?;
+        let failures = distribution.failures.count;
+        ensure!(failures == 0, "the shard function failed on {failures} key(s)");
+        Ok(())
+    }
+}
+
+impl Trial {
+    fn on_file(&self, global: &Global) -> anyhow::Result<Distribution> {
+        let path = self.keys.as_deref().context("pass --keys or --workload")?;
+        let file = key_file::read(path, &KeyFormat { column: self.column.clone(), has_header: self.header })?;
+        let shard_count = match self.shards {
+            Some(shards) => shards,
+            None => cluster_shard_count(global).context(
+                "cannot get the number of shards from a cluster; pass --shards N to work without one",
+            )?,
+        };
+        let function = LocalFunction::open(&self.function)?;
+        let mut distribution = Distribution::new(&function.run(&file.keys, shard_count), shard_count);
+        distribution.notes.extend(file.notes);
+        distribution.warnings.extend(function.deploy_warning());
+        Ok(distribution)
+    }
+
+    fn on_workload(&self, global: &Global, name: &str) -> anyhow::Result<Distribution> {
+        let client = global.client()?;
+        let deployed = workload::read(&client, name)?;
+        let shard_count = self.shards.unwrap_or(deployed.shard_count);
+        let function = LocalFunction::open(&self.function)?;
+        let results = function.run(&deployed.keys, shard_count);
+        let mut distribution = Distribution::new(&results, shard_count);
+        let current = match deployed.function {
+            digest if digest == function.digest() => None,
+            digest => Some(LocalFunction::download(&client, digest)?),
+        };
+        let before = current.as_ref().unwrap_or(&function).run(&deployed.keys, deployed.shard_count);
+        let moved = distribution::moves(&before, &results);
+        if shard_count != deployed.shard_count {
+            distribution.notes.push(format!(
+                "the cluster has {} shards. To change that, restore a backup into a new cluster",
+                deployed.shard_count
+            ));
+        } else if moved.count > 0 {
+            distribution.notes.push(format!(
+                "a deploy would reject this function. To move the objects, run `shardloom backup DIR`, then \
+                 `shardloom restore DIR --workload {name} --shard-function {name}=FILE`"
+            ));
+        }
+        distribution.moved = Some(moved);
+        distribution.warnings.extend(function.deploy_warning());
+        Ok(distribution)
+    }
+}
+
+fn cluster_shard_count(global: &Global) -> anyhow::Result<u32> {
+    let shard_count = global.client()?.read(&STATUS)?.value.shard_count;
+    ensure!(shard_count > 0, "the node did not report a shard count");
+    Ok(shard_count)
+}
