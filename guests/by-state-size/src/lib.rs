@@ -1,6 +1,6 @@
 //! A weigher: a shard weighs as much as its state.
 //!
-//! The weight is 1 plus the size in steps of 64 KiB, rounded to the nearest: disks fill evenly, and a shard does not change
+//! The weight is 1 plus the size in steps of 64 KiB, rounded to the nearest: nodes own equal amounts of state, and a shard does not change
 //! its weight with each write. What the shards do does not count.
 
 wit_bindgen::generate!({ path: "../../wit", world: "shard-weigher" });

@@ -191,6 +191,15 @@ impl ClusterHandle {
         response.await.unwrap_or(Err(PlanRejection::NotLeader))
     }
 
+    /// Passes the size of each shard's state to the planner, in bytes and in shard order. Returns whether
+    /// this node is the leader and now knows enough sizes to balance replicas.
+    pub async fn report_sizes(&self, sizes: Vec<Option<u64>>) -> bool {
+        let (reply, response) = oneshot::channel();
+        // The shell is gone only when the node is shutting down.
+        let _ = self.shell.send(ShellMessage::Sizes(sizes, reply)).await;
+        response.await.unwrap_or(false)
+    }
+
     /// Reports the problems known to this node that will not heal automatically.
     ///
     /// # Cancel safety

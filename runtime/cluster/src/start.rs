@@ -16,7 +16,7 @@ use std::time::Duration;
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::{Boot, DiskId, NodeId, Replica};
 use shardloom_sharding::plan::PlanSettings;
-use shardloom_sharding::protocol::leader::{LeaderCore, LeaderSettings};
+use shardloom_sharding::protocol::leader::{LeaderCore, LeaderSettings, SizeReports};
 use shardloom_sharding::protocol::node::NodeCore;
 use shardloom_sharding::protocol::timing::Timing;
 use shardloom_store::{DiskSpace, SpaceWatermarks, Wal, WalOptions};
@@ -131,6 +131,8 @@ pub struct ClusterOptions {
     pub space: SpaceWatermarks,
     /// The limits of the control state.
     pub limits: ControlLimits,
+    /// Whether the caller reports shard sizes with `ClusterHandle::report_sizes`.
+    pub size_reports: SizeReports,
 }
 
 /// Maximum number of peer messages queued for the shell. Beyond that, their streams are not read.
@@ -475,7 +477,7 @@ fn make_shell(
     let settings = LeaderSettings { timing, plan, moves_in_flight: MOVES_IN_FLIGHT };
     Ok(Shell::new(ShellParts {
         node: NodeCore::new(me, boot, timing, shard_count, stored_shards),
-        leader: LeaderCore::new(settings),
+        leader: LeaderCore::new(settings).with_size_reports(options.size_reports),
         logs,
         state,
         wal: wal.clone(),

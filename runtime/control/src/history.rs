@@ -3,6 +3,7 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::{Epoch, NodeId, Replica, ShardId};
@@ -94,7 +95,8 @@ pub struct EpochChange {
 /// The most recent changes of all shards, and the reasons for pending changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardHistory {
-    changes: BTreeMap<ShardId, VecDeque<EpochChange>>,
+    /// The lists are shared, because the control state is cloned to measure it and to check commands.
+    changes: BTreeMap<ShardId, Arc<VecDeque<EpochChange>>>,
     pending: BTreeMap<ShardId, Vec<ChangeReason>>,
 }
 
@@ -114,7 +116,7 @@ pub(crate) struct ProposalContext<'a> {
 impl ShardHistory {
     /// Returns the retained changes of a shard, oldest first.
     pub fn changes(&self, shard: ShardId) -> impl Iterator<Item = &EpochChange> {
-        self.changes.get(&shard).into_iter().flatten()
+        self.changes.get(&shard).into_iter().flat_map(|changes| changes.iter())
     }
 
     /// Returns the reasons for a shard's pending change.
@@ -136,7 +138,7 @@ impl ShardHistory {
         after: &Assignment,
     ) {
         let reasons = self.pending.remove(&shard).unwrap_or_default();
-        let changes = self.changes.entry(shard).or_default();
+        let changes = Arc::make_mut(self.changes.entry(shard).or_default());
         if changes.len() == CHANGES_PER_SHARD_MAX {
             changes.pop_front();
         }
@@ -224,10 +226,8 @@ fn departure_reason(replica: Replica, context: &ProposalContext<'_>) -> Option<C
 /// Returns the members that hold no replica of any shard.
 pub(crate) fn newcomers(members: &BTreeMap<NodeId, Member>, map: &ShardMap) -> BTreeSet<NodeId> {
     let mut newcomers: BTreeSet<NodeId> = members.keys().copied().collect();
-    for shard in map.shards() {
-        for replica in map.replicas(shard) {
-            newcomers.remove(&replica.node);
-        }
+    for holder in map.holders() {
+        newcomers.remove(&holder.replica.node);
     }
     newcomers
 }

@@ -76,8 +76,7 @@ impl ControlState {
 
     /// Returns the number of shards that have a committed replica on the node.
     pub fn committed_replica_count(&self, node: NodeId) -> u32 {
-        let map = self.shards.committed();
-        (0..map.shard_count()).filter(|&s| map.replicas(ShardId(s)).any(|r| r.node == node)).count() as u32
+        self.shards.committed().replica_count(node)
     }
 
     /// Returns the number of shards that have a committed or proposed replica on the node.

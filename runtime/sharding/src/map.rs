@@ -14,6 +14,13 @@ pub(crate) use table::{SLOTS_MAX, ShardCounts, Slot};
 /// Maximum number of shards in a cluster. This keeps a map entry in the control log to hundreds of kilobytes.
 pub const SHARD_COUNT_MAX: u32 = 65_536;
 
+/// Maximum number of shards that a map and its encoding can hold. It limits the memory that decoding
+/// allocates. It exceeds [`SHARD_COUNT_MAX`] so that the planner and the codec can be measured beyond that.
+pub const MAP_SHARDS_MAX: u32 = 2 * SHARD_COUNT_MAX;
+
+/// The number of consecutive shards that share an entry of `ShardMap::epoch_sums`.
+const BLOCK_SHARDS: usize = 64;
+
 /// Maximum number of replicas per shard. Five tolerate two failures. A row stores them inline.
 pub const REPLICAS_MAX: usize = 5;
 
@@ -80,16 +87,25 @@ impl MapRow {
 pub struct ShardMap {
     rows: Vec<MapRow>,
     table: ReplicaTable,
+    /// The wrapping sum of the epochs in each block of shards. Committed epochs only grow, so the sum changes
+    /// whenever a shard in the block does.
+    epoch_sums: Vec<u64>,
+    newest_epoch: Epoch,
 }
 
 impl ShardMap {
     /// Creates the map of a new cluster, in which no shard is assigned.
     ///
     /// # Panics
-    /// If the count is above [`SHARD_COUNT_MAX`]. The caller must check it when it creates a cluster.
+    /// If the count is above [`MAP_SHARDS_MAX`]. The caller must check it when it creates a cluster.
     pub fn new(shard_count: u32) -> ShardMap {
-        assert!(shard_count <= SHARD_COUNT_MAX, "{shard_count} shards, of at most {SHARD_COUNT_MAX}");
-        ShardMap { rows: vec![MapRow::UNSET; shard_count as usize], table: ReplicaTable::default() }
+        assert!(shard_count <= MAP_SHARDS_MAX, "{shard_count} shards, of at most {MAP_SHARDS_MAX}");
+        ShardMap {
+            rows: vec![MapRow::UNSET; shard_count as usize],
+            table: ReplicaTable::default(),
+            epoch_sums: vec![0; (shard_count as usize).div_ceil(BLOCK_SHARDS)],
+            newest_epoch: Epoch(0),
+        }
     }
 
     pub fn shard_count(&self) -> u32 {
@@ -132,6 +148,20 @@ impl ShardMap {
     #[inline]
     pub fn epoch(&self, shard: ShardId) -> Epoch {
         self.rows.get(shard.index()).map_or(Epoch(0), |row| row.epoch)
+    }
+
+    /// Returns the newest epoch that has assigned any shard, or 0 if none has.
+    pub fn newest_epoch(&self) -> Epoch {
+        self.newest_epoch
+    }
+
+    /// Returns the shards that were assigned since `earlier`, an earlier committed map of the same cluster,
+    /// in ascending order. Blocks of unchanged shards are skipped.
+    pub fn changed_since<'a>(&'a self, earlier: &'a ShardMap) -> impl Iterator<Item = ShardId> + 'a {
+        let blocks = 0..self.epoch_sums.len();
+        let blocks = blocks.filter(|block| self.epoch_sums.get(*block) != earlier.epoch_sums.get(*block));
+        let indices = blocks.flat_map(|block| block * BLOCK_SHARDS..(block + 1) * BLOCK_SHARDS);
+        indices.map(|index| ShardId(index as u32)).filter(|shard| self.epoch(*shard) != earlier.epoch(*shard))
     }
 
     /// Returns the shard's replicas: the owner's first, the others in ascending order.
@@ -203,6 +233,9 @@ impl ShardMap {
         for slot in row.slots() {
             self.table.release(*slot);
         }
+        let sum = &mut self.epoch_sums[shard.index() / BLOCK_SHARDS];
+        *sum = sum.wrapping_sub(row.epoch.0).wrapping_add(epoch.0);
+        self.newest_epoch = self.newest_epoch.max(epoch);
         *row = next;
         Ok(())
     }
@@ -214,7 +247,13 @@ impl ShardMap {
         replicas: &[Replica],
         shard_counts: &[ShardCounts],
     ) -> ShardMap {
-        ShardMap { rows, table: ReplicaTable::from_sorted(replicas, shard_counts) }
+        let mut newest_epoch = Epoch(0);
+        let mut add = |sum: u64, row: &MapRow| {
+            newest_epoch = newest_epoch.max(row.epoch);
+            sum.wrapping_add(row.epoch.0)
+        };
+        let epoch_sums = rows.chunks(BLOCK_SHARDS).map(|block| block.iter().fold(0, &mut add)).collect();
+        ShardMap { rows, table: ReplicaTable::from_sorted(replicas, shard_counts), epoch_sums, newest_epoch }
     }
 
     pub(crate) fn rows(&self) -> &[MapRow] {

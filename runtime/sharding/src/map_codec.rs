@@ -41,7 +41,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::change::Change;
 use crate::ids::{Epoch, Replica, ShardId};
 use crate::map::{
-    AssignError, MapRow, REPLICAS_MAX, SHARD_COUNT_MAX, ShardCounts, ShardMap, Slot, canonical_order,
+    AssignError, MAP_SHARDS_MAX, MapRow, REPLICAS_MAX, ShardCounts, ShardMap, Slot, canonical_order,
 };
 use columns::{COLUMNS_MAX, NumberReader, ReplicaIndexer, RowReader};
 use frame::{FrameKind, FrameReader, FrameWriter};
@@ -116,7 +116,7 @@ fn columns_of(row: &MapRow) -> usize {
 
 pub fn decode_map(bytes: &[u8]) -> Result<ShardMap, CodecError> {
     let mut reader = FrameReader::open(FrameKind::Map, bytes)?;
-    let shard_count = reader.count(SHARD_COUNT_MAX as usize, "too many shards")?;
+    let shard_count = reader.count(MAP_SHARDS_MAX as usize, "too many shards")?;
     let table = reader.table()?;
     let epochs = reader.numbers(shard_count)?;
     let (columns, packed_rows) = reader.rows(table.len(), shard_count)?;
@@ -249,8 +249,8 @@ fn check(sorted_changes: &[&Change]) -> Result<(), AssignError> {
         return Err(AssignError::ShardTwice { shard: duplicate[0].shard });
     }
     match sorted_changes.last() {
-        Some(last) if last.shard.0 >= SHARD_COUNT_MAX => {
-            Err(AssignError::UnknownShard { shard: last.shard, shard_count: SHARD_COUNT_MAX })
+        Some(last) if last.shard.0 >= MAP_SHARDS_MAX => {
+            Err(AssignError::UnknownShard { shard: last.shard, shard_count: MAP_SHARDS_MAX })
         }
         _ => Ok(()),
     }
@@ -259,7 +259,7 @@ fn check(sorted_changes: &[&Change]) -> Result<(), AssignError> {
 /// Decodes the changes of one proposal, in ascending order of shards and with the owner's replica first.
 pub fn decode_changes(bytes: &[u8]) -> Result<Vec<Change>, CodecError> {
     let mut reader = FrameReader::open(FrameKind::Changes, bytes)?;
-    let count = reader.count(SHARD_COUNT_MAX as usize, "more changes than the maximum number of shards")?;
+    let count = reader.count(MAP_SHARDS_MAX as usize, "more changes than the maximum number of shards")?;
     let table = reader.table()?;
     let shards = reader.numbers(count)?;
     let bases = reader.numbers(count)?;
@@ -289,7 +289,7 @@ fn read_changes<const C: usize>(
     for row_index in 0..count {
         let index = row_index as u64;
         let shard_offset = shards.at(row_index)?;
-        if shard_offset < min || shard_offset + index >= u64::from(SHARD_COUNT_MAX) {
+        if shard_offset < min || shard_offset + index >= u64::from(MAP_SHARDS_MAX) {
             return None;
         }
         min = shard_offset;

@@ -5,7 +5,10 @@ mod client;
 mod closed_loop;
 mod connection;
 mod failover;
+mod formation;
 mod isolation;
+mod load_process;
+mod map_watcher;
 mod messages;
 mod placement;
 mod probe;
@@ -16,6 +19,7 @@ mod samples;
 mod scale;
 mod shard_move;
 mod shard_move_load;
+mod skew;
 mod state;
 mod subscribers;
 mod timers;
@@ -56,6 +60,10 @@ enum Benchmark {
     Questions(queries::QueriesBench),
     Move(shard_move::MoveBench),
     Placement(placement::PlacementBench),
+    Skew(skew::SkewBench),
+    Formation(formation::FormationBench),
+    /// Measure the planner and the map codec with 100,000 shards on 1,000 nodes.
+    Planner,
     /// Fifty nodes and ten thousand shards in one process: the first map, the death of a node, memory.
     Fifty,
 }
@@ -63,7 +71,7 @@ enum Benchmark {
 impl Bench {
     pub(crate) fn run(self) -> Result<()> {
         match self.what {
-            Benchmark::Seed => step::cargo(["bench", "--locked", "--package", "shardloom-sharding"]).run(),
+            Benchmark::Seed => cargo_bench("shardloom-sharding", "seed_table"),
             Benchmark::Failover(failover) => failover.run(),
             Benchmark::Rolling(rolling) => rolling.run(),
             Benchmark::Requests(requests) => requests.run(),
@@ -78,16 +86,23 @@ impl Bench {
             Benchmark::Questions(questions) => questions.run(),
             Benchmark::Move(shard_move) => shard_move.run(),
             Benchmark::Placement(placement) => placement.run(),
-            Benchmark::Fifty => {
-                step::cargo(["bench", "--locked", "--package", "shardloom-cluster", "--bench", "fifty"]).run()
-            }
+            Benchmark::Skew(skew) => skew.run(),
+            Benchmark::Formation(formation) => formation.run(),
+            Benchmark::Planner => cargo_bench("shardloom-sharding", "large_cluster"),
+            Benchmark::Fifty => cargo_bench("shardloom-cluster", "fifty"),
         }
     }
 }
 
-/// Builds the guests and the release binary.
+fn cargo_bench(package: &str, name: &str) -> Result<()> {
+    step::cargo(["bench", "--locked", "--package", package, "--bench", name]).run()
+}
+
+/// Builds the guests and the release binary, unless the environment names existing ones.
 fn prepare() -> Result<()> {
-    guests::build_rust(&wasm_target::ensure()?)?;
+    if std::env::var_os("SHARDLOOM_GUESTS").is_none() {
+        guests::build_rust(&wasm_target::ensure()?)?;
+    }
     if std::env::var_os("SHARDLOOM_BIN").is_none() {
         artefacts::use_binary(step::build_binary(true)?);
     }

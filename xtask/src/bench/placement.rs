@@ -1,24 +1,21 @@
 //! `cargo xtask bench placement`: a skewed load on three nodes, then five. Measures the weigher's effect on
 //! the busiest node's share, the time and number of moves it needs, and whether shards move back and forth.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::process::{Child, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
-use shardloom_api::shards::Shard;
 use shardloom_harness::cluster::Cluster;
 
+use super::load_process::LoadProcess;
+use super::map_watcher::{POLL_INTERVAL, ShardMapWatcher};
 use super::{WORKLOAD, start_cluster};
 
 const SHARDS: u32 = 1_000;
 /// The number of nodes that join.
 const JOINING_NODES: usize = 2;
-/// The interval at which the shard map is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time without moves after which the cluster counts as settled: slightly more than two weigher runs.
 const QUIET: Duration = Duration::from_secs(70);
 /// The time that the cluster may take to settle.
@@ -49,22 +46,6 @@ pub(crate) struct PlacementBench {
     json: bool,
 }
 
-/// The last observed shard map, and the number of changes to each shard.
-struct ShardMapWatcher {
-    started: Instant,
-    rows: Vec<ShardPlacement>,
-    changes: BTreeMap<usize, u32>,
-    copies: usize,
-    last_change: Instant,
-}
-
-#[derive(Clone, PartialEq)]
-struct ShardPlacement {
-    owner: String,
-    replicas: BTreeSet<String>,
-    epoch: u64,
-}
-
 /// The results of one phase.
 struct PhaseStats {
     took: Duration,
@@ -82,20 +63,20 @@ impl PlacementBench {
         let load = self.load(&cluster)?;
         let watch = ShardMapWatcher::start(&cluster)?;
         cluster.cli(&["weigher", "set", "--built-in", "by-load"])?;
-        let weighed_stats = watch.settle(&cluster)?;
+        let weighed_stats = settle(watch, &cluster)?;
         // Measure with the final weights. The intermediate ones no longer apply.
         drop(load);
         let three_node_share = self.busiest_share(&cluster)?;
         eprintln!("three nodes, weighed: {} after {:.0?}", percent(three_node_share), weighed_stats.took);
 
         let load = self.load(&cluster)?;
-        let copies_min = min_replicas_to_copy(&cluster)?;
+        let copies_min = min_replicas_to_copy();
         let watch = ShardMapWatcher::start(&cluster)?;
         for _ in 0..JOINING_NODES {
             cluster.join()?;
         }
         cluster.wait_for_members(3 + JOINING_NODES, SETTLED_TIMEOUT)?;
-        let grown = watch.settle(&cluster)?;
+        let grown = settle(watch, &cluster)?;
         drop(load);
         let five_node_share = self.busiest_share(&cluster)?;
         eprintln!("five nodes, weighed: {} after {:.0?}", percent(five_node_share), grown.took);
@@ -180,105 +161,33 @@ impl PlacementBench {
     /// may take.
     fn load(&self, cluster: &Cluster) -> Result<LoadProcess> {
         let longest = SETTLED_TIMEOUT.as_secs().max(self.watch) as u32 + 60;
-        let mut command = self.bench(cluster, longest, 2)?;
-        Ok(LoadProcess(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?))
+        LoadProcess::start(self.bench(cluster, longest, 2)?)
     }
 }
 
-/// A load generator in a child process.
-struct LoadProcess(Child);
-
-impl Drop for LoadProcess {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+/// Waits until nothing has moved for a while. The reported time ends at the last change.
+fn settle(mut watch: ShardMapWatcher, cluster: &Cluster) -> Result<PhaseStats> {
+    while watch.last_change.elapsed() < QUIET {
+        ensure!(
+            watch.started.elapsed() < SETTLED_TIMEOUT,
+            "shards are still moving after {SETTLED_TIMEOUT:?}"
+        );
+        thread::sleep(POLL_INTERVAL);
+        watch.poll(cluster)?;
     }
+    Ok(PhaseStats {
+        took: watch.last_change - watch.started,
+        shards: watch.changes.len(),
+        copies: watch.copied_shards.len(),
+        moved_twice: watch.moved_twice(),
+    })
 }
 
-impl ShardMapWatcher {
-    fn start(cluster: &Cluster) -> Result<ShardMapWatcher> {
-        let started = Instant::now();
-        Ok(ShardMapWatcher {
-            started,
-            rows: rows(cluster)?,
-            changes: BTreeMap::new(),
-            copies: 0,
-            last_change: started,
-        })
-    }
-
-    fn poll(&mut self, cluster: &Cluster) -> Result<()> {
-        let rows = rows(cluster)?;
-        for (shard, (old, new)) in self.rows.iter().zip(&rows).enumerate() {
-            if old != new {
-                *self.changes.entry(shard).or_default() += 1;
-                self.copies += new.replicas.difference(&old.replicas).count();
-                self.last_change = Instant::now();
-            }
-        }
-        self.rows = rows;
-        Ok(())
-    }
-
-    fn moved_twice(&self) -> usize {
-        self.changes.values().filter(|changes| **changes > 1).count()
-    }
-
-    /// Waits until nothing has moved for a while. The reported time ends at the last change.
-    fn settle(mut self, cluster: &Cluster) -> Result<PhaseStats> {
-        while self.last_change.elapsed() < QUIET {
-            ensure!(
-                self.started.elapsed() < SETTLED_TIMEOUT,
-                "shards are still moving after {SETTLED_TIMEOUT:?}"
-            );
-            thread::sleep(POLL_INTERVAL);
-            self.poll(cluster)?;
-        }
-        Ok(PhaseStats {
-            took: self.last_change - self.started,
-            shards: self.changes.len(),
-            copies: self.copies,
-            moved_twice: self.moved_twice(),
-        })
-    }
-}
-
-fn rows(cluster: &Cluster) -> Result<Vec<ShardPlacement>> {
-    let shards = cluster.shards(cluster.first_running()?)?;
-    let row = |shard: Shard| ShardPlacement {
-        owner: shard.owner.unwrap_or_default(),
-        replicas: shard.replicas.into_iter().collect(),
-        epoch: shard.epoch,
-    };
-    Ok(shards.into_iter().map(row).collect())
-}
-
-/// Returns the minimum number of replicas that the new nodes need, heaviest first, to hold their share of the
-/// total weight within the threshold.
-fn min_replicas_to_copy(cluster: &Cluster) -> Result<usize> {
-    let shards: Vec<Value> =
-        cluster.admin(cluster.first_running()?, "GET", "/v1/shards").send()?.ensure_ok()?.json()?;
-    let mut weights: Vec<f64> = Vec::new();
-    for shard in &shards {
-        let replicas = shard["replicas"].as_array().map_or(0, Vec::len);
-        let weight = shard["weight"].as_f64().context("a shard without a weight")?;
-        weights.extend(std::iter::repeat_n(weight, replicas.min(JOINING_NODES)));
-    }
-    let total: f64 = shards
-        .iter()
-        .map(|shard| {
-            shard["weight"].as_f64().unwrap_or(1.0) * shard["replicas"].as_array().map_or(0, Vec::len) as f64
-        })
-        .sum();
-    let mut remaining_weight = total * JOINING_NODES as f64 / (3 + JOINING_NODES) as f64 * (1.0 - THRESHOLD);
-    weights.sort_by(|a, b| b.total_cmp(a));
-    let enough = weights.iter().take_while(|weight| {
-        let needs_more = remaining_weight > 0.0;
-        remaining_weight -= **weight;
-        needs_more
-    });
-    Ok(enough.count())
+/// Returns the minimum number of replicas that the new nodes need to hold their share within the threshold.
+/// The shards are too small for their sizes to matter.
+fn min_replicas_to_copy() -> usize {
+    let share = f64::from(3 * SHARDS) / (3 + JOINING_NODES) as f64;
+    JOINING_NODES * (share * (1.0 - THRESHOLD)).ceil() as usize
 }
 
 fn percent(fraction: f64) -> String {

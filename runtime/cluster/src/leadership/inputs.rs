@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use openraft::{EmptyNode, Membership, ServerState};
 use serde::{Deserialize, Serialize};
+use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::{NodeId, Replica, ShardId, Term};
 use shardloom_sharding::plan::{Member, MemberStatus, Zone};
 use shardloom_sharding::protocol::leader::{Alarm, ClusterSettings, LeaderEvent, MoveStatus, MoveTotals};
@@ -90,7 +91,8 @@ pub struct LeaderDriver {
     members: Vec<Member>,
     /// Members that cannot run the deployed workloads yet.
     compiling: BTreeSet<NodeId>,
-    weights_since: Option<u64>,
+    /// The weigher, and the index of its latest weights or 0 before the first.
+    weigher: Option<(Digest, u64)>,
     settings: Option<ClusterSettings>,
     leases: LeaseBound,
     unavailable: Vec<ShardId>,
@@ -109,7 +111,7 @@ impl LeaderDriver {
             elected: None,
             members: Vec::new(),
             compiling: BTreeSet::new(),
-            weights_since: None,
+            weigher: None,
             settings: None,
             leases: LeaseBound::default(),
             unavailable: Vec::new(),
@@ -172,9 +174,12 @@ impl LeaderDriver {
             self.members.clone_from(&members);
             events.push(LeaderEvent::Members(members));
         }
-        let weights_since = state.weigher.as_ref().map_or(0, |weigher| weigher.weights_since);
-        if self.weights_since != Some(weights_since) {
-            self.weights_since = Some(weights_since);
+        let weigher = state.weigher.as_ref().map(|weigher| (weigher.component, weigher.weights_since));
+        let previous_weigher = std::mem::replace(&mut self.weigher, weigher);
+        if weigher != previous_weigher {
+            if starts_new_weights(previous_weigher, weigher) {
+                events.push(LeaderEvent::WeigherChanged);
+            }
             events.push(LeaderEvent::Weights(state.weights.clone()));
         }
         let settings = ClusterSettings {
@@ -282,6 +287,15 @@ impl LeaderDriver {
     }
 }
 
+/// Returns whether a change of the weigher and the index of its weights is an operator's: the first weights
+/// of a weigher that was set, or the uniform weights after it was unset.
+fn starts_new_weights(before: Option<(Digest, u64)>, after: Option<(Digest, u64)>) -> bool {
+    let Some((component, weights_since)) = after else { return true };
+    let is_periodic =
+        before.is_some_and(|(old_component, old_since)| old_component == component && old_since > 0);
+    weights_since > 0 && !is_periodic
+}
+
 /// Returns the send time of the newest heartbeat acknowledged by a quorum of each voter set. There are two
 /// sets during a membership change.
 fn quorum_acked_at(
@@ -322,6 +336,16 @@ mod tests {
         assert_eq!(quorum_acked_at(&ledger, Term(3), &joint, now), None);
         ledger.acknowledge(NodeId(3), 3, Time(5));
         assert_eq!(quorum_acked_at(&ledger, Term(3), &joint, now), Some(Time(5)));
+    }
+
+    #[test]
+    fn only_operators_start_new_weights() {
+        let weigher = |component: u8, weights_since: u64| Some((Digest([component; 32]), weights_since));
+        assert!(!starts_new_weights(None, weigher(1, 0)), "the old weights still apply");
+        assert!(starts_new_weights(weigher(1, 0), weigher(1, 5)));
+        assert!(!starts_new_weights(weigher(1, 5), weigher(1, 9)), "a periodic run");
+        assert!(starts_new_weights(weigher(1, 9), weigher(2, 12)), "two entries were applied together");
+        assert!(starts_new_weights(weigher(2, 0), None));
     }
 
     #[test]

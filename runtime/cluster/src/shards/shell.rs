@@ -58,6 +58,9 @@ pub enum ShellMessage {
     Plan(Box<PreviewRequest>, oneshot::Sender<Result<PlanPreview, PlanRejection>>),
     /// Requests the execution of a plan.
     Execute(RebalanceOrder, oneshot::Sender<Result<AcceptedPlan, PlanRejection>>),
+    /// Reports the sizes of the shards' states. The reply is whether the leader's core now has enough of
+    /// them.
+    Sizes(Vec<Option<u64>>, oneshot::Sender<bool>),
     /// Requests a report of the problems that will not heal automatically.
     Healing(oneshot::Sender<HealingReport>),
 }
@@ -307,6 +310,10 @@ impl Shell {
             }
             ShellMessage::Execute(order, reply) => {
                 let _ = reply.send(self.execute_plan(order));
+            }
+            ShellMessage::Sizes(sizes, reply) => {
+                self.leader_step(LeaderEvent::Sizes(sizes));
+                let _ = reply.send(self.parts.leader.has_sizes());
             }
             ShellMessage::Healing(reply) => {
                 let backoffs = self.parts.leader.stalled_moves(clock::now());

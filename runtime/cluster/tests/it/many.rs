@@ -12,6 +12,7 @@ use shardloom_cluster::{Cluster, ClusterError, ClusterHandle, ClusterOptions, St
 use shardloom_control::{Addresses, Author, JoinPolicy};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::{NodeId, ShardId};
+use shardloom_sharding::protocol::leader::SizeReports;
 use shardloom_sharding::protocol::timing::Timing;
 use shardloom_store::{SpaceWatermarks, WalOptions};
 use shardloom_transport::JoinToken;
@@ -114,6 +115,7 @@ impl SharedRuntimeCluster {
             wal: WalOptions { segment_bytes: 4 << 20, queue_bytes_max: 1 << 20, cache_bytes_max: 1 << 20 },
             space: SpaceWatermarks { low_bytes: 0, high_bytes: 0 },
             limits: shardloom_cluster::ControlLimits::default(),
+            size_reports: SizeReports::Optional,
         }
     }
 

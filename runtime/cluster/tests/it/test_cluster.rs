@@ -17,6 +17,7 @@ use shardloom_control::{Addresses, Author, ControlCommand, JoinPolicy, Setting};
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::{Position, ShardId, Term};
+use shardloom_sharding::protocol::leader::SizeReports;
 use shardloom_sharding::protocol::timing::Timing;
 use shardloom_store::{SpaceWatermarks, WalOptions};
 use tempfile::TempDir;
@@ -236,6 +237,7 @@ impl TestCluster {
             timing: self.timing,
             raft: self.raft.clone(),
             limits: self.limits,
+            size_reports: SizeReports::Optional,
             gossip: GossipTiming::default(),
             wal: WalOptions::default(),
             space: SpaceWatermarks { low_bytes: 0, high_bytes: 0 },

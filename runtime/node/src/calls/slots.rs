@@ -182,10 +182,10 @@ impl ShardSlots {
         TaskSender(sender)
     }
 
-    /// Drops the tasks of shards that this node no longer owns in their epoch, and of undeployed workloads. A
-    /// busy task is dropped after its last call.
-    pub fn apply_view(&self, view: &View) {
-        for shard in view.map.shards() {
+    /// Drops the tasks of those `shards` that this node no longer owns in their epoch, and their tasks of
+    /// undeployed workloads. A busy task is dropped after its last call.
+    pub fn apply_view(&self, view: &View, shards: impl Iterator<Item = ShardId>) {
+        for shard in shards {
             let Some(slot) = self.slot(shard) else { continue };
             let is_owner = view.map.owner(shard) == Some(view.this_node);
             let epoch = view.map.epoch(shard);

@@ -53,7 +53,7 @@ impl ClusterClient {
     pub fn new(handle: ClusterHandle) -> ClusterClient {
         let view_changes = handle.serving().changed();
         let generation = *view_changes.borrow();
-        let view = Arc::new(capture::snapshot(&handle));
+        let view = Arc::new(capture::snapshot(&handle, None));
         ClusterClient { handle, changed: view_changes, view: Mutex::new((generation, view)) }
     }
 
@@ -63,7 +63,7 @@ impl ClusterClient {
         let mut view = self.view.lock();
         if view.0 != now {
             // The count was read first, so a concurrent change causes a new capture next time.
-            *view = (now, Arc::new(capture::snapshot(&self.handle)));
+            *view = (now, Arc::new(capture::snapshot(&self.handle, Some(&view.1))));
         }
         view.1.clone()
     }
@@ -132,6 +132,12 @@ impl ClusterClient {
     /// unknown or no longer applies.
     pub async fn execute_plan(&self, order: RebalanceOrder) -> Result<AcceptedPlan, PlanRejection> {
         self.handle.execute_plan(order).await
+    }
+
+    /// Passes the size of each shard's state to the planner. Returns whether this node is the leader and now
+    /// knows enough sizes to balance replicas.
+    pub async fn report_sizes(&self, sizes: Vec<Option<u64>>) -> bool {
+        self.handle.report_sizes(sizes).await
     }
 
     /// Reports that a member is still compiling. If this node is the leader, it assigns that member no shards

@@ -1,7 +1,7 @@
 //! The node's background tasks:
 //!
 //! - tracking the view and preloading deployed components
-//! - sampling load and running the weigher
+//! - sampling load, collecting shard sizes and running the weigher
 //! - expiring abandoned backups and tokens
 //! - removing the remains of deleted state, and unreferenced components
 //! - tracking cluster time, firing timers and delivering messages
@@ -16,7 +16,7 @@ use std::time::Duration;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::rpc;
 use shardloom_transport::TrafficClass;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
 
 use crate::admission;
 use crate::calls::records::loads::SAMPLE_INTERVAL;
@@ -24,8 +24,9 @@ use crate::objects::{erasure_notices, live, messages, timers};
 use crate::operate::components::required::{RequiredComponent, required_components};
 use crate::operate::components::unused;
 use crate::operate::state::deletion;
-use crate::operate::{backup, expired_tokens, operations, secrets, weigh};
+use crate::operate::{backup, expired_tokens, operations, secrets, shard_sizes, weigh};
 use crate::server::NodeServer;
+use crate::view::View;
 
 /// Log filters refer to this target, so it does not follow the module path.
 const LOG_TARGET: &str = "shardloom::node::chores";
@@ -41,6 +42,8 @@ const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const COMPILING_REPORT_DELAY: Duration = Duration::from_millis(300);
 /// Interval between those reports.
 const COMPILING_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay between a change of the view and a sweep of all shards' tasks.
+const SWEEP_DELAY: Duration = Duration::from_secs(2);
 /// Interval at which the leader runs the weigher. Three times the load smoothing window, so that a shard that
 /// has just moved shows its full load on the new owner.
 const WEIGH_INTERVAL: Duration = Duration::from_secs(30);
@@ -54,6 +57,7 @@ pub async fn run(server: Arc<NodeServer>) {
             report_compiling(&server),
             sample_loads(&server),
             run_weigher_periodically(&server),
+            shard_sizes::report_periodically(&server),
             backup::expire_reads(&server),
             deletion::remove_leftovers(&server),
             unused::remove_periodically(&server),
@@ -76,19 +80,37 @@ pub async fn run(server: Arc<NodeServer>) {
 
 /// Drops a shard's tasks as soon as the view shows that this node no longer owns it, and drops the statistics
 /// of undeployed workloads.
+///
+/// A new view costs time only for the shards that it changes. A later sweep of all shards finds the tasks of
+/// calls that were in flight at the time.
 async fn track_view(server: &NodeServer) {
     let mut view_changes = server.cluster.changed();
+    let mut applied_view: Option<Arc<View>> = None;
+    let mut sweep_at: Option<Instant> = None;
     loop {
         let view = server.cluster.view();
+        let is_sweep_due = sweep_at.take_if(|sweep_at| *sweep_at <= Instant::now()).is_some();
         if let Some(slots) = server.router.started_slots() {
-            slots.apply_view(&view);
+            let earlier = applied_view.replace(Arc::clone(&view));
+            match earlier
+                .filter(|earlier| !is_sweep_due && earlier.workloads.keys().eq(view.workloads.keys()))
+            {
+                Some(earlier) => slots.apply_view(&view, view.map.changed_since(&earlier.map)),
+                None => slots.apply_view(&view, view.map.shards()),
+            }
             server.router.version_counts.retain_deployed(&view);
         }
         server.metrics.workloads.sync_workloads(view.workloads.keys());
         server.router.records.failures.retain(|name| view.workloads.contains_key(name));
         drop(view);
-        if view_changes.changed().await.is_err() {
-            return;
+        let change = match sweep_at {
+            Some(sweep_at) => timeout_at(sweep_at, view_changes.changed()).await.ok(),
+            None => Some(view_changes.changed().await),
+        };
+        match change {
+            Some(Ok(())) => sweep_at = sweep_at.or(Some(Instant::now() + SWEEP_DELAY)),
+            Some(Err(_)) => return,
+            None => {}
         }
     }
 }

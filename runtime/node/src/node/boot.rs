@@ -22,6 +22,7 @@ use shardloom_control::{Addresses, ControlState};
 use shardloom_host::{Compiler, Host, HostOptions};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::NodeId;
+use shardloom_sharding::protocol::leader::SizeReports;
 use shardloom_store::{DataDir, SpaceWatermarks, WalOptions};
 use shardloom_threads::{CallRuntime, CallThreads, run_on_call_threads};
 use shardloom_transport::Tunnel;
@@ -320,6 +321,7 @@ async fn start_cluster(config: &NodeConfig) -> anyhow::Result<(Cluster, Option<D
             high_bytes: config.limits.disk_high_bytes,
         },
         limits: config.limits.control(),
+        size_reports: SizeReports::Expected,
     };
     let started = shardloom_cluster::start_with(options, config.limits.state()).await;
     if let Err(ClusterError::AddressInUseByMember { .. }) = started {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | workloads | [`deploy`], [`versions`], [`undeploy`], [`secrets`], [`components`] |
 //! | state | [`backup`] and restore, [`state`] and its deletion, [`operations`], [`repair`] |
-//! | shard placement | [`plans`], [`weigh`] |
+//! | shard placement | [`plans`], [`shard_sizes`], [`weigh`] |
 //! | tokens | `expired_tokens`, [`rescue_token`] |
 //! | cluster health | [`status`] |
 
@@ -17,6 +17,7 @@ pub mod plans;
 pub mod repair;
 pub mod rescue_token;
 pub mod secrets;
+pub mod shard_sizes;
 pub mod state;
 pub mod status;
 pub mod undeploy;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shardloom_cluster::leadership::inputs::MovesSummary;
-use shardloom_sharding::ids::{ShardId, Term};
+use shardloom_sharding::ids::{NodeId, ShardId, Term};
 use shardloom_sharding::protocol::leader::MoveCounters;
 use shardloom_store::DiskSpace;
 use tokio::time::Instant;
@@ -130,13 +130,9 @@ fn observe_moves(view: &View, metrics: &Metrics, is_leader: bool) {
 /// Counts the shards that no live node serves, as far as this node knows. These have no owner, have an
 /// unreachable owner, or are being moved.
 fn count_unowned(view: &View) -> i64 {
-    let is_served = |shard: &ShardId| {
-        let owner = view.map.owner(*shard);
-        let is_live = owner.is_some_and(|owner| match owner == view.this_node {
-            true => view.lease_live,
-            false => view.is_live(owner),
-        });
-        is_live && !view.unsettled.contains_key(shard)
-    };
-    view.map.shards().filter(|shard| !is_served(shard)).count() as i64
+    let is_live = |node: NodeId| if node == view.this_node { view.lease_live } else { view.is_live(node) };
+    let live_holders = view.map.holders().into_iter().filter(|holder| is_live(holder.replica.node));
+    let with_live_owner: i64 = live_holders.map(|holder| i64::from(holder.owned)).sum();
+    let moving = view.unsettled.keys().filter(|shard| view.map.owner(**shard).is_some_and(is_live)).count();
+    i64::from(view.shard_count()) - with_live_owner + moving as i64
 }

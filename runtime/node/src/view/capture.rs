@@ -16,7 +16,9 @@ use super::{Member, View, orphaned_states, warnings};
 use crate::config::node_name;
 
 /// Captures the current view. The node must have applied its cluster's bootstrap entry.
-pub(crate) fn snapshot(cluster: &ClusterHandle) -> View {
+///
+/// The new view shares the shard map of the `previous` one if no shard has changed.
+pub(crate) fn snapshot(cluster: &ClusterHandle, previous: Option<&View>) -> View {
     let status = cluster.status().read();
     let lease_live = cluster.serving().lease_live();
     let applied = cluster.applied().read();
@@ -34,7 +36,9 @@ pub(crate) fn snapshot(cluster: &ClusterHandle) -> View {
     } else {
         full_nodes.remove(&cluster.me());
     }
-    let orphaned_shards = orphaned_states::find(cluster, state.shards.committed());
+    let map = state.shards.committed();
+    let unchanged_map = previous.map(|view| &view.map).filter(|old| map.changed_since(old).next().is_none());
+    let orphaned_shards = orphaned_states::find(cluster, map);
     let mut view = View {
         cluster_id: state.founding.cluster,
         this_node: cluster.me(),
@@ -46,7 +50,7 @@ pub(crate) fn snapshot(cluster: &ClusterHandle) -> View {
         format_level: state.level(),
         settings: Settings::default(),
         moves: status.moves.clone(),
-        map: Arc::new(state.shards.committed().clone()),
+        map: unchanged_map.cloned().unwrap_or_else(|| Arc::new(map.clone())),
         unsettled: Arc::new(unsettled(state, &status, &orphaned_shards)),
         incoming_shards: Arc::new(find_incoming_shards(state, cluster.me())),
         warnings: warnings::too_few_nodes(usize::from(state.settings.replicas()), possible_replicas(state))

@@ -2,6 +2,7 @@
 
 pub(crate) mod capture;
 mod orphaned_states;
+pub mod owned_shards;
 pub mod remedies;
 mod warnings;
 
@@ -407,7 +408,7 @@ impl View {
 
     /// Returns the newest committed epoch of any shard, or 0 before the first map.
     pub fn epoch(&self) -> Epoch {
-        self.map.shards().map(|shard| self.map.epoch(shard)).max().unwrap_or_default()
+        self.map.newest_epoch()
     }
 
     /// Returns the routing information for a shard. `serving_epoch` is the result of

@@ -9,8 +9,12 @@ use crate::change::{Change, Replicas};
 use crate::ids::ShardId;
 use crate::map::{REPLICAS_MAX, ShardMap};
 
+/// Identifies a set of peers, regardless of their order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SetKey(u128);
+
 /// One shard's owner and replicas.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct ShardPlacement {
     pub(super) owner: Peer,
     set: [Peer; REPLICAS_MAX],
@@ -44,6 +48,27 @@ impl ShardPlacement {
 
     pub(super) fn has(&self, peer: Peer) -> bool {
         self.replicas().contains(&peer)
+    }
+
+    /// Returns the placement without the replica on `peer`.
+    pub(super) fn without(&self, peer: Peer) -> ShardPlacement {
+        let mut placement = ShardPlacement::with_owner(self.owner);
+        self.replicas().iter().filter(|other| **other != peer).for_each(|other| placement.add(*other));
+        placement
+    }
+
+    /// Whether both have the same owner, and the same replicas in any order.
+    pub(super) fn is_equivalent(&self, other: &ShardPlacement) -> bool {
+        self.owner == other.owner
+            && self.count == other.count
+            && self.replicas().iter().all(|peer| other.has(*peer))
+    }
+
+    #[inline]
+    pub(super) fn set_key(&self) -> SetKey {
+        let mut set = self.set;
+        set[..usize::from(self.count)].sort_unstable();
+        SetKey(set.iter().fold(0, |key, peer| (key << Peer::BITS) | u128::from(*peer)))
     }
 }
 
@@ -80,7 +105,10 @@ struct Edit {
 pub(super) struct Draft<'a> {
     map: &'a ShardMap,
     pub(super) peers: &'a Peers,
+    /// The weights by which ownership is balanced.
     pub(super) weights: &'a Weights<'a>,
+    /// The weights by which replicas are balanced.
+    pub(super) replica_weights: &'a Weights<'a>,
     /// The total weight of each peer's replicas.
     pub(super) held: LoadTable,
     /// The total weight of the shards that each peer owns.
@@ -95,27 +123,30 @@ pub(super) struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    pub(super) fn new(map: &'a ShardMap, peers: &'a Peers, weights: &'a Weights<'a>) -> Draft<'a> {
+    pub(super) fn new(
+        map: &'a ShardMap,
+        peers: &'a Peers,
+        weights: &'a Weights<'a>,
+        replica_weights: &'a Weights<'a>,
+    ) -> Draft<'a> {
         let mut replica_loads = vec![0; peers.len()];
         let mut owner_loads = vec![0; peers.len()];
-        if weights.is_uniform() {
-            let weight = weights.get(0);
-            for holder in map.table().iter().enumerate() {
-                let (slot, row) = holder;
+        if weights.is_uniform() && replica_weights.is_uniform() {
+            for (slot, row) in map.table().iter().enumerate() {
                 let peer = usize::from(peers.slot_peer(crate::map::Slot(slot as u16)));
                 if row.uses.held > 0 && peer < peers.len() {
-                    replica_loads[peer] = u64::from(row.uses.held) * weight;
-                    owner_loads[peer] = u64::from(row.uses.owned) * weight;
+                    replica_loads[peer] = u64::from(row.uses.held);
+                    owner_loads[peer] = u64::from(row.uses.owned);
                 }
             }
         } else {
             for (shard, row) in map.rows().iter().enumerate() {
-                let weight = weights.get(shard as u32);
+                let replica_weight = replica_weights.get(shard as u32);
                 for slot in row.slots() {
-                    replica_loads[usize::from(peers.slot_peer(*slot))] += weight;
+                    replica_loads[usize::from(peers.slot_peer(*slot))] += replica_weight;
                 }
                 if let Some(owner) = owner_loads.get_mut(usize::from(peers.slot_peer(row.owner))) {
-                    *owner += weight;
+                    *owner += weights.get(shard as u32);
                 }
             }
         }
@@ -130,6 +161,7 @@ impl<'a> Draft<'a> {
             map,
             peers,
             weights,
+            replica_weights,
             held: replica_loads,
             owner_loads,
             edit_of,
@@ -190,6 +222,15 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Returns the shard's owner, including edits.
+    #[inline]
+    pub(super) fn owner(&self, shard: u32) -> Peer {
+        match self.edit(shard) {
+            Some(edit) => edit.placement.owner,
+            None => self.peers.slot_peer(self.map.rows()[shard as usize].owner),
+        }
+    }
+
     #[inline]
     fn edit(&self, shard: u32) -> Option<&Edit> {
         let index = self.edit_of[shard as usize].checked_sub(1)?;
@@ -207,6 +248,11 @@ impl<'a> Draft<'a> {
             self.cooling_down.is_some_and(|cooling_down| cooling_down.contains(&ShardId(*shard)))
         };
         unedited_shards().count() <= self.moves_left as usize && !unedited_shards().any(is_cooling_down)
+    }
+
+    /// Whether the shard may be copied to another node to improve the placement.
+    pub(super) fn may_copy(&self, shard: u32) -> bool {
+        !self.is_owner_unreachable(shard) && self.may_move(&[shard]) && self.can_recover(shard)
     }
 
     /// Whether enough committed replicas are reachable to recover every acknowledged write, since any
@@ -233,12 +279,12 @@ impl<'a> Draft<'a> {
 
     /// Changes a shard's placement, and updates the loads.
     pub(super) fn write(&mut self, shard: u32, before: ShardPlacement, placement: ShardPlacement) {
-        let weight = self.weights.get(shard);
+        let (weight, replica_weight) = (self.weights.get(shard), self.replica_weights.get(shard));
         for peer in before.replicas().iter().filter(|peer| !placement.has(**peer)) {
-            self.held.remove(*peer, weight);
+            self.held.remove(*peer, replica_weight);
         }
         for peer in placement.replicas().iter().filter(|peer| !before.has(**peer)) {
-            self.held.add(*peer, weight);
+            self.held.add(*peer, replica_weight);
         }
         if before.owner != placement.owner {
             if before.owner != NO_PEER {
@@ -258,15 +304,14 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Moves a replica. If it is the owner's, ownership goes to the least loaded of the other replicas that
-    /// may own the shard, or else moves with the replica.
+    /// Moves a replica. If it is the owner's, ownership goes to the least loaded replica that may own the
+    /// shard, or else moves with the replica.
     pub(super) fn move_replica(&mut self, shard: u32, from: Peer, to: Peer) {
         let before = self.read(shard);
         let mut after = before;
         after.replace(from, to);
         if before.owner == from {
-            let other_peers = before.replicas().iter().copied().filter(|peer| *peer != from);
-            after.owner = self.least_loaded_owner(other_peers).unwrap_or(to);
+            after.owner = self.least_loaded_owner(after.replicas().iter().copied()).unwrap_or(to);
         }
         self.write(shard, before, after);
     }
@@ -308,9 +353,7 @@ impl<'a> Draft<'a> {
             if placement.owner == NO_PEER || placement.count == 0 {
                 continue;
             }
-            let same_set = placement.count == committed.count
-                && placement.replicas().iter().all(|peer| committed.has(*peer));
-            if same_set && placement.owner == committed.owner {
+            if placement.is_equivalent(&committed) {
                 continue;
             }
             // Peers are numbered in ID order, so this is the map's canonical order: the owner, then the

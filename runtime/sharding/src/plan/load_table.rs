@@ -123,6 +123,12 @@ impl LoadTable {
         load.load.saturating_add(weight) <= load.max
     }
 
+    /// Whether the peer would meet its upper limit with `added_weight` in place of `removed_weight`.
+    pub(super) fn can_accept_instead(&self, peer: Peer, added_weight: u64, removed_weight: u64) -> bool {
+        let load = &self.loads[usize::from(peer)];
+        (load.load + added_weight).saturating_sub(removed_weight) <= load.max
+    }
+
     /// Whether all peers are within their limits.
     pub(super) fn is_balanced(&self) -> bool {
         self.overloaded == 0 && self.underloaded == 0
@@ -160,6 +166,16 @@ impl LoadTable {
                 (self.is_overloaded(from) || self.is_underloaded(to)) && self.improves(from, to, weight)
             }
         }
+    }
+
+    /// Whether moving `weight` from `from` to an underloaded peer would use up space that the underloaded
+    /// peers need for the excess of other overloaded peers. That excess would then cost additional moves.
+    pub(super) fn takes_too_much(&self, from: Peer, weight: u64) -> bool {
+        let excess = |load: &PeerLoad| load.load.saturating_sub(load.max);
+        let underloaded = self.loads.iter().filter(|load| load.load < load.min);
+        let space: u64 = underloaded.map(|load| load.max - load.load).sum();
+        let spare_space = space.saturating_sub(self.loads.iter().map(excess).sum());
+        weight > excess(&self.loads[usize::from(from)]) + spare_space
     }
 
     /// Whether the move lowers the cost.

@@ -3,6 +3,7 @@
 
 use super::draft::Draft;
 use super::load_table::BalancePass;
+use super::owner_swap::find_swap;
 use super::peers::{NO_PEER, Peer};
 use super::shares;
 
@@ -28,11 +29,11 @@ pub(super) fn balance_owners(draft: &mut Draft<'_>, threshold_percent: u32) {
         return;
     }
     // Start with shards that are changing anyway, so that as few other shards as possible are paused.
-    run_rounds(draft, &draft.edited());
+    run_rounds(draft, &draft.weights.heaviest_first(draft.edited()));
     if draft.owner_loads.is_balanced() {
         return;
     }
-    let shards = draft.weights.heaviest_first();
+    let shards = draft.weights.heaviest_first((0..draft.shard_count()).collect());
     run_rounds(draft, &shards);
     while apply_chains(draft, &shards) {
         run_rounds(draft, &shards);
@@ -41,9 +42,13 @@ pub(super) fn balance_owners(draft: &mut Draft<'_>, threshold_percent: u32) {
 
 /// Repeats all passes over `shards` until no pass finds a move.
 fn run_rounds(draft: &mut Draft<'_>, shards: &[u32]) {
+    let copied_shards: Vec<u32> =
+        shards.iter().copied().filter(|shard| draft.new_replica_count(*shard) > 0).collect();
     for _ in 0..ROUNDS_MAX {
         let mut has_moved = false;
-        for scope in [OwnerCandidates::Committed, OwnerCandidates::Any] {
+        for (scope, shards) in
+            [(OwnerCandidates::Committed, shards), (OwnerCandidates::Any, &copied_shards[..])]
+        {
             for pass in BalancePass::ALL {
                 has_moved |= run_pass(draft, shards, scope, pass);
             }
@@ -60,14 +65,14 @@ fn run_pass(draft: &mut Draft<'_>, shards: &[u32], scope: OwnerCandidates, pass:
         if !draft.owner_loads.needs(pass) {
             return has_moved;
         }
-        let placement = draft.read(shard);
-        let (from, weight) = (placement.owner, draft.weights.get(shard));
+        let (from, weight) = (draft.owner(shard), draft.weights.get(shard));
         if from == NO_PEER
             || !draft.peers.may_own(from)
             || !draft.owner_loads.may_move_from(pass, from, weight)
         {
             continue;
         }
+        let placement = draft.read(shard);
         let is_allowed = |to: &Peer| *to != from && draft.owner_loads.may_move(pass, from, *to, weight);
         let candidates = placement
             .replicas()
@@ -104,16 +109,25 @@ fn hand_over(draft: &mut Draft<'_>, shard: u32, to: Peer) {
     draft.write(shard, before, after);
 }
 
-/// Applies chains of handovers, shortest first, until none is left. Returns whether it applied any.
+/// Applies chains of handovers, shortest first, and then swaps, until none is left. Returns whether it
+/// applied any.
 ///
 /// If no replica of an overloaded node's shards has spare capacity, one of them can first hand a shard to a
 /// third node that does.
 fn apply_chains(draft: &mut Draft<'_>, shards: &[u32]) -> bool {
-    let mut has_moved = false;
+    if draft.owner_loads.is_balanced() {
+        return false;
+    }
+    let (mut owned_by, mut has_moved) = (owned_by(draft, shards), false);
     while !draft.owner_loads.is_balanced() {
-        match find_chain(draft, shards) {
-            Some(chain) => chain.into_iter().for_each(|(shard, to)| hand_over(draft, shard, to)),
-            None => break,
+        let may_take =
+            |shard, to| may_own(draft, shard, to, OwnerCandidates::Any) && may_hand_over(draft, shard);
+        let chain = find_chain(draft, &owned_by).or_else(|| find_swap(draft, &owned_by, may_take));
+        let Some(chain) = chain else { break };
+        for (shard, to) in chain {
+            owned_by[usize::from(draft.owner(shard))].retain(|owned| *owned != shard);
+            owned_by[usize::from(to)].push(shard);
+            hand_over(draft, shard, to);
         }
         has_moved = true;
     }
@@ -129,23 +143,22 @@ struct ChainLink {
 
 /// Searches breadth-first from all overloaded nodes for one with spare capacity. Failing that, searches from
 /// all nodes that can spare load for an underloaded one.
-fn find_chain(draft: &Draft<'_>, shards: &[u32]) -> Option<Vec<(u32, Peer)>> {
-    let owned_by = owned_by(draft, shards);
+fn find_chain(draft: &Draft<'_>, owned_by: &[Vec<u32>]) -> Option<Vec<(u32, Peer)>> {
     let owners = draft.peers.owners();
     let overloaded_peers: Vec<Peer> =
         owners.iter().copied().filter(|peer| draft.owner_loads.is_overloaded(*peer)).collect();
-    let chain = search(draft, &owned_by, &overloaded_peers, |_| true);
+    let chain = search(draft, owned_by, &overloaded_peers, |_| true);
     chain.or_else(|| {
         let donor_peers =
             owners.iter().copied().filter(|peer| draft.owner_loads.can_spare(*peer, 1)).collect::<Vec<_>>();
-        search(draft, &owned_by, &donor_peers, |to| draft.owner_loads.is_underloaded(to))
+        search(draft, owned_by, &donor_peers, |to| draft.owner_loads.is_underloaded(to))
     })
 }
 
 fn owned_by(draft: &Draft<'_>, shards: &[u32]) -> Vec<Vec<u32>> {
     let mut owned_by: Vec<Vec<u32>> = vec![Vec::new(); draft.peers.len()];
     for shard in shards.iter().copied() {
-        if let Some(owned) = owned_by.get_mut(usize::from(draft.read(shard).owner)) {
+        if let Some(owned) = owned_by.get_mut(usize::from(draft.owner(shard))) {
             owned.push(shard);
         }
     }
@@ -167,7 +180,8 @@ fn search(
         next += 1;
         for shard in owned_by[usize::from(from)].iter().copied() {
             let placement = draft.read(shard);
-            if !may_hand_over(draft, shard) {
+            let is_explored = placement.replicas().iter().all(|peer| is_visited[usize::from(*peer)]);
+            if is_explored || !may_hand_over(draft, shard) {
                 continue;
             }
             for to in placement.replicas().iter().copied() {
@@ -208,7 +222,7 @@ fn improves_balance(draft: &Draft<'_>, chain: &[(u32, Peer)]) -> bool {
     if !draft.may_move(&shards) {
         return false;
     }
-    let source = draft.read(*first).owner;
+    let source = draft.owner(*first);
     let mut before = draft.owner_loads.deviation_after(source, 0, 0);
     let mut after = draft.owner_loads.deviation_after(source, 0, weight(0));
     for (index, (_, peer)) in chain.iter().enumerate() {

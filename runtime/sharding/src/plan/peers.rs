@@ -20,6 +20,8 @@ pub(super) struct Peers {
     /// The peer for each slot of the map's replica table. `live_slots` records whether that peer is live.
     slot_peers: Vec<Peer>,
     live_slots: Vec<bool>,
+    /// Whether each peer has a replica in the map.
+    has_replicas: Vec<bool>,
 }
 
 impl Peers {
@@ -62,6 +64,12 @@ impl Peers {
             map.table().iter().map(|row| index(&row.replica).map_or(NO_PEER, |at| at as Peer)).collect();
         let is_live = |peer: usize| all_members.get(peer).is_some_and(|member| is_live(member.status));
         let live_slots = of_slot.iter().map(|peer| is_live(usize::from(*peer))).collect();
+        let mut has_replicas = vec![false; all_members.len()];
+        for (row, peer) in map.table().iter().zip(&of_slot) {
+            if let Some(has_replicas) = has_replicas.get_mut(usize::from(*peer)) {
+                *has_replicas |= row.uses.held > 0;
+            }
+        }
         let mut names: Vec<Zone> = all_members.iter().map(|member| member.zone).collect();
         names.sort_unstable();
         names.dedup();
@@ -80,6 +88,7 @@ impl Peers {
             owners,
             slot_peers: of_slot,
             live_slots,
+            has_replicas,
             all: all_members,
         }
     }
@@ -94,6 +103,11 @@ impl Peers {
 
     pub(super) fn status(&self, peer: Peer) -> MemberStatus {
         self.all[usize::from(peer)].status
+    }
+
+    /// Whether the peer has a replica in the committed map.
+    pub(super) fn has_replicas(&self, peer: Peer) -> bool {
+        self.has_replicas[usize::from(peer)]
     }
 
     /// Whether the peer may receive new replicas.

@@ -4,17 +4,15 @@
 //! Each zone has a tournament tree. An inner node holds the smaller of its two children, so the minimum is at
 //! the root and a load change updates a single path.
 //!
-//! If empty nodes were filled strictly by load, each node would share its shards with the same few nodes,
-//! which would inherit all of its load if it failed. To mix the replica sets, noise is added to a node's load
-//! while it is far from its share. Near the share, loads are exact.
+//! If empty nodes were filled strictly by load, each node would share its shards with the same two nodes,
+//! which would inherit all of its load if it failed. To mix the replica sets, noise is added to a node's
+//! load.
 
 use super::peers::{Peer, Peers};
 
-/// Magnitude of the noise, in average shard weights.
-const NOISE_SHARDS: f64 = 8.0;
-
-/// A node within this many average shard weights of its share gets no noise, so that shares are met exactly.
-const NOISE_FREE_SHARDS: f64 = 2.0;
+/// Magnitude of the noise, in average bundle weights. It is less than one, so equal nodes take turns, in a
+/// different order in each round.
+const NOISE_BUNDLES: f64 = 0.9;
 
 /// A key and its leaf index, packed into one word that sorts like the key. The bit pattern of a positive
 /// float increases with its value, and the lowest 16 bits are not needed.
@@ -81,12 +79,11 @@ pub(super) struct Picker<'a> {
     zones: Vec<Tournament>,
     states: Vec<PeerState>,
     noise_max: f64,
-    noise_free_range: f64,
     rng_state: u64,
 }
 
 impl<'a> Picker<'a> {
-    /// `load` and `shares` cover the live peers. `mean` is the average shard weight.
+    /// `load` and `shares` cover the live peers. `mean` is the average bundle weight.
     pub(super) fn new(peers: &'a Peers, shares: &[f64], load: impl Fn(Peer) -> u64, mean: f64) -> Picker<'a> {
         let mut states = vec![PeerState::default(); peers.len()];
         let mut zones: Vec<Vec<Peer>> = vec![Vec::new(); peers.zone_count()];
@@ -102,14 +99,7 @@ impl<'a> Picker<'a> {
             zones[zone].push(*peer);
         }
         let zones = zones.into_iter().map(Tournament::new).collect();
-        let mut picker = Picker {
-            peers,
-            zones,
-            states,
-            noise_max: NOISE_SHARDS * mean,
-            noise_free_range: NOISE_FREE_SHARDS * mean,
-            rng_state: 0,
-        };
+        let mut picker = Picker { peers, zones, states, noise_max: NOISE_BUNDLES * mean, rng_state: 0 };
         peers.live().iter().for_each(|peer| picker.update_entry(*peer));
         picker
     }
@@ -145,14 +135,41 @@ impl<'a> Picker<'a> {
         let free = self.peers.owners().iter().copied().filter(|peer| !self.peers.shares_node(*peer, set));
         let choice = free.min_by(|a, b| {
             let zone_replicas = |peer: Peer| self.peers.count_in_zone(self.peers.zone(peer), set);
-            let load = |peer: Peer| {
-                let state = self.states[usize::from(peer)];
-                state.load * state.inverse_capacity
-            };
-            zone_replicas(*a).cmp(&zone_replicas(*b)).then(load(*a).total_cmp(&load(*b))).then(a.cmp(b))
+            let loads = self.ratio(*a).total_cmp(&self.ratio(*b));
+            zone_replicas(*a).cmp(&zone_replicas(*b)).then(loads).then(a.cmp(b))
         })?;
         self.add(choice, weight as f64);
         Some(choice)
+    }
+
+    /// Like [`Picker::pick`], but considers only `candidates`. Returns `None` unless one of them is in the
+    /// best zone and would exceed its share by at most `threshold_percent`.
+    pub(super) fn pick_among(
+        &mut self,
+        candidates: impl Iterator<Item = Peer>,
+        set: &[Peer],
+        weight: u64,
+        threshold_percent: u32,
+    ) -> Option<Peer> {
+        let zone_replicas = |peer: Peer| self.peers.count_in_zone(self.peers.zone(peer), set);
+        let fewest = zone_replicas(self.best(set)?);
+        let is_suitable = |peer: &Peer| {
+            let state = self.states[usize::from(*peer)];
+            self.peers.is_live(*peer)
+                && !self.peers.shares_node(*peer, set)
+                && zone_replicas(*peer) <= fewest
+                && state.load + weight as f64 <= state.share * (1.0 + f64::from(threshold_percent) / 100.0)
+        };
+        let choice =
+            candidates.filter(is_suitable).min_by(|a, b| self.ratio(*a).total_cmp(&self.ratio(*b)))?;
+        self.add(choice, weight as f64);
+        Some(choice)
+    }
+
+    /// Returns the peer's load divided by its capacity, or 0 if it accepts no replicas.
+    pub(super) fn ratio(&self, peer: Peer) -> f64 {
+        let state = self.states[usize::from(peer)];
+        state.load * state.inverse_capacity
     }
 
     /// Subtracts the weight of a removed replica from the peer's load.
@@ -188,9 +205,7 @@ impl<'a> Picker<'a> {
         // A Weyl sequence is cheap, deterministic and evenly distributed over any range.
         self.rng_state = self.rng_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let draw = (self.rng_state ^ (self.rng_state >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 11;
-        let noise = (state.share - state.load - self.noise_free_range).clamp(0.0, self.noise_max)
-            * draw as f64
-            * (1.0 / (1u64 << 53) as f64);
+        let noise = self.noise_max * draw as f64 * (1.0 / (1u64 << 53) as f64);
         let entry = TreeEntry::new((state.load + noise).max(0.0) * state.inverse_capacity, state.leaf);
         self.zones[usize::from(state.zone)].set(state.leaf, entry);
     }

@@ -6,10 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::MemberStatus;
 use super::draft::{PlacementChange, PlanStep, ShardPlacement};
-use super::peers::{NO_PEER, Peer, Peers};
+use super::peers::{NO_PEER, Peers};
 use crate::change::Change;
 use crate::ids::NodeId;
-use crate::map::{ShardMap, Slot};
 
 /// A planned change and its reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +35,7 @@ pub enum Reason {
     SpreadsZones,
     /// This node, which receives the shard, is still empty.
     Newcomer(NodeId),
-    /// Some nodes hold more than their share of all replicas, by weight.
+    /// Some nodes hold more than their share of all replicas, by size and count.
     LevelsReplicas,
     /// Some nodes own more than their share of all shards, by weight.
     LevelsOwners,
@@ -145,12 +144,7 @@ impl fmt::Display for Reason {
 }
 
 /// Derives the reason for a change from the planning step that made it and the desired number of replicas.
-pub(super) fn explain(
-    map: &ShardMap,
-    peers: &Peers,
-    origin: &PlacementChange,
-    target_replicas: usize,
-) -> Reason {
+pub(super) fn explain(peers: &Peers, origin: &PlacementChange, target_replicas: usize) -> Reason {
     let PlacementChange { step, before, after } = *origin;
     match step {
         PlanStep::Repair => explain_repair(peers, target_replicas, before),
@@ -158,7 +152,7 @@ pub(super) fn explain(
         PlanStep::BalanceOwners => Reason::LevelsOwners,
         PlanStep::BalanceReplicas => {
             let mut gained_peers = after.replicas().iter().filter(|peer| !before.has(**peer));
-            let newcomer = gained_peers.find(|peer| holds_nothing(map, peers, **peer));
+            let newcomer = gained_peers.find(|peer| !peers.has_replicas(**peer));
             newcomer
                 .map_or(Reason::LevelsReplicas, |newcomer| Reason::Newcomer(peers.replica(*newcomer).node))
         }
@@ -191,10 +185,4 @@ fn explain_repair(peers: &Peers, target_replicas: usize, before: ShardPlacement)
         _ => Reason::TooFewReplicas,
     };
     owner_reason.or_else(replica_reason).unwrap_or_else(count_reason)
-}
-
-fn holds_nothing(map: &ShardMap, peers: &Peers, peer: Peer) -> bool {
-    let rows = map.table().iter().enumerate();
-    let mut peer_rows = rows.filter(|(slot, _)| peers.slot_peer(Slot(*slot as u16)) == peer);
-    peer_rows.all(|(_, row)| row.uses.held == 0)
 }

@@ -3,38 +3,26 @@
 use super::draft::{Draft, ShardPlacement};
 use super::peers::{NO_PEER, Peer};
 use super::picker::Picker;
+use super::replica_sets::ReplicaSets;
 use super::{MemberStatus, shares};
 
 /// Gives every shard an owner and `target_replicas` replicas, as far as the members allow.
-pub(super) fn repair(draft: &mut Draft<'_>, target_replicas: usize) {
+pub(super) fn repair(draft: &mut Draft<'_>, target_replicas: usize, threshold_percent: u32) {
     let achievable = target_replicas.min(draft.peers.live_nodes());
     let degraded_shards: Vec<u32> =
         (0..draft.shard_count()).filter(|shard| !draft.is_healthy(*shard, achievable)).collect();
     if degraded_shards.is_empty() {
         return;
     }
-    let degraded_shards = match draft.weights.is_uniform() {
-        true => degraded_shards,
-        false => draft
-            .weights
-            .heaviest_first()
-            .into_iter()
-            .filter(|shard| !draft.is_healthy(*shard, achievable))
-            .collect(),
-    };
-    let shard_weight_total = draft.weights.total();
-    let shares = shares::replica_shares(
-        draft.peers,
-        shard_weight_total.saturating_mul(target_replicas as u64),
-        shard_weight_total,
-        target_replicas,
-    );
-    let mean = shard_weight_total as f64 / f64::from(draft.shard_count().max(1));
-    let mut picker = Picker::new(draft.peers, &shares, |peer| draft.held.load(peer), mean);
-    for shard in degraded_shards {
+    let incomplete = degraded_shards.iter().copied();
+    let incomplete: Vec<u32> =
+        incomplete.filter(|shard| needs_replicas(draft, *shard, target_replicas)).collect();
+    let new_replicas = choose_replicas(draft, incomplete, target_replicas, threshold_percent);
+    for shard in draft.weights.heaviest_first(degraded_shards) {
         let before = draft.committed(shard);
-        let after = repair_shard(draft, &mut picker, shard, before, target_replicas);
-        if after != before {
+        let mut after = new_replicas.get(shard as usize).copied().flatten().unwrap_or(before);
+        after.owner = choose_owner(draft, before, after);
+        if !after.is_equivalent(&before) {
             draft.write(shard, before, after);
             if before.owner != NO_PEER && !draft.peers.is_reachable(before.owner) {
                 draft.set_owner_unreachable(shard);
@@ -43,25 +31,66 @@ pub(super) fn repair(draft: &mut Draft<'_>, target_replicas: usize) {
     }
 }
 
-fn repair_shard(
-    draft: &Draft<'_>,
-    picker: &mut Picker<'_>,
-    shard: u32,
-    before: ShardPlacement,
-    target_replicas: usize,
-) -> ShardPlacement {
-    if before.replicas().is_empty() {
-        return initial_placement(draft, picker, draft.weights.get(shard), target_replicas);
-    }
-    let mut after = before;
-    if draft.can_recover(shard) {
-        after = repair_replicas(draft, picker, draft.weights.get(shard), before, target_replicas);
-    }
-    after.owner = choose_owner(draft, before, after);
-    after
+/// Whether the shard's replicas should change and can.
+fn needs_replicas(draft: &Draft<'_>, shard: u32, target_replicas: usize) -> bool {
+    let (peers, placement) = (draft.peers, draft.committed(shard));
+    let set = placement.replicas();
+    let is_complete = set.len() == target_replicas
+        && set.iter().all(|peer| keeps_replicas(peers.status(*peer)))
+        && set.iter().any(|peer| peers.may_own(*peer));
+    !is_complete && draft.can_recover(shard)
 }
 
-/// Chooses a new shard's replicas and owner.
+/// Chooses the replicas of `shards`, one bundle at a time. The result is indexed by shard, and is empty if
+/// there are no shards.
+fn choose_replicas(
+    draft: &Draft<'_>,
+    shards: Vec<u32>,
+    target_replicas: usize,
+    threshold_percent: u32,
+) -> Vec<Option<ShardPlacement>> {
+    if shards.is_empty() {
+        return Vec::new();
+    }
+    let total = draft.replica_weights.total();
+    let shares = shares::replica_shares(
+        draft.peers,
+        total.saturating_mul(target_replicas as u64),
+        total,
+        target_replicas,
+    );
+    let mut sets = ReplicaSets::new(draft, target_replicas);
+    let mean = (total as f64 / f64::from(draft.shard_count())).max(sets.bundle_weight());
+    let mut picker = Picker::new(draft.peers, &shares, |peer| draft.held.load(peer), mean);
+    let mut bundles = sets.bundles(draft, shards);
+    bundles.sort_by_key(|bundle| std::cmp::Reverse(bundle.weight));
+    let mut placements = vec![None; draft.shard_count() as usize];
+    for bundle in bundles {
+        let (before, weight) = (draft.committed(bundle.shards[0]), bundle.weight);
+        let after = if before.replicas().is_empty() {
+            initial_placement(draft, &mut picker, weight, target_replicas)
+        } else {
+            let mut after = retained_replicas(draft, &mut picker, weight, before, target_replicas);
+            if after.replicas().len() + 1 == target_replicas {
+                let retained = after;
+                let completions = sets.completions(retained.replicas());
+                let candidates = completions.filter(|(_, set_weight)| sets.may_merge(set_weight + weight));
+                let candidates = candidates.map(|(peer, _)| peer);
+                if let Some(peer) =
+                    picker.pick_among(candidates, retained.replicas(), weight, threshold_percent)
+                {
+                    after.add(peer);
+                }
+            }
+            add_replicas(draft, &mut picker, weight, before, after, target_replicas)
+        };
+        sets.record_move(&bundle.shards, after);
+        bundle.shards.iter().for_each(|shard| placements[*shard as usize] = Some(after));
+    }
+    placements
+}
+
+/// Chooses the replicas of new shards.
 fn initial_placement(
     draft: &Draft<'_>,
     picker: &mut Picker<'_>,
@@ -73,12 +102,11 @@ fn initial_placement(
         let Some(peer) = picker.pick(after.replicas(), weight) else { break };
         after.add(peer);
     }
-    let mut after = with_eligible_owner(draft, picker, weight, after);
-    after.owner = draft.least_loaded_owner(after.replicas().iter().copied()).unwrap_or(NO_PEER);
-    after
+    with_eligible_owner(draft, picker, weight, after)
 }
 
-fn repair_replicas(
+/// Returns the placement without its lost, draining and surplus replicas.
+fn retained_replicas(
     draft: &Draft<'_>,
     picker: &mut Picker<'_>,
     weight: u64,
@@ -91,7 +119,7 @@ fn repair_replicas(
     let mut remaining = before.replicas().iter().filter(keeps_replica).count();
     let mut dropped_peers = Vec::new();
     while remaining > target_replicas {
-        let Some(peer) = choose_surplus_replica(draft, before, &dropped_peers) else { break };
+        let Some(peer) = choose_surplus_replica(draft, picker, before, &dropped_peers) else { break };
         picker.release(peer, weight);
         dropped_peers.push(peer);
         remaining -= 1;
@@ -99,6 +127,19 @@ fn repair_replicas(
     for peer in before.replicas().iter().filter(keeps_replica).filter(|peer| !dropped_peers.contains(peer)) {
         after.add(*peer);
     }
+    after
+}
+
+/// Completes `after`, which has the replicas that are retained from `before`.
+fn add_replicas(
+    draft: &Draft<'_>,
+    picker: &mut Picker<'_>,
+    weight: u64,
+    before: ShardPlacement,
+    mut after: ShardPlacement,
+    target_replicas: usize,
+) -> ShardPlacement {
+    let peers = draft.peers;
     while after.replicas().len() < target_replicas {
         match picker.pick(after.replicas(), weight) {
             Some(peer) => after.add(peer),
@@ -161,6 +202,7 @@ fn keeps_replicas(status: MemberStatus) -> bool {
 /// node, then one that shares its zone, then the one on the most loaded node.
 fn choose_surplus_replica(
     draft: &Draft<'_>,
+    picker: &Picker<'_>,
     placement: ShardPlacement,
     dropped_peers: &[Peer],
 ) -> Option<Peer> {
@@ -175,7 +217,7 @@ fn choose_surplus_replica(
         .collect();
     let rank = |peer: &Peer| {
         let is_not_live = !peers.is_live(*peer);
-        (is_not_live, peers.count_in_zone(peers.zone(*peer), &set), draft.held.ratio_with(*peer, 0), *peer)
+        (is_not_live, peers.count_in_zone(peers.zone(*peer), &set), picker.ratio(*peer), *peer)
     };
     let eligible_owners = set.iter().filter(|peer| peers.may_own(**peer)).count();
     let candidates = set.iter().copied().filter(|peer| match peers.may_own(*peer) {

@@ -3,10 +3,12 @@
 use super::draft::Draft;
 use super::load_table::BalancePass;
 use super::peers::Peer;
+use super::replica_sets::{Bundle, ReplicaSets};
 use super::{shares, spread};
 
-/// Maximum number of rounds of all passes in one plan, to limit the time that the leader spends. Each round
-/// lowers the cost, and rounds after the second rarely find a move. The next plan continues the work.
+/// Maximum number of rounds of all passes in one plan, and of repetitions of one pass in a round, to limit
+/// the time that the leader spends. Each lowers the cost, and those after the third rarely find a move. The
+/// next plan continues the work.
 const ROUNDS_MAX: usize = 16;
 
 /// The replicas that a pass may move.
@@ -14,99 +16,187 @@ const ROUNDS_MAX: usize = 16;
 enum MovableReplicas {
     /// Replicas that this plan has placed. Moving them costs nothing extra.
     Placed,
-    /// Replicas other than the owner's. The shard's unmoved replicas must still form a write quorum.
-    Followers,
+    /// Any replica, provided that the shard's unmoved replicas still form a write quorum.
+    Minority,
     All,
+}
+
+/// The part of a bundle that a pass moves. Earlier variants create fewer replica sets, and are tried first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BundlePart {
+    Whole,
+    /// Some shards, to a set that already exists.
+    ToExistingSet,
+    /// Some shards, to any set.
+    ToAnySet,
+}
+
+impl BundlePart {
+    const ALL: [BundlePart; 3] = [BundlePart::Whole, BundlePart::ToExistingSet, BundlePart::ToAnySet];
+}
+
+/// The moves that one run over the bundles may make.
+#[derive(Clone, Copy)]
+struct MoveRule {
+    pass: BalancePass,
+    part: BundlePart,
+    scope: MovableReplicas,
 }
 
 pub(super) fn balance_replicas(draft: &mut Draft<'_>, target_replicas: usize, threshold_percent: u32) {
     let total = draft.peers.live().iter().map(|peer| draft.held.load(*peer)).sum();
-    let shares = shares::replica_shares(draft.peers, total, draft.weights.total(), target_replicas);
+    let shares = shares::replica_shares(draft.peers, total, draft.replica_weights.total(), target_replicas);
     for (peer, share) in draft.peers.live().iter().zip(shares) {
         draft.held.set_limits(*peer, share, threshold_percent);
     }
     if draft.held.is_balanced() {
         return;
     }
-    for pass in BalancePass::ALL {
-        run_pass(draft, &draft.edited(), MovableReplicas::Placed, pass);
-    }
+    let sets = ReplicaSets::new(draft, target_replicas);
+    let placed = draft.edited().into_iter().filter(|shard| draft.new_replica_count(*shard) > 0);
+    let bundles = sets.bundles(draft, placed);
+    let mut balancer = ReplicaBalancer { draft, sets, bundles };
+    balancer.run_rounds(&[MovableReplicas::Placed]);
+
+    let draft = &*balancer.draft;
     if draft.held.is_balanced() {
         return;
     }
-    let shards = draft.weights.heaviest_first();
-    for _ in 0..ROUNDS_MAX {
-        let mut has_moved = false;
-        for pass in BalancePass::ALL {
-            for scope in [MovableReplicas::Followers, MovableReplicas::All] {
-                has_moved |= run_pass(draft, &shards, scope, pass);
+    let movable = (0..draft.shard_count()).filter(|shard| draft.may_copy(*shard));
+    balancer.bundles = balancer.sets.bundles(draft, movable);
+    balancer.run_rounds(&[MovableReplicas::Minority, MovableReplicas::All]);
+}
+
+struct ReplicaBalancer<'d, 'a> {
+    draft: &'d mut Draft<'a>,
+    sets: ReplicaSets<'a>,
+    bundles: Vec<Bundle>,
+}
+
+impl ReplicaBalancer<'_, '_> {
+    /// Repeats all passes until none finds a move.
+    fn run_rounds(&mut self, scopes: &[MovableReplicas]) {
+        for _ in 0..ROUNDS_MAX {
+            let mut has_moved = false;
+            for pass in BalancePass::ALL {
+                for part in BundlePart::ALL {
+                    for scope in scopes.iter().copied() {
+                        let rule = MoveRule { pass, part, scope };
+                        has_moved |= (0..ROUNDS_MAX).take_while(|_| self.run_pass(rule)).count() > 0;
+                    }
+                }
+            }
+            if !has_moved {
+                return;
             }
         }
-        if !has_moved {
-            return;
-        }
     }
-}
 
-/// Returns whether any replica was moved.
-fn run_pass(draft: &mut Draft<'_>, shards: &[u32], scope: MovableReplicas, pass: BalancePass) -> bool {
-    let mut has_moved = false;
-    for shard in shards.iter().copied() {
-        if !draft.held.needs(pass) {
-            return has_moved;
+    /// Returns whether any replica was moved.
+    fn run_pass(&mut self, rule: MoveRule) -> bool {
+        if !self.draft.held.needs(rule.pass) {
+            return false;
         }
-        if (draft.is_owner_unreachable(shard) && scope != MovableReplicas::Placed)
-            || !draft.may_move(&[shard])
-        {
-            continue;
+        self.bundles.sort_by_key(|bundle| bundle.rank);
+        let live = self.draft.peers.live().iter().copied();
+        let underloaded: Vec<Peer> = live.filter(|peer| self.draft.held.is_underloaded(*peer)).collect();
+        let (count, mut has_moved) = (self.bundles.len(), false);
+        for position in 0..count {
+            if !self.draft.held.needs(rule.pass) {
+                break;
+            }
+            // Split large bundles before small ones.
+            let index = if rule.part == BundlePart::ToAnySet { count - 1 - position } else { position };
+            if let Some((from, to)) = self.best_move(&self.bundles[index], rule, &underloaded) {
+                has_moved |= self.move_bundle(index, rule, from, to);
+            }
         }
-        let chosen_move = best_move(draft, shard, scope, pass);
-        if let Some((from, to)) = chosen_move.filter(|_| draft.can_recover(shard)) {
-            draft.move_replica(shard, from, to);
-            has_moved = true;
-        }
+        has_moved
     }
-    has_moved
-}
 
-fn best_move(
-    draft: &Draft<'_>,
-    shard: u32,
-    scope: MovableReplicas,
-    pass: BalancePass,
-) -> Option<(Peer, Peer)> {
-    let (peers, replica_loads) = (draft.peers, &draft.held);
-    let weight = draft.weights.get(shard);
-    let placement = draft.read(shard);
-    let set = placement.replicas();
-    let committed = draft.committed(shard);
-    if scope == MovableReplicas::Followers && draft.new_replica_count(shard) >= new_replicas_max(set.len()) {
-        return None;
-    }
-    let mut best_candidate: Option<(f64, Peer, Peer)> = None;
-    for from in set.iter().copied() {
-        let is_movable = match scope {
-            MovableReplicas::Placed => !committed.has(from),
-            MovableReplicas::Followers => from != placement.owner || set.len() == 1,
-            MovableReplicas::All => true,
+    /// Returns the replica to move and its destination. Prefers a destination that completes an existing set,
+    /// then the least loaded destination, then the most loaded source.
+    fn best_move(&self, bundle: &Bundle, rule: MoveRule, underloaded: &[Peer]) -> Option<(Peer, Peer)> {
+        let MoveRule { pass, part, scope } = rule;
+        let (draft, peers, loads) = (&*self.draft, self.draft.peers, &self.draft.held);
+        let weight = match (part, &bundle.shards[..]) {
+            (BundlePart::Whole, _) => bundle.weight,
+            // If the lightest shard cannot move, no other can.
+            (_, [_, .., lightest]) => draft.replica_weights.get(*lightest),
+            _ => return None,
         };
-        if !is_movable || !peers.is_live(from) || !replica_loads.may_move_from(pass, from, weight) {
-            continue;
+        let shard = bundle.shards[0];
+        let placement = draft.read(shard);
+        let set = placement.replicas();
+        if scope == MovableReplicas::Minority && draft.new_replica_count(shard) >= new_replicas_max(set.len())
+        {
+            return None;
         }
-        for to in peers.live().iter().copied() {
-            let ratio = replica_loads.ratio_with(to, weight);
-            let better = best_candidate.is_none_or(|(best_ratio, _, _)| ratio < best_ratio);
-            if better
-                && replica_loads.may_move(pass, from, to, weight)
-                && !peers.shares_node(to, set)
-                && peers.keeps_owner(set, from, to)
-                && spread::gain(peers, set, from, to) >= 0
-            {
-                best_candidate = Some((ratio, from, to));
+        let mut best_candidate: Option<((bool, f64, f64), Peer, Peer)> = None;
+        for from in set.iter().copied() {
+            let is_movable = scope != MovableReplicas::Placed || !draft.committed(shard).has(from);
+            if !is_movable || !peers.is_live(from) || !loads.may_move_from(pass, from, weight) {
+                continue;
             }
+            let mut consider = |to: Peer, is_new_set: bool| {
+                let rank = (is_new_set, loads.ratio_with(to, weight), -loads.ratio_with(from, 0));
+                if best_candidate.is_none_or(|(best_rank, _, _)| rank < best_rank)
+                    && loads.may_move(pass, from, to, weight)
+                    && !peers.shares_node(to, set)
+                    && peers.keeps_owner(set, from, to)
+                    && spread::gain(peers, set, from, to) >= 0
+                {
+                    best_candidate = Some((rank, from, to));
+                }
+            };
+            let remaining = placement.without(from);
+            for (to, set_weight) in self.sets.completions(remaining.replicas()) {
+                if peers.is_live(to)
+                    && (part != BundlePart::Whole || self.sets.may_merge(set_weight + weight))
+                {
+                    consider(to, false);
+                }
+            }
+            let targets: &[Peer] = match (part, pass) {
+                (BundlePart::ToExistingSet, _) => &[],
+                (_, BalancePass::Shed | BalancePass::Improve) if loads.is_overloaded(from) => peers.live(),
+                _ => underloaded,
+            };
+            targets.iter().for_each(|to| consider(*to, true));
         }
+        best_candidate.map(|(_, from, to)| (from, to))
     }
-    best_candidate.map(|(_, from, to)| (from, to))
+
+    /// Moves the replicas on `from` of as many of the bundle's shards as the rule allows. Returns whether it
+    /// moved any.
+    fn move_bundle(&mut self, index: usize, rule: MoveRule, from: Peer, to: Peer) -> bool {
+        let draft = &mut *self.draft;
+        let Bundle { shards, weight, .. } = &self.bundles[index];
+        let is_wasteful = || {
+            rule.pass == BalancePass::Exchange && shards.len() > 1 && draft.held.takes_too_much(from, *weight)
+        };
+        if rule.part == BundlePart::Whole && (!draft.may_move(shards) || is_wasteful()) {
+            return false;
+        }
+        let (moved, unmoved): (Vec<u32>, Vec<u32>) = shards.iter().copied().partition(|shard| {
+            let weight = draft.replica_weights.get(*shard);
+            let is_allowed = rule.part == BundlePart::Whole
+                || draft.held.may_move_from(rule.pass, from, weight)
+                    && draft.held.may_move(rule.pass, from, to, weight)
+                    && draft.may_move(&[*shard]);
+            if is_allowed {
+                draft.move_replica(*shard, from, to);
+            }
+            is_allowed
+        });
+        let Some(first) = moved.first() else { return false };
+        self.sets.record_move(&moved, draft.read(*first));
+        self.bundles[index] = self.sets.bundle(moved);
+        if !unmoved.is_empty() {
+            self.bundles.push(self.sets.bundle(unmoved));
+        }
+        true
+    }
 }
 
 /// Returns how many of a shard's replicas may be new at once while the rest still form a write quorum. The

@@ -2,24 +2,47 @@
 
 use super::draft::{Draft, ShardPlacement};
 use super::peers::{Peer, Peers};
+use super::replica_sets::{Bundle, ReplicaSets};
 
 /// Moves replicas into emptier zones, one at a time, until every shard is spread as evenly as the zones
 /// allow.
-pub(super) fn spread(draft: &mut Draft<'_>) {
-    if draft.peers.zone_count() < 2 {
+pub(super) fn spread(draft: &mut Draft<'_>, target_replicas: usize) {
+    let peers = draft.peers;
+    if peers.zone_count() < 2 {
         return;
     }
-    for shard in 0..draft.shard_count() {
-        if draft.is_owner_unreachable(shard) {
-            continue;
-        }
-        while let Some((from, to)) = best_move(draft, draft.read(shard)) {
-            if !draft.may_move(&[shard]) || !draft.can_recover(shard) {
-                break;
-            }
-            draft.move_replica(shard, from, to);
+    let mut zone_sizes = vec![0; peers.zone_count()];
+    peers.live().iter().for_each(|peer| zone_sizes[peers.zone(*peer)] += 1);
+    let crowded_shards: Vec<u32> = (0..draft.shard_count())
+        .filter(|shard| has_emptier_zone(peers, &zone_sizes, draft.read(*shard).replicas()))
+        .filter(|shard| draft.may_copy(*shard))
+        .collect();
+    if crowded_shards.is_empty() {
+        return;
+    }
+    for Bundle { mut shards, .. } in ReplicaSets::new(draft, target_replicas).bundles(draft, crowded_shards) {
+        while let Some((from, to)) = shards.first().and_then(|shard| best_move(draft, draft.read(*shard))) {
+            shards.retain(|shard| {
+                let may_move = draft.may_move(&[*shard]);
+                if may_move {
+                    draft.move_replica(*shard, from, to);
+                }
+                may_move
+            });
         }
     }
+}
+
+/// Whether a zone with a free live peer has at least two replicas fewer than the zone of a live replica.
+/// `zone_sizes` has the number of live peers in each zone.
+fn has_emptier_zone(peers: &Peers, zone_sizes: &[usize], set: &[Peer]) -> bool {
+    let live = || set.iter().copied().filter(|peer| peers.is_live(*peer));
+    let most = live().map(|peer| peers.count_in_zone(peers.zone(peer), set)).max().unwrap_or(0);
+    most > 1
+        && zone_sizes.iter().enumerate().any(|(zone, size)| {
+            peers.count_in_zone(zone, set) + 1 < most
+                && live().filter(|peer| peers.zone(*peer) == zone).count() < *size
+        })
 }
 
 /// Returns how many more replicas the zone of `from` has now than the zone of `to` would have after the move.

@@ -18,6 +18,7 @@ mod outbox;
 mod preview;
 mod rounds;
 mod running_move;
+mod sizes;
 mod takeovers;
 
 use std::time::Duration;
@@ -40,6 +41,7 @@ pub use self::preview::{
     AcceptedPlan, NodeForecast, PlanAssumption, PlanId, PlanPreview, PlanRejection, PlannedMove,
     PreviewRequest, RebalanceOrder, RebalancingMode, SIMULATED_NODES_MAX,
 };
+pub use self::sizes::SizeReports;
 
 /// Identifies a control log write that the shell was asked to make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -61,6 +63,11 @@ pub enum LeaderEvent {
     Members(Vec<Member>),
     /// The weights of all shards.
     Weights(Vec<u32>),
+    /// An operator has set or unset the weigher, which ends all cooldowns. It is sent before the `Weights`
+    /// that result from the change.
+    WeigherChanged,
+    /// The size of each shard's state in bytes, or `None` where the owner did not report it.
+    Sizes(Vec<Option<u64>>),
     /// The settings that operators have configured.
     Settings(ClusterSettings),
     /// The lease bound from the control state. It is sent before `Elected`, with the value at that time.

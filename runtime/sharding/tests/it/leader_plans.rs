@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{Boot, DiskId, Epoch, NodeId, Replica, ShardId, Term};
-use shardloom_sharding::plan::{Member, MemberStatus, PlanSettings, Reason, Zone};
+use shardloom_sharding::plan::{Member, MemberStatus, PlanSettings, Reason, SETS_PER_NODE, Zone};
 use shardloom_sharding::protocol::control::ShardControl;
 use shardloom_sharding::protocol::leader::{
     ClusterSettings, FlapRule, LeaderCommand, LeaderCore, LeaderEvent, LeaderSettings, MoveOutcome,
-    PlanAssumption, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, RebalancingMode,
+    PlanAssumption, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, RebalancingMode, SizeReports,
 };
 use shardloom_sharding::protocol::messages::{FromLeader, ToLeader};
 use shardloom_sharding::protocol::node::ChangedShards;
@@ -49,6 +49,10 @@ struct InstantCluster {
     moved: BTreeMap<ShardId, u32>,
     /// The shards whose moves have started, in order.
     started: Vec<ShardId>,
+    /// The number of moves that may still catch up, if it is limited.
+    catch_ups_left: Option<usize>,
+    /// The replies that are withheld because of that limit.
+    withheld: Vec<LeaderEvent>,
 }
 
 impl InstantCluster {
@@ -66,6 +70,8 @@ impl InstantCluster {
             epoch: 1,
             moved: BTreeMap::new(),
             started: Vec::new(),
+            catch_ups_left: None,
+            withheld: Vec::new(),
         };
         cluster.set_members(&[1, 2, 3, 4]);
         let election = LeaderEvent::Elected { term: TERM, at: cluster.now };
@@ -122,8 +128,11 @@ impl InstantCluster {
         match command {
             LeaderCommand::Send { to, message: FromLeader::Learn { shards } } => {
                 self.started.extend(shards.iter().map(|(shard_epoch, _)| shard_epoch.shard));
+                let is_allowed = self.catch_ups_left != Some(0);
+                self.catch_ups_left = self.catch_ups_left.map(|left| left.saturating_sub(shards.len()));
                 let shards = shards.into_iter().map(|(shard_epoch, _)| shard_epoch).collect();
-                events.push(LeaderEvent::Message { from: to, message: ToLeader::CaughtUp { shards } });
+                let reply = LeaderEvent::Message { from: to, message: ToLeader::CaughtUp { shards } };
+                if is_allowed { events.push(reply) } else { self.withheld.push(reply) }
             }
             LeaderCommand::Send { to, message: FromLeader::Hold { shards } } => {
                 events.push(LeaderEvent::Message { from: to, message: ToLeader::Held { shards } });
@@ -131,10 +140,17 @@ impl InstantCluster {
             LeaderCommand::Propose { write_id, changes } => {
                 self.commit(&changes);
                 events.push(LeaderEvent::Written { write_id });
-                events.push(LeaderEvent::Applied { changed: ChangedShards::All });
+                let shards = changes.iter().map(|change| change.shard).collect();
+                events.push(LeaderEvent::Applied { changed: ChangedShards::Shards(shards) });
             }
             _ => {}
         }
+    }
+
+    /// Sets the number of further moves that may catch up, and delivers the withheld replies.
+    fn allow_catch_ups(&mut self, count: Option<usize>) {
+        self.catch_ups_left = count;
+        std::mem::take(&mut self.withheld).into_iter().for_each(|reply| self.step(reply));
     }
 
     fn commit(&mut self, changes: &[Change]) {
@@ -157,7 +173,7 @@ impl InstantCluster {
 
     /// Advances time until all moves have finished.
     fn settle(&mut self) {
-        (0..self.control.committed().shard_count() * 4).for_each(|_| self.advance(&[]));
+        (0..self.control.committed().shard_count().min(240) * 4).for_each(|_| self.advance(&[]));
     }
 
     fn wait(&mut self, span: Duration) {
@@ -403,6 +419,7 @@ fn manual_rebalance_ignores_cooldown() {
     let mut forced_cluster = InstantCluster {
         moved: BTreeMap::new(),
         started: Vec::new(),
+        withheld: Vec::new(),
         core: cluster.core.clone(),
         control: cluster.control.clone(),
         nodes: cluster.nodes.clone(),
@@ -492,8 +509,9 @@ fn new_nodes_replace_missing_replicas_first() {
         (0..100).for_each(|_| cluster.advance(&[dead]));
         assert_eq!(cluster.control.committed().replica_count(NodeId(dead)), 0);
         assert!(cluster.map().iter().all(|(_, replicas)| replicas.len() == 3));
+        // Each of the three owners starts one move, and a lower priority gets the slots that are left.
         assert!(
-            degraded_shards.contains(&cluster.started[0]),
+            cluster.started[..3].iter().filter(|shard| degraded_shards.contains(shard)).count() >= 2,
             "{:?} of {degraded_shards:?}",
             cluster.started
         );
@@ -508,4 +526,67 @@ fn earlier_join_does_not_shorten_replica_grace() {
     let held_count = cluster.control.committed().replica_count(NodeId(4));
     (0..100).for_each(|_| cluster.advance(&[4]));
     assert_eq!(cluster.control.committed().replica_count(NodeId(4)), held_count);
+}
+
+#[test]
+fn new_weigher_ends_cooldowns() {
+    let mut cluster = InstantCluster::new(DEFAULTS);
+    let map = cluster.map();
+    cluster.set_weights(|shard| 1 + 100 * u32::from(map[shard as usize].0 == NodeId(1)));
+    cluster.settle();
+    cluster.set_weights(|_| 1);
+    assert!(cluster.preview(&PreviewRequest::default()).cooling_down > 0);
+    cluster.step(LeaderEvent::WeigherChanged);
+    cluster.set_weights(|_| 1);
+    assert_eq!(cluster.preview(&PreviewRequest::default()).cooling_down, 0);
+    cluster.advance(&[]);
+    cluster.advance(&[]);
+    assert_eq!([1, 2, 3, 4].map(|node| cluster.control.committed().owned(NodeId(node))), [SHARDS / 4; 4]);
+}
+
+#[test]
+fn small_shards_move_in_few_proposals() {
+    let mut cluster = InstantCluster::with_shards(10_000, ClusterSettings { moves_in_flight: 8, ..DEFAULTS });
+    cluster.step(LeaderEvent::Sizes(vec![Some(100); 10_000]));
+    let first_epoch = cluster.epoch;
+    cluster.set_members(&[1, 2, 3, 4, 5]);
+    cluster.settle();
+    assert!(cluster.moved.len() > 5_000, "{} shards moved", cluster.moved.len());
+    assert!(cluster.epoch - first_epoch < 50, "{} proposals", cluster.epoch - first_epoch);
+}
+
+#[test]
+fn new_leader_keeps_placement_by_size() {
+    let mut cluster = InstantCluster::with_shards(240, DEFAULTS);
+    let is_large = |(_, replicas): &(NodeId, BTreeSet<NodeId>)| !replicas.contains(&NodeId(1));
+    let sizes: Vec<Option<u64>> =
+        cluster.map().iter().map(|row| Some(u64::from(is_large(row)) << 30)).collect();
+    cluster.step(LeaderEvent::Sizes(sizes.clone()));
+    cluster.settle();
+    assert!(!cluster.moved.is_empty(), "node 1 takes over large shards");
+
+    cluster.moved.clear();
+    cluster.core = leader_core().with_size_reports(SizeReports::Expected);
+    cluster.set_members(&[1, 2, 3, 4]);
+    cluster.step(LeaderEvent::Elected { term: TERM, at: cluster.now });
+    cluster.wait(Duration::from_secs(10));
+    assert!(!cluster.core.has_sizes());
+    cluster.step(LeaderEvent::Sizes(sizes));
+    cluster.settle();
+    assert!(cluster.core.has_sizes() && cluster.moved.is_empty(), "{:?}", cluster.moved);
+}
+
+#[test]
+fn interrupted_plans_leave_few_replica_sets() {
+    let mut cluster = InstantCluster::with_shards(2_000, DEFAULTS);
+    cluster.catch_ups_left = Some(0);
+    for nodes in 5..=30 {
+        cluster.set_members(&(1..=nodes).collect::<Vec<u64>>());
+        cluster.allow_catch_ups(Some(100));
+        cluster.advance(&[]);
+    }
+    cluster.allow_catch_ups(None);
+    cluster.settle();
+    let sets: BTreeSet<BTreeSet<NodeId>> = cluster.map().into_iter().map(|(_, replicas)| replicas).collect();
+    assert!(sets.len() <= 2 * SETS_PER_NODE * 30, "{} sets", sets.len());
 }

@@ -10,6 +10,8 @@ mod map_codec;
 mod map_ineligible;
 mod map_keys;
 mod map_plan;
+mod map_replica_sets;
 mod map_route;
+mod map_sizes;
 mod map_table;
 mod planner_fixture;

@@ -53,6 +53,7 @@ fn quarantined_node_keeps_only_its_replicas() {
         &cluster.map,
         &cluster.members,
         &cluster.weights,
+        Some(&[]),
         &cluster.settings,
         &BTreeSet::new(),
     );
@@ -98,6 +99,7 @@ fn unlabeled_node_only_holds_replicas() {
         &cluster.map,
         &cluster.members,
         &cluster.weights,
+        Some(&[]),
         &cluster.settings,
         &BTreeSet::new(),
     );

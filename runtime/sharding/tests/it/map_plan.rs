@@ -23,6 +23,7 @@ enum ClusterEvent {
     Remove(usize),
     Wipe(usize),
     SetWeights(Vec<u32>),
+    SetSizes(Option<Vec<u32>>),
     SetThreshold(u32),
 }
 
@@ -38,6 +39,7 @@ fn event(zones: u32) -> impl Strategy<Value = ClusterEvent> {
         1 => any::<usize>().prop_map(ClusterEvent::Remove),
         1 => any::<usize>().prop_map(ClusterEvent::Wipe),
         1 => prop::collection::vec(0..50u32, 0..80).prop_map(ClusterEvent::SetWeights),
+        1 => prop::option::of(prop::collection::vec(0..50u32, 0..80)).prop_map(ClusterEvent::SetSizes),
         1 => (0..30u32).prop_map(ClusterEvent::SetThreshold),
     ]
 }
@@ -47,6 +49,7 @@ fn apply_event(cluster: &mut PlannerFixture, event: &ClusterEvent) {
     match event {
         ClusterEvent::Join { capacity, zone } => cluster.join(*capacity, *zone),
         ClusterEvent::SetWeights(weights) => cluster.weights.clone_from(weights),
+        ClusterEvent::SetSizes(sizes) => cluster.sizes_mib.clone_from(sizes),
         ClusterEvent::SetThreshold(percent) => cluster.settings.threshold_percent = *percent,
         _ if count == 0 => {}
         ClusterEvent::BecomeUnreachable(index) => {
@@ -372,8 +375,9 @@ fn failover_spreads_load_widely() {
     cluster.set_status(17, MemberStatus::Unreachable);
     let changes = cluster.plan();
     let successors: BTreeSet<_> = changes.iter().map(|change| change.owner).collect();
-    assert!(successors.len() >= 40, "{} heirs", successors.len());
-    assert_eq!(changes.len(), 200, "nobody else's shards change");
+    // The node is in about 15 replica sets, with two other nodes each.
+    assert!(successors.len() >= 15, "{} heirs", successors.len());
+    assert!((200..=210).contains(&changes.len()), "few other shards change: {}", changes.len());
 }
 
 #[test]

@@ -1,7 +1,11 @@
 //! Tests for lookups and validation in the shard map.
 
+use std::collections::BTreeSet;
+
+use proptest::prelude::*;
 use shardloom_sharding::ids::{DiskId, Epoch, NodeId, Replica, ShardId};
 use shardloom_sharding::map::{AssignError, ShardMap, StaleEpoch};
+use shardloom_sharding::map_codec::{decode_map, encode_map};
 
 fn replica(node: u64) -> Replica {
     Replica { node: NodeId(node), disk: DiskId(node + 100) }
@@ -9,6 +13,28 @@ fn replica(node: u64) -> Replica {
 
 fn replicas(nodes: &[u64]) -> Vec<Replica> {
     nodes.iter().map(|node| replica(*node)).collect()
+}
+
+proptest! {
+    #[test]
+    fn changed_shards_are_found(
+        shard_count in 1..300u32,
+        assigned in prop::collection::vec(any::<u32>(), 0..40),
+        earlier_count in 0..40usize,
+    ) {
+        let mut map = ShardMap::new(shard_count);
+        let (mut earlier, mut expected) = (map.clone(), BTreeSet::new());
+        for (index, shard) in assigned.iter().map(|number| ShardId(number % shard_count)).enumerate() {
+            if index == earlier_count {
+                (earlier, expected) = (decode_map(&encode_map(&map)).unwrap(), BTreeSet::new());
+                prop_assert_eq!(earlier.newest_epoch(), map.newest_epoch());
+            }
+            map.assign(shard, Epoch(index as u64 + 1), Some(NodeId(1)), &replicas(&[1])).unwrap();
+            expected.insert(shard);
+        }
+        prop_assert_eq!(map.changed_since(&earlier).collect::<Vec<_>>(), Vec::from_iter(expected));
+        prop_assert_eq!(map.newest_epoch(), Epoch(assigned.len() as u64));
+    }
 }
 
 #[test]

@@ -1,14 +1,17 @@
 //! A cluster model for planner tests: members that join and leave, and the shard map that the plans produce.
 
+use std::collections::BTreeSet;
+
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{DiskId, Epoch, NodeId, Replica, ShardId};
 use shardloom_sharding::map::ShardMap;
-use shardloom_sharding::plan::{Member, MemberStatus, PlanSettings, Zone, plan};
+use shardloom_sharding::plan::{Member, MemberStatus, PlanSettings, Zone, plan_with_reasons};
 
 pub(crate) struct PlannerFixture {
     pub(crate) map: ShardMap,
     pub(crate) members: Vec<Member>,
     pub(crate) weights: Vec<u32>,
+    pub(crate) sizes_mib: Option<Vec<u32>>,
     pub(crate) settings: PlanSettings,
     epoch: u64,
     ids_issued: u64,
@@ -20,6 +23,7 @@ impl PlannerFixture {
             map: ShardMap::new(shard_count),
             members: Vec::new(),
             weights: Vec::new(),
+            sizes_mib: Some(Vec::new()),
             settings: PlanSettings { replicas, threshold_percent: 0, moves_max: None },
             epoch: 0,
             ids_issued: 0,
@@ -51,7 +55,16 @@ impl PlannerFixture {
     }
 
     pub(crate) fn plan(&self) -> Vec<Change> {
-        plan(&self.map, &self.members, &self.weights, &self.settings)
+        let (sizes_mib, cooling_down) = (self.sizes_mib.as_deref(), BTreeSet::new());
+        let planned = plan_with_reasons(
+            &self.map,
+            &self.members,
+            &self.weights,
+            sizes_mib,
+            &self.settings,
+            &cooling_down,
+        );
+        planned.into_iter().map(|planned| planned.change).collect()
     }
 
     pub(crate) fn apply(&mut self, changes: &[Change]) {
@@ -80,6 +93,21 @@ impl PlannerFixture {
             remaining.first()
         );
         all_changes
+    }
+
+    /// Settles the cluster, and returns the number of replicas that were copied.
+    pub(crate) fn settle_counting_copies(&mut self) -> usize {
+        let mut copies = 0;
+        for _ in 0..2 {
+            let changes = self.plan();
+            for change in &changes {
+                let is_new = |new: &&Replica| self.map.replicas(change.shard).all(|old| old != **new);
+                copies += change.replicas.iter().filter(is_new).count();
+            }
+            self.apply(&changes);
+        }
+        self.settle(0);
+        copies
     }
 
     /// Returns the effective status of the member that stores `replica`. A replica without a member is

@@ -54,6 +54,7 @@ mod relay;
 mod repair;
 mod replica_moves;
 mod secrets;
+mod shard_balance;
 mod shard_function_race;
 mod shard_function_rebuild;
 mod shard_function_try;

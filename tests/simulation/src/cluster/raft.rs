@@ -155,7 +155,11 @@ impl ClusterSimulation {
             self.queue.push(self.now + 50 * MS, ClusterEvent::ChangeVoters(id, term));
         }
         self.log_trace(|| format!("{id} leads in term {term}"));
-        self.leader_step(id, LeaderEvent::Elected { term, at: elected_at })
+        self.leader_step(id, LeaderEvent::Elected { term, at: elected_at })?;
+        // Report some shards as small, so that moves run both in batches and one by one.
+        let size =
+            |shard: u32| Some(if (u64::from(shard) + term.0).is_multiple_of(3) { 512 << 10 } else { 0 });
+        self.leader_step(id, LeaderEvent::Sizes((0..self.setup.shards).map(size).collect()))
     }
 
     /// Returns whether a node is partitioned from the current leader's site, in both directions.

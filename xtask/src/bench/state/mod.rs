@@ -12,7 +12,7 @@ mod restate;
 pub(super) mod server;
 mod shardloom;
 mod system;
-mod usage;
+pub(super) mod usage;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -13,7 +13,7 @@ use shardloom_objects::channels::{BlockReason, ChannelId, DeliveryProgress};
 use shardloom_objects::messages::{DEAD_LETTER, RETAINED};
 use shardloom_objects::outbox;
 use shardloom_objects::timer_scheduler::WorkloadShard;
-use shardloom_sharding::ids::{Epoch, ShardId};
+use shardloom_sharding::ids::ShardId;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
@@ -22,6 +22,7 @@ use crate::calls::follow_up::undelivered::DeliveryQueue;
 use crate::cluster::workload_state::WorkloadState;
 use crate::server::NodeServer;
 use crate::view::View;
+use crate::view::owned_shards::OwnedShards;
 
 /// Log filters refer to this target, so it does not follow the module path.
 const LOG_TARGET: &str = "shardloom::objects::messages::post";
@@ -34,8 +35,8 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(500);
 struct MessageDispatcher<'a> {
     server: &'a Arc<NodeServer>,
     undelivered: &'a DeliveryQueue,
-    /// The shards that have been scanned for messages, with their epochs at the time.
-    shards: BTreeMap<ShardId, Epoch>,
+    /// A shard counts as opened once it has been scanned for messages.
+    shards: OwnedShards,
     /// Whether a shard may still need to be scanned.
     needs_scan: bool,
     deployed: DeploymentSnapshot,
@@ -61,7 +62,7 @@ pub async fn run(server: &Arc<NodeServer>) {
     let mut dispatcher = MessageDispatcher {
         server,
         undelivered: deliveries,
-        shards: BTreeMap::new(),
+        shards: OwnedShards::default(),
         needs_scan: true,
         deployed: DeploymentSnapshot::default(),
         retained: BTreeSet::new(),
@@ -100,8 +101,7 @@ impl MessageDispatcher<'_> {
     /// available.
     async fn apply_view(&mut self, view: &View) {
         let is_own = |shard: ShardId| view.map.owner(shard) == Some(view.this_node);
-        if self.shards.keys().any(|shard| !is_own(*shard)) {
-            self.shards.retain(|shard, _| is_own(*shard));
+        if self.shards.update(&view.map, view.this_node) {
             self.undelivered.channels().retain(is_own);
             self.undelivered.dead_letters.retain(is_own);
         }
@@ -119,23 +119,21 @@ impl MessageDispatcher<'_> {
             || !snapshot.workloads.keys().eq(self.deployed.workloads.keys())
         {
             // A restore adds messages that no call on this node has sent.
-            self.shards.clear();
+            self.shards.close_all();
         }
         if snapshot != self.deployed {
             self.deployed = snapshot;
             self.undelivered.channels().notify_deploy();
         }
         self.needs_scan = false;
-        for shard in view.map.shards().filter(|shard| is_own(*shard)) {
-            if self.shards.get(&shard) != Some(&view.map.epoch(shard)) {
-                if self.scan_shard(shard).is_some() {
-                    self.shards.insert(shard, view.map.epoch(shard));
-                } else {
-                    self.needs_scan = true;
-                }
-                // Each scan may hit the disk.
-                tokio::task::yield_now().await;
+        for shard in self.shards.unopened() {
+            if self.scan_shard(shard).is_some() {
+                self.shards.mark_opened(shard);
+            } else {
+                self.needs_scan = true;
             }
+            // Each scan may hit the disk.
+            tokio::task::yield_now().await;
         }
     }
 

@@ -13,7 +13,7 @@ use shardloom_objects::timer_scheduler::{SchedulerCommand, SchedulerEvent, Workl
 use shardloom_objects::timers::{SOCKETS, parse_due_row};
 use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
-use shardloom_sharding::ids::{Epoch, ShardId};
+use shardloom_sharding::ids::ShardId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -26,6 +26,7 @@ use crate::cluster::workload_state::WorkloadState;
 use crate::objects::live::closed_sockets;
 use crate::server::NodeServer;
 use crate::view::View;
+use crate::view::owned_shards::OwnedShards;
 
 /// Delay before rechecking whether this node serves a shard that it owns.
 const SERVING_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -38,8 +39,7 @@ const SCANS_PER_YIELD: usize = 8;
 
 struct TimerDriver<'a> {
     server: &'a Arc<NodeServer>,
-    /// The opened shards, with their epochs at the time.
-    shards: BTreeMap<ShardId, Epoch>,
+    shards: OwnedShards,
     /// The opened workloads, and whether each is paused.
     workloads: BTreeMap<String, bool>,
     /// The last finished restore, and how often cluster time has been set back. A change in either
@@ -55,7 +55,7 @@ struct TimerDriver<'a> {
 pub async fn run(server: &Arc<NodeServer>) {
     let mut driver = TimerDriver {
         server,
-        shards: BTreeMap::new(),
+        shards: OwnedShards::default(),
         workloads: BTreeMap::new(),
         history: (0, 0),
         needs_open: true,
@@ -108,12 +108,12 @@ impl TimerDriver<'_> {
     fn apply_view(&mut self, view: &View) {
         let history = (view.restores.last_ended(), self.server.router.time.times_set_back());
         if std::mem::replace(&mut self.history, history) != history {
-            self.shards.clear();
+            self.shards.close_all();
         } else if !self.needs_open {
             return;
         }
         let is_own = |shard: ShardId| view.map.owner(shard) == Some(view.this_node);
-        self.shards.retain(|shard, epoch| is_own(*shard) && view.map.epoch(*shard) == *epoch);
+        self.shards.update(&view.map, view.this_node);
         self.server.router.follow_up.timer_queue.dead_letters.retain(is_own);
         self.workloads.retain(|workload, _| view.workloads.contains_key(workload));
         for workload in view.workloads.keys() {
@@ -125,10 +125,7 @@ impl TimerDriver<'_> {
             }
         }
         self.needs_open = false;
-        for shard in view.map.shards().filter(|shard| is_own(*shard)) {
-            if self.shards.contains_key(&shard) {
-                continue;
-            }
+        for shard in self.shards.unopened() {
             let Some(state) = self.state(shard) else {
                 self.needs_open = true;
                 continue;
@@ -136,7 +133,7 @@ impl TimerDriver<'_> {
             for workload in state.namespaces() {
                 self.open(WorkloadShard { shard, workload: workload.into() });
             }
-            self.shards.insert(shard, view.map.epoch(shard));
+            self.shards.mark_opened(shard);
         }
     }
 
@@ -145,8 +142,7 @@ impl TimerDriver<'_> {
         let has_state =
             move |shard: &ShardId| self.state(*shard).is_none_or(|state| state.bytes(workload) > 0);
         self.shards
-            .keys()
-            .copied()
+            .opened()
             .filter(has_state)
             .map(move |shard| WorkloadShard { shard, workload: workload.into() })
     }
@@ -203,7 +199,7 @@ impl TimerDriver<'_> {
         }
         let Some(state) = self.state(location.shard) else {
             // Likewise, the shard is opened again when it is served.
-            self.needs_open |= self.shards.remove(&location.shard).is_some();
+            self.needs_open |= self.shards.close(location.shard);
             return Some(TimerPage::default());
         };
         let page = scan.read(&WorkloadState::new(state, Arc::clone(&location.workload)), self.now());

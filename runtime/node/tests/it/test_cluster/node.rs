@@ -17,6 +17,7 @@ use shardloom_cluster::raft::RaftTiming;
 use shardloom_cluster::{Cluster, ClusterHandle, ClusterOptions, StartMode};
 use shardloom_control::Addresses;
 use shardloom_host::{Compiler, Host, HostOptions};
+use shardloom_sharding::protocol::leader::SizeReports;
 use shardloom_store::{SpaceWatermarks, WalOptions};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -92,6 +93,7 @@ impl TestNode {
             wal: WalOptions::default(),
             space: SpaceWatermarks { low_bytes: 0, high_bytes: 0 },
             limits: setup.limits.control(),
+            size_reports: SizeReports::Expected,
         };
         let cluster = threads.runtime().spawn(shardloom_cluster::start(options)).await.unwrap().unwrap();
 

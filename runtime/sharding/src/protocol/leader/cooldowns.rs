@@ -4,8 +4,8 @@
 //! While members and weights stay the same, no shard moves back and forth, because every move lowers the same
 //! cost. A cooldown therefore takes effect only when the weights change after the move, which lets
 //! rebalancing in progress finish. It ends early when a member joins, leaves, becomes unreachable or returns,
-//! because the load then has to be rebalanced. A new leader starts without cooldowns, so it can finish its
-//! predecessor's work.
+//! because the load then has to be rebalanced, and when an operator changes the weigher. A new leader starts
+//! without cooldowns, so it can finish its predecessor's work.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,9 +36,13 @@ impl Cooldowns {
         keys.sort_unstable_by_key(|(replica, ..)| *replica);
         if keys != self.member_keys {
             self.member_keys = keys;
-            self.moved_at.clear();
-            self.cooling_down.clear();
+            self.end_all();
         }
+    }
+
+    pub(super) fn end_all(&mut self) {
+        self.moved_at.clear();
+        self.cooling_down.clear();
     }
 
     /// Records that a shard has been rebalanced.
@@ -46,7 +50,7 @@ impl Cooldowns {
         self.moved_at.insert(shard, now);
     }
 
-    /// Starts the cooldown of all moved shards, because the weights have changed.
+    /// Starts the cooldown of all moved shards, because the weights or the sizes have changed.
     pub(super) fn handle_new_weights(&mut self) {
         self.cooling_down.append(&mut self.moved_at);
     }

@@ -11,7 +11,7 @@ use super::super::timing::Time;
 use super::leader_term::{LeaderConfig, LeaderTerm};
 use super::{
     AcceptedPlan, FlapRule, LeaderCommand, LeaderEvent, LeaderSettings, MoveCounters, MoveStatus, MoveTotals,
-    PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, RebalancingMode, StalledMove,
+    PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, RebalancingMode, SizeReports, StalledMove,
 };
 
 /// The leader's side of the protocol.
@@ -43,9 +43,17 @@ impl<R: Rules> LeaderCore<R> {
                 rebalancing: rebalancing_mode,
                 flaps,
                 bound,
+                size_reports: SizeReports::Optional,
             },
             leading: None,
         }
+    }
+
+    /// Sets whether a new leader waits for [`LeaderEvent::Sizes`] before it balances replicas.
+    #[must_use]
+    pub fn with_size_reports(mut self, size_reports: SizeReports) -> LeaderCore<R> {
+        self.config.size_reports = size_reports;
+        self
     }
 
     /// Handles one event and appends the resulting commands. `control` is the applied control state at the
@@ -80,6 +88,13 @@ impl<R: Rules> LeaderCore<R> {
                 }
                 LeaderEvent::Tick
             }
+            LeaderEvent::WeigherChanged => {
+                if let Some(leader_term) = &mut self.leading {
+                    leader_term.end_cooldowns();
+                }
+                // Do not plan with the old weights.
+                return;
+            }
             LeaderEvent::Settings(set) => {
                 self.config.settings.plan.replicas = set.replicas;
                 self.config.settings.moves_in_flight = set.moves_in_flight;
@@ -89,6 +104,9 @@ impl<R: Rules> LeaderCore<R> {
                 self.config.flaps = set.flaps;
                 if let Some(grace) = set.replica_grace {
                     self.config.settings.timing.replica_grace = grace;
+                }
+                if let Some(leader_term) = &mut self.leading {
+                    leader_term.discard_plan();
                 }
                 LeaderEvent::Tick
             }
@@ -119,6 +137,11 @@ impl<R: Rules> LeaderCore<R> {
     /// Whether this node is the leader and `node` has announced that it is shutting down.
     pub fn is_leaving(&self, node: NodeId) -> bool {
         self.leading.as_ref().is_some_and(|leader_term| leader_term.is_leaving(node))
+    }
+
+    /// Whether this node is the leader and knows enough shard sizes to balance replicas.
+    pub fn has_sizes(&self) -> bool {
+        self.leading.as_ref().is_some_and(LeaderTerm::has_sizes)
     }
 
     /// Returns the progress of running moves, the number of queued moves, and the outcomes of finished moves.

@@ -6,6 +6,7 @@ mod leases;
 mod manual_plans;
 mod planning;
 mod quarantine;
+mod replanning;
 
 use std::collections::BTreeMap;
 
@@ -29,9 +30,11 @@ use super::moves::MoveScheduler;
 use super::nodes::NodeTracker;
 use super::outbox::LeaderOutbox;
 use super::rounds::{Rounds, old_owner};
+use super::sizes::{SizeReports, SizeTracker};
 use super::takeovers::Takeovers;
 use super::{LeaderCommand, LeaderEvent, LeaderSettings, MoveStatus, MoveTotals, RebalancingMode, WriteId};
 use manual_plans::ManualPlans;
+use replanning::PlanBasis;
 
 /// The leader's configuration, which does not depend on the term.
 #[derive(Clone, Debug)]
@@ -44,6 +47,7 @@ pub(super) struct LeaderConfig<R: Rules> {
     pub(super) flaps: FlapRule,
     /// The lease bound in the control log.
     pub(super) bound: LeaseBound,
+    pub(super) size_reports: SizeReports,
 }
 
 impl<R: Rules> LeaderConfig<R> {
@@ -82,6 +86,9 @@ pub(super) struct LeaderTerm {
     takeovers: Takeovers,
     manual_plans: ManualPlans,
     cooldowns: Cooldowns,
+    sizes: SizeTracker,
+    /// The time and the basis of the plan that filled the queue of moves, unless it has been discarded.
+    last_plan: Option<(Time, PlanBasis)>,
     /// Whether rebalancing is in progress.
     is_rebalancing: bool,
     retries: ProposalRetries,
@@ -124,6 +131,8 @@ impl LeaderTerm {
             takeovers: Takeovers::default(),
             manual_plans: ManualPlans::default(),
             cooldowns: Cooldowns::default(),
+            sizes: SizeTracker::new(now, control.committed(), config.size_reports),
+            last_plan: None,
             is_rebalancing: false,
             retries: ProposalRetries::default(),
             owner_faults: BTreeMap::new(),
@@ -151,6 +160,7 @@ impl LeaderTerm {
             }
             LeaderEvent::Applied { changed } => self.handle_applied(config, now, control, changed),
             LeaderEvent::Written { write_id } => self.handle_written(config, now, control, write_id),
+            LeaderEvent::Sizes(sizes) => self.handle_sizes(now, &sizes, config.members.len()),
             LeaderEvent::Tick => {
                 self.tick(config, now, control);
                 self.check_flaps(config, now, commands);
@@ -159,6 +169,7 @@ impl LeaderTerm {
             | LeaderEvent::Deposed
             | LeaderEvent::Members(_)
             | LeaderEvent::Weights(_)
+            | LeaderEvent::WeigherChanged
             | LeaderEvent::Settings(_)
             | LeaderEvent::Leases(_) => {}
         }
@@ -183,6 +194,28 @@ impl LeaderTerm {
 
     pub(super) fn handle_new_weights(&mut self) {
         self.cooldowns.handle_new_weights();
+        self.discard_plan();
+    }
+
+    pub(super) fn end_cooldowns(&mut self) {
+        self.cooldowns.end_all();
+        self.discard_plan();
+    }
+
+    fn handle_sizes(&mut self, now: Time, sizes: &[Option<u64>], nodes: usize) {
+        let had_sizes = self.has_sizes();
+        if !self.sizes.record(now, sizes, nodes) {
+            return;
+        }
+        // Growing data must not keep a rebalance in progress from finishing.
+        if had_sizes && !self.is_rebalancing {
+            self.cooldowns.handle_new_weights();
+        }
+        self.discard_plan();
+    }
+
+    pub(super) fn has_sizes(&self) -> bool {
+        self.sizes.planned_mib().is_some()
     }
 
     /// Whether the node has renewed within one lease period.
@@ -266,9 +299,9 @@ impl LeaderTerm {
                 }
             }
             ToLeader::CaughtUp { shards } => {
-                shards.into_iter().for_each(|shard_epoch| {
-                    self.moves.handle_caught_up(now, control, shard_epoch, &mut self.out)
-                });
+                shards
+                    .into_iter()
+                    .for_each(|shard_epoch| self.moves.handle_caught_up(now, shard_epoch, &mut self.out));
             }
             ToLeader::CatchingUp { shards } => {
                 shards.into_iter().for_each(|(shard_epoch, progress)| {
@@ -421,6 +454,9 @@ impl LeaderTerm {
         };
         for shard in changed_shards {
             self.rounds.handle_applied(now, control, shard);
+            if !self.moves.is_running(shard) {
+                self.discard_plan();
+            }
             if self.moves.handle_applied(control, shard).is_some_and(Reason::is_rebalancing) {
                 self.cooldowns.record_move(shard, now);
             }
@@ -519,13 +555,15 @@ impl LeaderTerm {
         } else {
             Vec::new()
         };
-        self.moves.start_queued(now, control, config.settings.moves_in_flight, &mut self.out);
+        self.moves.hold_batch(now, &mut self.out);
+        let is_small = |shard| self.sizes.is_small(shard);
+        self.moves.start_queued(now, control, config.settings.moves_in_flight, is_small, &mut self.out);
         // A manually requested move starts only once, even if it is later aborted.
         let moves = &self.moves;
         self.manual_plans.prune(|change| !moves.is_running(change.shard));
         let urgent: Vec<ShardId> = changes.iter().map(|change| change.shard).collect();
         let due = self.moves.take_due(now, &config.settings.timing);
-        changes.extend(due.into_iter().filter(|change| !urgent.contains(&change.shard)));
+        changes.extend(due.into_iter().filter(|change| urgent.binary_search(&change.shard).is_err()));
         if changes.is_empty() {
             return;
         }

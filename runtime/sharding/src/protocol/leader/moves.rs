@@ -3,6 +3,9 @@
 //!
 //! A move is queued until every node that sends or receives its data has a free slot. It is aborted if a
 //! target becomes unreachable or it makes no progress, and is then retried with backoff.
+//!
+//! Moves that copy little or nothing share slots, and wait for each other before their calls are held.
+//! Hundreds of them then need only one proposal.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +21,8 @@ use super::backoff::{MoveBackoffs, StalledMove};
 use super::move_counters::{MoveCounters, MoveOutcome};
 use super::move_status::MoveStatus;
 use super::outbox::LeaderOutbox;
-use super::running_move::{MovePhase, RunningMove};
+use super::running_move::{MovePhase, RunningMove, SMALL_SHARDS_PER_SLOT};
+use super::sizes;
 
 /// A move is aborted after this long without progress. The next plan may find a better one.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -26,13 +30,16 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for an owner's reply before asking for progress again.
 const LEARN_RESEND_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long a small move that has caught up waits for the others. Its shard is served in the meantime.
+const BATCH_WAIT: Duration = Duration::from_millis(200);
+
 /// Maximum number of concurrent moves across all nodes. This limits how many shards are held at once, and how
 /// much a scan has to examine.
-const RUNNING_MOVES_MAX: usize = 256;
+const RUNNING_MOVES_MAX: usize = 1_024;
 
 /// Maximum number of queued moves examined when a slot frees up. This limits the leader's time when thousands
 /// are queued.
-const EXAMINED_MOVES_MAX: usize = 1_024;
+const EXAMINED_MOVES_MAX: usize = 4_096;
 
 /// The running and queued planned moves.
 #[derive(Clone, Debug, Default)]
@@ -62,20 +69,27 @@ impl MoveScheduler {
         self.should_refill = true;
     }
 
-    /// Starts as many queued moves as possible. Each node takes part in at most `per_node` moves at once.
+    /// Makes the next [`Self::start_queued`] examine the queue.
+    pub(super) fn request_refill(&mut self) {
+        self.should_refill = true;
+    }
+
+    /// Starts as many queued moves as possible. Each node has `per_node` slots, and each slot copies one
+    /// shard or several small ones.
     pub(super) fn start_queued(
         &mut self,
         now: Time,
         control: &ShardControl,
         per_node: usize,
+        is_small: impl Fn(ShardId) -> bool,
         out: &mut LeaderOutbox,
     ) {
         if !std::mem::take(&mut self.should_refill) {
             return;
         }
         let mut busy: BTreeMap<NodeId, usize> = BTreeMap::new();
-        for node in self.running.values().flat_map(RunningMove::busy_nodes) {
-            *busy.entry(node).or_default() += 1;
+        for running_move in self.running.values() {
+            running_move.busy_nodes().for_each(|node| *busy.entry(node).or_default() += running_move.cost());
         }
         let examine_count = self.waiting.len().min(EXAMINED_MOVES_MAX);
         let rest = self.waiting.split_off(examine_count);
@@ -86,12 +100,18 @@ impl MoveScheduler {
             if !current || self.running.contains_key(&change.shard) {
                 continue;
             }
-            let Some(running_move) = RunningMove::new(now, control, &waiting_move) else { continue };
-            let has_slot = |node: NodeId| busy.get(&node).is_none_or(|count| *count < per_node);
+            let Some(running_move) = RunningMove::new(now, control, &waiting_move, is_small(change.shard))
+            else {
+                continue;
+            };
+            let cost = running_move.cost();
+            let has_slot = |node: NodeId| {
+                busy.get(&node).is_none_or(|used| used + cost <= per_node * SMALL_SHARDS_PER_SLOT)
+            };
             let may_start = self.backoffs.may_start(now, change.shard);
             if may_start && self.running.len() < RUNNING_MOVES_MAX && running_move.busy_nodes().all(has_slot)
             {
-                running_move.busy_nodes().for_each(|node| *busy.entry(node).or_default() += 1);
+                running_move.busy_nodes().for_each(|node| *busy.entry(node).or_default() += cost);
                 send_learn(control, change, out);
                 self.running.insert(change.shard, running_move);
             } else {
@@ -167,21 +187,42 @@ impl MoveScheduler {
         selected.into_iter().for_each(|shard| self.finish(shard, outcome));
     }
 
-    /// Asks the owner to hold calls, now that the new replicas have nearly caught up.
-    pub(super) fn handle_caught_up(
-        &mut self,
-        now: Time,
-        control: &ShardControl,
-        shard_epoch: ShardEpoch,
-        out: &mut LeaderOutbox,
-    ) {
-        if let Some(running_move) = self.learning_move(shard_epoch)
-            && let Some(owner) = control.committed().owner(shard_epoch.shard)
-        {
+    /// Records that the new replicas have nearly caught up. Asks the owner to hold calls, unless the move
+    /// waits for its batch.
+    pub(super) fn handle_caught_up(&mut self, now: Time, shard_epoch: ShardEpoch, out: &mut LeaderOutbox) {
+        let Some(running_move) = self.learning_move(shard_epoch) else { return };
+        let owner = running_move.from;
+        if !running_move.is_small {
             running_move.phase = MovePhase::Holding { since: now };
             self.should_refill = true;
             out.hold(owner, shard_epoch);
+            return;
         }
+        running_move.phase = MovePhase::CaughtUp { since: now };
+        // A small snapshot may be sent entirely between two progress reports.
+        if !running_move.gains.is_empty() {
+            self.extend_queued(now, owner);
+        }
+    }
+
+    /// Asks the owners to hold the calls of the small moves that have caught up, once all have or the first
+    /// has waited long enough.
+    pub(super) fn hold_batch(&mut self, now: Time, out: &mut LeaderOutbox) {
+        let phases = || self.running.values().filter(|running| running.is_small).map(|running| running.phase);
+        let oldest = phases()
+            .filter_map(|phase| if let MovePhase::CaughtUp { since } = phase { Some(since) } else { None })
+            .min();
+        let any_learning = || phases().any(|phase| matches!(phase, MovePhase::Learning { .. }));
+        if oldest.is_none_or(|since| now.since(since) < BATCH_WAIT && any_learning()) {
+            return;
+        }
+        for (shard, running_move) in &mut self.running {
+            if let MovePhase::CaughtUp { .. } = running_move.phase {
+                running_move.phase = MovePhase::Holding { since: now };
+                out.hold(running_move.from, ShardEpoch { shard: *shard, epoch: running_move.change.base });
+            }
+        }
+        self.should_refill = true;
     }
 
     /// Records the learners' progress, as reported by the owner.
@@ -198,6 +239,9 @@ impl MoveScheduler {
             running_move.first_report = Some((now, progress.sent_bytes));
         }
         running_move.progress = progress;
+        // The shard may have grown since its size was reported.
+        running_move.is_small &=
+            sizes::is_small(progress.total_bytes / running_move.gains.len().max(1) as u64);
         if progress.sent_bytes > old_progress.0 {
             let sender = running_move.from;
             self.extend_queued(now, sender);

@@ -9,11 +9,16 @@ use super::super::messages::LearnProgress;
 use super::super::timing::Time;
 use super::move_status::{MoveStatus, MoveStep, time_left};
 
+/// The number of small shards that count as one copy towards `moves_in_flight`.
+pub(super) const SMALL_SHARDS_PER_SLOT: usize = 32;
+
 /// The current phase of a running move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MovePhase {
     /// The new replicas are catching up.
     Learning { requested_at: Time },
+    /// The new replicas have caught up, and the move is waiting for the rest of its batch.
+    CaughtUp { since: Time },
     /// The owner is letting running calls finish.
     Holding { since: Time },
     /// The change is ready to be proposed.
@@ -31,6 +36,8 @@ pub(super) struct RunningMove {
     pub(super) from: NodeId,
     pub(super) gains: Vec<Replica>,
     loses: Vec<NodeId>,
+    /// Whether the move copies little or nothing. Such moves are handed over in batches.
+    pub(super) is_small: bool,
     pub(super) since: Time,
     pub(super) phase: MovePhase,
     pub(super) progress: LearnProgress,
@@ -46,14 +53,17 @@ impl RunningMove {
         now: Time,
         control: &ShardControl,
         PlannedChange { change, reason }: &PlannedChange,
+        is_small_shard: bool,
     ) -> Option<RunningMove> {
         let old_replicas = || control.committed().replicas(change.shard);
         let is_new = |replica: &Replica| old_replicas().all(|old_replicas| old_replicas != *replica);
+        let gains: Vec<Replica> = change.replicas.iter().copied().filter(is_new).collect();
         Some(RunningMove {
             change: change.clone(),
             reason: *reason,
             from: control.committed().owner(change.shard)?,
-            gains: change.replicas.iter().copied().filter(is_new).collect(),
+            is_small: is_small_shard || gains.is_empty(),
+            gains,
             loses: old_replicas()
                 .filter(|old_replicas| !change.replicas.contains(old_replicas))
                 .map(|old_replicas| old_replicas.node)
@@ -68,9 +78,15 @@ impl RunningMove {
 
     /// Returns the nodes that are currently sending or receiving data for this move.
     pub(super) fn busy_nodes(&self) -> impl Iterator<Item = NodeId> {
-        let is_copying = matches!(self.phase, MovePhase::Learning { .. }) && !self.gains.is_empty();
+        let is_copying = matches!(self.phase, MovePhase::Learning { .. } | MovePhase::CaughtUp { .. })
+            && !self.gains.is_empty();
         let nodes = self.gains.iter().map(|gain| gain.node).chain([self.from]);
         nodes.filter(move |_| is_copying)
+    }
+
+    /// Returns the move's cost to each of its busy nodes, in small shards.
+    pub(super) fn cost(&self) -> usize {
+        if self.is_small { 1 } else { SMALL_SHARDS_PER_SLOT }
     }
 
     /// Whether a new replica is waiting for the owner to send its next snapshot.
@@ -88,7 +104,7 @@ impl RunningMove {
             loses: self.loses.clone(),
             reason: self.reason,
             step: match self.phase {
-                MovePhase::Learning { .. } => MoveStep::Learning,
+                MovePhase::Learning { .. } | MovePhase::CaughtUp { .. } => MoveStep::Learning,
                 MovePhase::Holding { .. } | MovePhase::Due { .. } => MoveStep::Holding,
                 MovePhase::Proposed { .. } => MoveStep::HandingOver,
             },

@@ -14,6 +14,7 @@ use crate::plan::{Member, PlanSettings, PlannedChange, Reason, plan_with_reasons
 pub(super) struct PlanInputs<'a> {
     pub(super) members: &'a [Member],
     pub(super) weights: &'a [u32],
+    pub(super) sizes_mib: Option<&'a [u32]>,
     pub(super) cooling_down: &'a BTreeSet<ShardId>,
 }
 
@@ -26,7 +27,7 @@ impl PlanInputs<'_> {
         is_rebalancing: bool,
     ) -> Vec<PlannedChange> {
         let plan = |settings: &PlanSettings| {
-            plan_with_reasons(map, self.members, self.weights, settings, self.cooling_down)
+            plan_with_reasons(map, self.members, self.weights, self.sizes_mib, settings, self.cooling_down)
         };
         if !is_rebalancing {
             let planned_changes = plan(settings);

@@ -40,6 +40,7 @@ struct SavedPlan {
 #[derive(Clone, Debug, Default)]
 pub(super) struct ManualPlans {
     saved: VecDeque<SavedPlan>,
+    /// In shard order.
     waiting: Vec<PlannedChange>,
 }
 
@@ -47,6 +48,11 @@ impl ManualPlans {
     /// Returns the requested moves that have not started.
     pub(super) fn waiting(&self) -> &[PlannedChange] {
         &self.waiting
+    }
+
+    /// Whether the shard has a requested move that has not started.
+    pub(super) fn is_waiting(&self, shard: ShardId) -> bool {
+        self.waiting.binary_search_by_key(&shard, |planned| planned.change.shard).is_ok()
     }
 
     /// Drops moves that no longer match the map, have started, or would give a shard to an unreachable node.
@@ -132,6 +138,7 @@ impl LeaderTerm {
             .iter()
             .for_each(|planned_change| self.moves.clear_backoff(planned_change.change.shard));
         self.manual_plans.enqueue(saved_plan.planned);
+        self.discard_plan();
         self.last_scan.stale = true;
         self.last_scan.scanned_at = None;
         Ok(accepted_plan)
@@ -157,7 +164,8 @@ impl LeaderTerm {
             return Err(PlanRejection::WrongWeights);
         }
         let before = self.projected_map(control).unwrap_or_else(|| control.committed().clone());
-        let inputs = PlanInputs { members: &members, weights, cooling_down };
+        let inputs =
+            PlanInputs { members: &members, weights, sizes_mib: self.sizes.planned_mib(), cooling_down };
         let mut planned_changes = inputs.plan(&before, settings, self.is_rebalancing);
         planned_changes.retain(|planned_changes| {
             let shard = planned_changes.change.shard;
@@ -208,12 +216,7 @@ impl LeaderTerm {
 
     /// Whether the shard has a running or requested move.
     fn is_planned(&self, shard: ShardId) -> bool {
-        let requested_shards = self.manual_plans.waiting.iter().map(|planned| planned.change.shard);
-        self.moves
-            .changes()
-            .map(|change| change.shard)
-            .chain(requested_shards)
-            .any(|planned| planned == shard)
+        self.moves.is_running(shard) || self.manual_plans.is_waiting(shard)
     }
 }
 

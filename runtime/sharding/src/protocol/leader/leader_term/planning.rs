@@ -1,22 +1,31 @@
 //! Decides what the leader proposes. Urgent changes are proposed immediately, and planned changes after their
 //! new replicas have caught up.
 
-use crate::change::Change;
+use crate::change::{Change, Replicas};
 use crate::ids::{NodeId, Replica, ShardId};
 use crate::map::ShardMap;
-use crate::plan::{EligibleNodes, Member, MemberStatus, PlanSettings, PlannedChange};
+use crate::plan::{Member, MemberStatus, PlanSettings};
 
 use super::super::super::control::{Assignment, ShardControl};
-use super::super::super::quorum::write_quorum;
+use super::super::super::quorum::{seal_quorum, write_quorum};
 use super::super::super::rules::Rules;
 use super::super::super::timing::Time;
 use super::super::failover::{OwnerFault, ShardFailover, count_live, eligible_owners, survivors};
 use super::super::{Alarm, LeaderCommand, RebalancingMode};
-use super::hysteresis::{PlanInputs, has_rebalancing_moves};
+use super::hysteresis::PlanInputs;
 use super::{LeaderConfig, LeaderTerm};
 
+/// The findings of a scan.
+#[derive(Default)]
+struct ScanFindings {
+    /// The shards that need a proposal now, in ascending order. Each has the replicas with which it can
+    /// continue without the others, if that applies.
+    urgent: Vec<(ShardId, Option<Replicas>)>,
+    unavailable: Vec<ShardId>,
+}
+
 impl LeaderTerm {
-    /// Scans all shards and returns the urgent changes. If there are none, queues planned moves.
+    /// Returns the urgent changes, in shard order. If there are none, queues planned moves.
     pub(super) fn scan_shards<R: Rules>(
         &mut self,
         config: &LeaderConfig<R>,
@@ -24,108 +33,127 @@ impl LeaderTerm {
         control: &ShardControl,
         commands: &mut Vec<LeaderCommand>,
     ) -> Vec<Change> {
-        let timing = &config.settings.timing;
         self.last_scan.scanned_at = Some(now);
         self.last_scan.stale = false;
         self.drop_stale_faults(control);
         self.nodes.track_members(&config.members, now);
         let members = self.effective_members(config, now);
         self.cooldowns.update_members(&members);
-        let cooling_down = self.cooldowns.active(now, timing.cool_down);
-        let settings = self.automatic_settings(config);
-        let inputs = PlanInputs { members: &members, weights: &config.weights, cooling_down: &cooling_down };
-        let planned_changes = inputs.plan(control.committed(), &settings, self.is_rebalancing);
-        let live = std::mem::take(&mut self.last_scan.live);
-        let nodes = &self.nodes;
-        let is_live =
-            |replica: Replica| live.binary_search(&replica.node).is_ok() && nodes.is_current_disk(replica);
-        let is_lost = |replica: Replica| now.since(nodes.last_renewal(replica.node)) >= timing.shrink_after;
-        let eligible = eligible_owners(&members);
-        let mut urgent = Vec::new();
-        let mut unavailable = Vec::new();
-        for shard in control.committed().shards() {
-            let fault = self.owner_fault(shard);
-            let owner = control.committed().owner_replica(shard);
-            let is_orphaned = owner.is_none_or(|owner| !is_live(owner));
-            let pending = control.pending(shard);
-            let survivors = survivors(control.committed().replicas(shard), &is_live, is_lost);
-            let committed_replicas = || control.committed().replicas(shard);
-            let reachable = committed_replicas().filter(|replica| is_live(*replica)).count();
-            if reachable < committed_replicas().len() && reachable < write_quorum(committed_replicas().len())
-            {
-                unavailable.push(shard);
-            }
-            if fault.is_none() && pending.is_none() && !is_orphaned && survivors.is_none() {
-                continue;
-            }
-            let failover = ShardFailover::new(control, shard, &planned_changes, fault, survivors, &eligible);
-            if !failover.can_seal(&is_live) {
-                unavailable.push(shard);
-                continue;
-            }
-            let should_replace = pending
-                .is_some_and(|pending| self.should_replace_proposal(config, now, shard, pending, &is_live));
-            let is_needed = fault.is_some()
-                || should_replace
-                || (pending.is_none() && (is_orphaned || failover.survivors.is_some()));
-            if !is_needed || !self.retries.may_retry(shard, now, timing) {
-                continue;
-            }
-            let is_last_resort = |node: NodeId| nodes.is_full(node) || config.is_excluded(node);
-            match failover.choose(&is_live, is_last_resort, |node| self.retries.was_stuck(shard, node)) {
-                Some(change) => {
-                    self.retries.record_attempt(shard, now, fault);
-                    self.owner_faults.remove(&shard);
-                    self.moves.supersede(shard);
-                    self.takeovers.record_proposal(control, &change, &planned_changes);
-                    urgent.push(change);
-                }
-                None if fault.is_none() => unavailable.push(shard),
-                None => {}
-            }
-        }
-        self.last_scan.live = live;
+        let ScanFindings { urgent, mut unavailable } = self.examine_shards(config, now, control);
+        let changes = self.choose_urgent_changes(config, now, control, &members, urgent, &mut unavailable);
+        unavailable.sort_unstable();
         unavailable.dedup();
         if unavailable != self.last_scan.unavailable {
             self.last_scan.unavailable.clone_from(&unavailable);
             commands.push(LeaderCommand::Alarm(Alarm::Unavailable { shards: unavailable }));
         }
         let (nodes, live) = (&self.nodes, &self.last_scan.live);
-        let is_live =
-            |replica: Replica| live.binary_search(&replica.node).is_ok() && nodes.is_current_disk(replica);
-        self.moves.prune(is_live);
-        if urgent.is_empty() {
-            let can_move = |change: &Change| {
-                let old_owner = control.committed().owner_replica(change.shard);
-                let new_owner = change.replicas.iter().find(|replica| replica.node == change.owner);
-                control.pending(change.shard).is_none()
-                    && change.base == control.committed().epoch(change.shard)
-                    && old_owner.is_some_and(is_live)
-                    && new_owner.is_some_and(|new_owner| is_live(*new_owner))
-            };
-            if !self.manual_plans.waiting().is_empty() {
-                let eligible = EligibleNodes::new(control.committed(), &members);
-                self.manual_plans
-                    .prune(|change| can_move(change) && eligible.accepts(control.committed(), change));
-            }
-            let planned_changes = match self.projected_map(control) {
-                Some(map) => inputs.plan(&map, &settings, self.is_rebalancing),
-                None => planned_changes,
-            };
-            self.is_rebalancing = has_rebalancing_moves(&planned_changes);
-            let requested_moves = self.manual_plans.waiting().iter();
-            let is_requested = |shard: ShardId| {
-                requested_moves.clone().any(|requested_moves| requested_moves.change.shard == shard)
-            };
-            let mut moves: Vec<PlannedChange> = requested_moves.clone().cloned().collect();
-            let automatic = planned_changes
-                .into_iter()
-                .filter(|candidate| can_move(&candidate.change) && !is_requested(candidate.change.shard));
-            moves.extend(automatic);
-            moves.sort_by_key(|planned_changes| planned_changes.reason.priority());
-            self.moves.set_queue(moves);
+        self.moves
+            .prune(|replica| live.binary_search(&replica.node).is_ok() && nodes.is_current_disk(replica));
+        if changes.is_empty() {
+            self.queue_moves(config, now, control, &members);
         }
-        urgent
+        changes
+    }
+
+    /// Whether the replica's node was live at the last tick, and still has that disk.
+    fn is_replica_live(&self, replica: Replica) -> bool {
+        self.last_scan.live.binary_search(&replica.node).is_ok() && self.nodes.is_current_disk(replica)
+    }
+
+    /// Returns the shards that have a fault, a pending proposal, no owner, or a replica that is not live, in
+    /// ascending order. The map is read only if its table shows that there is a shard of the last two kinds.
+    fn suspect_shards(&self, control: &ShardControl) -> Vec<ShardId> {
+        let (map, holders) = (control.committed(), control.committed().holders());
+        let mut shards: Vec<ShardId> = self.owner_faults.keys().copied().collect();
+        shards.retain(|shard| shard.0 < map.shard_count());
+        shards.extend(control.pending_proposals().map(|(shard, _)| shard));
+        let replicas = holders.iter().map(|holder| holder.replica);
+        let down: Vec<Replica> = replicas.filter(|replica| !self.is_replica_live(*replica)).collect();
+        if !down.is_empty() || holders.iter().map(|holder| holder.owned).sum::<u32>() < map.shard_count() {
+            shards.extend(map.shards().filter(|shard| {
+                map.owner(*shard).is_none()
+                    || map.replicas(*shard).any(|replica| down.binary_search(&replica).is_ok())
+            }));
+        }
+        shards.sort_unstable();
+        shards.dedup();
+        shards
+    }
+
+    fn examine_shards<R: Rules>(
+        &self,
+        config: &LeaderConfig<R>,
+        now: Time,
+        control: &ShardControl,
+    ) -> ScanFindings {
+        let (map, timing) = (control.committed(), &config.settings.timing);
+        let is_live = |replica: Replica| self.is_replica_live(replica);
+        let is_lost =
+            |replica: Replica| now.since(self.nodes.last_renewal(replica.node)) >= timing.shrink_after;
+        let mut findings = ScanFindings::default();
+        for shard in self.suspect_shards(control) {
+            let replica_count = map.replicas(shard).len();
+            let reachable = map.replicas(shard).filter(|replica| is_live(*replica)).count();
+            if reachable < replica_count && reachable < write_quorum(replica_count) {
+                findings.unavailable.push(shard);
+            }
+            if reachable < seal_quorum(replica_count) {
+                continue;
+            }
+            let survivors = survivors(map.replicas(shard), &is_live, is_lost);
+            let is_needed = self.owner_fault(shard).is_some()
+                || match control.pending(shard) {
+                    Some(pending) => self.should_replace_proposal(config, now, shard, pending, &is_live),
+                    None => {
+                        survivors.is_some() || map.owner_replica(shard).is_none_or(|owner| !is_live(owner))
+                    }
+                };
+            if is_needed && self.retries.may_retry(shard, now, timing) {
+                findings.urgent.push((shard, survivors));
+            }
+        }
+        findings
+    }
+
+    /// Chooses a change for each of the `urgent` shards, or else adds the shard to `unavailable`.
+    fn choose_urgent_changes<R: Rules>(
+        &mut self,
+        config: &LeaderConfig<R>,
+        now: Time,
+        control: &ShardControl,
+        members: &[Member],
+        urgent: Vec<(ShardId, Option<Replicas>)>,
+        unavailable: &mut Vec<ShardId>,
+    ) -> Vec<Change> {
+        if urgent.is_empty() {
+            return Vec::new();
+        }
+        let cooling_down = self.cooldowns.active(now, config.settings.timing.cool_down);
+        let (weights, sizes_mib) = (&config.weights[..], self.sizes.planned_mib());
+        let inputs = PlanInputs { members, weights, sizes_mib, cooling_down: &cooling_down };
+        let planned_changes =
+            inputs.plan(control.committed(), &self.automatic_settings(config), self.is_rebalancing);
+        let eligible = eligible_owners(members);
+        let mut changes = Vec::new();
+        for (shard, survivors) in urgent {
+            let fault = self.owner_fault(shard);
+            let failover = ShardFailover::new(control, shard, &planned_changes, fault, survivors, &eligible);
+            let is_live = |replica: Replica| self.is_replica_live(replica);
+            let is_last_resort = |node: NodeId| self.nodes.is_full(node) || config.is_excluded(node);
+            match failover.choose(&is_live, is_last_resort, |node| self.retries.was_stuck(shard, node)) {
+                Some(change) => {
+                    self.retries.record_attempt(shard, now, fault);
+                    self.owner_faults.remove(&shard);
+                    self.moves.supersede(shard);
+                    self.takeovers.record_proposal(control, &change, &planned_changes);
+                    changes.push(change);
+                }
+                None if fault.is_none() => unavailable.push(shard),
+                None => {}
+            }
+        }
+        changes
     }
 
     /// Returns the map as it will be once the changes in progress are committed. Further moves are planned on
@@ -151,7 +179,7 @@ impl LeaderTerm {
 
     /// Returns the settings for automatic plans. They allow no rebalancing while it is paused, or while
     /// manually requested moves are queued.
-    fn automatic_settings<R: Rules>(&self, config: &LeaderConfig<R>) -> PlanSettings {
+    pub(super) fn automatic_settings<R: Rules>(&self, config: &LeaderConfig<R>) -> PlanSettings {
         let settings = config.settings.plan;
         match config.rebalancing {
             RebalancingMode::On if self.manual_plans.waiting().is_empty() => settings,

@@ -60,7 +60,7 @@ fn take_learn_requests(out: &mut LeaderOutbox) -> Vec<u32> {
 fn start_moves(control: &ShardControl) -> (MoveScheduler, LeaderOutbox) {
     let (mut moves, mut out) = (MoveScheduler::default(), LeaderOutbox::default());
     moves.set_queue((0..SHARDS).map(|shard| planned(control, shard, [1, 2, 4])).collect());
-    moves.start_queued(second(0), control, 2, &mut out);
+    moves.start_queued(second(0), control, 2, |_| false, &mut out);
     (moves, out)
 }
 
@@ -70,10 +70,10 @@ fn concurrent_moves_are_limited_per_node() {
     let (mut moves, mut out) = start_moves(&control);
     assert_eq!(take_learn_requests(&mut out), [0, 1]);
     assert_eq!(moves.waiting(), 4);
-    moves.start_queued(second(1), &control, 2, &mut out);
+    moves.start_queued(second(1), &control, 2, |_| false, &mut out);
     assert_eq!(take_learn_requests(&mut out), [0; 0], "nothing has changed");
-    moves.handle_caught_up(second(1), &control, shard_epoch(&control, 1), &mut out);
-    moves.start_queued(second(1), &control, 2, &mut out);
+    moves.handle_caught_up(second(1), shard_epoch(&control, 1), &mut out);
+    moves.start_queued(second(1), &control, 2, |_| false, &mut out);
     assert_eq!(take_learn_requests(&mut out), [2]);
 }
 
@@ -83,7 +83,7 @@ fn move_without_data_is_not_queued() {
     let (mut moves, mut out) = start_moves(&control);
     take_learn_requests(&mut out);
     moves.set_queue(vec![planned(&control, 4, [2, 1, 3]), planned(&control, 5, [1, 2, 4])]);
-    moves.start_queued(second(1), &control, 2, &mut out);
+    moves.start_queued(second(1), &control, 2, |_| false, &mut out);
     assert_eq!(take_learn_requests(&mut out), [4]);
 }
 
@@ -117,7 +117,7 @@ fn stalled_move_backs_off_and_alerts() {
         request_move(&mut moves, &control);
         moves.tick(second(seconds), &TIMING, &control, &mut out);
         take_learn_requests(&mut out);
-        moves.start_queued(second(seconds), &control, 2, &mut out);
+        moves.start_queued(second(seconds), &control, 2, |_| false, &mut out);
         if take_learn_requests(&mut out) == [0] {
             start_times.push(seconds);
         }
@@ -134,8 +134,8 @@ fn stalled_move_backs_off_and_alerts() {
     moves.set_queue(Vec::new());
     assert_eq!(moves.stalled_moves(second(900)), []);
     request_move(&mut moves, &control);
-    moves.start_queued(second(1_000), &control, 2, &mut out);
-    moves.handle_caught_up(second(1_001), &control, shard_epoch(&control, 0), &mut out);
+    moves.start_queued(second(1_000), &control, 2, |_| false, &mut out);
+    moves.handle_caught_up(second(1_001), shard_epoch(&control, 0), &mut out);
     moves.handle_calls_held(second(1_001), shard_epoch(&control, 0));
     let due = moves.take_due(second(1_001), &TIMING);
     commit(&mut control, 2, &due);
@@ -171,7 +171,7 @@ fn only_moves_to_lost_node_abort() {
     let control = control();
     let (mut moves, mut out) = start_moves(&control);
     moves.set_queue(vec![planned(&control, 4, [2, 1, 3])]);
-    moves.start_queued(second(0), &control, 2, &mut out);
+    moves.start_queued(second(0), &control, 2, |_| false, &mut out);
     moves.prune(|replica| replica.node != NodeId(4));
     assert_eq!(moves.counters().totals().lost, 2);
     assert_eq!(moves.changes().map(|change| change.shard.0).collect::<Vec<_>>(), [4]);
@@ -182,7 +182,7 @@ fn committed_and_superseded_moves_end() {
     let mut control = control();
     let (mut moves, mut out) = start_moves(&control);
     for shard in [0, 1] {
-        moves.handle_caught_up(second(1), &control, shard_epoch(&control, shard), &mut out);
+        moves.handle_caught_up(second(1), shard_epoch(&control, shard), &mut out);
         moves.handle_calls_held(second(1), shard_epoch(&control, shard));
     }
     let due = moves.take_due(second(1), &TIMING);
@@ -204,7 +204,7 @@ fn committed_and_superseded_moves_end() {
 fn unwritten_proposal_aborts_move() {
     let control = control();
     let (mut moves, mut out) = start_moves(&control);
-    moves.handle_caught_up(second(1), &control, shard_epoch(&control, 0), &mut out);
+    moves.handle_caught_up(second(1), shard_epoch(&control, 0), &mut out);
     moves.tick(second(2), &TIMING, &control, &mut out);
     assert_eq!(moves.take_due(second(2), &TIMING).len(), 1, "the hold is best effort");
     moves.tick(second(2) + TIMING.retry * 2, &TIMING, &control, &mut out);
@@ -237,9 +237,41 @@ fn missing_replica_is_retried_every_minute() {
             ..planned(&control, 0, [1, 2, 4])
         }]);
         moves.tick(now, &TIMING, &control, &mut out);
-        moves.start_queued(now, &control, 2, &mut out);
+        moves.start_queued(now, &control, 2, |_| false, &mut out);
         longest =
             moves.stalled_moves(now).iter().map(|stalled| stalled.retry_in).fold(longest, Duration::max);
     }
     assert_eq!(longest, Duration::from_secs(60));
+}
+
+#[test]
+fn small_moves_share_a_slot_and_a_proposal() {
+    let control = control();
+    let (mut moves, mut out) = (MoveScheduler::default(), LeaderOutbox::default());
+    moves.set_queue((0..SHARDS).map(|shard| planned(&control, shard, [1, 2, 4])).collect());
+    moves.start_queued(second(0), &control, 1, |shard| shard.0 != 2, &mut out);
+    assert_eq!(take_learn_requests(&mut out), [0, 1, 3, 4, 5], "the large shard needs a whole slot");
+    let mut catch_up = |shards: &[u32], now: Time| {
+        shards.iter().for_each(|shard| moves.handle_caught_up(now, shard_epoch(&control, *shard), &mut out));
+        moves.hold_batch(now, &mut out);
+        (0..SHARDS).for_each(|shard| moves.handle_calls_held(now, shard_epoch(&control, shard)));
+        moves.take_due(now, &TIMING).iter().map(|change| change.shard.0).collect::<Vec<_>>()
+    };
+    assert_eq!(catch_up(&[0, 1], second(1)), [0; 0]);
+    assert_eq!(catch_up(&[3], second(1) + BATCH_WAIT), [0, 1, 3], "stragglers do not delay the others");
+    assert_eq!(catch_up(&[4], second(2)), [0; 0]);
+    assert_eq!(catch_up(&[5], second(2)), [4, 5]);
+}
+
+#[test]
+fn shard_that_has_grown_takes_a_whole_slot() {
+    let control = control();
+    let (mut moves, mut out) = (MoveScheduler::default(), LeaderOutbox::default());
+    for shard in [0, 1] {
+        moves.set_queue(vec![planned(&control, shard, [1, 2, 4])]);
+        moves.start_queued(second(0), &control, 1, |_| true, &mut out);
+        let progress = LearnProgress { total_bytes: 1 << 30, ..LearnProgress::default() };
+        moves.handle_progress(second(0), shard_epoch(&control, shard), progress);
+    }
+    assert_eq!(take_learn_requests(&mut out), [0]);
 }
