@@ -26,6 +26,29 @@ use crate::{object, replies, sockets};
 /// Maximum rows removed per step, and approximate bytes read. A batch contains each key up to four times.
 const STEP: (usize, usize) = (500, 128 << 10);
 
+/// The value of an erasure marker. The erasure covers the messages and replies with lower numbers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ErasureMarker {
+    pub(crate) next_message: u64,
+    pub(crate) next_reply: u64,
+}
+
+impl ErasureMarker {
+    pub(crate) fn decode(value: &[u8]) -> Result<ErasureMarker, StateError> {
+        let ([message, reply], []) = value.as_chunks() else {
+            return Err(StateError::new("an erasure marker is corrupt"));
+        };
+        Ok(ErasureMarker {
+            next_message: u64::from_be_bytes(*message),
+            next_reply: u64::from_be_bytes(*reply),
+        })
+    }
+
+    pub(crate) fn encode(self) -> Bytes {
+        [self.next_message, self.next_reply].map(u64::to_be_bytes).concat().into()
+    }
+}
+
 /// Returns the write with which a call requests its object's erasure.
 pub fn marker_write(key: &str) -> Write {
     Write { key: marker_row(key), value: Some(Bytes::new()) }
@@ -39,9 +62,10 @@ pub fn requested_key(writes: &[Write]) -> Option<&str> {
 
 /// Returns the writes to append to a call that requests erasure: the marker with its numbers, and the timer.
 pub fn start_writes(view: &dyn StateView, key: &str, now: u64) -> Result<[Write; 2], StateError> {
-    let numbers = [inbox::next_number(view)?, replies::next_number(view)?].map(u64::to_be_bytes);
+    let marker =
+        ErasureMarker { next_message: inbox::next_number(view)?, next_reply: replies::next_number(view)? };
     let timer = TimerName { key, name: ERASING }.write(Some(&Timer::internal(now)))?;
-    Ok([Write { key: marker_row(key), value: Some(numbers.concat().into()) }, timer])
+    Ok([Write { key: marker_row(key), value: Some(marker.encode()) }, timer])
 }
 
 /// Whether any object in the state has an erasure marker.
@@ -83,10 +107,8 @@ impl<'a> Erasure<'a> {
     pub fn step(&mut self, view: &dyn StateView, now: u64) -> Result<Option<InboxUpdate>, StateError> {
         let key = self.key;
         let Some(row) = view.get(&marker_row(key))? else { return Ok(None) };
-        let ([message, reply], []) = row.as_chunks() else {
-            return Err(StateError::new("an erasure marker is corrupt"));
-        };
-        for rows in erased_ranges(key, u64::from_be_bytes(*message)) {
+        let ErasureMarker { next_message, next_reply } = ErasureMarker::decode(&row)?;
+        for rows in erased_ranges(key, next_message) {
             let start = rows.start.max(self.resume_key.clone());
             if start >= rows.end {
                 continue;
@@ -98,7 +120,7 @@ impl<'a> Erasure<'a> {
             let writes = page.into_iter().map(|(key, _)| Write { key, value: None }).collect();
             return Ok(Some(InboxUpdate { writes, pending_delta }));
         }
-        let mut writes = replies::strip_replies(view, key, u64::from_be_bytes(*reply))?;
+        let mut writes = replies::strip_replies(view, key, next_reply)?;
         writes.extend([
             inbox::reset_timer(view, key, now)?,
             TimerName { key, name: EXPIRY_TIMER_NAME }.write(None)?,

@@ -14,13 +14,13 @@ use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::rows::{EXPIRY_WATERMARK, RowKind};
+use crate::rows::{AuxiliaryKind, EXPIRY_WATERMARK, RowKind};
 use crate::state::{StateError, StateView, Write};
 
 /// The first byte of TTL rows and other auxiliary rows.
 pub const EXPIRY: u8 = RowKind::Auxiliary as u8;
-const BY_KEY: u8 = 0;
-const BY_TIME: u8 = 1;
+const BY_KEY: u8 = AuxiliaryKind::Ttl as u8;
+const BY_TIME: u8 = AuxiliaryKind::TtlIndex as u8;
 
 /// Records that an object's values have expired up to some time, although not all of them are removed yet.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -139,6 +139,22 @@ pub fn is_shared_row(row: &[u8]) -> bool {
     )
 }
 
+/// Turns the in-flight messages of an extract into pending ones, if `is_renamed` is true for their sending
+/// workload. After [resharding](crate::reshard), no delivery mark covers a message's name in the backup.
+pub fn enqueue_in_flight(key: &str, rows: &mut [(Bytes, Bytes)], is_renamed: impl Fn(&str) -> bool) {
+    let is_in_flight = |row: &[u8]| {
+        RowKind::from_row(row) == Some(RowKind::MessageMark)
+            && Channel::from_row(row).is_some_and(|(sender, _)| is_renamed(sender.workload))
+    };
+    let mut in_flight: Vec<&mut Bytes> =
+        rows.iter_mut().map(|(row, _)| row).filter(|row| is_in_flight(row)).collect();
+    in_flight.sort();
+    // These numbers sort after those of the backup's inbox. The owner renumbers all of them.
+    for (number, row) in (u64::MAX / 2..).zip(in_flight) {
+        *row = messages::row(PENDING, key, number);
+    }
+}
+
 /// A shared row without content. It distinguishes an object that had no messages and no idempotency records
 /// from the extract of an older client, which omits them. Without shared rows, both stay unchanged.
 pub fn shared_marker() -> (Bytes, Bytes) {

@@ -11,12 +11,14 @@
 //!   updates of each kind; [`calendar`]: calendar schedules;
 //! - [`outbox`]: sending messages; [`inbox`]: receiving them;
 //! - [`transaction`] with [`limits`] and [`scan`]: a call's reads and writes; [`call`]: its other imports;
+//!   [`quota`]: which rows count towards the state limit;
 //! - [`sweep`]: removing expired values; [`unexpired`]: hiding them until then; [`erasure`]: erasing an
 //!   object;
 //! - [`queries`]: read-only calls; [`feed`]: events on the owner; [`subscription`]: events on a subscriber's
 //!   node; [`sockets`]: notifying an object of closed sockets;
 //! - [`extract`]: restoring one object from a backup; [`scope_migration`]: converting shard scope to object
-//!   scope; [`in_flight`]: which sent messages in a backup are already delivered;
+//!   scope; [`in_flight`]: which sent messages in a backup are already delivered; [`reshard`]: moving a
+//!   backup's rows to other shards;
 //! - [`stored_keys`]: the keys that a new shard function must not move;
 //! - [`timer_scheduler`] with [`timer_scan`]: which timers a node runs next; [`channels`]: which channel it
 //!   delivers next; [`waits`]: why a timer or message has not run;
@@ -42,7 +44,9 @@ pub mod object;
 pub mod outbox;
 pub mod parts;
 pub mod queries;
+pub mod quota;
 pub mod replies;
+pub mod reshard;
 pub mod rows;
 pub mod scan;
 pub mod scope_migration;

@@ -17,7 +17,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::expiry::EXPIRY;
-use crate::rows::RowKind;
+use crate::rows::{AuxiliaryKind, RowKind};
 use crate::state::{StateError, StateView, Write};
 
 /// The size of a part, which is also the maximum size of an unsplit value.
@@ -36,9 +36,9 @@ const BATCH_BYTES: usize = 2 * PART_BYTES;
 /// calls can write.
 const ORPHANS_MAX: usize = 10_000;
 
-const PART: u8 = 2;
-const MANIFEST: u8 = 3;
-const ORPHAN: u8 = 4;
+const PART: u8 = AuxiliaryKind::Part as u8;
+const MANIFEST: u8 = AuxiliaryKind::PartsManifest as u8;
+const ORPHAN: u8 = AuxiliaryKind::OrphanMarker as u8;
 const ID_BYTES: usize = 16;
 
 /// The ID shared by all parts of one value.
@@ -150,6 +150,16 @@ pub fn is_value(key: &[u8]) -> bool {
 /// Returns the key of the value that a manifest row belongs to, or `None` for any other row.
 pub(crate) fn parse_manifest_key(row: &[u8]) -> Option<&[u8]> {
     row.strip_prefix(&[EXPIRY, MANIFEST])
+}
+
+/// Returns the ID in the key of a part's row.
+pub(crate) fn id_of_part(row: &[u8]) -> Option<PartsId> {
+    row.strip_prefix(&[EXPIRY, PART])?.first_chunk().copied()
+}
+
+/// Returns the ID of the parts that a manifest references.
+pub(crate) fn id_in_manifest(manifest: &[u8]) -> Result<PartsId, StateError> {
+    Ok(parse_manifest(manifest)?.0.id)
 }
 
 /// Returns the row keys of the parts that a manifest references.

@@ -30,6 +30,7 @@
 //! measured on its monotonic clock from one recorded reply to the next. Time between owners is not counted.
 //! No record therefore expires early, regardless of wall clocks.
 
+pub(crate) mod reshard;
 pub(crate) mod restore;
 
 use std::ops::Range;

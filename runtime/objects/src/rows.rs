@@ -45,7 +45,7 @@ pub enum RowKind {
 
 impl RowKind {
     /// All kinds, ordered by discriminant.
-    const ALL: [RowKind; 17] = [
+    pub(crate) const ALL: [RowKind; 17] = [
         RowKind::Value,
         RowKind::BucketValue,
         RowKind::Reply,
@@ -97,20 +97,62 @@ impl RowKind {
     }
 }
 
+/// A kind of [`RowKind::Auxiliary`] row. The discriminant is the second byte of its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum AuxiliaryKind {
+    Ttl = 0,
+    TtlIndex = 1,
+    Part = 2,
+    PartsManifest = 3,
+    OrphanMarker = 4,
+    ExpiryWatermark = 5,
+    ErasureMarker = 6,
+    FeedHead = 7,
+    FeedEvents = 8,
+    Socket = 9,
+}
+
+impl AuxiliaryKind {
+    /// All kinds, ordered by discriminant.
+    pub(crate) const ALL: [AuxiliaryKind; 10] = [
+        AuxiliaryKind::Ttl,
+        AuxiliaryKind::TtlIndex,
+        AuxiliaryKind::Part,
+        AuxiliaryKind::PartsManifest,
+        AuxiliaryKind::OrphanMarker,
+        AuxiliaryKind::ExpiryWatermark,
+        AuxiliaryKind::ErasureMarker,
+        AuxiliaryKind::FeedHead,
+        AuxiliaryKind::FeedEvents,
+        AuxiliaryKind::Socket,
+    ];
+
+    /// Returns a row's kind, or `None` if it is not auxiliary or was introduced by a newer build.
+    pub(crate) fn from_row(row: &[u8]) -> Option<AuxiliaryKind> {
+        let rest = row.strip_prefix(&[RowKind::Auxiliary as u8])?;
+        AuxiliaryKind::ALL.get(usize::from(*rest.first()?)).copied()
+    }
+
+    const fn prefix(self) -> [u8; 2] {
+        [RowKind::Auxiliary as u8, self as u8]
+    }
+}
+
 /// The prefix of [expiry watermarks](crate::expiry::ExpiryWatermark).
-pub(crate) const EXPIRY_WATERMARK: [u8; 2] = [RowKind::Auxiliary as u8, 5];
+pub(crate) const EXPIRY_WATERMARK: [u8; 2] = AuxiliaryKind::ExpiryWatermark.prefix();
 /// The format level that introduced expiry watermarks.
 pub const EXPIRY_WATERMARK_FORMAT_LEVEL: u32 = 9;
 /// The prefix of [erasure markers](crate::erasure).
-pub(crate) const ERASED: [u8; 2] = [RowKind::Auxiliary as u8, 6];
+pub(crate) const ERASED: [u8; 2] = AuxiliaryKind::ErasureMarker.prefix();
 /// The format level that introduced erasure markers.
 pub const ERASED_SINCE: u32 = 9;
 /// The prefix of the heads of [feeds](crate::feed).
-pub const HEADS: [u8; 2] = [RowKind::Auxiliary as u8, 7];
+pub const HEADS: [u8; 2] = AuxiliaryKind::FeedHead.prefix();
 /// The prefix of the event rows of feeds.
-pub const EVENTS: [u8; 2] = [RowKind::Auxiliary as u8, 8];
+pub const EVENTS: [u8; 2] = AuxiliaryKind::FeedEvents.prefix();
 /// The prefix of [socket](crate::sockets) rows.
-pub const WATCHED: [u8; 2] = [RowKind::Auxiliary as u8, 9];
+pub const WATCHED: [u8; 2] = AuxiliaryKind::Socket.prefix();
 /// The format level that introduced feeds, sockets and queries.
 pub const LIVE_SINCE: u32 = 9;
 
@@ -140,6 +182,9 @@ mod tests {
         for kind in RowKind::ALL {
             assert_eq!(RowKind::from_row(&[kind as u8, b'k']), Some(kind));
             assert_eq!(INTERNAL_KEYS.contains(&(kind as u8)), !kind.is_value(), "{kind:?}");
+        }
+        for kind in AuxiliaryKind::ALL {
+            assert_eq!(AuxiliaryKind::from_row(&kind.prefix()), Some(kind));
         }
         assert_eq!([RowKind::from_row(b""), RowKind::from_row(b"\x11")], [None; 2]);
     }

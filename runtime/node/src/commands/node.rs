@@ -129,7 +129,8 @@ struct StartFlags {
     /// Create a new cluster, unless the data directory already belongs to one.
     #[arg(long, env = "SHARDLOOM_BOOTSTRAP")]
     bootstrap: bool,
-    /// Number of shards in a new cluster. It cannot be changed later [default: 1024]
+    /// Number of shards in a new cluster. To change it later, restore a backup into a new cluster
+    /// [default: 1024]
     #[arg(long, value_name = "N")]
     shards: Option<u32>,
     /// Number of replicas of each shard in a new cluster [default: 3]

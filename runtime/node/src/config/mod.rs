@@ -152,7 +152,7 @@ pub struct Advertise {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Bootstrap {
-    /// The number of shards, which can never change.
+    /// The number of shards, which is fixed for the life of the cluster.
     pub shards: u32,
     /// The number of nodes that store each shard's log.
     pub replicas: u32,

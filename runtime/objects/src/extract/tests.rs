@@ -115,6 +115,24 @@ fn messages_run_exactly_once_across_restore() {
     }
 }
 
+#[test]
+fn renamed_messages_are_restored_without_a_mark() {
+    let mut backup = MemoryState::default();
+    deliver(&mut backup, "ada", 1);
+    for (is_renamed, expected) in [(false, vec![1]), (true, vec![1, 2, 3])] {
+        let mut saved_rows = extract(&backup, "ada");
+        for number in [3, 2] {
+            let row = Channel { workload: "w", shard: RECEIVER, origin: 0 }.row(name(number));
+            let message = OutgoingMessage::parse(SENDER, "w", &row).unwrap();
+            saved_rows.extend(message.extract_row("w", "ada", &sent("ada", number)).unwrap());
+        }
+        enqueue_in_flight("ada", &mut saved_rows, |_| is_renamed);
+        let mut rows = MemoryState::default();
+        restore(&mut rows, "ada", saved_rows);
+        assert_eq!(drain(&mut rows, "ada"), expected);
+    }
+}
+
 fn call(key: &str, id: &str) -> IdempotentCall {
     let headers = vec![(HEADER.to_owned(), id.to_owned())];
     let (key, method, body) = (key.to_owned(), "add".to_owned(), Bytes::new());

@@ -53,6 +53,7 @@ mod recovery_reporting;
 mod relay;
 mod repair;
 mod replica_moves;
+mod resharding;
 mod secrets;
 mod shard_balance;
 mod shard_function_race;

@@ -130,13 +130,16 @@ fn pending_work_runs_exactly_once() -> Result<()> {
         upgraded_cluster.wait()?;
         verify_pending_work(&upgraded_cluster.command_line())?;
         drop(upgraded_cluster);
-        with_cluster(
-            ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }),
-            |cluster| {
-                restore(cluster, &recording)?;
-                verify_pending_work(&cluster.command_line())
-            },
-        );
+        // The recordings have 16 shards.
+        for shards in [16, 48] {
+            with_cluster(
+                ClusterOptions::new(1).map(|options| ClusterOptions { shards, ..options }),
+                |cluster| {
+                    restore(cluster, &recording)?;
+                    verify_pending_work(&cluster.command_line())
+                },
+            );
+        }
     }
     Ok(())
 }

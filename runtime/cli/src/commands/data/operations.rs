@@ -13,6 +13,7 @@ use super::backup;
 use super::backup::conversion_plan::ConversionPlan;
 use super::backup::dir::BackupDir;
 use super::restore::Restore;
+use super::restore::reshard::FUNCTION_OPTION;
 use super::to_objects::ToObjects;
 use crate::client::Client;
 use crate::global::Global;
@@ -139,6 +140,12 @@ fn resume(global: &Global, client: &Client, id: u64, directory: Option<PathBuf>)
 /// Checks that `directory` has the files with which a restore or a conversion was started.
 fn check_directory(operation: &AdminOperation, directory: &Path) -> anyhow::Result<()> {
     let is_match = match operation.summary.kind {
+        // The digest also covers the shard functions. The cluster rejects the restore if either has changed.
+        OperationType::Restore
+            if operation.options.iter().any(|option| option.starts_with(FUNCTION_OPTION)) =>
+        {
+            true
+        }
         OperationType::Restore => operation.backup == Some(BackupDir::open(directory)?.2.to_string()),
         OperationType::ToObjects => {
             ConversionPlan::read(directory).is_some_and(|plan| plan.token == operation.token)

@@ -3,7 +3,7 @@
 //! ```text
 //! format              1
 //! cluster             the source cluster; like the time and the writer's version, only informational
-//! shard_count         must match the cluster that the backup is restored into
+//! shard_count         the number of shard files; a restore into another count moves the rows
 //! workloads           deployed workloads: the current version in deploy format, and all metadata in `kept`
 //! undeployed          undeployed workloads: the newest version, and how their keys were placed
 //! objects_left        the same, for undeployed workloads with object scope
@@ -35,7 +35,7 @@ pub(crate) struct BackupManifest {
     pub(crate) format: u32,
     /// The ID of the source cluster.
     pub(crate) cluster: String,
-    /// The source cluster's shard count. The target cluster must have the same count.
+    /// The source cluster's shard count.
     pub(crate) shard_count: u32,
     /// The start time, in seconds since the Unix epoch. Informational only.
     pub(crate) begun_at_unix_s: u64,

@@ -43,8 +43,29 @@ pub(crate) fn remove_delivered(
     directory: &BackupDir,
     shards: &[ShardEntry],
 ) -> anyhow::Result<Vec<ShardEntry>> {
-    // A channel's rows are sorted by name, so if any of them is delivered, the first one is.
-    let oldest = map_shards(shards, |entry| {
+    let oldest = oldest_per_channel(directory, shards)?;
+    let marks = read_marks(directory, shards, oldest.iter().flatten())?;
+    map_shards(shards.iter().zip(&oldest), |(entry, oldest)| {
+        // A channel's rows are sorted by name, so if any of them is delivered, the first one is.
+        if oldest.iter().any(|message| marks.is_delivered(message)) {
+            rewrite(directory, entry, &marks)
+        } else {
+            Ok(entry.clone())
+        }
+    })
+}
+
+/// Reads the delivery marks of all channels that have messages.
+pub(crate) fn delivery_marks(directory: &BackupDir, shards: &[ShardEntry]) -> anyhow::Result<DeliveryMarks> {
+    read_marks(directory, shards, oldest_per_channel(directory, shards)?.iter().flatten())
+}
+
+/// Returns the first message of each channel, by sending shard.
+fn oldest_per_channel(
+    directory: &BackupDir,
+    shards: &[ShardEntry],
+) -> anyhow::Result<Vec<Vec<OutgoingMessage>>> {
+    map_shards(shards, |entry| {
         let mut oldest: Vec<OutgoingMessage> = Vec::new();
         directory.rows(entry, |row| {
             let is_first =
@@ -54,14 +75,6 @@ pub(crate) fn remove_delivered(
             Ok(())
         })?;
         Ok(oldest)
-    })?;
-    let marks = read_marks(directory, shards, oldest.iter().flatten())?;
-    map_shards(shards.iter().zip(&oldest), |(entry, oldest)| {
-        if oldest.iter().any(|message| marks.is_delivered(message)) {
-            rewrite(directory, entry, &marks)
-        } else {
-            Ok(entry.clone())
-        }
     })
 }
 

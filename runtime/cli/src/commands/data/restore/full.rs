@@ -7,7 +7,6 @@ use shardloom_api::Code;
 use shardloom_api::backup::{Kept, NAMES};
 use shardloom_api::operations::Invocation;
 use shardloom_api::restore::{self, Begin, Restores, Which};
-use shardloom_api::status::STATUS;
 use shardloom_protocol::saved::SavedWorkloadState;
 
 use super::config::{RestoredConfig, restore_config};
@@ -52,7 +51,6 @@ impl RestoreJob<'_> {
     /// Restores the backup. Returns the number of shards written and the outcome for the cluster's settings,
     /// or `None` if the cluster already matched the backup.
     pub(crate) fn run(&self) -> anyhow::Result<Option<(u32, RestoredConfig)>> {
-        self.backup.check_shard_count(self.client.read(&STATUS)?.value.shard_count)?;
         let restores_before = self.fetch_restores()?;
         match self.restore(restores_before.under_way.is_some()) {
             // A concurrent run of the same command finished first.
@@ -165,8 +163,8 @@ impl RestoreJob<'_> {
 
     /// Reads the current contents of each shard.
     fn read_contents(&self) -> anyhow::Result<Vec<ShardSummary>> {
-        let bar = progress::count("shards compared", u64::from(self.backup.manifest.shard_count));
-        let summaries = map_shards(0..self.backup.manifest.shard_count, |shard| {
+        let bar = progress::count("shards compared", u64::from(self.backup.shard_count()));
+        let summaries = map_shards(0..self.backup.shard_count(), |shard| {
             let summary = ShardSummary::fetch(self.client, shard)?;
             bar.inc(1);
             Ok(summary)
@@ -204,7 +202,7 @@ impl RestoreJob<'_> {
             self.names.iter().all(is_present),
             conflict(first, "but other workloads in the backup are not")
         );
-        let bar = progress::count("shards compared", u64::from(self.backup.manifest.shard_count));
+        let bar = progress::count("shards compared", u64::from(self.backup.shard_count()));
         let compare_result = map_shards((0..).zip(&self.backup.contents), |(shard, expected)| {
             let is_same = ShardSummary::fetch(self.client, shard)? == *expected;
             ensure!(
@@ -244,17 +242,16 @@ impl RestoreJob<'_> {
     /// Writes and verifies each shard that differs from the backup. Returns the number of shards restored,
     /// including empty ones.
     fn restore_rows(&self, restore: u64, existing_shards: &[ShardSummary]) -> anyhow::Result<u32> {
-        let bar = progress::count("shards restored", u64::from(self.backup.manifest.shard_count));
-        let shards = self.backup.manifest.shards.iter().zip(&self.backup.contents).zip(existing_shards);
-        let restore_result = map_shards(shards, |((entry, expected), existing_shards)| {
+        let bar = progress::count("shards restored", u64::from(self.backup.shard_count()));
+        let shards = (0..).zip(&self.backup.contents).zip(existing_shards);
+        let restore_result = map_shards(shards, |((shard, expected), existing_shards)| {
             let is_different = expected != existing_shards;
             if is_different {
-                send_rows(self.client, restore, entry.shard, |sink| self.backup.directory.rows(entry, sink))?;
+                send_rows(self.client, restore, shard, |sink| self.backup.rows(shard, sink))?;
                 ensure!(
-                    ShardSummary::fetch(self.client, entry.shard)? == *expected,
-                    "shard {} does not match the backup because something else wrote to it during the \
-                     restore. Run `shardloom restore --abort`, then restore again",
-                    entry.shard
+                    ShardSummary::fetch(self.client, shard)? == *expected,
+                    "shard {shard} does not match the backup because something else wrote to it during the \
+                     restore. Run `shardloom restore --abort`, then restore again"
                 );
             }
             bar.inc(1);

@@ -6,6 +6,7 @@ mod config;
 mod full;
 mod object;
 pub(super) mod partial;
+pub(super) mod reshard;
 pub(super) mod steps;
 mod versions;
 
@@ -26,6 +27,7 @@ use crate::global::Global;
 use crate::prompt::{self, PromptMode};
 use crate::{operation_client, output};
 use full::{RestoreJob, abort};
+use reshard::FunctionOverride;
 use steps::VerifiedBackup;
 
 const PAUSED_UNTIL_DEPLOYED: &str =
@@ -38,8 +40,11 @@ const PAUSED_UNTIL_DEPLOYED: &str =
 /// Deploys are blocked until the restore completes. To resume an interrupted restore, run the same command
 /// again.
 ///
-/// A full restore never overwrites data. It requires an empty cluster with the same number of shards as the
-/// backup. Any settings that you have already changed on the target cluster are kept.
+/// A full restore never overwrites data. It requires an empty cluster. Any settings that you have already
+/// changed on the target cluster are kept.
+///
+/// Object-scoped workloads can be restored into a cluster with another number of shards, or under another
+/// shard function. This needs temporary space in `TMPDIR` of about the backup's size.
 ///
 /// `--workload` replaces the state and versions of one workload, and `--key` replaces the state of one
 /// object. The rest of the cluster keeps serving. Writes made to that workload or object since the backup are
@@ -49,6 +54,7 @@ const PAUSED_UNTIL_DEPLOYED: &str =
   shardloom restore ./backup-monday
   shardloom restore ./backup-monday --workload carts
   shardloom restore ./backup-monday --workload carts --key customer-7
+  shardloom restore ./backup-monday --workload carts --shard-function carts=by-tenant.wasm
   shardloom restore ./backup-monday --no-deploy
   shardloom restore --abort")]
 pub struct Restore {
@@ -61,6 +67,11 @@ pub struct Restore {
     /// Restore only the object with this key, including its values, timers, messages and idempotency records.
     #[arg(long, requires = "workload")]
     key: Option<String>,
+    /// Place the objects of a workload with another shard function. Can be repeated.
+    ///
+    /// FILE is a component, or `built-in`. The function applies to all restored versions of the workload.
+    #[arg(long, value_name = "WORKLOAD=FILE", conflicts_with = "key")]
+    shard_function: Vec<FunctionOverride>,
     /// Do not prompt for confirmation. When not run in a terminal, the command proceeds without prompting.
     #[arg(long, short)]
     yes: bool,
@@ -71,7 +82,7 @@ pub struct Restore {
     #[arg(long)]
     no_deploy: bool,
     /// Abort an interrupted restore, delete the data it restored, and release its locks.
-    #[arg(long = "abort", alias = "give-up", conflicts_with_all = ["directory", "no_deploy", "workload"])]
+    #[arg(long = "abort", alias = "give-up", conflicts_with_all = ["directory", "no_deploy", "workload", "shard_function"])]
     give_up: bool,
 }
 
@@ -91,9 +102,10 @@ impl Restore {
         let Some(path) = &self.directory else {
             return abort_restore(client, global, known_operations, PromptMode::detect(self.yes));
         };
-        let options = Vec::from_iter(self.no_deploy.then(|| "--no-deploy".to_owned()));
+        let mut options = Vec::from_iter(self.no_deploy.then(|| "--no-deploy".to_owned()));
+        options.extend(self.shard_function.iter().map(FunctionOverride::to_option));
         let invocation = operation_client::invocation(known_operations, path, options);
-        let backup = VerifiedBackup::open(path)?;
+        let mut backup = VerifiedBackup::open(path)?;
         let mut names = backup.names();
         if self.no_deploy {
             for saved in names.values_mut() {
@@ -108,6 +120,7 @@ impl Restore {
         }
         match (&self.workload[..], &self.key) {
             ([], _) => {
+                reshard::prepare(client, &mut backup, &mut names, &self.shard_function)?;
                 // A whole restore sends each workload in a request of its own.
                 for name in &mut names {
                     warn_of_omitted(versions::trim([name]));
@@ -118,6 +131,7 @@ impl Restore {
             (_, Some(_)) => bail!("--key requires exactly one --workload"),
             (selected_workloads, None) => {
                 names.retain(|name, _| selected_workloads.contains(name));
+                reshard::prepare(client, &mut backup, &mut names, &self.shard_function)?;
                 warn_of_omitted(versions::trim(&mut names));
                 self.run_partial(RestoreJob { client, backup: &backup, names, invocation }, global)
             }
@@ -132,15 +146,12 @@ impl Restore {
         key: &str,
         global: &Global,
     ) -> anyhow::Result<()> {
-        let scope = backup.names().remove(workload).map(|saved| match saved {
-            SavedWorkloadState::Deployed(workload) => workload.undeployed().remaining_scope(),
-            saved => saved.remaining_scope(),
-        });
+        let scope = backup.names().get(workload).map(reshard::scope_of);
         ensure!(
             scope == Some(StateScope::Object),
             "cannot use --key: {workload} uses shard scope in this backup, so it has no objects"
         );
-        let rows = object::find(backup, workload, key)?;
+        let rows = object::find(client, backup, workload, key)?;
         self.confirm(
             &format!("The values, timers, messages and idempotency records of {key:?} in {workload}"),
             backup,
@@ -205,12 +216,13 @@ impl Restore {
         let (restored, config) = outcome.unwrap_or_default();
         let manifest = &job.backup.manifest;
         let follow_up = job.backup.follow_up(job.client, &job.names);
-        let rows: u64 = manifest.shards.iter().map(|shard| shard.rows).sum();
+        let rows: u64 = job.backup.contents.iter().map(|shard| shard.rows).sum();
         let workloads = if self.no_deploy { 0 } else { manifest.workloads.len() };
         let reply = json!({
             "directory": self.directory_string(),
             "from_cluster_id": manifest.cluster,
-            "shards": manifest.shard_count,
+            "shards": job.backup.shard_count(),
+            "from_shards": manifest.shard_count,
             "shards_restored_now": restored,
             "rows": rows,
             "workloads": workloads,
@@ -220,7 +232,7 @@ impl Restore {
             "missing_secrets": follow_up.missing_secrets,
         });
         global.output().print(&reply, || {
-            let shards = manifest.shard_count;
+            let shards = job.backup.shard_count();
             if is_unchanged {
                 return format!(
                     "the cluster already matches this backup; nothing was changed{}",
@@ -228,6 +240,9 @@ impl Restore {
                 );
             }
             let mut text = format!("restored {shards} shard(s), {rows} row(s) and {workloads} workload(s)");
+            if shards != manifest.shard_count {
+                text.push_str(&format!(", from a backup of {} shard(s)", manifest.shard_count));
+            }
             for (setting, value) in &config.set {
                 text.push_str(&format!("\nset {setting} to {value}"));
             }

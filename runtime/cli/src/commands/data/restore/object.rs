@@ -4,10 +4,11 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use shardloom_api::Code;
 use shardloom_api::objects::{ObjectQuery, REPLACE, REPLACED_BYTES_MAX, RowPatchResult};
-use shardloom_objects::extract::{ObjectExtract, is_shared_row, shared_marker};
+use shardloom_objects::extract::{ObjectExtract, enqueue_in_flight, is_shared_row, shared_marker};
 use shardloom_objects::rows::RowKind;
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 
+use super::reshard;
 use super::steps::VerifiedBackup;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::commands::data::backup::sent_messages;
@@ -18,7 +19,12 @@ const LEVEL_9_REJECTION: &str = "these are not the values and timers of";
 
 /// Returns an object's values, timers, messages and idempotency records from a backup. Fails if the backup
 /// has no values, timers or messages for the object.
-pub(crate) fn find(backup: &VerifiedBackup, workload: &str, key: &str) -> anyhow::Result<Vec<StateRow>> {
+pub(crate) fn find(
+    client: &Client,
+    backup: &VerifiedBackup,
+    workload: &str,
+    key: &str,
+) -> anyhow::Result<Vec<StateRow>> {
     let exists =
         |rows: &[(Bytes, Bytes)]| rows.iter().any(|(row, _)| RowKind::from_row(row) != Some(RowKind::Reply));
     let mut rows = Vec::new();
@@ -42,6 +48,8 @@ pub(crate) fn find(backup: &VerifiedBackup, workload: &str, key: &str) -> anyhow
     }
     rows.extend(sent_messages::in_flight_to(&backup.directory, &backup.manifest.shards, workload, key)?);
     ensure!(exists(&rows), "the backup has no object {key:?} of {workload}; nothing was changed");
+    let moved = reshard::moved_since(client, backup)?;
+    enqueue_in_flight(key, &mut rows, |sender| moved.contains(sender) || moved.contains(workload));
     Ok(rows.into_iter().map(|(key, value)| StateRow { key, value }).collect())
 }
 

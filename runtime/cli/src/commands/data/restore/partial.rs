@@ -11,15 +11,11 @@ use shardloom_api::status::STATUS;
 use shardloom_objects::messages::sender_of_mark;
 use shardloom_protocol::saved::SavedWorkloadState;
 
-use super::steps::{RowSink, VerifiedBackup, end_restore, send_rows};
+use super::steps::{RowSource, VerifiedBackup, end_restore, send_rows};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::commands::data::backup::contents::ShardSummary;
-use crate::commands::data::backup::manifest::ShardEntry;
 use crate::shard_work::map_shards;
 use crate::{operation_client, output, progress};
-
-/// Produces the rows to restore to a shard.
-pub(crate) type RowSource<'a> = dyn Fn(&ShardEntry, &mut RowSink<'_>) -> anyhow::Result<()> + Sync + 'a;
 
 /// Restores these workloads with their rows from the backup, and returns the number of rows.
 pub(crate) fn restore(
@@ -29,10 +25,9 @@ pub(crate) fn restore(
     invocation: Option<Invocation>,
 ) -> anyhow::Result<u64> {
     let status = client.read(&STATUS)?.value;
-    backup.check_shard_count(status.shard_count)?;
     let is_other_cluster = status.cluster_id != backup.manifest.cluster;
-    let rows_of: &RowSource<'_> = &|entry, sink| {
-        backup.directory.rows(entry, |row| {
+    let rows_of: &RowSource<'_> = &|shard, sink| {
+        backup.rows(shard, &mut |row| {
             let (name, key) = row.split_key()?;
             // Senders that were never restored use the same message IDs in every cluster. With the other
             // cluster's marks, this cluster's messages would look already delivered.
@@ -63,9 +58,9 @@ pub(crate) fn expected_contents(
     backup: &VerifiedBackup,
     rows_of: &RowSource<'_>,
 ) -> anyhow::Result<Vec<ShardSummary>> {
-    map_shards(&backup.manifest.shards, |entry| {
+    map_shards(0..backup.shard_count(), |shard| {
         let mut expected = ShardSummary::default();
-        rows_of(entry, &mut |row| expected.add(&row)).map(|()| expected)
+        rows_of(shard, &mut |row| expected.add(&row)).map(|()| expected)
     })
 }
 
@@ -78,7 +73,7 @@ pub(crate) fn restore_rows(
     expected: &[ShardSummary],
     rows_of: &RowSource<'_>,
 ) -> anyhow::Result<u64> {
-    let (shards, names) = (&backup.manifest.shards, &begin.only);
+    let names = &begin.only;
     let completed_elsewhere = || {
         output::print_stderr("shardloom: the restore is complete; another run of the command finished it");
         Ok(expected.iter().map(|contents| contents.rows).sum())
@@ -106,12 +101,12 @@ pub(crate) fn restore_rows(
         operation_client::announce(restore);
     }
 
-    let bar = progress::count("shards restored", shards.len() as u64);
-    let restore_result = map_shards(shards.iter().zip(expected), |(entry, expected)| {
+    let bar = progress::count("shards restored", expected.len() as u64);
+    let restore_result = map_shards((0..).zip(expected), |(shard, expected)| {
         if expected.rows > 0 {
-            send_rows(client, restore, entry.shard, |sink| rows_of(entry, sink))?;
-            let actual = ShardSummary::fetch_filtered(client, entry.shard, |name| names.contains_key(name))?;
-            ensure!(actual == *expected, "shard {} does not match the backup", entry.shard);
+            send_rows(client, restore, shard, |sink| rows_of(shard, sink))?;
+            let actual = ShardSummary::fetch_filtered(client, shard, |name| names.contains_key(name))?;
+            ensure!(actual == *expected, "shard {shard} does not match the backup");
         }
         bar.inc(1);
         Ok(expected.rows)

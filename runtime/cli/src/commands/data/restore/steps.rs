@@ -28,14 +28,21 @@ const PAUSED_LISTED_MAX: usize = 10;
 /// Receives rows one at a time.
 pub(crate) type RowSink<'a> = dyn FnMut(StateRow) -> anyhow::Result<()> + 'a;
 
+/// Produces the rows to restore to a shard.
+pub(crate) type RowSource<'a> = dyn Fn(u32, &mut RowSink<'_>) -> anyhow::Result<()> + Sync + 'a;
+
 /// A backup whose files have been verified.
 pub(crate) struct VerifiedBackup {
     pub(crate) directory: BackupDir,
     pub(crate) manifest: BackupManifest,
-    /// Digest of the manifest.
+    /// Identifies the restore: the digest of the manifest, combined with any new shard functions.
     pub(crate) digest: Digest,
-    /// Contents of each shard.
+    /// Contents of each shard to restore.
     pub(crate) contents: Vec<ShardSummary>,
+    /// Replaces the shard files if the backup is resharded.
+    pub(crate) resharded_rows: Option<Box<RowSource<'static>>>,
+    /// New shard functions, which are uploaded with the backup's components.
+    pub(crate) added_components: BTreeMap<Digest, Vec<u8>>,
 }
 
 /// Manual steps that remain after a restore.
@@ -65,7 +72,14 @@ impl VerifiedBackup {
             bar.inc(1);
         }
         bar.finish_and_clear();
-        Ok(VerifiedBackup { directory, manifest, digest, contents })
+        Ok(VerifiedBackup {
+            directory,
+            manifest,
+            digest,
+            contents,
+            resharded_rows: None,
+            added_components: BTreeMap::new(),
+        })
     }
 
     /// Returns the metadata of each workload that has rows or was deployed.
@@ -75,15 +89,30 @@ impl VerifiedBackup {
         with_rows.map(|name| (name.clone(), SavedWorkloadState::Rows)).chain(self.manifest.names()).collect()
     }
 
-    /// Checks that the cluster has the same number of shards as the backup.
-    pub(crate) fn check_shard_count(&self, shard_count: u32) -> anyhow::Result<()> {
-        let shards = self.manifest.shard_count;
-        anyhow::ensure!(
-            shard_count == shards,
-            "the backup has {shards} shards, but the cluster has {shard_count}. Create a cluster in a new \
-             data directory with `shardloom node --bootstrap --shards {shards}`"
-        );
-        Ok(())
+    /// Returns the number of shards that the rows are restored into.
+    pub(crate) fn shard_count(&self) -> u32 {
+        self.contents.len() as u32
+    }
+
+    /// Passes the rows to restore to a shard to `sink`.
+    pub(crate) fn rows(&self, shard: u32, sink: &mut RowSink<'_>) -> anyhow::Result<()> {
+        match &self.resharded_rows {
+            Some(rows_of) => rows_of(shard, sink),
+            None => self.directory.rows(&self.manifest.shards[shard as usize], sink),
+        }
+    }
+
+    /// Reads a component of the backup, or returns `None` if it has none with this digest.
+    pub(crate) fn component(&self, digest: &Digest) -> anyhow::Result<Option<Vec<u8>>> {
+        if let Some(bytes) = self.added_components.get(digest) {
+            return Ok(Some(bytes.clone()));
+        }
+        let Some(entry) = self.manifest.components.iter().find(|entry| entry.sha256 == *digest) else {
+            return Ok(None);
+        };
+        let mut bytes = Vec::new();
+        std::io::Read::read_to_end(&mut self.directory.read(&entry.file)?, &mut bytes)?;
+        Ok(Some(bytes))
     }
 
     /// Uploads the components that are `required_digests` or `is_useful`. Ignores the rejection of one that
@@ -94,12 +123,14 @@ impl VerifiedBackup {
         required_digests: &BTreeSet<Digest>,
         is_useful: impl Fn(&Digest) -> bool,
     ) -> anyhow::Result<()> {
+        for (digest, bytes) in &self.added_components {
+            upload_bytes(client, digest, bytes, &UploadQuery::default()).context("the new shard function")?;
+        }
         let components = self.manifest.components.iter();
         for component in
             components.filter(|file| required_digests.contains(&file.sha256) || is_useful(&file.sha256))
         {
-            let mut bytes = Vec::new();
-            std::io::Read::read_to_end(&mut self.directory.read(&component.file)?, &mut bytes)?;
+            let Some(bytes) = self.component(&component.sha256)? else { continue };
             // Its imports were already accepted when it was deployed.
             let query = UploadQuery { allow_missing_imports: true };
             match upload_bytes(client, &component.sha256, &bytes, &query) {

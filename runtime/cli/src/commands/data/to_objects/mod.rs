@@ -20,11 +20,10 @@ use shardloom_api::restore::Begin;
 use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, SHOW, UNDEPLOY, UndeployQuery};
 use shardloom_api::{Code, timers};
-use shardloom_objects::feed::is_feed_row;
 use shardloom_objects::key_layout::split_bucket_and_key;
 use shardloom_objects::limits::WriteLimits;
 use shardloom_objects::object::KEY_BYTES_MAX;
-use shardloom_objects::replies;
+use shardloom_objects::quota;
 use shardloom_objects::scope_migration::ScopeMigration;
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState};
@@ -37,8 +36,7 @@ use super::backup::contents;
 use super::backup::conversion_plan::ConversionPlan;
 use super::backup::dir::BackupDir;
 use super::restore::partial;
-use super::restore::partial::RowSource;
-use super::restore::steps::{RowSink, VerifiedBackup};
+use super::restore::steps::{RowSink, RowSource, VerifiedBackup};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::global::Global;
 use crate::prompt::{self, PromptMode};
@@ -401,7 +399,7 @@ impl ToObjects {
         let Some(SavedWorkloadState::Deployed(mut saved_workload)) = backup.names().remove(name) else {
             bail!("{} does not contain a backup of {name}", self.directory.display());
         };
-        let mapper = self.row_mapper(&saved_workload, backup.manifest.shard_count)?;
+        let mapper = self.row_mapper(&saved_workload, backup.shard_count())?;
         let mut spec = current_spec(&saved_workload)?.clone();
         spec.state_scope = StateScope::Object;
         let version = saved_workload.newest + 1;
@@ -409,13 +407,12 @@ impl ToObjects {
         saved_workload.versions = vec![SavedVersion { version, before: None, spec }];
         (saved_workload.current, saved_workload.newest) = (version, version);
         let names = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(saved_workload))]);
-        let rows_of: &RowSource<'_> = &|entry, sink| {
+        let rows_of: &RowSource<'_> = &|shard, sink| {
             let mut migration = ScopeMigration::default();
-            backup.directory.rows(entry, |row| match row.split_key()? {
+            backup.rows(shard, &mut |row| match row.split_key()? {
                 (workload, key) if workload == name => emit_rows(
                     name,
-                    migration
-                        .convert_row(key, row.value.clone(), |key| mapper.object_key(entry.shard, key))?,
+                    migration.convert_row(key, row.value.clone(), |key| mapper.object_key(shard, key))?,
                     sink,
                 ),
                 _ => Ok(()),
@@ -469,12 +466,8 @@ fn current_spec(saved_workload: &SavedWorkload) -> anyhow::Result<&WorkloadSpec>
     Ok(&saved_workload.version(saved_workload.current).context("the workload has no current version")?.spec)
 }
 
-/// Returns the bytes of these rows that count towards `state_bytes`. Idempotency records and feeds do not
-/// count.
 fn metered_bytes(rows: &[(Bytes, Bytes)]) -> u64 {
-    let is_reply = |key: &Bytes| key.first().is_some_and(|kind| replies::KINDS.contains(kind));
-    let metered_rows = rows.iter().filter(|(key, _)| !is_reply(key) && !is_feed_row(key));
-    metered_rows.map(|(key, value)| (key.len() + value.len()) as u64).sum()
+    rows.iter().map(|(key, value)| quota::metered_bytes(key, value)).sum()
 }
 
 fn emit_rows(workload: &str, rows: Vec<(Bytes, Bytes)>, sink: &mut RowSink<'_>) -> anyhow::Result<()> {

@@ -22,7 +22,7 @@ const FAILURES_MAX: usize = 1_000;
 const PROGRESS_KEYS: usize = 1_000;
 
 /// A function that is ready to run.
-pub(super) enum LocalFunction {
+pub(crate) enum LocalFunction {
     BuiltIn,
     Component { function: ShardFunction, _host: Host, _directory: TempDir },
 }
@@ -47,7 +47,7 @@ impl LocalFunction {
         LocalFunction::compile(&bytes).context("cannot load the current shard function")
     }
 
-    fn compile(bytes: &[u8]) -> anyhow::Result<LocalFunction> {
+    pub(crate) fn compile(bytes: &[u8]) -> anyhow::Result<LocalFunction> {
         if let Some(world) = inspect(bytes)?.world.filter(|world| *world != World::ShardFunction) {
             bail!("this component is a {world}, not a {}", World::ShardFunction);
         }
@@ -112,7 +112,7 @@ impl LocalFunction {
         results
     }
 
-    fn shard_of(&self, key: &str, shard_count: u32) -> Result<u32, String> {
+    pub(crate) fn shard_of(&self, key: &str, shard_count: u32) -> Result<u32, String> {
         match self {
             LocalFunction::BuiltIn => Ok(shard_of_str(key, shard_count).0),
             LocalFunction::Component { function, .. } => {

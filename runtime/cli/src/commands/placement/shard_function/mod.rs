@@ -4,7 +4,7 @@
 //! summarizes its results, and [`report`] formats them.
 
 mod distribution;
-mod function;
+pub(crate) mod function;
 mod key_file;
 mod report;
 mod workload;

@@ -1,0 +1,277 @@
+//! Prepares a backup for a cluster with another shard count, or for other shard functions.
+//!
+//! [`shardloom_objects::reshard`] decides where each row goes. All of this runs before the restore begins,
+//! and changes neither the cluster nor the backup directory.
+
+mod functions;
+mod spool;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, bail, ensure};
+use sha2::{Digest as _, Sha256};
+use shardloom_api::status::STATUS;
+use shardloom_api::workloads::LIST;
+use shardloom_objects::limits::WriteLimits;
+use shardloom_objects::reshard::{
+    FullestShard, KeyMovement, ReshardPlan, SplitSummary, Splitter, merge_shard,
+};
+use shardloom_protocol::digest::Digest;
+use shardloom_protocol::saved::SavedWorkloadState;
+use shardloom_protocol::workload::{StateScope, WorkloadSpec};
+use shardloom_sharding::canary;
+use shardloom_sharding::ids::ShardId;
+use shardloom_sharding::map::ShardMap;
+
+use super::steps::{RowSink, VerifiedBackup};
+use crate::client::Client;
+use crate::commands::data::backup::contents::ShardSummary;
+use crate::commands::data::backup::sent_messages;
+use crate::shard_work::map_shards;
+use crate::{output, progress};
+use functions::ShardFunctions;
+pub(crate) use functions::{FUNCTION_OPTION, FunctionOverride};
+use spool::Spool;
+
+/// Bits of the origin of renamed messages. It is smaller than nearly all origins of restores, so that a later
+/// backup and restore still delivers these messages before newer ones.
+const ORIGIN_BITS: u32 = 40;
+
+type Workloads = BTreeMap<String, SavedWorkloadState>;
+
+/// Adapts `backup` and `names`, the workloads to restore, to the cluster's shard count and to `overrides`.
+/// Does nothing if the count is the same and there are no overrides.
+pub(crate) fn prepare(
+    client: &Client,
+    backup: &mut VerifiedBackup,
+    names: &mut Workloads,
+    overrides: &[FunctionOverride],
+) -> anyhow::Result<()> {
+    let status = client.read(&STATUS)?.value;
+    ensure!(status.shard_count > 0, "the node did not report the cluster's shard count");
+    if status.shard_count == backup.shard_count() && overrides.is_empty() {
+        return Ok(());
+    }
+    let (original, origin) = (backup.names(), origin(backup.digest, status.shard_count));
+    apply_overrides(backup, names, overrides).context("nothing was changed")?;
+    let movement = |(name, saved): (&String, &SavedWorkloadState)| {
+        let functions = (original.get(name).and_then(function_of), function_of(saved));
+        let movement = match functions {
+            (old, new) if old == new && status.shard_count == backup.shard_count() => KeyMovement::None,
+            (None, None) => KeyMovement::Rescaled,
+            _ => KeyMovement::Arbitrary,
+        };
+        (name.clone(), movement)
+    };
+    let plan = ReshardPlan {
+        old_shard_count: backup.shard_count(),
+        new_shard_count: status.shard_count,
+        workloads: names.iter().map(movement).collect(),
+        is_same_cluster: status.cluster_id == backup.manifest.cluster,
+        origin,
+    };
+    check_scopes(backup, names, &plan)?;
+    if plan.new_shard_count != plan.old_shard_count {
+        choose_canary_shards(names, plan.new_shard_count);
+    }
+    // Messages can go to workloads that are not restored.
+    let functions = original.iter().chain(&*names).map(|(name, saved)| (name.clone(), function_of(saved)));
+    let functions = functions.collect();
+    reshard(client, backup, names, plan, functions).context("cannot move the objects; nothing was changed")
+}
+
+/// Returns the workloads of the backup whose keys are on other shards in the cluster.
+pub(crate) fn moved_since(client: &Client, backup: &VerifiedBackup) -> anyhow::Result<BTreeSet<String>> {
+    let is_rescaled = client.read(&STATUS)?.value.shard_count != backup.manifest.shard_count;
+    let deployed = client.read(&LIST)?.value;
+    let has_moved = |(name, saved): &(String, SavedWorkloadState)| {
+        let current = deployed.iter().find(|workload| workload.name == *name);
+        is_rescaled || current.is_some_and(|workload| workload.spec.shard_function != function_of(saved))
+    };
+    Ok(backup.names().into_iter().filter(has_moved).map(|(name, _)| name).collect())
+}
+
+/// Replaces the shard functions in `names`, and adds them to the backup's components and digest. A restore
+/// with other functions thus cannot resume this one.
+fn apply_overrides(
+    backup: &mut VerifiedBackup,
+    names: &mut Workloads,
+    overrides: &[FunctionOverride],
+) -> anyhow::Result<()> {
+    let mut functions = BTreeMap::new();
+    for function in overrides {
+        let name = &function.workload;
+        let digest = function.read()?.map(|bytes| {
+            let digest = Digest(Sha256::digest(&bytes).into());
+            backup.added_components.insert(digest, bytes);
+            digest
+        });
+        ensure!(functions.insert(name, digest).is_none(), "--shard-function names {name} more than once");
+        match names.get_mut(name) {
+            Some(SavedWorkloadState::Deployed(workload)) => {
+                workload.versions.iter_mut().for_each(|version| version.spec.shard_function = digest);
+            }
+            Some(SavedWorkloadState::Undeployed(remains) | SavedWorkloadState::ObjectsLeft(remains)) => {
+                remains.shard_function = digest;
+            }
+            Some(SavedWorkloadState::Rows) => bail!("{name} uses shard scope, so its keys cannot move"),
+            None => bail!(
+                "--shard-function names {name:?}, which is not among the workloads to restore: {}",
+                Vec::from_iter(names.keys().map(String::as_str)).join(", ")
+            ),
+        }
+    }
+    if !functions.is_empty() {
+        backup.digest = Digest(Sha256::digest(serde_json::to_vec(&(backup.digest, functions))?).into());
+    }
+    Ok(())
+}
+
+/// Checks that no shard-scoped state would have to move.
+fn check_scopes(backup: &VerifiedBackup, names: &Workloads, plan: &ReshardPlan) -> anyhow::Result<()> {
+    let is_stuck = |name: &&str| {
+        let has_rows = backup.contents.iter().any(|shard| shard.names.contains(*name));
+        plan.moves(name) && has_rows && scope_of(&names[*name]) == StateScope::Shard
+    };
+    let (stuck, others): (Vec<&str>, Vec<&str>) = names.keys().map(String::as_str).partition(is_stuck);
+    if stuck.is_empty() {
+        return Ok(());
+    }
+    let (old, new, stuck) = (plan.old_shard_count, plan.new_shard_count, stuck.join(", "));
+    let mut message = match old == new {
+        true => format!("cannot change the shard function of {stuck}"),
+        false => format!("cannot restore {stuck}: the backup has {old} shards, but the cluster has {new}"),
+    };
+    message += ". With shard scope, all keys of a shard share its state, so it cannot be divided by key. Nothing \
+                was changed. Either:\n  - convert the state with `shardloom to-objects`, and take a new backup";
+    if old == new {
+        bail!(message + "\n  - restore it without --shard-function");
+    }
+    if !others.is_empty() {
+        message += &format!("\n  - restore only the others, with --workload {}", others.join(" --workload "));
+    }
+    bail!(
+        "{message}\n  - create a cluster in a new data directory with `shardloom node --bootstrap --shards {old}`"
+    )
+}
+
+/// Gives each canary the same share of the new shards.
+fn choose_canary_shards(names: &mut Workloads, shard_count: u32) {
+    for (name, saved) in names {
+        if let SavedWorkloadState::Deployed(workload) = saved
+            && let Some(canary) = &mut workload.canary
+        {
+            // Ignore the current owners, so that a resumed restore chooses the same shards.
+            canary.shards = canary::choose(&ShardMap::new(shard_count), canary.share, name, canary.version);
+        }
+    }
+}
+
+/// Replaces the rows of `backup` with those of the new shards.
+fn reshard(
+    client: &Client,
+    backup: &mut VerifiedBackup,
+    names: &Workloads,
+    plan: ReshardPlan,
+    functions: BTreeMap<String, Option<Digest>>,
+) -> anyhow::Result<()> {
+    let (spool, summary) = split(backup, &plan, functions)?;
+    check_sizes(client, names, &summary.fullest)?;
+    let shard_count = plan.new_shard_count;
+    let merge = move |shard: u32, sink: &mut RowSink<'_>| {
+        merge_shard(&plan, &|staged| spool.read(shard, staged), sink)
+    };
+    let bar = progress::count("new shards checked", u64::from(shard_count));
+    let shards = map_shards(0..shard_count, |shard| {
+        let mut contents = ShardSummary::default();
+        let dropped_records = merge(shard, &mut |row| contents.add(&row))?;
+        bar.inc(1);
+        Ok((contents, dropped_records))
+    });
+    bar.finish_and_clear();
+    let (contents, dropped_records): (Vec<_>, Vec<u64>) = shards?.into_iter().unzip();
+    let dropped_records = summary.dropped_records + dropped_records.iter().sum::<u64>();
+    if dropped_records > 0 {
+        output::print_stderr(format!(
+            "shardloom: warning: the oldest {dropped_records} idempotency record(s) do not fit on the new shards. \
+             If a client retries one of these calls, it runs again"
+        ));
+    }
+    backup.contents = contents;
+    backup.resharded_rows = Some(Box::new(move |shard, sink| merge(shard, sink).map(drop)));
+    Ok(())
+}
+
+fn split(
+    backup: &VerifiedBackup,
+    plan: &ReshardPlan,
+    functions: BTreeMap<String, Option<Digest>>,
+) -> anyhow::Result<(Spool, SplitSummary)> {
+    let functions = ShardFunctions::load(backup, functions, plan.new_shard_count)?;
+    let marks = sent_messages::delivery_marks(&backup.directory, &backup.manifest.shards)?;
+    let lookup = |workload: &str, key: &str| functions.shard_of(workload, key);
+    let mut splitter = Splitter::new(plan, &lookup, &marks);
+    let mut spool = Spool::create(plan.new_shard_count)?;
+    let mut stage = |shard: ShardId, row| spool.push(shard.0, &row);
+    let bar = progress::count("shards split", u64::from(plan.old_shard_count));
+    let split_result = (0..plan.old_shard_count).try_for_each(|shard| {
+        bar.inc(1);
+        splitter.split_shard(ShardId(shard), &|sink| backup.rows(shard, sink), &mut stage)
+    });
+    bar.finish_and_clear();
+    let summary = split_result.and_then(|()| splitter.finish(&mut stage))?;
+    spool.flush()?;
+    Ok((spool, summary))
+}
+
+/// Checks the new shards against `state_bytes`. A workload that was already over its limit may stay so.
+fn check_sizes(
+    client: &Client,
+    names: &Workloads,
+    sizes: &BTreeMap<String, FullestShard>,
+) -> anyhow::Result<()> {
+    let deployed = client.read(&LIST)?.value;
+    let limit_of = |spec: &WorkloadSpec| WriteLimits::from_workload(&spec.limits).state_bytes;
+    for (name, FullestShard { old_bytes, new_bytes }) in sizes {
+        let limit = match &names[name] {
+            SavedWorkloadState::Deployed(workload) => {
+                workload.running().map(|saved| limit_of(&saved.spec)).min()
+            }
+            _ => deployed
+                .iter()
+                .find(|workload| workload.name == *name)
+                .map(|workload| limit_of(&workload.spec)),
+        };
+        if let Some(limit) = limit.filter(|limit| new_bytes > limit.max(old_bytes)) {
+            bail!(
+                "{name} would store {new_bytes} bytes on one shard, over its limit of {limit}. Use more shards or \
+                 a shard function that spreads the keys more evenly, or restore with --no-deploy and deploy \
+                 {name} with a higher --limit state_bytes"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Derives the origin of renamed messages. Repeating a restore then repeats their names.
+fn origin(backup: Digest, shard_count: u32) -> u64 {
+    let hash = Sha256::new().chain_update(backup.0).chain_update(shard_count.to_be_bytes()).finalize();
+    (hash.first_chunk().copied().map_or(0, u64::from_be_bytes) >> (u64::BITS - ORIGIN_BITS)).max(1)
+}
+
+fn function_of(saved: &SavedWorkloadState) -> Option<Digest> {
+    match saved {
+        SavedWorkloadState::Deployed(workload) => function_of(&workload.undeployed()),
+        SavedWorkloadState::Undeployed(remains) | SavedWorkloadState::ObjectsLeft(remains) => {
+            remains.shard_function
+        }
+        SavedWorkloadState::Rows => None,
+    }
+}
+
+pub(super) fn scope_of(saved: &SavedWorkloadState) -> StateScope {
+    match saved {
+        SavedWorkloadState::Deployed(workload) => workload.undeployed().remaining_scope(),
+        saved => saved.remaining_scope(),
+    }
+}

@@ -1,0 +1,296 @@
+//! The first step of resharding: assigns the rows of each old shard to new shards.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use shardloom_protocol::shard_file::StateRow;
+use shardloom_sharding::ids::{Epoch, Position, ShardId};
+use shardloom_sharding::messages::MessageName;
+use shardloom_sharding::protocol::rules::AllRules;
+
+use super::row_role::RowRole;
+use super::{KeyMovement, ReshardPlan, RowReader, ShardLookup, split_key};
+use crate::erasure::ErasureMarker;
+use crate::in_flight::{DeliveryMarks, OutgoingMessage};
+use crate::key_layout::OUTBOX;
+use crate::messages::{Channel, SentMessage, decode};
+use crate::outbox::UNROUTABLE;
+use crate::parts::{self, PartsId};
+use crate::quota::metered_bytes;
+use crate::replies::reshard::{RecordAge, RecordIndex};
+use crate::state::StateError;
+
+/// Maximum total bytes of the copies of idempotency records whose key is unknown: about a million copies.
+/// Without a limit, every shard could receive the records of all others. The oldest are dropped first.
+const COPIES_BYTES_MAX: u64 = 128 << 20;
+
+/// Receives a staged row and its new shard.
+type StagedSink<'a, E> = dyn FnMut(ShardId, StateRow) -> Result<(), E> + 'a;
+
+/// Assigns the rows of a backup to new shards.
+pub struct Splitter<'a> {
+    plan: &'a ReshardPlan,
+    lookup: &'a ShardLookup<'a>,
+    marks: &'a DeliveryMarks,
+    /// The previous lookup. Consecutive rows usually have the same key, and shard functions are slow.
+    last_lookup: Option<(String, String, ShardId)>,
+    sizes: BTreeMap<String, ShardSizes>,
+    /// By age, and then by arrival.
+    copies: BTreeMap<(RecordAge, u64), CopiedRecord>,
+    copies_bytes: u64,
+    copied_records: u64,
+    dropped_records: u64,
+}
+
+/// The result of splitting all shards.
+#[derive(Debug)]
+pub struct SplitSummary {
+    /// The fullest shards of each workload that has rows.
+    pub fullest: BTreeMap<String, FullestShard>,
+    /// The number of idempotency records that exceeded the limit on copies.
+    pub dropped_records: u64,
+}
+
+/// The largest size of a workload on any shard, as counted for `state_bytes`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FullestShard {
+    pub old_bytes: u64,
+    pub new_bytes: u64,
+}
+
+/// A staged idempotency record whose key is unknown, and the new shards that the key may be on.
+struct CopiedRecord {
+    row: StateRow,
+    shards: RangeInclusive<u32>,
+}
+
+#[derive(Default)]
+struct ShardSizes {
+    old: BTreeMap<ShardId, u64>,
+    new: BTreeMap<ShardId, u64>,
+}
+
+/// The references between a workload's rows on one old shard.
+#[derive(Default)]
+struct ShardIndex {
+    records: RecordIndex,
+    /// The key that each large value belongs to.
+    parts: BTreeMap<PartsId, String>,
+    /// The number of sent messages that have been read.
+    outgoing: u64,
+}
+
+impl<'a> Splitter<'a> {
+    /// `marks` must cover every channel that has a delivered message in the backup.
+    pub fn new(plan: &'a ReshardPlan, lookup: &'a ShardLookup<'a>, marks: &'a DeliveryMarks) -> Splitter<'a> {
+        Splitter {
+            plan,
+            lookup,
+            marks,
+            last_lookup: None,
+            sizes: BTreeMap::new(),
+            copies: BTreeMap::new(),
+            copies_bytes: 0,
+            copied_records: 0,
+            dropped_records: 0,
+        }
+    }
+
+    /// Stages the rows of an old shard, which `read` must produce in key order. Fails if a moved row has no
+    /// new shard.
+    pub fn split_shard<E: From<StateError>>(
+        &mut self,
+        shard: ShardId,
+        read: &RowReader<'_, E>,
+        stage: &mut StagedSink<'_, E>,
+    ) -> Result<(), E> {
+        let plan = self.plan;
+        let mut indexes: BTreeMap<&str, ShardIndex> =
+            plan.workloads.keys().map(|name| (name.as_str(), ShardIndex::default())).collect();
+        read(&mut |row| {
+            let (workload, key) = split_key(&row)?;
+            match indexes.get_mut(workload) {
+                Some(index) if plan.moves(workload) => Ok(index.add_row(workload, &key, &row.value)?),
+                _ => Ok(()),
+            }
+        })?;
+        read(&mut |row| {
+            let (workload, key) = split_key(&row)?;
+            let Some(index) = indexes.get_mut(workload) else { return Ok(()) };
+            let old_bytes = metered_bytes(&key, &row.value);
+            let destination = self.route(shard, workload, index, key, row.value.clone())?;
+            let sizes = self.sizes.entry(workload.to_owned()).or_default();
+            *sizes.old.entry(shard).or_default() += old_bytes;
+            let Some((new_shard, key, value)) = destination else { return Ok(()) };
+            *sizes.new.entry(new_shard).or_default() += metered_bytes(&key, &value);
+            stage(new_shard, StateRow::new(workload, &key, value))
+        })
+    }
+
+    /// Stages the records whose key is unknown, once all shards are split.
+    pub fn finish<E>(self, stage: &mut StagedSink<'_, E>) -> Result<SplitSummary, E> {
+        for CopiedRecord { row, shards } in self.copies.into_values() {
+            shards.into_iter().try_for_each(|shard| stage(ShardId(shard), row.clone()))?;
+        }
+        let max = |sizes: BTreeMap<ShardId, u64>| sizes.into_values().max().unwrap_or(0);
+        let fullest = self.sizes.into_iter().map(|(workload, ShardSizes { old, new })| {
+            (workload, FullestShard { old_bytes: max(old), new_bytes: max(new) })
+        });
+        Ok(SplitSummary { fullest: fullest.collect(), dropped_records: self.dropped_records })
+    }
+
+    /// Returns a row's new shard, key and value, or `None` if it is not staged now.
+    fn route(
+        &mut self,
+        shard: ShardId,
+        workload: &str,
+        index: &mut ShardIndex,
+        row: Bytes,
+        mut value: Bytes,
+    ) -> Result<Option<(ShardId, Bytes, Bytes)>, StateError> {
+        let new_shard = match RowRole::of(&row) {
+            Some(RowRole::Outgoing) => {
+                index.outgoing += 1;
+                let destination = self.route_message(shard, workload, index.outgoing, &row, &value)?;
+                return Ok(destination.map(|(new_shard, row)| (new_shard, row, value)));
+            }
+            _ if !self.plan.moves(workload) => Some(shard),
+            None => return Err(unknown_row(workload, &row)),
+            Some(RowRole::Keyed(key) | RowRole::Inbox(key, _) | RowRole::PartsManifest(key)) => {
+                Some(self.shard_of(workload, key)?)
+            }
+            Some(RowRole::Part(id)) => {
+                index.parts.get(&id).map(|key| self.shard_of(workload, key)).transpose()?
+            }
+            Some(RowRole::ErasureMarker(key)) => {
+                // Staging has already stripped the replies that the marker covers.
+                value = ErasureMarker { next_reply: 0, ..ErasureMarker::decode(&value)? }.encode();
+                Some(self.shard_of(workload, key)?)
+            }
+            Some(RowRole::IdempotencyRecord) => {
+                let record = index.records.stage(&value)?;
+                value = record.value;
+                if record.key.is_none() {
+                    let copy = StateRow::new(workload, &row, value.clone());
+                    self.add_copy(record.age, copy, self.possible_shards(workload, shard));
+                }
+                record.key.map(|key| self.shard_of(workload, key)).transpose()?
+            }
+            Some(RowRole::DeliveryMark) => {
+                (self.plan.old_shard_count == self.plan.new_shard_count).then_some(shard)
+            }
+            Some(RowRole::Bookkeeping) => None,
+        };
+        Ok(new_shard.map(|new_shard| (new_shard, row, value)))
+    }
+
+    /// Returns the new shard and row key of the `ordinal`th sent message on an old shard, or `None` if its
+    /// receiver has already accepted it.
+    fn route_message(
+        &mut self,
+        shard: ShardId,
+        sender: &str,
+        ordinal: u64,
+        row: &Bytes,
+        value: &[u8],
+    ) -> Result<Option<(ShardId, Bytes)>, StateError> {
+        let plan = self.plan;
+        let (channel, _) = Channel::from_row(row).ok_or_else(|| unknown_row(sender, row))?;
+        let receiver = channel.workload;
+        // A receiver that keeps running may have accepted the message since the backup, and recognizes it
+        // only by its old channel and name.
+        let has_live_mark = plan.is_same_cluster && !plan.workloads.contains_key(receiver);
+        if has_live_mark || !(plan.moves(sender) || plan.moves(receiver)) {
+            return Ok(Some((shard, row.clone())));
+        }
+        // The new channel has no mark that could filter a duplicate.
+        if OutgoingMessage::parse(shard, sender, row).is_some_and(|message| self.marks.is_delivered(&message))
+        {
+            return Ok(None);
+        }
+        let message = decode::<SentMessage>(value).ok();
+        let from = match &message {
+            Some(message) if plan.moves(sender) => self.shard_of(sender, &message.from)?,
+            _ => ShardId(shard.0 % plan.new_shard_count),
+        };
+        // The sender's owner retries the lookup for an unroutable message.
+        let to = message.and_then(|message| (self.lookup)(receiver, &message.to).ok()).unwrap_or(UNROUTABLE);
+        // The name is unique in the backup, and keeps the old channel's order: retained messages first.
+        let group = 2 * u64::from(shard.0) + u64::from(row[0] == OUTBOX);
+        let name = MessageName::new(AllRules, Epoch(group), Position(ordinal), 0);
+        Ok(Some((from, Channel { workload: receiver, shard: to, origin: plan.origin }.row(name))))
+    }
+
+    fn shard_of(&mut self, workload: &str, key: &str) -> Result<ShardId, StateError> {
+        if let Some((last_workload, last_key, shard)) = &self.last_lookup
+            && last_workload == workload
+            && last_key == key
+        {
+            return Ok(*shard);
+        }
+        let shard = (self.lookup)(workload, key)?;
+        self.last_lookup = Some((workload.to_owned(), key.to_owned(), shard));
+        Ok(shard)
+    }
+
+    /// Returns the new shards that the keys of an old shard can move to.
+    fn possible_shards(&self, workload: &str, shard: ShardId) -> RangeInclusive<u32> {
+        let (old_count, new_count) = (self.plan.old_shard_count, self.plan.new_shard_count);
+        if self.plan.workloads.get(workload) != Some(&KeyMovement::Rescaled) {
+            return 0..=new_count - 1;
+        }
+        let (shard, old_count, new_count) = (u64::from(shard.0), u64::from(old_count), u64::from(new_count));
+        (shard * new_count / old_count) as u32..=(((shard + 1) * new_count - 1) / old_count) as u32
+    }
+
+    fn add_copy(&mut self, age: RecordAge, row: StateRow, shards: RangeInclusive<u32>) {
+        // The copy that waits in memory counts too.
+        let cost = |CopiedRecord { row, shards }: &CopiedRecord| {
+            (row.key.len() + row.value.len()) as u64 * u64::from(shards.end() - shards.start() + 2)
+        };
+        let copy = CopiedRecord { row, shards };
+        self.copies_bytes += cost(&copy);
+        self.copied_records += 1;
+        self.copies.insert((age, self.copied_records), copy);
+        while self.copies_bytes > COPIES_BYTES_MAX
+            && let Some((_, oldest)) = self.copies.pop_last()
+        {
+            self.copies_bytes -= cost(&oldest);
+            self.dropped_records += 1;
+        }
+    }
+}
+
+impl ShardIndex {
+    fn add_row(&mut self, workload: &str, row: &[u8], value: &[u8]) -> Result<(), StateError> {
+        let role = RowRole::of(row).ok_or_else(|| unknown_row(workload, row))?;
+        self.records.add_row(row, value)?;
+        if let Some(key) = role.key() {
+            self.records.add_key(key);
+        }
+        match role {
+            RowRole::PartsManifest(key) => {
+                drop(self.parts.insert(parts::id_in_manifest(value)?, key.to_owned()))
+            }
+            RowRole::ErasureMarker(key) => {
+                self.records.add_erasure(key, ErasureMarker::decode(value)?.next_reply)
+            }
+            RowRole::Outgoing => {
+                if let Ok(message) = decode::<SentMessage>(value) {
+                    self.records.add_key(&message.from);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+fn unknown_row(workload: &str, row: &[u8]) -> StateError {
+    StateError::new(format!(
+        "the row \"{}\" of {workload} belongs to no object. If a newer release wrote the backup, restore it with \
+         that release",
+        row.escape_ascii()
+    ))
+}
