@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::Args;
@@ -129,6 +130,10 @@ pub(crate) struct DeployOptions {
     #[arg(skip)]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) limits: BTreeMap<String, u64>,
+    /// The shard function's file or project, relative to `shardloom.toml`.
+    #[arg(skip)]
+    #[serde(skip_serializing_if = "is_unset")]
+    pub(crate) shard_function: Option<PathBuf>,
 }
 
 /// Returns whether an option has its default value.
@@ -170,6 +175,8 @@ impl DeployOptions {
         };
         let timeout_ms = self.timeout.take().map(|timeout| timeout.ms);
         self.allow_missing_imports = false;
+        // The spec holds a digest, which the caller sets after the upload.
+        self.shard_function = None;
 
         // Parse the rest as a node would, so that an option without a matching field is an error.
         let mut rest = serde_json::to_value(self)?;

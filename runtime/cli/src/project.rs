@@ -1,4 +1,4 @@
-//! A project directory with a workload's source, as created by `new` and built by `build`.
+//! A project directory with a component's source, as created by `new` and built by `build`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -19,10 +19,57 @@ pub(crate) const PROJECT_FILE: &str = "shardloom.toml";
 pub(crate) struct Project {
     /// Name of the workload and of its component.
     pub(crate) name: String,
+    #[serde(default, skip_serializing_if = "is_unset")]
+    pub(crate) kind: ProjectKind,
     pub(crate) language: Language,
     /// Default deploy options.
     #[serde(default, skip_serializing_if = "is_unset")]
     pub(crate) deploy: DeployOptions,
+}
+
+/// The role of a project's component.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum ProjectKind {
+    /// A workload, which handles calls.
+    #[default]
+    Workload,
+    /// A shard function, which maps a workload's keys to shards.
+    #[value(alias = "shard_function")]
+    #[serde(alias = "shard_function")]
+    ShardFunction,
+    /// A weigher, which assigns weights to shards for rebalancing.
+    Weigher,
+}
+
+impl ProjectKind {
+    /// Returns the WIT world of a kind that has no imports. A workload's world depends on its source.
+    pub(crate) fn placement_world(self) -> Option<&'static str> {
+        match self {
+            ProjectKind::Workload => None,
+            ProjectKind::ShardFunction => Some("shard-function"),
+            ProjectKind::Weigher => Some("shard-weigher-v2"),
+        }
+    }
+
+    /// Returns the command that puts the project in `directory` to use.
+    pub(crate) fn usage(self, directory: impl fmt::Display) -> String {
+        match self {
+            ProjectKind::Workload => format!("shardloom deploy {directory}"),
+            ProjectKind::ShardFunction => format!("shardloom deploy WORKLOAD --shard-function {directory}"),
+            ProjectKind::Weigher => format!("shardloom weigher set {directory}"),
+        }
+    }
+}
+
+impl fmt::Display for ProjectKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            ProjectKind::Workload => "workload",
+            ProjectKind::ShardFunction => "shard function",
+            ProjectKind::Weigher => "weigher",
+        })
+    }
 }
 
 /// A language that `shardloom build` supports.
@@ -66,13 +113,45 @@ impl Project {
         let project: Project =
             toml::from_str(&text).with_context(|| format!("{}{}", path.display(), confusable_hint(&text)))?;
         check_name(&project.name).with_context(|| path.display().to_string())?;
+        if project.kind != ProjectKind::Workload && !is_unset(&project.deploy) {
+            bail!("{}: remove [deploy], which does not apply to a {}", path.display(), project.kind);
+        }
+        if project.deploy.shard_function.as_ref().is_some_and(|function| function.as_os_str().is_empty()) {
+            bail!("{}: shard_function is empty; name a .wasm file or a project directory", path.display());
+        }
         Ok(project)
+    }
+
+    /// Like [`Project::open`], but fails if the project is of another kind.
+    pub(crate) fn open_as(directory: &Path, kind: ProjectKind) -> anyhow::Result<Project> {
+        let project = Project::open(directory)?;
+        if project.kind != kind {
+            bail!(
+                "{0} is a {1} project, not a {kind}; use it with `{2}`, or correct `kind` in {3}",
+                directory.display(),
+                project.kind,
+                project.kind.usage(directory.display()),
+                directory.join(PROJECT_FILE).display()
+            );
+        }
+        Ok(project)
+    }
+
+    /// Returns `shard_function` as a command-line argument. A path in the file is relative to the file.
+    pub(crate) fn shard_function_path(&self, directory: &Path) -> Option<PathBuf> {
+        let path = self.deploy.shard_function.as_ref()?;
+        Some(if is_built_in(path) { path.clone() } else { directory.join(path) })
     }
 
     /// Returns the path of the built component.
     pub(crate) fn component_path(&self, directory: &Path) -> PathBuf {
         directory.join(format!("{}.wasm", self.name))
     }
+}
+
+/// Returns whether a shard function argument names the built-in one. A file of that name is `./built-in`.
+pub(crate) fn is_built_in(path: &Path) -> bool {
+    path.as_os_str() == "built-in"
 }
 
 /// Checks that `name` is valid as a workload, package and file name.
@@ -121,7 +200,8 @@ mod tests {
         write("name = \"a-1\"\nlanguage = \"python\"");
         let project = Project::open(directory.path()).unwrap();
         let deploy = DeployOptions::default();
-        assert_eq!(project, Project { name: "a-1".into(), language: Language::Python, deploy });
+        let kind = ProjectKind::Workload;
+        assert_eq!(project, Project { name: "a-1".into(), kind, language: Language::Python, deploy });
         assert_eq!(project.component_path(Path::new("x")), Path::new("x/a-1.wasm"));
         for word in ["ts", "typescript"] {
             write(&format!("name = \"a\"\nlanguage = \"{word}\""));
@@ -129,5 +209,9 @@ mod tests {
         }
         write("name = \"a\"\nlanguage = \"c\"\n[deploy]\nkey_from = \"body\"");
         assert!(open_error().contains("is not a valid key source"));
+        write("name = \"a\"\nlanguage = \"c\"\nkind = \"weigher\"\n[deploy]\nreuse = true");
+        assert!(open_error().contains("does not apply to a weigher"));
+        write("name = \"a\"\nlanguage = \"c\"\n[deploy]\nshard_function = \"\"");
+        assert!(open_error().contains("shard_function is empty"));
     }
 }

@@ -20,6 +20,8 @@ pub struct HostOptions {
     /// Fuel for one call of a shard function. One unit is about one WebAssembly instruction, and a guest uses
     /// a few hundred million per second.
     pub shard_function_fuel: u64,
+    /// Fuel for creating an instance of a shard function, which includes starting its language's runtime.
+    pub shard_function_start_fuel: u64,
     /// Warm instances retained per shard function. Additional concurrent callers create their own.
     pub shard_function_instances: usize,
     /// Fuel for one run of a weigher.
@@ -95,7 +97,10 @@ impl HostOptions {
             tick: Duration::from_millis(2),
             // At most about 10 ms, on the thread that routes the call.
             shard_function_fuel: 5_000_000,
-            shard_function_instances: 4,
+            // At most about 100 ms. A Go component initializes all of its packages at this point.
+            shard_function_start_fuel: 50_000_000,
+            // One for each thread that can route a call, because creating an interpreter takes milliseconds.
+            shard_function_instances: std::thread::available_parallelism().map_or(1, usize::from).max(4),
             // At most a few seconds. Weighing 10,000 shards usually takes about a millisecond.
             weigher_fuel: 2_000_000_000,
         }

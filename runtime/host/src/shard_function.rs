@@ -25,6 +25,7 @@ struct ShardFunctionInner {
     digest: Digest,
     pre: wit::ShardFunctionPre<StoreLimiter>,
     fuel: u64,
+    start_fuel: u64,
     warm: Mutex<Vec<ShardFunctionInstance>>,
     warm_max: usize,
 }
@@ -83,6 +84,7 @@ impl ShardFunction {
             digest,
             pre,
             fuel: options.shard_function_fuel,
+            start_fuel: options.shard_function_start_fuel,
             warm: Mutex::new(Vec::new()),
             warm_max: options.shard_function_instances,
         })))
@@ -93,13 +95,26 @@ impl ShardFunction {
     }
 
     /// Returns the shard for `key`, which is less than `count`. An error does not affect later calls.
+    ///
+    /// A key exceeds a limit only if it does so on a new instance. Otherwise, a call would fail whenever a
+    /// garbage collection or a leak made it pay for earlier calls.
     pub fn shard_of(&self, key: &str, count: u32) -> Result<u32, ShardFunctionError> {
         let warm = self.0.warm.lock().pop();
-        let mut instance = match warm {
-            Some(instance) => instance,
-            None => self.instantiate()?,
-        };
-        // On an error, the instance is dropped here.
+        match warm.map(|instance| self.evaluate_and_retain(instance, key, count)) {
+            None | Some(Err(ShardFunctionError::Fuel(_) | ShardFunctionError::Limit(_))) => {
+                self.evaluate_and_retain(self.instantiate()?, key, count)
+            }
+            Some(result) => result,
+        }
+    }
+
+    /// Keeps the instance warm if the call succeeds, and drops it otherwise.
+    fn evaluate_and_retain(
+        &self,
+        mut instance: ShardFunctionInstance,
+        key: &str,
+        count: u32,
+    ) -> Result<u32, ShardFunctionError> {
         let shard = self.evaluate(&mut instance, key, count)?;
         let mut warm = self.0.warm.lock();
         if warm.len() < self.0.warm_max {
@@ -164,7 +179,7 @@ impl ShardFunction {
         let result = store
             .set_fuel(self.0.fuel)
             .and_then(|()| exports.call_shard_of(&mut *store, key, count))
-            .map_err(|error| self.classify_error(&error, store.data()))?;
+            .map_err(|error| classify_error(&error, store.data(), self.0.fuel))?;
         if result < count {
             Ok(result)
         } else {
@@ -174,20 +189,20 @@ impl ShardFunction {
 
     fn instantiate(&self) -> Result<ShardFunctionInstance, ShardFunctionError> {
         let engine = self.0.pre.engine();
-        let mut store =
-            pure::store(engine, self.0.fuel).map_err(|error| ShardFunctionError::Trap(error.to_string()))?;
+        let mut store = pure::store(engine, self.0.start_fuel)
+            .map_err(|error| ShardFunctionError::Trap(error.to_string()))?;
         match self.0.pre.instantiate(&mut store) {
             Ok(exports) => Ok(ShardFunctionInstance { store, exports }),
-            Err(error) => Err(self.classify_error(&error, store.data())),
+            Err(error) => Err(classify_error(&error, store.data(), self.0.start_fuel)),
         }
     }
+}
 
-    fn classify_error(&self, error: &wasmtime::Error, limiter: &StoreLimiter) -> ShardFunctionError {
-        match PureComponentError::from_error(error, limiter) {
-            PureComponentError::Fuel => ShardFunctionError::Fuel(self.0.fuel),
-            PureComponentError::Limit(hit) => ShardFunctionError::Limit(hit),
-            PureComponentError::Trap(text) => ShardFunctionError::Trap(text),
-        }
+fn classify_error(error: &wasmtime::Error, limiter: &StoreLimiter, fuel: u64) -> ShardFunctionError {
+    match PureComponentError::from_error(error, limiter) {
+        PureComponentError::Fuel => ShardFunctionError::Fuel(fuel),
+        PureComponentError::Limit(hit) => ShardFunctionError::Limit(hit),
+        PureComponentError::Trap(text) => ShardFunctionError::Trap(text),
     }
 }
 

@@ -131,7 +131,7 @@ async function bundleWith({ entry, project, fetch, minify, plugins }) {
  * Refuses packages that are not the project's: in a directory above it, esbuild finds what happens to be installed on this machine, and
  * another one builds something else, or nothing. The packages of an npm or pnpm workspace are those of its members.
  */
-function refuseStrangers(project, inputs) {
+export function refuseStrangers(project, inputs) {
   const packages = `${sep}node_modules${sep}`;
   const isWorkspace = (directory) => {
     const manifest = join(directory, "package.json");

@@ -22,7 +22,7 @@ pub enum Command {
     Build(develop::build::Build),
     #[command(alias = "world")]
     TestHost(develop::test_host::TestHostCommand),
-    Deploy(deployment::deploy::Deploy),
+    Deploy(Box<deployment::deploy::Deploy>),
     Promote(deployment::promote::Promote),
     Rollback(deployment::rollback::Rollback),
     Undeploy(deployment::undeploy::Undeploy),

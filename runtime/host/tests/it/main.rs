@@ -35,6 +35,7 @@ mod newer_wasm;
 mod posted;
 mod rate_limiter;
 mod scripted;
+mod shard_function_fuel;
 mod state;
 mod timed;
 mod url_shortener;

@@ -44,6 +44,7 @@ mod overlapping_commands;
 mod paced_load;
 mod partial_restore;
 mod placement_plugins;
+mod placement_projects;
 mod projects;
 mod proxies;
 mod quarantine;

@@ -52,7 +52,7 @@ fn tool(name: &str) -> PathBuf {
 }
 
 /// Returns whether a compiler is installed. If not, prints that the test is skipped.
-fn has_tool(name: &str) -> bool {
+pub(crate) fn has_tool(name: &str) -> bool {
     let exists = tool(name).exists();
     if !exists {
         // Write to the stream directly, because the test runner captures the `eprintln!` output of passing
@@ -63,9 +63,12 @@ fn has_tool(name: &str) -> bool {
 }
 
 /// Runs a command with the compilers available, as if they were installed on the machine.
-fn with_compilers(command: &mut Command, directory: &Path) -> Result<Output> {
+pub(crate) fn with_compilers(command: &mut Command, directory: &Path) -> Result<Output> {
     let packages = ["zig", "componentize-py"].map(tool);
     command.env("PYTHONPATH", std::env::join_paths(packages)?);
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let programs = ["go/go/bin", "componentize-py/bin"].map(tool);
+    command.env("PATH", std::env::join_paths(programs.into_iter().chain(std::env::split_paths(&path)))?);
     command.env("GOCACHE", tool("go-cache")).env("GOTOOLCHAIN", "local");
     for cache in ["ZIG_GLOBAL_CACHE_DIR", "ZIG_LOCAL_CACHE_DIR"] {
         command.env(cache, tool("zig-cache"));
@@ -73,12 +76,12 @@ fn with_compilers(command: &mut Command, directory: &Path) -> Result<Output> {
     command.current_dir(directory).output().context("cannot run the CLI")
 }
 
-fn run(cluster: &Cluster, args: &[&str]) -> Result<Output> {
+pub(crate) fn run(cluster: &Cluster, args: &[&str]) -> Result<Output> {
     with_compilers(&mut cluster.cli_command(args)?, cluster.directory())
 }
 
 /// Runs a command that must succeed, and returns its stderr.
-fn run_ok(cluster: &Cluster, args: &[&str]) -> Result<String> {
+pub(crate) fn run_ok(cluster: &Cluster, args: &[&str]) -> Result<String> {
     let output = run(cluster, args)?;
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(output.status.success(), "{args:?}: {stderr}");
@@ -86,7 +89,7 @@ fn run_ok(cluster: &Cluster, args: &[&str]) -> Result<String> {
 }
 
 /// Replaces text in a file under the cluster's directory.
-fn edit(cluster: &Cluster, file: &str, from: &str, to: &str) -> Result<()> {
+pub(crate) fn edit(cluster: &Cluster, file: &str, from: &str, to: &str) -> Result<()> {
     let path = cluster.directory().join(file);
     let text = fs::read_to_string(&path)?;
     ensure!(text.contains(from), "{file} has no {from:?}");
@@ -266,17 +269,14 @@ fn go_project_works_in_both_styles() -> Result<()> {
     }
     let directory = tempfile::tempdir()?;
     let root = directory.path();
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let path = std::env::join_paths([tool("go/go/bin")].into_iter().chain(std::env::split_paths(&path)))?;
-    let variables = [("PATH", PathBuf::from(path))];
     for (name, extra_flag) in [("greeter", None), ("site", Some("--http"))] {
         let new_args = ["new", name, "--lang", "go"].into_iter().chain(extra_flag).collect::<Vec<_>>();
-        run_offline_ok(root, &new_args, &variables)?;
+        run_offline_ok(root, &new_args, &[])?;
         let mut go = Command::new("go");
         clean_environment(&mut go, &root.join(name));
-        let test_output = with_compilers(go.args(["test", "."]).envs(variables.clone()), &root.join(name))?;
+        let test_output = with_compilers(go.args(["test", "."]), &root.join(name))?;
         ensure!(test_output.status.success(), "{}", String::from_utf8_lossy(&test_output.stdout));
-        run_offline_ok(root, &["build", name], &variables)?;
+        run_offline_ok(root, &["build", name], &[])?;
     }
     with_cluster(crate::examples::slow_compile_options(1), |cluster| {
         for name in ["greeter", "site"] {
@@ -349,11 +349,7 @@ fn instances_get_distinct_random_numbers() -> Result<()> {
         }
         run_offline_ok(root, &["new", language, "--lang", language], &[])?;
         fs::write(root.join(language).join(file), handler)?;
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let path = std::env::join_paths(
-            [tool("componentize-py/bin")].into_iter().chain(std::env::split_paths(&path)),
-        )?;
-        run_offline_ok(root, &["build", language], &[("PATH", path.into())])?;
+        run_offline_ok(root, &["build", language], &[])?;
         languages.push(language);
     }
     with_cluster(crate::examples::slow_compile_options(1), |cluster| {
@@ -414,10 +410,7 @@ fn python_build_uses_only_project_packages() -> Result<()> {
     create_venv(&root.join("greeter/.venv"), "ours", "a word of the project")?;
     // Simulate a user who has activated a different environment.
     create_venv(&root.join("machine"), "theirs", "a word of the machine")?;
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let path =
-        std::env::join_paths([tool("componentize-py/bin")].into_iter().chain(std::env::split_paths(&path)))?;
-    let variables = [("VIRTUAL_ENV", root.join("machine")), ("PATH", path.into())];
+    let variables = [("VIRTUAL_ENV", root.join("machine"))];
     run_offline_ok(root, &["build", "greeter"], &variables)?;
     let component = fs::read(root.join("greeter/greeter.wasm"))?;
     let contains = |word: &str| component.windows(word.len()).any(|part| part == word.as_bytes());

@@ -13,16 +13,19 @@ use shardloom_sharding::canary::CanaryShare;
 
 use super::{differences, label_notice};
 use crate::client::{ApiResponse, Client, LONG_TIMEOUT};
-use crate::commands::develop::build::build_if_needed;
+use crate::commands::develop::build::{BuildPolicy, project_component, resolve_component};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::progress;
-use crate::project::Project;
+pub(crate) use crate::project::is_built_in;
+use crate::project::{Project, ProjectKind};
 use crate::prompt::PromptMode;
 use crate::upload::upload_bytes;
 
 /// The largest file that the CLI uploads. Nodes have their own, lower limit.
 const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
+
+const NOT_DEPLOYED: &str = "nothing was deployed";
 
 /// Deploy a component as a workload.
 ///
@@ -47,17 +50,17 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 pub struct Deploy {
     /// Component file or project directory. A project is built first if its component is out of date.
     file: PathBuf,
-    /// Deploy the project's existing component without rebuilding it.
+    /// Deploy the existing components of projects without rebuilding them.
     #[arg(long)]
     no_build: bool,
     /// Workload name. Defaults to the name of the project or file.
     #[arg(long)]
     name: Option<String>,
-    /// Component that maps keys to shards.
+    /// Shard function that maps keys to shards, as a component file or a project directory.
     ///
     /// Pass `built-in` for the default function. If omitted, the workload keeps its current function. A
     /// workload with state accepts a new function only if it uses object scope and no object would move.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE|DIR")]
     shard_function: Option<PathBuf>,
     /// Configuration value that the handler can read. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_key_value)]
@@ -101,27 +104,26 @@ impl Deploy {
             limits: self.limit.into_iter().map(limit).collect::<anyhow::Result<_>>()?,
             ..self.options
         };
+        let policy = if self.no_build { BuildPolicy::Never } else { BuildPolicy::IfNeeded };
+        let mut shard_function = self.shard_function;
         let (name, component, options) = if self.file.is_dir() {
-            let project = Project::open(&self.file)?;
-            let component = if self.no_build {
-                project.component_path(&self.file)
-            } else {
-                build_if_needed(&self.file, &project)?
-            };
-            if !component.exists() {
-                bail!("{0} not found; run `shardloom build {1}`", component.display(), self.file.display());
-            }
+            let project = Project::open_as(&self.file, ProjectKind::Workload)?;
+            let component = project_component(&self.file, &project, policy).context(NOT_DEPLOYED)?;
+            shard_function = shard_function.or_else(|| project.shard_function_path(&self.file));
             (self.name.unwrap_or(project.name), component, project.deploy.merge(flags)?)
         } else {
             let name = self.name.map_or_else(|| name_from_file(&self.file), Ok)?;
             (name, self.file, flags)
         };
+        let uses_built_in_function = shard_function.take_if(|path| is_built_in(path)).is_some();
+        let shard_function = shard_function
+            .map(|path| resolve_component(&path, ProjectKind::ShardFunction, policy).context(NOT_DEPLOYED))
+            .transpose()?;
         let labels = self.require_label.into_iter().collect();
         label_notice::announce(&client, &name, &labels, PromptMode::detect(self.yes))?;
         let response = deploy(&client, &name, &component, options, |mut manifest| {
-            manifest.uses_built_in_function = self.shard_function.as_deref().is_some_and(is_built_in);
-            let file = self.shard_function.filter(|path| !is_built_in(path));
-            let shard_function = file.map(|file| upload(&client, &file, &UploadQuery::default()));
+            manifest.uses_built_in_function = uses_built_in_function;
+            let shard_function = shard_function.map(|file| upload(&client, &file, &UploadQuery::default()));
             manifest.spec.shard_function = shard_function.transpose()?;
             Ok(Manifest { require_labels: labels, canary: self.canary, ..manifest })
         })?;
@@ -171,6 +173,11 @@ pub(crate) fn deploy(
     Ok(deploy_result?)
 }
 
+/// Uploads a shard function or weigher, given as a file or as a project that is built if needed.
+pub(crate) fn resolve_and_upload(client: &Client, path: &Path, kind: ProjectKind) -> anyhow::Result<Digest> {
+    upload(client, &resolve_component(path, kind, BuildPolicy::IfNeeded)?, &UploadQuery::default())
+}
+
 /// Uploads a component and returns its digest.
 pub(crate) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyhow::Result<Digest> {
     let display_path = file.display();
@@ -185,11 +192,6 @@ pub(crate) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyho
     let digest = Digest(Sha256::digest(&bytes).into());
     upload_bytes(client, &digest, &bytes, query).with_context(|| display_path.to_string())?;
     Ok(digest)
-}
-
-/// Returns whether a shard function argument names the built-in one. A file of that name is `./built-in`.
-pub(crate) fn is_built_in(path: &Path) -> bool {
-    path.as_os_str() == "built-in"
 }
 
 fn name_from_file(file: &Path) -> anyhow::Result<String> {

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant, SystemTime};
 
 use shardloom_api::Code;
 
-use super::deploy::{deploy, format_result};
+use super::deploy::{deploy, format_result, resolve_and_upload};
 use super::differences;
 use crate::client::{Client, ClientError};
 use crate::commands::develop::build::build;
 use crate::output;
-use crate::project::Project;
-use crate::source::files;
+use crate::project::{Project, ProjectKind, is_built_in};
+use crate::source::{SourceFile, files};
 
 /// Initial delay before retrying a failed deploy. An election takes about this long.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
@@ -60,9 +60,9 @@ struct SourceFingerprint {
 }
 
 impl ProjectWatcher {
-    /// Creates a watcher. Fails if `directory` is not a project.
+    /// Creates a watcher. Fails if `directory` is not a workload project.
     pub fn new(directory: PathBuf) -> anyhow::Result<ProjectWatcher> {
-        Project::open(&directory)?;
+        Project::open_as(&directory, ProjectKind::Workload)?;
         Ok(ProjectWatcher { directory, built: None, retry: None })
     }
 
@@ -84,7 +84,7 @@ impl ProjectWatcher {
     }
 
     fn build(&self) -> anyhow::Result<PathBuf> {
-        build(&self.directory, &Project::open(&self.directory)?)
+        build(&self.directory, &Project::open_as(&self.directory, ProjectKind::Workload)?)
     }
 
     fn deploy(&mut self, client: &Client, component: &Path, previous_retry: Option<&DeployRetry>) {
@@ -103,7 +103,14 @@ impl ProjectWatcher {
 
     fn try_deploy(&self, client: &Client, component: &Path) -> anyhow::Result<()> {
         let project = Project::open(&self.directory)?;
-        let deployment = deploy(client, &project.name, component, project.deploy, Ok)?.value;
+        let mut shard_function = project.shard_function_path(&self.directory);
+        let deployment = deploy(client, &project.name, component, project.deploy, |mut manifest| {
+            manifest.uses_built_in_function = shard_function.take_if(|path| is_built_in(path)).is_some();
+            let upload = |path: PathBuf| resolve_and_upload(client, &path, ProjectKind::ShardFunction);
+            manifest.spec.shard_function = shard_function.map(upload).transpose()?;
+            Ok(manifest)
+        })?
+        .value;
         output::print_stdout(format_result(&deployment));
         differences::print(&deployment);
         Ok(())
@@ -125,10 +132,18 @@ fn is_transient(error: &anyhow::Error) -> bool {
     }
 }
 
-/// Fingerprints the source. Files that change concurrently are picked up by the next poll.
+/// Fingerprints the source and the project's shard function. Files that change concurrently are picked up by
+/// the next poll.
 fn fingerprint(directory: &Path) -> SourceFingerprint {
+    let mut watched = files(directory);
+    if let Some(path) = Project::open(directory).ok().and_then(|it| it.shard_function_path(directory)) {
+        match path.metadata() {
+            Ok(metadata) if metadata.is_file() => watched.push(SourceFile { path, metadata }),
+            _ => watched.extend(files(&path)),
+        }
+    }
     let mut fingerprint = SourceFingerprint::default();
-    for file in files(directory) {
+    for file in watched {
         fingerprint.files += 1;
         fingerprint.bytes += file.metadata.len();
         fingerprint.newest = fingerprint.newest.max(file.metadata.modified().ok());
@@ -165,6 +180,21 @@ mod tests {
         assert_ne!(changed_fingerprint, before);
         write("src/more.rs", "");
         assert_ne!(fingerprint(directory.path()), changed_fingerprint);
+    }
+
+    #[test]
+    fn fingerprint_covers_shard_function() {
+        let root = tempfile::tempdir().unwrap();
+        let workload = root.path().join("shop");
+        fs::create_dir(&workload).unwrap();
+        fs::create_dir(root.path().join("function")).unwrap();
+        for (setting, changed) in [("../function", "../function/main.go"), ("f.wasm", "f.wasm")] {
+            let manifest = format!("name = 'shop'\nlanguage = 'go'\n[deploy]\nshard_function = '{setting}'");
+            fs::write(workload.join("shardloom.toml"), manifest).unwrap();
+            let before = fingerprint(&workload);
+            fs::write(workload.join(changed), "new").unwrap();
+            assert_ne!(fingerprint(&workload), before, "{setting}");
+        }
     }
 
     #[test]

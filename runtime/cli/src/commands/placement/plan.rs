@@ -6,11 +6,11 @@ use clap::Args;
 use indicatif::HumanBytes;
 
 use crate::client::{Client, LONG_TIMEOUT};
-use crate::commands::deployment::deploy::upload;
+use crate::commands::deployment::deploy::resolve_and_upload;
 use crate::global::Global;
 use crate::node_selector;
+use crate::project::ProjectKind;
 use crate::table::{Align, Table};
-use shardloom_api::components::UploadQuery;
 use shardloom_api::plan::{Levelling, NodeOutlook, PLAN, Plan as Planned, PlanQuery, PlannedMove};
 use shardloom_api::weigher::BuiltInWeigher;
 
@@ -28,8 +28,8 @@ const LISTED_MAX: usize = 40;
   shardloom plan --built-in by-load --with-nodes 2
   shardloom plan --without web-2 --json")]
 pub struct Plan {
-    /// Simulate this weigher component.
-    #[arg(long, value_name = "FILE")]
+    /// Simulate this weigher, given as a component file or a project directory.
+    #[arg(long, value_name = "FILE|DIR")]
     weigher: Option<PathBuf>,
     /// Simulate a built-in weigher: `uniform` or `by-load`.
     #[arg(long, alias = "builtin", value_name = "NAME", conflicts_with = "weigher")]
@@ -57,7 +57,7 @@ impl Plan {
             component: self
                 .weigher
                 .as_ref()
-                .map(|file| upload(client, file, &UploadQuery::default()))
+                .map(|file| resolve_and_upload(client, file, ProjectKind::Weigher))
                 .transpose()?,
             built_in: self.built_in,
         })

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::client::{Client, LONG_TIMEOUT};
-use crate::commands::deployment::deploy::upload;
+use crate::commands::deployment::deploy::resolve_and_upload;
 use crate::global::Global;
+use crate::project::ProjectKind;
 use crate::table::{Align, Table};
-use shardloom_api::components::UploadQuery;
 use shardloom_api::weigher::{self, BuiltInWeigher, Run, RunQuery, Weights};
 
 /// Maximum number of shards in a dry run's text output, largest change first. JSON output lists all.
@@ -65,7 +65,7 @@ enum WeigherAction {
 /// A weigher component or the name of a built-in weigher.
 #[derive(Args)]
 struct WeigherArgs {
-    /// Weigher component file.
+    /// Weigher component file or project directory. A project is built first if it is out of date.
     file: Option<PathBuf>,
     /// Use a built-in weigher: `uniform` (equal weights) or `by-load` (calls and busy time).
     #[arg(long, alias = "builtin", value_name = "NAME", conflicts_with = "file")]
@@ -75,8 +75,11 @@ struct WeigherArgs {
 impl WeigherArgs {
     /// Uploads the component, if any, and returns the choice in the API's form.
     fn upload(&self, client: &Client) -> anyhow::Result<weigher::Choice> {
-        let component =
-            self.file.as_ref().map(|file| upload(client, file, &UploadQuery::default())).transpose()?;
+        let component = self
+            .file
+            .as_ref()
+            .map(|file| resolve_and_upload(client, file, ProjectKind::Weigher))
+            .transpose()?;
         Ok(weigher::Choice { component, built_in: self.built_in })
     }
 }
@@ -90,7 +93,7 @@ impl Weigher {
                 let choice = choice.upload(&client)?;
                 anyhow::ensure!(
                     choice != weigher::Choice::default(),
-                    "specify a weigher component file, or --built-in uniform|by-load"
+                    "specify a weigher component file or project directory, or --built-in uniform|by-load"
                 );
                 let run = client.request(&weigher::SET, "", &(), &choice, LONG_TIMEOUT)?;
                 output.print(&run.json, || format_weights(&run.value.weights))

@@ -12,20 +12,29 @@ use wit_component::ComponentEncoder;
 use wit_parser::Resolve;
 
 use super::tool::{PYTHON_INSTALL_HINT, pip_install, run, succeeds, tool};
-use super::{WIT, venv};
+use super::{WIT, venv, wasi_stubs};
+use crate::project::ProjectKind;
 
 /// The WIT world for C shard handlers.
-pub(super) const SHARD_HANDLER: &str = "shard-handler";
+const SHARD_HANDLER: &str = "shard-handler";
 
 /// The WIT world for C `wasi:http` components. Unused imports are dropped.
-pub(super) const HTTP: &str = "http-proxy-placed";
+const HTTP: &str = "http-proxy-placed";
+
+/// The name of the bindings of a shard function or weigher, by which the SDK's headers refer to them.
+const PLACEMENT_BINDINGS: &str = "sl-wit";
 
 /// The PyPI package of the C compiler that the SDK is tested with.
 const COMPILER: &str = "ziglang==0.17.0";
 
-pub(super) fn build(directory: &Path, out: &Path, world: &str) -> anyhow::Result<()> {
+pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind, is_http: bool) -> anyhow::Result<()> {
+    let (world, bindings) = match kind.placement_world() {
+        Some(world) => (world, PLACEMENT_BINDINGS),
+        None if is_http => (HTTP, HTTP),
+        None => (SHARD_HANDLER, SHARD_HANDLER),
+    };
     let work = tempfile::tempdir().context("cannot create a temporary build directory")?;
-    let link_inputs = write_bindings(&directory.join(WIT), world, work.path())?;
+    let link_inputs = write_bindings(&directory.join(WIT), world, bindings, work.path())?;
     let core = work.path().join("core.wasm");
     let mut zig = find_compiler(directory)?;
     zig.args(["cc", "-target", "wasm32-wasi", "-mexec-model=reactor", "-std=c11", "-Os", "-g"]);
@@ -33,8 +42,11 @@ pub(super) fn build(directory: &Path, out: &Path, world: &str) -> anyhow::Result
     run(zig.args(sources(directory)?).args(link_inputs).arg("-o").arg(&core))?;
     let core = std::fs::read(&core).context("cannot read the module built by zig")?;
     let core = strip_debug_info(&core)?;
-    let component = ComponentEncoder::default().validate(true).module(&core)?.encode()?;
-    std::fs::write(out, component).with_context(|| out.display().to_string())
+    let mut encoder = ComponentEncoder::default().validate(true).module(&core)?;
+    if kind != ProjectKind::Workload {
+        encoder = encoder.adapter(wasi_stubs::MODULE, &wasi_stubs::adapter(&core)?)?;
+    }
+    std::fs::write(out, encoder.encode()?).with_context(|| out.display().to_string())
 }
 
 /// Strips debug sections but keeps function names, which the log uses to show where a guest trapped. zig's
@@ -99,11 +111,12 @@ fn sources(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(sources)
 }
 
-/// Writes the header, source and type section for `world`. Returns the files to compile and link.
+/// Writes the header, source and type section for `world`, under the name `bindings`. Returns the files to
+/// compile and link.
 ///
-/// If the world has a variant with timers, or with both drafts of `wasi:keyvalue`, that variant is used under
-/// the original name. Unused imports are dropped.
-fn write_bindings(wit: &Path, world: &str, work: &Path) -> anyhow::Result<Vec<PathBuf>> {
+/// If the world has a variant with timers, or with both drafts of `wasi:keyvalue`, that variant is used.
+/// Unused imports are dropped.
+fn write_bindings(wit: &Path, world: &str, bindings: &str, work: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut resolve = Resolve::default();
     let (package, _) = resolve.push_dir(wit).with_context(|| wit.display().to_string())?;
     let mut variant = ["timed", "keyvalue"].into_iter().map(|variant| format!("{world}-{variant}"));
@@ -111,7 +124,7 @@ fn write_bindings(wit: &Path, world: &str, work: &Path) -> anyhow::Result<Vec<Pa
     let id = resolve.select_world(&[package], Some(variant.as_deref().unwrap_or(world)))?;
     let mut files = Files::default();
     let options =
-        wit_bindgen_c::Opts { rename_world: Some(world.to_owned()), ..wit_bindgen_c::Opts::default() };
+        wit_bindgen_c::Opts { rename_world: Some(bindings.to_owned()), ..wit_bindgen_c::Opts::default() };
     options.build().generate(&mut resolve, id, &mut files)?;
     let mut link_inputs = Vec::new();
     for (name, bytes) in files.iter() {

@@ -5,9 +5,11 @@ mod fingerprint;
 mod go;
 mod javascript;
 mod python;
+mod resolve;
 mod rust;
 mod tool;
 mod venv;
+mod wasi_stubs;
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -18,9 +20,9 @@ use serde_json::json;
 use shardloom_host::{Inspection, inspect};
 
 use crate::global::Global;
-use crate::output;
-use crate::project::{Language, Project};
-use fingerprint::{BuildStatus, PendingBuild};
+use crate::project::{Language, Project, ProjectKind};
+use fingerprint::PendingBuild;
+pub(crate) use resolve::{BuildPolicy, project_component, resolve_component};
 
 /// The project subdirectory that holds the WIT files.
 const WIT: &str = "wit";
@@ -57,19 +59,34 @@ impl Build {
             "imports": imports,
         });
         let directory = self.directory.display().to_string();
-        global.output().print(&reply, || format_summary(&directory, &display_path, bytes.len(), &inspection))
+        global.output().print(&reply, || {
+            format_summary(&display_path, bytes.len(), &inspection) + &next_step(project.kind, &directory)
+        })
     }
 }
 
-fn format_summary(directory: &str, component: &str, bytes: usize, inspection: &Inspection) -> String {
+fn format_summary(component: &str, bytes: usize, inspection: &Inspection) -> String {
     let mut text = String::new();
     let world = inspection.world.map_or_else(|| "none".to_owned(), |world| world.to_string());
-    let _ = writeln!(text, "{component}: {bytes} bytes, world {world}; imports:");
+    let imports = if inspection.imports.is_empty() { "no imports" } else { "imports:" };
+    let _ = writeln!(text, "{component}: {bytes} bytes, world {world}; {imports}");
     for (import, _) in &inspection.imports {
         let _ = writeln!(text, "  {import}");
     }
-    let _ = writeln!(text, "Deploy it: shardloom deploy {directory}");
     text
+}
+
+fn next_step(kind: ProjectKind, directory: &str) -> String {
+    let usage = kind.usage(directory);
+    match kind {
+        ProjectKind::Workload => format!("Deploy it: {usage}\n"),
+        ProjectKind::ShardFunction => {
+            format!("Try it: shardloom shard-function try {directory} --keys FILE\nUse it: {usage}\n")
+        }
+        ProjectKind::Weigher => {
+            format!("Try it: shardloom weigher run --dry-run {directory}\nUse it: {usage}\n")
+        }
+    }
 }
 
 /// Builds a project and returns the path of its component. If a tool is missing, the error says how to
@@ -77,41 +94,16 @@ fn format_summary(directory: &str, component: &str, bytes: usize, inspection: &I
 pub(crate) fn build(directory: &Path, project: &Project) -> anyhow::Result<PathBuf> {
     let out = project.component_path(directory);
     let pending = PendingBuild::new(directory, project)?;
+    // Only `wasi:http` components set `key_from`.
+    let (kind, is_http) = (project.kind, project.deploy.key_from.is_some());
     let build_result = match project.language {
-        Language::Rust => rust::build(directory, &out),
-        Language::Typescript | Language::Javascript => javascript::build(directory, &out),
-        Language::Python => python::build(directory, &out),
-        // Only `wasi:http` components set `key_from`.
-        Language::C if project.deploy.key_from.is_some() => c::build(directory, &out, c::HTTP),
-        Language::Go if project.deploy.key_from.is_some() => go::build(directory, &out, go::HTTP),
-        Language::Go => go::build(directory, &out, go::SHARD_HANDLER),
-        Language::C => c::build(directory, &out, c::SHARD_HANDLER),
+        Language::Rust => rust::build(directory, &out, kind),
+        Language::Typescript | Language::Javascript => javascript::build(directory, &out, kind),
+        Language::Python => python::build(directory, &out, kind),
+        Language::Go => go::build(directory, &out, kind, is_http),
+        Language::C => c::build(directory, &out, kind, is_http),
     };
     build_result.with_context(|| format!("building {} ({})", project.name, project.language))?;
     pending.finish(&out)?;
     Ok(out)
-}
-
-/// Returns the path of a project's component, building it first if it is missing or out of date.
-pub(crate) fn build_if_needed(directory: &Path, project: &Project) -> anyhow::Result<PathBuf> {
-    let component = project.component_path(directory);
-    let display_path = component.display();
-    match BuildStatus::check(directory, project)? {
-        BuildStatus::Current | BuildStatus::External(None) => return Ok(component),
-        // A user who copies a component from another machine may not have the tools to build it.
-        BuildStatus::External(Some(newer)) => {
-            output::print_stderr(format!(
-                "deploying {display_path} without rebuilding: it was not built here, and {} is newer. If it is \
-                 out of date, run `shardloom build {}` and deploy again",
-                newer.display(),
-                directory.display()
-            ));
-            return Ok(component);
-        }
-        BuildStatus::Missing => output::print_stderr(format!("{display_path} does not exist; building it")),
-        BuildStatus::OutOfDate => {
-            output::print_stderr(format!("{display_path} is out of date; rebuilding it"))
-        }
-    }
-    build(directory, project).context("nothing was deployed")
 }

@@ -1,4 +1,4 @@
-//! Builds Python projects: the SDK's script runs componentize-py to embed the handler in CPython.
+//! Builds Python projects: the SDK's script runs componentize-py to embed the source in CPython.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,11 +7,20 @@ use anyhow::{Context, anyhow, bail};
 
 use super::tool::{PYTHON_INSTALL_HINT, pip_install, run, succeeds, tool};
 use super::{WIT, venv};
+use crate::project::ProjectKind;
 
 /// The compiler that the SDK is tested with.
 const COMPILER: &str = "componentize-py==0.25.1";
 
-pub(super) fn build(directory: &Path, out: &Path) -> anyhow::Result<()> {
+pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::Result<()> {
+    let (build_script, source) = match kind {
+        ProjectKind::Workload => ("shardloom_componentize.py", "handler.py"),
+        ProjectKind::ShardFunction => ("shardloom_placement_build.py", "shard_function.py"),
+        ProjectKind::Weigher => ("shardloom_placement_build.py", "weigher.py"),
+    };
+    if !directory.join(source).exists() {
+        bail!("{source} not found; a Python {kind} must be defined in this file");
+    }
     let has_compiler =
         |python: &PathBuf| succeeds(tool(python, directory).args(["-c", "import componentize_py"]));
     let venvs: Vec<PathBuf> = venv::find(directory).map(std::path::absolute).collect::<Result<_, _>>()?;
@@ -28,7 +37,10 @@ pub(super) fn build(directory: &Path, out: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(empty_venv.path().join("lib/site-packages"))
         .context("cannot create an empty site-packages directory")?;
     let mut script = tool(python, directory);
-    script.args(["shardloom_componentize.py", "handler.py", "--wit", WIT, "--out"]).arg(out);
+    script.args([build_script, source, "--wit", WIT, "--out"]).arg(out);
+    if let Some(world) = kind.placement_world() {
+        script.args(["--world", world]);
+    }
     // componentize-py loads packages from `VIRTUAL_ENV`, or from the system if it is unset.
     script.env("VIRTUAL_ENV", venvs.first().map_or(empty_venv.path(), PathBuf::as_path));
     run(&mut script).map_err(|error| {

@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use super::tool::{succeeds, tool};
 use crate::output;
+use crate::project::ProjectKind;
 
 /// The targets that can produce components, in order of preference. Only the first has a standard library
 /// that can print.
@@ -21,26 +22,31 @@ struct CargoMessage {
     filenames: Vec<PathBuf>,
 }
 
-pub(super) fn build(directory: &Path, out: &Path) -> anyhow::Result<()> {
+pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::Result<()> {
     if !succeeds(tool("cargo", directory).arg("--version")) {
         bail!(
             "cargo not found; install Rust with rustup (https://rustup.rs): `curl -sSf \
              https://sh.rustup.rs | sh`"
         );
     }
-    let Some(target) = TARGETS.into_iter().find(|target| has_std(directory, target)) else {
-        bail!("no Rust WebAssembly target is installed; run `rustup target add {}`", TARGETS[0]);
+    let is_workload = kind == ProjectKind::Workload;
+    // The standard library of the WASI target has imports, which only a workload may have.
+    let targets = if is_workload { &TARGETS[..] } else { &TARGETS[1..] };
+    let Some(target) = targets.iter().copied().find(|target| has_std(directory, target)) else {
+        bail!("no Rust WebAssembly target for a {kind} is installed; run `rustup target add {}`", targets[0]);
     };
     let mut cargo = tool("cargo", directory);
     cargo.args(["build", "--release", "--message-format=json-render-diagnostics", "--target", target]);
     // The stack is placed first in memory, so that an overflow traps. Guests need little stack.
     let mut flags = vec!["-Clink-arg=-zstack-size=65536".to_owned()];
     if target == TARGETS[1] {
-        output::print_stderr(format!(
-            "{target} has no standard output; to see the handler's output in `shardloom logs`, run \
-             `rustup target add {}` and rebuild",
-            TARGETS[0]
-        ));
+        if is_workload {
+            output::print_stderr(format!(
+                "{target} has no standard output; to see the handler's output in `shardloom logs`, run \
+                 `rustup target add {}` and rebuild",
+                TARGETS[0]
+            ));
+        }
         flags.extend(component_linker(directory)?);
     }
     cargo.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", flags.join("\u{1f}"));

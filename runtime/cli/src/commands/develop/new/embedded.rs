@@ -8,6 +8,7 @@ pub(super) const WIT: &[EmbeddedFile] = &[
     ("erasure.wit", include_str!("../../../../../../wit/erasure.wit")),
     ("feed.wit", include_str!("../../../../../../wit/feed.wit")),
     ("handler.wit", include_str!("../../../../../../wit/handler.wit")),
+    ("load-report.wit", include_str!("../../../../../../wit/load-report.wit")),
     ("loads.wit", include_str!("../../../../../../wit/loads.wit")),
     ("expiry.wit", include_str!("../../../../../../wit/expiry.wit")),
     ("messages.wit", include_str!("../../../../../../wit/messages.wit")),
@@ -194,6 +195,21 @@ pub(super) const JAVASCRIPT: &[EmbeddedFile] = &[
     ("wit/client.wit", include_str!("../../../../../../sdk/javascript/wit/client.wit")),
     ("wit/exit.wit", include_str!("../../../../../../sdk/javascript/wit/exit.wit")),
     ("wit/stderr.wit", include_str!("../../../../../../sdk/javascript/wit/stderr.wit")),
+    (
+        "bin/componentize-placement.js",
+        include_str!("../../../../../../sdk/javascript/bin/componentize-placement.js"),
+    ),
+    ("src/placement/console.js", include_str!("../../../../../../sdk/javascript/src/placement/console.js")),
+    (
+        "src/placement/determinism.js",
+        include_str!("../../../../../../sdk/javascript/src/placement/determinism.js"),
+    ),
+    (
+        "src/placement/shard-function.js",
+        include_str!("../../../../../../sdk/javascript/src/placement/shard-function.js"),
+    ),
+    ("src/placement/weigher.js", include_str!("../../../../../../sdk/javascript/src/placement/weigher.js")),
+    ("src/weigher.d.ts", include_str!("../../../../../../sdk/javascript/src/weigher.d.ts")),
 ];
 
 pub(super) const PYTHON: &[EmbeddedFile] = &[
@@ -330,6 +346,16 @@ pub(super) const GO: &[EmbeddedFile] = &[
     ("feed.go", include_str!("../../../../../../sdk/go/feed.go")),
     ("origin.go", include_str!("../../../../../../sdk/go/origin.go")),
     ("questions.go", include_str!("../../../../../../sdk/go/questions.go")),
+    (
+        "shardfunction/export_wasip1.go",
+        include_str!("../../../../../../sdk/go/shardfunction/export_wasip1.go"),
+    ),
+    (
+        "shardfunction/shardfunction.go",
+        include_str!("../../../../../../sdk/go/shardfunction/shardfunction.go"),
+    ),
+    ("weigher/export_wasip1.go", include_str!("../../../../../../sdk/go/weigher/export_wasip1.go")),
+    ("weigher/weigher.go", include_str!("../../../../../../sdk/go/weigher/weigher.go")),
 ];
 
 pub(super) const RUST_TEMPLATE: &[EmbeddedFile] = &[

@@ -8,7 +8,8 @@ use super::embedded::{
     JAVASCRIPT_HTTP_TEMPLATE, JAVASCRIPT_TEMPLATE, PYTHON, PYTHON_HTTP_TEMPLATE, PYTHON_TEMPLATE, RUST,
     RUST_HTTP_TEMPLATE, RUST_TEMPLATE, TYPESCRIPT_HTTP_TEMPLATE, TYPESCRIPT_TEMPLATE, WIT,
 };
-use crate::project::{Language, Project};
+use super::placement;
+use crate::project::{Language, Project, ProjectKind};
 
 pub(super) struct ProjectFile {
     /// The path, relative to the project directory.
@@ -26,8 +27,19 @@ const PROGRAM_FILE: &str = ".shardloom-program";
 /// Returns all files of a new project except its manifest.
 pub(super) fn files(project: &Project, http: bool) -> Vec<ProjectFile> {
     let mut files = ProjectFilesBuilder { name: &project.name, files: Vec::new() };
-    files.add_template(template(project.language, http));
+    let is_workload = project.kind == ProjectKind::Workload;
+    if let Some(template) = placement::template(project.kind, project.language) {
+        files.add_template(&[("README.md", &template.readme())]);
+        files.add_template(template.files);
+    } else {
+        files.add_template(template(project.language, http));
+    }
     match project.language {
+        Language::Rust | Language::C if !is_workload => files.add_under("wit", WIT),
+        Language::Python if !is_workload => {
+            files.add_under("", placement::PYTHON);
+            files.add_under("wit", WIT);
+        }
         Language::Rust if http => {
             files.add_under(
                 "src",
@@ -68,7 +80,7 @@ pub(super) fn files(project: &Project, http: bool) -> Vec<ProjectFile> {
     files.files
 }
 
-/// Returns the starter files for a language.
+/// Returns the starter files of a workload.
 fn template(language: Language, http: bool) -> &'static [EmbeddedFile] {
     match (language, http) {
         (Language::Rust, false) => RUST_TEMPLATE,
@@ -94,7 +106,7 @@ struct ProjectFilesBuilder<'a> {
 impl ProjectFilesBuilder<'_> {
     /// Adds top-level template files. Substitutes the project name in the README and in files that end in
     /// `.in`.
-    fn add_template(&mut self, embedded_files: &[EmbeddedFile]) {
+    fn add_template(&mut self, embedded_files: &[(&str, &str)]) {
         for (path, text) in embedded_files {
             let (path, is_template) = match path.strip_suffix(".in") {
                 Some(path) => (path, true),

@@ -2,6 +2,7 @@
 
 mod embedded;
 mod files;
+mod placement;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -15,24 +16,29 @@ use shardloom_protocol::workload::StateScope;
 
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
-use crate::project::{Language, PROJECT_FILE, Project, check_name};
+use crate::project::{Language, PROJECT_FILE, Project, ProjectKind, check_name};
 use embedded::WIT;
 use files::{ProjectFile, files};
 
 /// Create a project from a template.
 ///
-/// The project contains a working handler that you can build and deploy.
+/// The project contains a working handler, shard function or weigher that you can build and use.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom new greeter --lang ts
   shardloom new site --lang ts --http
-  shardloom new counter --lang rust")]
+  shardloom new counter --lang rust
+  shardloom new by-tenant --lang python --kind shard-function
+  shardloom new by-cost --lang go --kind weigher")]
 pub struct New {
-    /// Name of the workload and of the new directory.
+    /// Name of the project and of its new directory. A workload is deployed under this name.
     name: String,
     /// Programming language.
     #[arg(long, alias = "language", value_name = "LANGUAGE")]
     lang: Language,
+    /// Kind of component.
+    #[arg(long, value_enum, default_value_t)]
+    kind: ProjectKind,
     /// Create a `wasi:http` component instead of a shard handler.
     #[arg(long)]
     http: bool,
@@ -41,15 +47,19 @@ pub struct New {
 impl New {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         check_name(&self.name)?;
+        let is_workload = self.kind == ProjectKind::Workload;
+        if self.http && !is_workload {
+            bail!("--http applies only to a workload, not to a {}", self.kind);
+        }
         let directory = PathBuf::from(&self.name);
         if directory.exists() {
             bail!("{} already exists; choose another name. Nothing was written", directory.display());
         }
         let key_from = self.http.then_some(KeyFrom::Path(1));
         // Most applications want object scope. Users who need multi-key transactions can remove the line.
-        let state_scope = Some(StateScope::Object);
+        let state_scope = is_workload.then_some(StateScope::Object);
         let deploy = DeployOptions { key_from, state_scope, ..DeployOptions::default() };
-        let project = Project { name: self.name.clone(), language: self.lang, deploy };
+        let project = Project { name: self.name.clone(), kind: self.kind, language: self.lang, deploy };
         // Write to a sibling directory and rename it, so that creation is atomic.
         let staging_dir = tempfile::Builder::new()
             .prefix(".shardloom-new-")
@@ -67,12 +77,15 @@ impl New {
             "language": language,
             "typescript": typescript,
             "http": self.http,
+            "kind": self.kind,
         });
         global.output().print(&reply, || {
             format!(
-                "Created {1} project {0}. Next steps:\n  shardloom build {0}\n  shardloom deploy {0}\nSee \
-                 {0}/README.md for details.\n",
-                self.name, self.lang
+                "Created {1} project {0}. Next steps:\n  shardloom build {0}\n  {2}\nSee {0}/README.md for \
+                 details.\n",
+                self.name,
+                self.lang,
+                self.kind.usage(&self.name)
             )
         })
     }
@@ -82,10 +95,11 @@ fn write(directory: &Path, project: &Project, http: bool) -> anyhow::Result<()> 
     for ProjectFile { path, text } in files(project, http) {
         write_file(&directory.join(path), &text)?;
     }
-    let manifest = format!(
-        "# Project settings for `shardloom build` and `shardloom deploy`.\n{}",
-        toml::to_string(project)?
-    );
+    let commands = match project.kind {
+        ProjectKind::Workload => "`shardloom build` and `shardloom deploy`",
+        ProjectKind::ShardFunction | ProjectKind::Weigher => "`shardloom build`",
+    };
+    let manifest = format!("# Project settings for {commands}.\n{}", toml::to_string(project)?);
     write_file(&directory.join(PROJECT_FILE), &manifest)
 }
 
@@ -109,9 +123,12 @@ mod tests {
     #[test]
     fn writes_valid_project_without_duplicates() {
         for &language in <Language as clap::ValueEnum>::value_variants() {
-            for http in [false, true] {
+            let kinds = <ProjectKind as clap::ValueEnum>::value_variants();
+            for (kind, http) in kinds.iter().map(|&kind| (kind, false)).chain([(ProjectKind::Workload, true)])
+            {
                 let directory = tempfile::tempdir().unwrap();
-                let project = Project { name: "greeter".into(), language, deploy: DeployOptions::default() };
+                let project =
+                    Project { name: "greeter".into(), kind, language, deploy: DeployOptions::default() };
                 write(directory.path(), &project, http).unwrap();
                 assert_eq!(Project::open(directory.path()).unwrap(), project);
                 let mut paths: Vec<String> =
@@ -122,6 +139,7 @@ mod tests {
                 assert_eq!(paths.len(), count, "{language}");
                 let readme = fs::read_to_string(directory.path().join("README.md")).unwrap();
                 assert!(readme.contains("greeter") && !readme.contains("{name}"), "{readme}");
+                assert!(kind == ProjectKind::Workload || !readme.contains('{'), "{readme}");
             }
         }
     }

@@ -13,8 +13,9 @@ use tempfile::TempDir;
 
 use super::distribution::KeyResult;
 use crate::client::{Client, LONG_TIMEOUT};
-use crate::commands::deployment::deploy::is_built_in;
+use crate::commands::develop::build::{BuildPolicy, resolve_component};
 use crate::progress;
+use crate::project::{ProjectKind, is_built_in};
 
 /// The number of failures after which the remaining keys are skipped. Each can take 10 ms of fuel.
 const FAILURES_MAX: usize = 1_000;
@@ -33,7 +34,8 @@ impl LocalFunction {
         if is_built_in(path) {
             return Ok(LocalFunction::BuiltIn);
         }
-        let bytes = std::fs::read(path).with_context(|| path.display().to_string())?;
+        let path = resolve_component(path, ProjectKind::ShardFunction, BuildPolicy::IfNeeded)?;
+        let bytes = std::fs::read(&path).with_context(|| path.display().to_string())?;
         LocalFunction::compile(&bytes).with_context(|| path.display().to_string())
     }
 

@@ -46,7 +46,7 @@ enum ShardFunctionAction {
   shardloom shard-function try built-in --keys customers.csv --column email
   shardloom shard-function try by-tenant.wasm --workload carts --json")]
 struct Trial {
-    /// Component file, or `built-in` for the default function.
+    /// Component file, project directory, or `built-in` for the default function.
     function: PathBuf,
     /// File with one key per line, or a CSV file. Use `-` for standard input.
     ///

@@ -19,7 +19,8 @@ const MARKER: &[u8] = b"shardloom memory";
 pub(super) fn add(module: &[u8]) -> anyhow::Result<Vec<u8>> {
     let info = ModuleInfo::parse(module)?;
     let arena_address = info.arena_address.context(
-        "the module does not use the Shardloom SDK; register a handler with shardloom/shard or shardloom/web",
+        "the module does not use the Shardloom SDK; register a function with shardloom/shard, shardloom/web, \
+         shardloom/shardfunction or shardloom/weigher",
     )?;
     let function = wat::parse_str(FUNCTION.replace("ROOM", &arena_address.to_string()))?;
     let function_type = section(&function, SectionId::Type)?;

@@ -1,0 +1,98 @@
+//! Resolves a path that a user gives, either a component file or a project directory, to a built component.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+
+use super::build;
+use super::fingerprint::BuildStatus;
+use crate::output;
+use crate::project::{Project, ProjectKind};
+
+/// Whether a command builds a project whose component is missing or out of date.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BuildPolicy {
+    IfNeeded,
+    Never,
+}
+
+/// Returns the component file for `path`. A directory must be a project of this kind. A file is returned as
+/// it is, and its kind is checked when it is loaded.
+pub(crate) fn resolve_component(
+    path: &Path,
+    kind: ProjectKind,
+    policy: BuildPolicy,
+) -> anyhow::Result<PathBuf> {
+    let metadata = path.metadata().with_context(|| format!("cannot open the {kind} {}", path.display()))?;
+    if !metadata.is_dir() {
+        return Ok(path.to_owned());
+    }
+    project_component(path, &Project::open_as(path, kind)?, policy)
+}
+
+/// Returns the path of a project's component, which exists.
+pub(crate) fn project_component(
+    directory: &Path,
+    project: &Project,
+    policy: BuildPolicy,
+) -> anyhow::Result<PathBuf> {
+    let component = project.component_path(directory);
+    let display_path = component.display();
+    if policy == BuildPolicy::Never {
+        if !component.exists() {
+            bail!("{display_path} not found; run `shardloom build {}`", directory.display());
+        }
+        return Ok(component);
+    }
+    match BuildStatus::check(directory, project)? {
+        BuildStatus::Current | BuildStatus::External(None) => return Ok(component),
+        // A user who copies a component from another machine may not have the tools to build it.
+        BuildStatus::External(Some(newer)) => {
+            output::print_stderr(format!(
+                "using {display_path} without rebuilding: it was not built here, and {} is newer. If it is out \
+                 of date, run `shardloom build {}` and repeat this command",
+                newer.display(),
+                directory.display()
+            ));
+            return Ok(component);
+        }
+        BuildStatus::Missing => output::print_stderr(format!("{display_path} does not exist; building it")),
+        BuildStatus::OutOfDate => {
+            output::print_stderr(format!("{display_path} is out of date; rebuilding it"))
+        }
+    }
+    build(directory, project)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use clap::ValueEnum;
+
+    use super::*;
+    use crate::deploy_options::DeployOptions;
+    use crate::project::{Language, PROJECT_FILE};
+
+    #[test]
+    fn project_resolves_only_as_its_own_kind() {
+        let root = tempfile::tempdir().unwrap();
+        let component = root.path().join("a.wasm");
+        fs::write(&component, "built elsewhere").unwrap();
+        for &kind in ProjectKind::value_variants() {
+            let project =
+                Project { name: "a".into(), kind, language: Language::C, deploy: DeployOptions::default() };
+            fs::write(root.path().join(PROJECT_FILE), toml::to_string(&project).unwrap()).unwrap();
+            for &wanted in ProjectKind::value_variants() {
+                let resolve = |path: &Path| resolve_component(path, wanted, BuildPolicy::IfNeeded);
+                assert_eq!(resolve(&component).unwrap(), component);
+                if wanted == kind {
+                    assert_eq!(resolve(root.path()).unwrap(), component);
+                } else {
+                    let error = resolve(root.path()).unwrap_err().to_string();
+                    assert!(error.contains(&format!("is a {kind} project, not a {wanted}")), "{error}");
+                }
+            }
+        }
+    }
+}

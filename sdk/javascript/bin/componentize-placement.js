@@ -1,0 +1,69 @@
+// Builds a shard function or a weigher: bundles its source, and embeds the bundle in QuickJS. The component has no imports.
+//
+//     node componentize-placement.js SOURCE --world shard-function|shard-weigher-v2 --wit DIR --out FILE
+
+/// <reference types="node" />
+
+import { realpath, writeFile } from "node:fs/promises";
+import { join, resolve } from "node:path";
+import { parseArgs } from "node:util";
+
+import { componentize } from "componentize-qjs";
+import { build } from "esbuild";
+
+import { SDK, refuseStrangers } from "./bundle.js";
+
+const USAGE = "usage: componentize-placement.js SOURCE --world shard-function|shard-weigher-v2 --wit DIR --out FILE";
+
+/** For each world: the function that the source exports, its adapter, and the export of the component. */
+const WORLDS = new Map([
+  ["shard-function", { source: "shardOf", adapter: "shard-function.js", exported: "shardOf" }],
+  ["shard-weigher-v2", { source: "weigh", adapter: "weigher.js", exported: "weighShards" }],
+]);
+
+/** Globals that QuickJS lacks and that need no imports. A bundle includes only those that it uses. */
+const GLOBALS = ["placement/console.js", "web/clone.js", "web/text.js", "web/url.js"];
+
+/**
+ * Bundles an entry module with everything that it imports.
+ *
+ * @param {string} entry
+ */
+async function bundle(entry) {
+  const project = await realpath(".");
+  const { outputFiles, metafile } = await build({
+    stdin: { contents: entry, resolveDir: project, sourcefile: "entry.js" },
+    bundle: true,
+    format: "esm",
+    target: "es2022",
+    write: false,
+    metafile: true,
+    logLevel: "silent",
+    inject: GLOBALS.map((path) => join(SDK, "src", path)),
+    define: { "process.env.NODE_ENV": '"production"' },
+  });
+  refuseStrangers(project, Object.keys(metafile.inputs));
+  return outputFiles.map((file) => file.text).join("");
+}
+
+async function main() {
+  const { values, positionals } = parseArgs({
+    allowPositionals: true,
+    options: { world: { type: "string" }, wit: { type: "string" }, out: { type: "string" } },
+  });
+  const { world = "", wit, out } = values;
+  const [source, names] = [positionals[0], WORLDS.get(world)];
+  if (!source || !names || !wit || !out) throw new Error(USAGE);
+  const jsSource = await bundle(`
+    import { ${names.source} as implementation } from ${JSON.stringify(resolve(source))};
+    import { adapt } from ${JSON.stringify(join(SDK, "src/placement", names.adapter))};
+    export const ${names.exported} = adapt(implementation);
+  `);
+  const { component } = await componentize({ witPath: resolve(wit), world, jsSource, stubWasi: true, sync: true });
+  await writeFile(out, component);
+}
+
+main().catch((error) => {
+  console.error(`error: ${error.message.replace(/^.*Failed to finish JavaScript module evaluation: /s, "")}`);
+  process.exitCode = 1;
+});
