@@ -182,8 +182,8 @@ fn rejection(name: &str, reason: &str) -> Problem {
     let detail = format!(
         "the new shard function of {name} {reason}. Nothing was changed. Omit the function to keep the \
          current one. To count the objects that would move, run `shardloom shard-function try FILE \
-         --workload {name}`. To move them, run `shardloom backup DIR`, then `shardloom restore DIR \
-         --workload {name} --shard-function {name}=FILE`"
+         --workload {name}`. To move them, stop the workload's traffic, and run `shardloom backup DIR`, then \
+         `shardloom restore DIR --workload {name} --shard-function {name}=FILE`"
     );
     Problem::new(Code::Refused, detail)
 }

@@ -121,8 +121,9 @@ impl Trial {
             ));
         } else if moved.count > 0 {
             distribution.notes.push(format!(
-                "a deploy would reject this function. To move the objects, run `shardloom backup DIR`, then \
-                 `shardloom restore DIR --workload {name} --shard-function {name}=FILE`"
+                "a deploy would reject this function. To move the objects, stop the workload's traffic, and \
+                 run `shardloom backup DIR`, then `shardloom restore DIR --workload {name} \
+                 --shard-function {name}=FILE`"
             ));
         }
         distribution.moved = Some(moved);
