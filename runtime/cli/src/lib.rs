@@ -17,6 +17,7 @@ mod bars;
 pub mod client;
 pub mod client_error;
 mod commands;
+mod compiled_function;
 pub mod credentials;
 mod deploy_options;
 pub mod descriptors;

@@ -1,19 +1,19 @@
-//! Compiles a shard function as a node would, and runs it on this machine.
+//! Runs a shard function over many keys on this machine.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use shardloom_api::components::DOWNLOAD;
-use shardloom_host::{Compiler, Host, HostOptions, ShardFunction, World, inspect, parallelism};
+use shardloom_host::parallelism;
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::key::shard_of_str;
-use tempfile::TempDir;
 
 use super::distribution::KeyResult;
 use crate::client::{Client, LONG_TIMEOUT};
 use crate::commands::develop::build::{BuildPolicy, resolve_component};
+use crate::compiled_function::CompiledFunction;
 use crate::progress;
 use crate::project::{ProjectKind, is_built_in};
 
@@ -23,9 +23,9 @@ const FAILURES_MAX: usize = 1_000;
 const PROGRESS_KEYS: usize = 1_000;
 
 /// A function that is ready to run.
-pub(crate) enum LocalFunction {
+pub(super) enum LocalFunction {
     BuiltIn,
-    Component { function: ShardFunction, _host: Host, _directory: TempDir },
+    Component(CompiledFunction),
 }
 
 impl LocalFunction {
@@ -49,30 +49,15 @@ impl LocalFunction {
         LocalFunction::compile(&bytes).context("cannot load the current shard function")
     }
 
-    pub(crate) fn compile(bytes: &[u8]) -> anyhow::Result<LocalFunction> {
-        if let Some(world) = inspect(bytes)?.world.filter(|world| *world != World::ShardFunction) {
-            bail!("this component is a {world}, not a {}", World::ShardFunction);
-        }
-        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let mut options = HostOptions::new(directory.path(), Compiler::current_exe()?);
-        options.shard_function_instances = parallelism();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let spinner = progress::spinner("compiling the shard function");
-        let result = runtime.block_on(async {
-            let host = Host::new(options)?;
-            let digest = host.admit(bytes).await?.digest;
-            anyhow::Ok((host.shard_function(&digest).await?, host))
-        });
-        spinner.finish_and_clear();
-        let (function, host) = result?;
-        Ok(LocalFunction::Component { function, _host: host, _directory: directory })
+    fn compile(bytes: &[u8]) -> anyhow::Result<LocalFunction> {
+        CompiledFunction::compile(bytes).map(LocalFunction::Component)
     }
 
     /// Returns the component's digest, or `None` for the built-in function.
     pub(super) fn digest(&self) -> Option<Digest> {
         match self {
             LocalFunction::BuiltIn => None,
-            LocalFunction::Component { function, .. } => Some(Digest(function.digest().0)),
+            LocalFunction::Component(CompiledFunction { function, .. }) => Some(Digest(function.digest().0)),
         }
     }
 
@@ -114,10 +99,10 @@ impl LocalFunction {
         results
     }
 
-    pub(crate) fn shard_of(&self, key: &str, shard_count: u32) -> Result<u32, String> {
+    fn shard_of(&self, key: &str, shard_count: u32) -> Result<u32, String> {
         match self {
             LocalFunction::BuiltIn => Ok(shard_of_str(key, shard_count).0),
-            LocalFunction::Component { function, .. } => {
+            LocalFunction::Component(CompiledFunction { function, .. }) => {
                 function.shard_of(key, shard_count).map_err(|error| error.to_string())
             }
         }

@@ -4,7 +4,7 @@
 //! summarizes its results, and [`report`] formats them.
 
 mod distribution;
-pub(crate) mod function;
+mod function;
 mod key_file;
 mod report;
 mod workload;

@@ -12,7 +12,7 @@ use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 
 use crate::commands::data::restore::steps::VerifiedBackup;
-use crate::commands::placement::shard_function::function::LocalFunction;
+use crate::compiled_function::CompiledFunction;
 
 /// The start of the option, as an operation records it.
 pub(crate) const FUNCTION_OPTION: &str = "--shard-function=";
@@ -58,7 +58,7 @@ impl FunctionOverride {
 pub(super) struct ShardFunctions<'a> {
     backup: &'a VerifiedBackup,
     by_workload: BTreeMap<String, Option<Digest>>,
-    compiled: BTreeMap<Digest, OnceCell<Result<LocalFunction, String>>>,
+    compiled: BTreeMap<Digest, OnceCell<Result<CompiledFunction, String>>>,
     shard_count: u32,
 }
 
@@ -84,7 +84,7 @@ impl<'a> ShardFunctions<'a> {
         let Some(Some(digest)) = self.by_workload.get(workload) else {
             return Ok(shard_of_str(key, self.shard_count));
         };
-        let shard = self.function(workload, digest)?.shard_of(key, self.shard_count);
+        let shard = self.function(workload, digest)?.function.shard_of(key, self.shard_count);
         shard.map(ShardId).map_err(|error| {
             StateError::new(format!(
                 "key {key:?} of {workload} has no shard: {error}. Choose another function with --shard-function"
@@ -92,10 +92,10 @@ impl<'a> ShardFunctions<'a> {
         })
     }
 
-    fn function(&self, workload: &str, digest: &Digest) -> Result<&LocalFunction, StateError> {
+    fn function(&self, workload: &str, digest: &Digest) -> Result<&CompiledFunction, StateError> {
         let load = || {
             let bytes = self.backup.component(digest)?;
-            LocalFunction::compile(
+            CompiledFunction::compile(
                 &bytes.context("the backup does not contain it; specify it with --shard-function")?,
             )
         };
