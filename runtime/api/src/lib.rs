@@ -16,7 +16,7 @@
 //! - [`string_enum`]: string-valued enums; [`text`]: decoding and escaping of untrusted text.
 //! - [`manifest`]: the body of a deploy; [`spec_fields`]: the workload spec as stored in deploys and backups.
 //! - By topic: [`access`], [`audit`], [`backup`], [`calls`], [`certificates`], [`components`], [`events`],
-//!   [`health`], [`logs`], [`messages`], [`moves`], [`nodes`], [`operations`], [`location`], [`plan`],
+//!   [`health`], [`load`], [`logs`], [`messages`], [`moves`], [`nodes`], [`operations`], [`location`], [`plan`],
 //!   [`repair`], [`restore`], [`secrets`], [`settings`], [`shards`], [`status`], [`timers`], [`tolerance`],
 //!   [`traffic`], [`weigher`], [`why`], [`workloads`].
 
@@ -32,6 +32,7 @@ pub mod endpoint;
 pub mod entry_time;
 pub mod events;
 pub mod health;
+pub mod load;
 pub mod location;
 pub mod logs;
 pub mod manifest;

@@ -42,6 +42,10 @@ pub struct PlanQuery {
     pub component: Option<Digest>,
     /// Simulate this built-in weigher instead of a component.
     pub built_in: Option<BuiltInWeigher>,
+    /// Simulate the weigher with this configuration, given as a JSON object of strings. Requires the
+    /// `deployer` role.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub config: Option<String>,
 }
 
 string_enum! {

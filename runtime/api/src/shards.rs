@@ -56,7 +56,7 @@ pub struct Shard {
 /// The load of a shard.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Load {
-    /// Component execution time, in milliseconds per second.
+    /// The CPU time of handlers, in milliseconds per second.
     pub busy_ms_per_second: f64,
     /// Calls per second.
     pub calls_per_second: f64,

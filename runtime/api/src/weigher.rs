@@ -1,5 +1,6 @@
 //! The weigher, which computes the weight of each shard.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -94,6 +95,9 @@ pub struct Choice {
     /// A built-in weigher, as an alternative to `component`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub built_in: Option<BuiltInWeigher>,
+    /// Values that a `shard-weigher-v2` component receives, up to 16 KiB in total.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub config: BTreeMap<String, String>,
 }
 
 /// Options for running a weigher.
@@ -112,6 +116,9 @@ pub struct Weigher {
     pub component: Option<String>,
     /// The name, for a built-in weigher.
     pub built_in: Option<String>,
+    /// The weigher's configuration. Omitted if empty.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub config: BTreeMap<String, String>,
     /// Whether the weigher has produced weights.
     pub weights_set: bool,
     /// A summary of the latest weights.
@@ -179,7 +186,7 @@ pub struct WeightChange {
     pub would_be: u32,
     /// Calls per second.
     pub calls_per_second: f64,
-    /// Component execution time, in milliseconds per second.
+    /// The CPU time of handlers, in milliseconds per second.
     pub busy_ms_per_second: f64,
     /// The size of the shard's state, in bytes.
     pub state_bytes: u64,

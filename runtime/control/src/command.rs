@@ -73,6 +73,7 @@ pub enum ControlCommand {
     // Level 10.
     AdminStep(Box<AdminStep>),
     ReplaceFunction(Box<ReplaceFunction>),
+    ConfigureWeigher(ConfigureWeigher),
 }
 
 impl ControlCommand {
@@ -121,6 +122,7 @@ impl ControlCommand {
             ControlCommand::RetainForBackup(operation) => operation,
             ControlCommand::AdminStep(step) => &**step,
             ControlCommand::ReplaceFunction(step) => &**step,
+            ControlCommand::ConfigureWeigher(operation) => operation,
         }
     }
 

@@ -69,6 +69,8 @@ pub const FUNCTION_LOCKS: FormatLevel = FormatLevel(10);
 pub const LARGE_SNAPSHOTS: FormatLevel = FormatLevel(10);
 /// Forwarded calls carry a start limit.
 pub const LIMITS: FormatLevel = FormatLevel(10);
+/// Nodes report load by workload and by key, and a weigher can have a configuration.
+pub const LOAD_REPORTS: FormatLevel = FormatLevel(10);
 /// Nodes notify each other of erased keys, with `PeerRequest::ForgetObjects`.
 pub const NOTICES: FormatLevel = FormatLevel(10);
 /// The control state has the table of admin operations.

@@ -61,4 +61,4 @@ pub use settings::{Setting, SettingError, SettingUnit, Settings};
 pub use state::{ChangedShards, ControlState};
 pub use token_limits::{ParsePatternError, TokenLimits, WorkloadPattern};
 pub use versions::{Canary, VersionChange, VersionError, Workload, WorkloadVersion, check_canary};
-pub use weigher::WeigherState;
+pub use weigher::{WeigherConfig, WeigherState};

@@ -30,7 +30,7 @@ use crate::restores::Restores;
 use crate::secrets::Secrets;
 use crate::settings::Settings;
 use crate::versions::Workload;
-use crate::weigher::WeigherState;
+use crate::weigher::{WeigherConfig, WeigherState};
 
 /// All state that the control log determines, for a bootstrapped cluster.
 ///
@@ -91,6 +91,8 @@ pub struct ControlState {
     // Shard placement.
     /// The weigher, if one is set.
     pub weigher: Option<WeigherState>,
+    #[serde(skip)]
+    pub weigher_config: WeigherConfig,
     /// One weight per shard.
     pub weights: Vec<u32>,
     /// The committed and pending shard maps.
@@ -162,6 +164,7 @@ impl ControlState {
             function_locks: BTreeMap::new(),
             secrets: Secrets::default(),
             weigher: None,
+            weigher_config: WeigherConfig::new(),
             weights: vec![1; bootstrap_config.shard_count as usize],
             shards: ShardControl::new(bootstrap_config.shard_count),
             exclusions: Exclusions::default(),

@@ -1,7 +1,12 @@
 //! The state of the weigher, which is the component that computes shard weights.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
+
+/// The values that an operator passes to the weigher.
+pub type WeigherConfig = BTreeMap<String, String>;
 
 /// The configured weigher and its health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -29,3 +29,11 @@ pub(crate) mod shard_weigher {
         exports: { default: async },
     });
 }
+
+pub(crate) mod shard_weigher_v2 {
+    wasmtime::component::bindgen!({
+        path: "../../wit",
+        world: "shard-weigher-v2",
+        exports: { default: async },
+    });
+}

@@ -9,7 +9,7 @@
 //! [`CpuClock::measure`], which tracks when the call is on a thread.
 
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -163,6 +163,19 @@ impl CpuClock {
     }
 }
 
+/// Awaits `future`, and passes the CPU time of each poll to `record`. Waiting and other tasks do not count.
+pub fn meter_cpu<F: Future>(
+    mut future: Pin<&mut F>,
+    mut record: impl FnMut(Duration),
+) -> impl Future<Output = F::Output> {
+    poll_fn(move |context| {
+        let start_ns = thread_time_ns();
+        let poll_result = future.as_mut().poll(context);
+        record(Duration::from_nanos(thread_time_ns().saturating_sub(start_ns)));
+        poll_result
+    })
+}
+
 /// Returns the CPU time that the current thread has used.
 fn thread_time_ns() -> u64 {
     let time = clock_gettime(ClockId::ThreadCPUTime);
@@ -173,7 +186,6 @@ fn thread_time_ns() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::pin::Pin;
     use std::task::{Context, Poll, Waker};
 
     use super::*;
@@ -228,6 +240,22 @@ mod tests {
         assert!(poll(&mut call).is_pending());
         burn(RUN_MAX * 2);
         assert_eq!(poll(&mut call), Poll::Ready(None));
+    }
+
+    #[test]
+    fn meter_counts_only_its_future() {
+        let mut cpu = Duration::ZERO;
+        let work = pin!(async {
+            burn(RUN_MAX / 10);
+            wait().await;
+            burn(RUN_MAX / 10);
+        });
+        let mut call = Box::pin(meter_cpu(work, |used| cpu += used));
+        assert!(poll(&mut call).is_pending());
+        burn(RUN_MAX);
+        assert!(poll(&mut call).is_ready());
+        drop(call);
+        assert!((RUN_MAX / 5..RUN_MAX).contains(&cpu), "{cpu:?}");
     }
 
     #[test]

@@ -82,6 +82,7 @@ pub use call_trace::{GuestSpan, SpanSink};
 pub use clock::Clock;
 pub use compile::CompileError;
 pub use compile_child::compile_child_main;
+pub use cpu_time::meter_cpu;
 pub use digest::Digest;
 pub use gateway::{GuestQuery, GuestQueryError, ObjectGateway};
 pub use guest::InstanceInfo;
@@ -105,7 +106,7 @@ pub use shardloom_objects::{ScanFn, StateError, StateView, Write};
 pub use slots::instances_max;
 pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStreamError};
-pub use weigher::{ShardLoad, Weigher, WeigherError};
+pub use weigher::{ShardLoad, Weigher, WeigherError, WorkloadLoad};
 pub use world::{
     World, imports_calendar, imports_erasure, imports_expiry, imports_feed, imports_messages,
     imports_queries, imports_timers, missing_imports, outgoing_http,

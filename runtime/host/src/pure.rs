@@ -22,10 +22,11 @@ pub(crate) enum PureComponentError {
     Trap(String),
 }
 
-/// Creates a linker that provides no functions. `loads` contains only types, which need no linking.
+/// Creates a linker that provides no functions. A weigher's imports contain only types.
 pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreLimiter>> {
     let mut linker = Linker::new(engine);
     linker.instance("shardloom:shard/loads@0.1.0")?;
+    linker.instance("shardloom:shard/load-report@0.1.0")?;
     Ok(linker)
 }
 

@@ -1,17 +1,20 @@
 //! Runs weighers, which map shard loads to weights. Each run is fuel-metered and uses a fresh instance.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use shardloom_sharding::plan::WEIGHT_MAX;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
-use crate::bindings::shard_weigher as wit;
+use crate::bindings::shard_weigher_v2::shardloom::shard::load_report::WorkloadReport;
+use crate::bindings::{shard_weigher as wit, shard_weigher_v2 as wit_v2};
 use crate::digest::Digest;
 use crate::limiter::StoreLimiter;
 use crate::options::HostOptions;
-use crate::pure::{self, PureComponentError};
+use crate::pure::{self, PureComponentError, PureStore};
 use crate::stop::LimitHit;
+use crate::world::WEIGH_SHARDS;
 
 /// The fuel after which a weigher yields its thread, which is about a millisecond's worth.
 const YIELD_FUEL: u64 = 500_000;
@@ -20,8 +23,16 @@ const YIELD_FUEL: u64 = 500_000;
 #[derive(Clone)]
 pub struct Weigher {
     digest: Digest,
-    pre: wit::ShardWeigherPre<StoreLimiter>,
+    engine: Engine,
+    pre: WeigherPre,
     fuel: u64,
+}
+
+/// A linked component, by the version of its interface.
+#[derive(Clone)]
+enum WeigherPre {
+    V1(wit::ShardWeigherPre<StoreLimiter>),
+    V2(wit_v2::ShardWeigherV2Pre<StoreLimiter>),
 }
 
 /// Maximum bytes retained of a weigher's error message, which is replicated to every node through the control
@@ -29,11 +40,13 @@ pub struct Weigher {
 const ERROR_BYTES_MAX: usize = 1 << 10;
 
 /// The load of one shard across all workloads, smoothed over a few seconds.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShardLoad {
     pub shard: u32,
     pub calls_per_second: f64,
-    /// Milliseconds of guest run time per second.
+    /// The part of the calls that changed state.
+    pub writes_per_second: f64,
+    /// Milliseconds of CPU time per second.
     pub busy_ms_per_second: f64,
     /// The size of the shard's state.
     pub state_bytes: u64,
@@ -41,6 +54,18 @@ pub struct ShardLoad {
     pub queue_depth: u32,
     /// The current weight.
     pub weight: u32,
+    /// Sorted by name.
+    pub workloads: Vec<WorkloadLoad>,
+}
+
+/// One workload's part of a shard's load.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct WorkloadLoad {
+    pub name: String,
+    pub reads_per_second: f64,
+    pub writes_per_second: f64,
+    pub cpu_ms_per_second: f64,
+    pub state_bytes: u64,
 }
 
 /// The reason why a weigher returned no weights. The previous weights stay in effect.
@@ -84,8 +109,17 @@ impl Weigher {
         component: &Component,
         options: &HostOptions,
     ) -> wasmtime::Result<Weigher> {
-        let pre = wit::ShardWeigherPre::new(pure::linker(engine)?.instantiate_pre(component)?)?;
-        Ok(Weigher { digest, pre, fuel: options.weigher_fuel })
+        let linked = pure::linker(engine)?.instantiate_pre(component)?;
+        let pre = match component.get_export_index(None, WEIGH_SHARDS) {
+            Some(_) => WeigherPre::V2(wit_v2::ShardWeigherV2Pre::new(linked)?),
+            None => WeigherPre::V1(wit::ShardWeigherPre::new(linked)?),
+        };
+        Ok(Weigher { digest, engine: engine.clone(), pre, fuel: options.weigher_fuel })
+    }
+
+    /// Returns whether the weigher receives a configuration and the load of each workload.
+    pub fn is_v2(&self) -> bool {
+        matches!(self.pre, WeigherPre::V2(_))
     }
 
     pub fn digest(&self) -> &Digest {
@@ -96,16 +130,15 @@ impl Weigher {
     ///
     /// # Cancel safety
     /// Dropping the future aborts the run.
-    pub async fn weigh(&self, loads: &[ShardLoad]) -> Result<Vec<u32>, WeigherError> {
-        let mut store = pure::store(self.pre.engine(), self.fuel)
+    pub async fn weigh(
+        &self,
+        loads: &[ShardLoad],
+        config: &BTreeMap<String, String>,
+    ) -> Result<Vec<u32>, WeigherError> {
+        let mut store = pure::store(&self.engine, self.fuel)
             .and_then(|mut store| store.fuel_async_yield_interval(Some(YIELD_FUEL)).map(|()| store))
             .map_err(|error| WeigherError::Trap(error.to_string()))?;
-        let loads: Vec<wit::ShardLoad> = loads.iter().copied().map(Into::into).collect();
-        let result = match self.pre.instantiate_async(&mut store).await {
-            Ok(exports) => exports.call_weigh(&mut store, &loads).await,
-            Err(error) => Err(error),
-        };
-        let weights = match result {
+        let weights = match self.call(&mut store, loads, config).await {
             Ok(result) => result.map_err(rejected)?,
             Err(error) => return Err(self.classify_error(&error, store.data())),
         };
@@ -118,6 +151,25 @@ impl Weigher {
         }
     }
 
+    async fn call(
+        &self,
+        store: &mut PureStore,
+        loads: &[ShardLoad],
+        config: &BTreeMap<String, String>,
+    ) -> wasmtime::Result<Result<Vec<u32>, String>> {
+        match &self.pre {
+            WeigherPre::V1(pre) => {
+                let loads: Vec<wit::ShardLoad> = loads.iter().map(Into::into).collect();
+                pre.instantiate_async(&mut *store).await?.call_weigh(store, &loads).await
+            }
+            WeigherPre::V2(pre) => {
+                let shards: Vec<wit_v2::ShardReport> = loads.iter().map(Into::into).collect();
+                let config: Vec<(String, String)> = config.clone().into_iter().collect();
+                pre.instantiate_async(&mut *store).await?.call_weigh_shards(store, &shards, &config).await
+            }
+        }
+    }
+
     fn classify_error(&self, error: &wasmtime::Error, limiter: &StoreLimiter) -> WeigherError {
         match PureComponentError::from_error(error, limiter) {
             PureComponentError::Fuel => WeigherError::Fuel(self.fuel),
@@ -127,8 +179,8 @@ impl Weigher {
     }
 }
 
-impl From<ShardLoad> for wit::ShardLoad {
-    fn from(load: ShardLoad) -> wit::ShardLoad {
+impl From<&ShardLoad> for wit::ShardLoad {
+    fn from(load: &ShardLoad) -> wit::ShardLoad {
         wit::ShardLoad {
             shard: load.shard,
             calls_per_second: load.calls_per_second,
@@ -136,6 +188,28 @@ impl From<ShardLoad> for wit::ShardLoad {
             state_bytes: load.state_bytes,
             queue_depth: load.queue_depth,
             weight: load.weight,
+        }
+    }
+}
+
+impl From<&ShardLoad> for wit_v2::ShardReport {
+    fn from(load: &ShardLoad) -> wit_v2::ShardReport {
+        let workload = |workload: &WorkloadLoad| WorkloadReport {
+            name: workload.name.clone(),
+            reads_per_second: workload.reads_per_second,
+            writes_per_second: workload.writes_per_second,
+            cpu_ms_per_second: workload.cpu_ms_per_second,
+            state_bytes: workload.state_bytes,
+        };
+        wit_v2::ShardReport {
+            shard: load.shard,
+            reads_per_second: (load.calls_per_second - load.writes_per_second).max(0.0),
+            writes_per_second: load.writes_per_second,
+            cpu_ms_per_second: load.busy_ms_per_second,
+            state_bytes: load.state_bytes,
+            queue_depth: load.queue_depth,
+            weight: load.weight,
+            workloads: load.workloads.iter().map(workload).collect(),
         }
     }
 }

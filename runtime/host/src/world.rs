@@ -14,7 +14,7 @@ pub enum World {
     HttpHandler,
     /// `shard-function`: maps a key to a shard.
     ShardFunction,
-    /// `shard-weigher`: maps loads to weights.
+    /// `shard-weigher` or `shard-weigher-v2`: maps loads to weights.
     ShardWeigher,
 }
 
@@ -93,14 +93,17 @@ const HTTP_EXPORTS: [&str; 2] = ["wasi:http/incoming-handler@0.2.", "wasi:http/h
 const OUTGOING_HTTP: [&str; 2] = ["wasi:http/outgoing-handler@0.2.", "wasi:http/client@0.3."];
 
 /// The imports of a weigher, which contain only types.
-const WEIGHER_GRANTS: [&str; 1] = ["shardloom:shard/loads@0.1."];
+const WEIGHER_GRANTS: [&str; 2] = ["shardloom:shard/loads@0.1.", "shardloom:shard/load-report@0.1."];
+
+/// The export of a `shard-weigher-v2` component.
+pub(crate) const WEIGH_SHARDS: &str = "weigh-shards";
 
 impl World {
     /// Returns the world that an export indicates.
     pub(crate) fn from_export(name: &str) -> Option<World> {
         match name {
             "shard-of" => Some(World::ShardFunction),
-            "weigh" => Some(World::ShardWeigher),
+            "weigh" | WEIGH_SHARDS => Some(World::ShardWeigher),
             _ if HTTP_EXPORTS.iter().any(|export| matches_pattern(export, name)) => Some(World::HttpHandler),
             _ if name.starts_with("shardloom:shard/handler@0.1.") => Some(World::ShardHandler),
             _ => None,

@@ -1,6 +1,7 @@
 // Now: what is wrong and what helps, how calls fare, and what has happened.
 
 import { may } from "./api.js";
+import { busiestPart } from "./busiest-part.js";
 import { chart } from "./chart.js";
 import { cluster } from "./cluster.js";
 import { command, doing } from "./doing.js";
@@ -38,7 +39,8 @@ export function nowView(place, signal) {
   const traffic = trafficPart();
   const news = make("ol", { class: "news" });
   const happened = make("section", { class: "card" }, make("h2", {}, "Events"), news);
-  fill(place, verdict, troubles, traffic.element, happened, may("admin") && tokensPart(signal));
+  const busiest = make("section", { class: "card" }, make("h2", {}, "Busiest"), busiestPart(signal));
+  fill(place, verdict, troubles, traffic.element, busiest, happened, may("admin") && tokensPart(signal));
 
   const showStatus = () => {
     const { status } = cluster;

@@ -1,6 +1,7 @@
 // Why a shard is where it is.
 
 import { read } from "./api.js";
+import { busiestPart } from "./busiest-part.js";
 import { cluster } from "./cluster.js";
 import { command } from "./doing.js";
 import { fill, make } from "./dom.js";
@@ -30,7 +31,7 @@ export function whyPanel(shard, signal) {
   };
   ask();
   cluster.addEventListener("shards", ask, { signal });
-  return element;
+  return make("div", {}, element, make("h3", {}, "Load"), busiestPart(signal, shard));
 }
 
 const STATES = {

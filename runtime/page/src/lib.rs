@@ -26,6 +26,7 @@ pub const INDEX: &str = "index.html";
 pub const FILES: &[File] = files![
     "actions.js",
     "api.js",
+    "busiest-part.js",
     "call-part.js",
     "chart.js",
     "cluster.js",

@@ -6,8 +6,8 @@
 //! - [`workload`]: a deploy's specification, with [`key_from`], [`grant`], [`origin`] and [`admission`];
 //!   [`placement`]: where its keys are stored;
 //! - [`call`] with [`trailers`]: a forwarded call; [`batch`]: its writes;
-//! - [`peer`]: all requests between servers, with [`objects`], [`timers`], [`messages`], [`live`] and
-//!   [`secret_keys`];
+//! - [`peer`]: all requests between servers, with [`objects`], [`timers`], [`messages`], [`live`], [`load`]
+//!   and [`secret_keys`];
 //! - [`shard_file`]: a shard's state in a backup; [`saved`]: the workloads in a backup;
 //! - [`waits`]: why a timer or a message has not run.
 
@@ -20,6 +20,7 @@ pub mod envelope;
 pub mod grant;
 pub mod key_from;
 pub mod live;
+pub mod load;
 pub mod messages;
 pub mod objects;
 pub mod origin;

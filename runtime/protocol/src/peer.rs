@@ -21,6 +21,7 @@ use crate::call::{Call, CallReply};
 use crate::credentials::ClientCall;
 use crate::digest::Digest;
 use crate::live::{LiveReply, LiveRequest, ObjectName};
+use crate::load::{LoadSummary, ShardReport, SummaryRequest};
 use crate::messages::{
     BlockedMessages, DeliveryCall, ListedMessage, MessageAlert, MessageCall, MessagesRequest, SentStatus,
     SentStatusRequest,
@@ -153,6 +154,11 @@ pub enum PeerRequest {
     ForgetObjects(Vec<ObjectName>),
     /// Runs a new shard function on the keys that these shards store. Since format level 10.
     CompareFunction(Box<ComparisonRequest>),
+    /// Like `Loads`, with reads and writes apart and with up to this many workloads per shard. Since format
+    /// level 10.
+    LoadReports { workloads_max: u32 },
+    /// Fetches the busiest workloads, shards and keys of the receiver. Since format level 10.
+    LoadSummary(SummaryRequest),
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.
@@ -219,6 +225,8 @@ pub enum PeerReply {
     CallsInFlight(u32),
     Clock(ClockReading),
     ComparedFunction(Result<ComparisonReport, String>),
+    LoadReports(Vec<ShardReport>),
+    LoadSummary(LoadSummary),
 }
 
 /// One node's part of a list of objects, timers or messages.
@@ -360,7 +368,7 @@ pub enum ComponentRole {
 pub struct ShardLoad {
     pub shard: ShardId,
     pub calls_per_second: f64,
-    /// Milliseconds per second in which a guest of the shard ran.
+    /// CPU time in milliseconds per second. Builds before format level 10 report wall time.
     pub busy_ms_per_second: f64,
     /// The number of calls currently queued.
     pub queue_depth: u32,

@@ -190,6 +190,19 @@ describe("the page", { skip, timeout: 300_000 }, () => {
     await page.close();
   });
 
+  test("the overview links to the busiest key, and shows it as text", async () => {
+    const page = await visit("now");
+    const link = page.locator(".busiest a", { hasText: `${MARKUP} (counter)` });
+    await until("the hot key", async () => {
+      await nodes.command("call", "counter", MARKUP, "--method", "get");
+      return (await link.count()) === 1;
+    });
+    assert.equal(await page.locator(".busiest img").count(), 0);
+    await page.locator('.busiest a[href^="#map/"]').first().click();
+    await page.locator(".busiest a", { hasText: / \((counter|kv)\)$/ }).first().waitFor();
+    await page.getByRole("heading", { name: "Load" }).waitFor();
+  });
+
   test("a workload that asks for a token of the cluster takes that of who has signed in", async () => {
     await nodes.command("deploy", guest("counter"), "--name", "orders", "--callers", "token");
     const page = await visit("object/orders/ada");

@@ -79,6 +79,9 @@ fn encode_sections(control: &ControlState) -> Result<Sections, postcard::Error> 
     if !control.function_locks.is_empty() {
         sections.insert("function-locks".to_owned(), postcard::to_stdvec(&control.function_locks)?);
     }
+    if !control.weigher_config.is_empty() {
+        sections.insert("weigher-config".to_owned(), postcard::to_stdvec(&control.weigher_config)?);
+    }
     Ok(sections)
 }
 
@@ -86,6 +89,7 @@ fn decode_sections(control: &mut ControlState, sections: &Sections) -> Result<()
     control.admin_operations = section(sections, "admin-operations")?;
     control.backups = section(sections, "backups")?;
     control.function_locks = section(sections, "function-locks")?;
+    control.weigher_config = section(sections, "weigher-config")?;
     Arc::make_mut(&mut control.restores).partial = section(sections, "partial-restores")?;
     control.access.set_limits(section(sections, "token-limits")?);
     Ok(())

@@ -28,6 +28,7 @@ impl Operation for SetWeigher {
     ) -> Result<ControlOutcome, ControlRejection> {
         let component = self.component;
         state.weigher = Some(WeigherState { component, weights_since: 0, alarm: None });
+        state.weigher_config.clear();
         state.record_event(context.index, Event::WeigherSet { component });
         Ok(ControlOutcome::Done)
     }

@@ -19,6 +19,7 @@ impl Operation for UnsetWeigher {
         context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         state.weigher = None;
+        state.weigher_config.clear();
         state.weights.fill(1);
         state.record_event(context.index, Event::WeigherUnset);
         Ok(ControlOutcome::Done)

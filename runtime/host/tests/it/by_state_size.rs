@@ -12,5 +12,8 @@ async fn weights_follow_only_state_size() {
     let sizes = [0, 1, 32 << 10, (96 << 10) - 1, 96 << 10, 1 << 20, 256 << 20, u64::MAX];
     let loads: Vec<ShardLoad> =
         sizes.iter().map(|bytes| ShardLoad { state_bytes: *bytes, ..load(0, 700.0) }).collect();
-    assert_eq!(weigher.weigh(&loads).await, Ok(vec![1, 1, 2, 2, 3, 17, 4_097, 1_000_000_000]));
+    assert_eq!(
+        weigher.weigh(&loads, &Default::default()).await,
+        Ok(vec![1, 1, 2, 2, 3, 17, 4_097, 1_000_000_000])
+    );
 }

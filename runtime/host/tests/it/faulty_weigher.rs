@@ -11,7 +11,7 @@ async fn faults_do_not_affect_next_run() {
     let weigher = fixture.host.weigher(&fixture.load_component("faulty-weigher").await).await.unwrap();
     let loads: Vec<_> = (0..6).map(|shard| load(shard, 1.0)).collect();
     for shards in 1..=6 {
-        let result = weigher.weigh(&loads[..shards]).await;
+        let result = weigher.weigh(&loads[..shards], &Default::default()).await;
         match shards {
             1 => assert!(matches!(result, Err(WeigherError::Trap(_))), "{result:?}"),
             2 => assert_eq!(result, Err(WeigherError::Fuel(10_000_000))),

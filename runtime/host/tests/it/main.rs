@@ -11,6 +11,7 @@ mod by_geohash;
 mod by_range;
 mod by_state_size;
 mod by_tenant;
+mod by_workload;
 mod closing;
 mod compile;
 mod counter;

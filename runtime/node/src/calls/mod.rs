@@ -15,12 +15,13 @@
 //!
 //! In addition, [`shared_rows`] serializes writes to the rows that a shard's objects share, and
 //! [`other_objects`] lets a guest query other objects. A call leaves deferred work in [`follow_up`] and
-//! statistics in [`records`].
+//! statistics in [`records`]. [`load_reports`] summarizes the load of the shards.
 
 pub mod cancel_handle;
 pub mod follow_up;
 pub mod idempotency;
 pub mod in_flight;
+pub mod load_reports;
 pub mod lookup;
 pub mod object_key;
 pub mod other_objects;

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use shardloom_host::is_guest_memory_low;
-use shardloom_protocol::peer::ShardLoad;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_sharding::tasks::{ShardTasks, SubmitOutcome, TaskName, TaskQueue};
 use shardloom_threads::run_on_call_threads;
 use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
 
-use super::records::loads::{LoadCounter, LoadRates};
+use super::records::load_meter::SampleWindow;
+use super::records::loads::LoadCounter;
 use super::state_handles::{StateHandle, StateHandles};
 use super::task::query_lock::ObjectLocks;
 use super::task::{QueuedCall, ShardTask, TaskContext};
@@ -65,7 +65,6 @@ pub struct ShardSlots {
     slots: Vec<Arc<ShardSlot>>,
     context: Arc<TaskContext>,
     tracker: TaskTracker,
-    rates: LoadRates,
     /// A logical clock that orders entries by last use.
     clock: AtomicU64,
     tasks: Arc<AtomicUsize>,
@@ -89,7 +88,6 @@ impl ShardSlots {
             slots: (0..context.shard_count).map(|_| Arc::default()).collect(),
             context,
             tracker,
-            rates: LoadRates::default(),
             clock: AtomicU64::new(0),
             tasks: Arc::default(),
             tasks_max,
@@ -224,18 +222,14 @@ impl ShardSlots {
     }
 
     /// Samples all loads, `elapsed` after the previous sample.
-    pub fn sample_loads(&self, elapsed: Duration) {
-        self.rates.sample(self.slots.iter().map(|slot| &*slot.load), elapsed);
-    }
-
-    /// Returns the loads of the shards that this node owns.
-    pub fn loads(&self, view: &View) -> Vec<ShardLoad> {
-        let owned_shards = view.map.shards().filter(|shard| view.map.owner(*shard) == Some(view.this_node));
-        let load = |shard: ShardId| {
-            let state = self.context.cluster.state(shard, view.map.epoch(shard));
-            let state_bytes = state.map_or(0, |state| state.total_bytes());
-            Some(self.rates.load(shard, &self.slot(shard)?.load, state_bytes))
-        };
-        owned_shards.filter_map(load).collect()
+    pub fn sample_loads(&self, view: &View, elapsed: Duration) {
+        let window = SampleWindow::new(elapsed);
+        for (shard, slot) in view.map.shards().zip(&self.slots) {
+            if view.map.owner(shard) == Some(view.this_node) {
+                slot.load.sample(window, |name| view.workloads.contains_key(name));
+            } else {
+                slot.load.reset();
+            }
+        }
     }
 }

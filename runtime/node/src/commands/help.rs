@@ -8,7 +8,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Deploy workloads", &["deploy", "promote", "rollback", "undeploy", "workloads", "secrets"]),
     ("Call workloads", &["call", "send", "query", "bench"]),
     ("Manage objects", &["objects", "state", "erase", "timers", "messages", "pause", "resume", "to-objects"]),
-    ("Monitor", &["status", "health", "logs", "events", "audit"]),
+    ("Monitor", &["status", "health", "top", "logs", "events", "audit"]),
     ("Manage the cluster", &["node", "nodes", "endpoints", "settings", "step-down"]),
     ("Place shards", &["shards", "why", "plan", "rebalance", "weigher", "shard-function"]),
     ("Back up and recover", &["backup", "restore", "operations", "repair"]),

@@ -8,7 +8,7 @@ use axum::routing::get;
 use shardloom_api as api;
 
 use super::admin_api::{
-    access, audit, backup, certificates, components, events, health, logs, nodes, object_location,
+    access, audit, backup, certificates, components, events, health, load, logs, nodes, object_location,
     operations, plans, repair, restore, secrets, settings, status, timers, traffic, weigher, why, workloads,
 };
 use super::auth::PublicPaths;
@@ -79,6 +79,8 @@ fn add_monitoring_routes(table: RouteTable) -> RouteTable {
         .json(&api::nodes::ADDRESSES, status::addresses)
         .json(&api::shards::SHARDS, status::shards)
         .json(&api::why::WHY, why::why)
+        .json(&api::load::LOAD, load::top)
+        .json(&api::load::KEY_SHARD, load::key_shard)
         .json(&api::moves::MOVES, status::moves)
         .json(&api::certificates::CERTIFICATES, certificates::show)
         .json(&api::audit::AUDIT, audit::audit)

@@ -190,8 +190,9 @@ async fn sample_loads(server: &NodeServer) {
     loop {
         ticks.tick().await;
         if let Some(slots) = server.router.started_slots() {
-            slots.sample_loads(last.elapsed());
-            slots.release_instances(&server.cluster.view());
+            let view = server.cluster.view();
+            slots.sample_loads(&view, last.elapsed());
+            slots.release_instances(&view);
         }
         last = Instant::now();
     }

@@ -119,7 +119,13 @@ impl NodeServer {
                 PeerReply::Applied(view.applied)
             }
             PeerRequest::Serving => PeerReply::Serving(serving::local_shards(self)),
-            PeerRequest::Loads => PeerReply::Loads(self.router.loads()),
+            PeerRequest::Loads => PeerReply::Loads(self.load_reporter(&self.cluster.view()).loads()),
+            PeerRequest::LoadReports { workloads_max } => PeerReply::LoadReports(
+                self.load_reporter(&self.cluster.view()).reports(workloads_max as usize),
+            ),
+            PeerRequest::LoadSummary(request) => {
+                PeerReply::LoadSummary(self.load_reporter(&self.cluster.view()).summary(&request))
+            }
             PeerRequest::Weigh => match Box::pin(weigh::run_local(self)).await {
                 Ok(summary) => PeerReply::Weighed(Ok(summary)),
                 Err(WeighError::Failed(reason)) => PeerReply::Weighed(Err(reason)),

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | workloads | [`deploy`], [`versions`], [`undeploy`], [`secrets`], [`components`] |
 //! | state | [`backup`] and restore, [`state`] and its deletion, [`operations`], [`repair`] |
-//! | shard placement | [`plans`], [`shard_sizes`], [`weigh`] |
+//! | shard placement | [`load`], [`plans`], [`shard_sizes`], [`weigh`] |
 //! | tokens | `expired_tokens`, [`rescue_token`] |
 //! | cluster health | [`status`] |
 
@@ -12,6 +12,7 @@ pub mod backup;
 pub mod components;
 pub mod deploy;
 pub(crate) mod expired_tokens;
+pub mod load;
 pub mod operations;
 pub mod plans;
 pub mod repair;

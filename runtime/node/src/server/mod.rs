@@ -33,6 +33,7 @@ use self::shutdown::Shutdown;
 use self::subscriptions::FeedSubscribers;
 use self::workload_locks::WorkloadLocks;
 use crate::admission::Admission;
+use crate::calls::load_reports::LoadReporter;
 use crate::calls::router::CallRouter;
 use crate::cluster::ClusterClient;
 use crate::cluster::clock_skew::ClockSkewMonitor;
@@ -42,6 +43,7 @@ use crate::config::limits::{Limits, Timings};
 use crate::guests::GuestRuntime;
 use crate::problem::{Code, Problem};
 use crate::telemetry::metrics::Metrics;
+use crate::view::View;
 
 /// Maximum number of concurrent uploads. Each is held entirely in memory until it is admitted.
 const UPLOADS_MAX: usize = 4;
@@ -135,6 +137,10 @@ impl NodeServer {
             has_components: AtomicBool::new(false),
             admin_tasks: TaskTracker::new(),
         })
+    }
+
+    pub fn load_reporter<'a>(&'a self, view: &'a View) -> LoadReporter<'a> {
+        LoadReporter { cluster: &self.cluster, slots: self.router.started_slots(), view }
     }
 
     /// Runs a multi-step change to completion even if its client disconnects, because a partial change is

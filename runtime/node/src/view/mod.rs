@@ -16,7 +16,7 @@ use shardloom_control::admin_operations::AdminOperations;
 use shardloom_control::operations::FunctionLock;
 use shardloom_control::{
     self as control, AccessTokens, ControlState, Erasures, FormatLevel, Labels, Restores, Secrets, Settings,
-    WeigherState, WorkloadSecrets, WorkloadVersion,
+    WeigherConfig, WeigherState, WorkloadSecrets, WorkloadVersion,
 };
 use shardloom_objects::messages::RestoreHistory;
 use shardloom_protocol::admission::AuthMode;
@@ -236,6 +236,7 @@ pub struct Canary {
 pub struct WeigherView {
     /// Digest of the component, or of a built-in weigher's name.
     pub component: Digest,
+    pub config: WeigherConfig,
     /// Control log index of the last weights that the weigher returned.
     pub last_run: Option<u64>,
     /// The error of the last run, if it failed.
@@ -375,6 +376,7 @@ impl View {
         self.restores = state.restores.clone();
         self.weigher = state.weigher.as_ref().map(|weigher| WeigherView {
             component: weigher.component,
+            config: state.weigher_config.clone(),
             last_run: (weigher.weights_since > 0).then_some(weigher.weights_since),
             alarm: weigher.alarm.clone(),
         });

@@ -18,6 +18,7 @@ use crate::digest::Digest;
 use crate::live::{
     FeedBacklog, FeedNotification, FeedSubscription, LiveReply, LiveRequest, ObjectName, SocketId,
 };
+use crate::load;
 use crate::messages::{self, ListedMessage, MessageAlert, MessagesRequest, SentStatusRequest};
 use crate::objects::{ObjectRowsRequest, ObjectsRequest};
 use crate::placement::{ComparisonReport, ComparisonRequest};
@@ -111,6 +112,8 @@ rpcs! {
     // Status
     Serving => Serving(Vec<ShardId>);
     Loads => Loads(Vec<ShardLoad>);
+    LoadReports { workloads_max: u32 } => LoadReports(Vec<load::ShardReport>);
+    LoadSummary(load::SummaryRequest) => LoadSummary(load::LoadSummary);
     Healing => Healing(HealingReport);
     FunctionAlarms => FunctionAlarms(Vec<FunctionAlarm>);
     FullestShards => FullestShards(Vec<FullestShard>);

@@ -30,6 +30,7 @@ mod large_values;
 mod leases;
 mod libraries;
 mod linearizability;
+mod load;
 mod lost_disk;
 mod lost_replies;
 mod manual;

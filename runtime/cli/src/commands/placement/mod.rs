@@ -4,5 +4,6 @@ pub(super) mod plan;
 pub(super) mod rebalance;
 pub(super) mod shard_function;
 pub(super) mod shards;
+pub(super) mod top;
 pub(super) mod weigher;
 pub(super) mod why;

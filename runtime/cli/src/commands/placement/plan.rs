@@ -1,11 +1,13 @@
 //! `shardloom plan`: previews which shards would move, and why.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
 use indicatif::HumanBytes;
 
 use crate::client::{Client, LONG_TIMEOUT};
+use crate::commands::deployment::deploy::parse_key_value;
 use crate::commands::deployment::deploy::resolve_and_upload;
 use crate::global::Global;
 use crate::node_selector;
@@ -34,6 +36,9 @@ pub struct Plan {
     /// Simulate a built-in weigher: `uniform` or `by-load`.
     #[arg(long, alias = "builtin", value_name = "NAME", conflicts_with = "weigher")]
     built_in: Option<BuiltInWeigher>,
+    /// Pass a value to the weigher: the one given with --weigher, or else the current one. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_value, conflicts_with = "built_in")]
+    config: Vec<(String, String)>,
     /// Simulate draining this node. Can be repeated.
     #[arg(long, value_name = "NODE")]
     without: Vec<String>,
@@ -51,6 +56,7 @@ impl Plan {
 
     fn query(&self, client: &Client) -> anyhow::Result<PlanQuery> {
         let excluded_nodes = self.without.iter().map(|node| node_selector::resolve(client, node));
+        let config: BTreeMap<String, String> = self.config.iter().cloned().collect();
         Ok(PlanQuery {
             without: excluded_nodes.collect::<anyhow::Result<Vec<_>>>()?.join(","),
             with_nodes: self.with_nodes,
@@ -60,6 +66,7 @@ impl Plan {
                 .map(|file| resolve_and_upload(client, file, ProjectKind::Weigher))
                 .transpose()?,
             built_in: self.built_in,
+            config: (!config.is_empty()).then(|| serde_json::to_string(&config)).transpose()?,
         })
     }
 }

@@ -123,7 +123,7 @@ fn load_table(shards: Vec<Shard>) -> String {
         ("SHARD", Align::Right),
         ("OWNER", Align::Left),
         ("WEIGHT", Align::Right),
-        ("BUSY MS/S", Align::Right),
+        ("CPU MS/S", Align::Right),
         ("CALLS/S", Align::Right),
         ("QUEUED", Align::Right),
         ("STATE BYTES", Align::Right),

@@ -5,10 +5,13 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::client::{Client, LONG_TIMEOUT};
+use crate::commands::deployment::deploy::parse_key_value;
 use crate::commands::deployment::deploy::resolve_and_upload;
 use crate::global::Global;
 use crate::project::ProjectKind;
 use crate::table::{Align, Table};
+use shardloom_api::plan::{Levelling, PLAN, Plan, PlanQuery};
+use shardloom_api::text::escape_line;
 use shardloom_api::weigher::{self, BuiltInWeigher, Run, RunQuery, Weights};
 
 /// Maximum number of shards in a dry run's text output, largest change first. JSON output lists all.
@@ -67,9 +70,12 @@ enum WeigherAction {
 struct WeigherArgs {
     /// Weigher component file or project directory. A project is built first if it is out of date.
     file: Option<PathBuf>,
-    /// Use a built-in weigher: `uniform` (equal weights) or `by-load` (calls and busy time).
+    /// Use a built-in weigher: `uniform` (equal weights) or `by-load` (calls and CPU time).
     #[arg(long, alias = "builtin", value_name = "NAME", conflicts_with = "file")]
     built_in: Option<BuiltInWeigher>,
+    /// Pass a value to the weigher. Can be repeated. Setting a weigher replaces all earlier values.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_value, conflicts_with = "built_in")]
+    config: Vec<(String, String)>,
 }
 
 impl WeigherArgs {
@@ -80,7 +86,11 @@ impl WeigherArgs {
             .as_ref()
             .map(|file| resolve_and_upload(client, file, ProjectKind::Weigher))
             .transpose()?;
-        Ok(weigher::Choice { component, built_in: self.built_in })
+        Ok(weigher::Choice {
+            component,
+            built_in: self.built_in,
+            config: self.config.iter().cloned().collect(),
+        })
     }
 }
 
@@ -92,11 +102,16 @@ impl Weigher {
             WeigherAction::Set { choice } => {
                 let choice = choice.upload(&client)?;
                 anyhow::ensure!(
-                    choice != weigher::Choice::default(),
+                    choice.component.is_some() || choice.built_in.is_some(),
                     "specify a weigher component file or project directory, or --built-in uniform|by-load"
                 );
                 let run = client.request(&weigher::SET, "", &(), &choice, LONG_TIMEOUT)?;
-                output.print(&run.json, || format_weights(&run.value.weights))
+                output.print(&run.json, || {
+                    // The weigher is set, so a failed preview is not an error.
+                    let plan = client.request(&PLAN, "", &PlanQuery::default(), &(), LONG_TIMEOUT);
+                    let outlook = plan.map(|plan| format!("\n{}", format_outlook(&plan.value)));
+                    format_weights(&run.value.weights) + &outlook.unwrap_or_default()
+                })
             }
             WeigherAction::Unset => {
                 let response = client.request(&weigher::UNSET, "", &(), &(), LONG_TIMEOUT)?;
@@ -110,7 +125,7 @@ impl Weigher {
                 let choice = choice.upload(&client)?;
                 anyhow::ensure!(
                     dry || choice == weigher::Choice::default(),
-                    "only a dry run can use a different weigher; add --dry-run, or use `shardloom weigher \
+                    "only a dry run can use another weigher or config; add --dry-run, or use `shardloom weigher \
                      set`"
                 );
                 let run = client.request(&weigher::RUN, "", &RunQuery { dry }, &choice, LONG_TIMEOUT)?;
@@ -126,12 +141,33 @@ fn format_weights(weights: &Weights) -> String {
     format!("weights from {} to {}, {} total", weights.min, weights.max, weights.sum)
 }
 
+/// Says whether shards will move under the new weights and, if not, why.
+fn format_outlook(plan: &Plan) -> String {
+    let move_count = plan.moves.len() + plan.under_way as usize;
+    if plan.levelling == Levelling::Paused {
+        "no shards will move while rebalancing is paused; run `shardloom rebalance resume`".into()
+    } else if move_count > 0 {
+        format!("{move_count} shard(s) will move; run `shardloom events` to see the moves")
+    } else if plan.resting > 0 {
+        format!(
+            "{} shard(s) moved recently and will not move again until their cooldown ends (the cool_down \
+             setting); run `shardloom plan` for details",
+            plan.resting
+        )
+    } else {
+        "no further moves improve the balance; run `shardloom plan` to see each node's share".into()
+    }
+}
+
 fn format_weigher(weigher: weigher::Weigher) -> String {
     let mut text = match (weigher.component, weigher.built_in) {
         (Some(component), _) => format!("component  {component}\n"),
         (None, Some(name)) => format!("built-in   {name}\n"),
         (None, None) => return "no weigher is set; all shards have equal weight".into(),
     };
+    for (name, value) in &weigher.config {
+        text.push_str(&format!("config     {}={}\n", escape_line(name), escape_line(value)));
+    }
     let weights = weigher.weights.as_ref().map_or_else(|| "not yet set".to_owned(), format_weights);
     text.push_str(&format!("weights    {}\n", weights.trim_start_matches("weights ")));
     if let Some(run) = weigher.last_run {
@@ -156,7 +192,7 @@ fn format_dry_run(run: Run) -> String {
             ("WEIGHT", Align::Right),
             ("PROPOSED", Align::Right),
             ("CALLS/S", Align::Right),
-            ("BUSY MS/S", Align::Right),
+            ("CPU MS/S", Align::Right),
             ("STATE BYTES", Align::Right),
             ("QUEUED", Align::Right),
         ]);

@@ -1,30 +1,97 @@
-//! `shardloom why`: explains a shard's placement.
+//! `shardloom why`: explains the placement of a shard or a key.
 
+use anyhow::Context;
 use clap::Args;
+use serde_json::json;
+use shardloom_api::Code;
+use shardloom_api::load::{KEY_SHARD, KeyShard, KeyShardQuery, LOAD, LoadQuery, ROWS_MAX};
+use shardloom_api::text::escape_line;
 use shardloom_api::why::{Reason, WHY, Why as Reasons};
 
+use super::top::format_rates;
+use crate::client::{Client, SHORT_TIMEOUT};
+use crate::client_error::ClientError;
 use crate::global::Global;
 use crate::table::{Align, Table};
 use crate::terms;
 
-/// Explain the placement of a shard.
+/// Explain the placement of a shard or a key.
 ///
 /// Shows the shard's owner, its replicas and their zones, its weight, any change in progress, and recent
-/// changes with their reasons. If the shard is not being served, the output explains why.
+/// changes with their reasons. If the shard is not being served, the output explains why. For a key, the output
+/// starts with the shard that the key maps to.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom why 17
+  shardloom why carts user-7
   shardloom why 17 --json")]
 pub struct Why {
-    /// Shard number, as listed by `shardloom shards`.
-    shard: u32,
+    /// A shard number, as listed by `shardloom shards`. With KEY, a workload name.
+    #[arg(value_name = "SHARD|WORKLOAD")]
+    subject: String,
+    /// A key of the workload.
+    #[arg(allow_negative_numbers = true)]
+    key: Option<String>,
 }
 
 impl Why {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let response = global.client()?.read_resource(&WHY, &self.shard.to_string())?;
-        global.output().print(&response.json, || format_placement(&response.value))
+        match self.key {
+            Some(key) => explain_key(global, &self.subject, key),
+            None => {
+                let shard: u32 = self.subject.parse().ok().with_context(|| {
+                    format!(
+                        "{:?} is not a shard number; to explain a key, run `shardloom why WORKLOAD KEY`",
+                        self.subject
+                    )
+                })?;
+                let response = global.client()?.read_resource(&WHY, &shard.to_string())?;
+                global.output().print(&response.json, || format_placement(&response.value))
+            }
+        }
     }
+}
+
+/// Prints the key's shard, followed by the placement of that shard. The JSON output is that of the shard, with
+/// a `key` field added.
+fn explain_key(global: &Global, workload: &str, key: String) -> anyhow::Result<()> {
+    let client = global.client()?;
+    let location = client.request(&KEY_SHARD, workload, &KeyShardQuery { key }, &(), SHORT_TIMEOUT)?;
+    let KeyShard { shard, owner, .. } = &location.value;
+    let (mut json, placement) = match client.read_resource(&WHY, &shard.to_string()) {
+        Ok(response) => (response.json, format_placement(&response.value)),
+        // A token that is restricted to some workloads may not read the placement of shards.
+        Err(ClientError::Rejected { problem, .. }) if problem.code == Code::Forbidden.name() => {
+            (json!({ "shard": shard, "owner": owner }), format!("owner      {}\n", node_or_none(owner)))
+        }
+        Err(error) => return Err(error.into()),
+    };
+    json["key"] = location.json;
+    global.output().print(&json, || {
+        let load = format_key_load(&client, &location.value).unwrap_or_default();
+        format!("{}{load}{placement}", format_key(&location.value))
+    })
+}
+
+fn format_key(location: &KeyShard) -> String {
+    let KeyShard { workload, key, shard, shard_count, shard_function, .. } = location;
+    format!(
+        "key        {} of {workload} maps to shard {shard} of {shard_count}\nfunction   {}\n",
+        escape_line(key),
+        shard_function.as_deref().unwrap_or("built-in")
+    )
+}
+
+/// Formats the key's load, if it is among its shard's busiest keys and the token may see keys.
+fn format_key_load(client: &Client, location: &KeyShard) -> Option<String> {
+    let query = LoadQuery {
+        workload: Some(location.workload.clone()),
+        shard: Some(location.shard),
+        limit: Some(ROWS_MAX),
+    };
+    let keys = client.request(&LOAD, "", &query, &(), SHORT_TIMEOUT).ok()?.value.keys?;
+    let row = keys.into_iter().find(|row| !row.truncated && row.key == location.key)?;
+    Some(format!("load       {}\n", format_rates(row.rates)))
 }
 
 fn format_placement(reasons: &Reasons) -> String {

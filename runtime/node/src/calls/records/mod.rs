@@ -2,13 +2,15 @@
 //!
 //! - [`traffic`], [`last_calls`], [`version_counts`]: call statistics over time, by key and by version.
 //! - [`failures`], [`failed_functions`]: failed calls, and keys that could not be mapped to a shard.
-//! - [`loads`]: the load of each shard, for weighers.
+//! - [`loads`], with [`load_meter`] and [`hot_keys`]: the load of each shard, by workload and by key.
 //! - [`erased_keys`]: objects whose records the other nodes must drop.
 
 pub mod erased_keys;
 pub mod failed_functions;
 pub mod failures;
+pub mod hot_keys;
 pub mod last_calls;
+pub mod load_meter;
 pub mod loads;
 pub mod traffic;
 pub mod version_counts;

@@ -26,7 +26,6 @@ use shardloom_cluster::shards::serving::CallPermit;
 use shardloom_control::{FormatLevel, features};
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::key_from::KeyFrom;
-use shardloom_protocol::peer::ShardLoad;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_sharding::protocol::rules::AllRules;
@@ -460,12 +459,6 @@ impl CallRouter {
     pub fn state_handle(&self, shard: ShardId, workload: &str) -> Option<Arc<StateHandle>> {
         let (view, epoch) = (self.cluster.view(), self.cluster.serving_epoch(shard)?);
         self.slots(&view).state_handle(shard, epoch, workload, &view)
-    }
-
-    /// Returns the loads of the shards that this node owns.
-    pub fn loads(&self) -> Vec<ShardLoad> {
-        let view = self.cluster.view();
-        self.slots(&view).loads(&view)
     }
 
     /// Returns the shard slots, if they have been created.

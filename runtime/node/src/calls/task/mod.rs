@@ -42,6 +42,7 @@ use std::time::{Duration, Instant};
 
 use shardloom_cluster::shards::state::PriorOutcome;
 use shardloom_control::features;
+use shardloom_host::meter_cpu;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_threads::stages;
@@ -61,6 +62,7 @@ pub use self::timer::http_target;
 pub use self::warm_instance::{QUERY_TIMEOUT, WarmInstance, call_duration_max};
 use super::follow_up::FollowUp;
 use super::outcome::CallOutcome;
+use super::records::load_meter::Usage;
 use super::records::loads::LoadCounter;
 use super::records::version_counts::{CallTracker, VersionCounters, VersionCounts};
 use super::records::{CallRecorder, CallRecords};
@@ -278,14 +280,17 @@ impl ShardTask {
         let mut tracker = self.track_call(&workload, recorder);
         let cx = CallContext { services, call: &call, input, workload: &workload, handle: &handle };
         let mut gate = std::mem::take(&mut self.gate);
+        let mut cpu = Duration::ZERO;
         let (CallCompletion { outcome, log_effect, upto }, mut released_count) =
-            gate.release_while(pin!(self.execute(&cx, &view))).await;
+            gate.release_while(pin!(meter_cpu(pin!(self.execute(&cx, &view)), |used| cpu += used))).await;
+        self.record_load(&cx, log_effect, cpu);
         if matches!(log_effect, LogEffect::Appended) && !call.is_enqueue && handle.may_have_erasures() {
             let mut steps = Box::pin(erasure::try_finish(&cx));
             let (is_erased, finished_count) = gate.release_while(steps.as_mut()).await;
             released_count += finished_count;
             if is_erased {
                 tracker.recorder.record_erasure(&input.request.key);
+                self.load.forget(&workload.name, &input.request.key);
             }
         }
         self.gate = gate;
@@ -313,6 +318,15 @@ impl ShardTask {
             gated_at,
         };
         abandoned_count + released_count + self.gate.push(gated_reply)
+    }
+
+    /// Adds a call to the shard's load. Internal work, such as storing a message, adds only its CPU time.
+    fn record_load(&self, cx: &CallContext<'_>, log_effect: LogEffect, cpu: Duration) {
+        let (key, usage) = match cx.input.kind.cause() {
+            Some(_) => (Some(cx.key()), Usage::call(log_effect == LogEffect::Appended, cpu)),
+            None => (None, Usage::cpu(cpu)),
+        };
+        self.load.record(&cx.workload.name, key, usage);
     }
 
     /// Returns whether a call that starts now is unlikely to commit before its deadline. A call that an

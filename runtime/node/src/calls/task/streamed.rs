@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use shardloom_api::logs::Failure;
-use shardloom_host::{BodyStreams, CallError, CallOutput, Request, ResponseStreamError, StateView};
+use shardloom_host::{
+    BodyStreams, CallError, CallOutput, Request, ResponseStreamError, StateView, meter_cpu,
+};
 use shardloom_objects::object::scope_writes;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_threads::run_on_call_threads;
@@ -21,6 +23,7 @@ use super::write::CallChanges;
 use crate::calls::outcome;
 use crate::calls::records::CallRecords;
 use crate::calls::records::failures::{FailureReport, request_failure};
+use crate::calls::records::load_meter::Usage;
 use crate::calls::records::version_counts::{SERVER_ERROR_STATUS_MIN, VersionCounters};
 use crate::problem::Code;
 
@@ -65,18 +68,15 @@ impl ShardTask {
             counts: self.counts.clone(),
         };
         let (head, head_receiver) = oneshot::channel();
-        self.context.streams.spawn(run_on_call_threads(guest.run(
-            to_host_request(request),
-            streams,
-            deadline,
-            view,
-            head,
-        )));
+        let mut run = Box::pin(guest.run(to_host_request(request), streams, deadline, view, head));
+        let (load, name, key) = (Arc::clone(&self.load), workload.name.clone(), request.key.clone());
+        self.context.streams.spawn(run_on_call_threads(async move {
+            meter_cpu(run.as_mut(), |cpu| load.record(&name, Some(&key), Usage::cpu(cpu))).await;
+        }));
         let CallOutput { result, writes } = head_receiver.await.unwrap_or_else(|_| CallOutput {
             result: Err(CallError::Host("the node is shutting down".into())),
             writes: Vec::new(),
         });
-        self.load.record_call(started.elapsed());
         let guest_result =
             outcome::explain_http_timeout(self.classify_result(workload, result, || last_output));
         let write_result = match &guest_result {

@@ -142,7 +142,6 @@ impl ShardTask {
             call_result = warm.call(request, deadline, view) => Some(call_result),
             () = cx.handle.epoch_ended() => None,
         };
-        self.load.record_call(started.elapsed());
         let (warm, CallOutput { result, writes }) = call_result?;
         let is_late =
             uses_caller_deadline && matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));

@@ -12,6 +12,7 @@ pub mod certificates;
 pub mod components;
 pub mod events;
 pub mod health;
+pub mod load;
 pub mod logs;
 pub mod nodes;
 pub mod object_location;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shardloom_api::plan::{self, Carried, Order, Ordered, Plan, PlanQuery};
-use shardloom_control::TokenRole;
+use shardloom_control::{TokenRole, WeigherConfig};
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::plan::{NodeBalance, Reason};
 use shardloom_sharding::protocol::leader::{
@@ -20,20 +20,25 @@ use crate::server::NodeServer;
 
 /// Running a component requires the deployer role, as it does everywhere else.
 pub async fn plan(server: Arc<NodeServer>, request: AdminRequest<PlanQuery>) -> Result<Plan, Problem> {
-    let PlanQuery { without: excluded_nodes, with_nodes, component, built_in } = request.query;
+    let PlanQuery { without: excluded_nodes, with_nodes, component, built_in, config } = request.query;
     let excluded_nodes: Result<Vec<NodeId>, _> =
         excluded_nodes.split(',').filter(|id| !id.is_empty()).map(str::parse).collect();
     let excluded_nodes = excluded_nodes.map_err(|error| Problem::new(Code::BadRequest, error.to_string()))?;
     let choice = weigher::parse_choice(component, built_in)?;
-    if matches!(choice, Some(WeigherChoice::Component(_))) && request.role < TokenRole::Deployer {
+    let config: Option<WeigherConfig> =
+        config.as_deref().map(serde_json::from_str).transpose().map_err(|error| {
+            Problem::new(Code::BadRequest, format!("config is not a JSON object of strings: {error}"))
+        })?;
+    let runs_component = config.is_some() || matches!(choice, Some(WeigherChoice::Component(_)));
+    if runs_component && request.role < TokenRole::Deployer {
         let detail =
             format!("running a component requires the deployer role, but this is a {} token", request.role);
         return Err(Problem::new(Code::Forbidden, detail));
     }
-    let weights = match choice {
-        None => None,
-        Some(_) => {
-            let weight_rows = weigh::dry_run(&server, choice).await?;
+    let weights = match (choice, config) {
+        (None, None) => None,
+        (choice, config) => {
+            let weight_rows = weigh::dry_run(&server, choice, &config.unwrap_or_default()).await?;
             Some(weight_rows.iter().map(|row| row.weight).collect())
         }
     };

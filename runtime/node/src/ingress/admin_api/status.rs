@@ -24,7 +24,9 @@ use crate::ingress::admin_request::AdminRequest;
 use crate::objects::{messages, timers};
 use crate::operate::backup::restore;
 use crate::operate::operations;
-use crate::operate::status::{function_alarms, health, replication, serving, state_limit, store_limits};
+use crate::operate::status::{
+    function_alarms, health, replication, serving, skew, state_limit, store_limits,
+};
 use crate::operate::weigh::{self, WeigherChoice};
 use crate::problem::Problem;
 use crate::server::NodeServer;
@@ -50,6 +52,7 @@ pub async fn status(server: Arc<NodeServer>, _: AdminRequest) -> Result<Status, 
         timers,
         messages,
         state_limit_warnings,
+        skew_warnings,
     ) = tokio::join!(
         serving::collect(&server, &view),
         function_alarms::collect_warnings(&server, &view),
@@ -58,7 +61,8 @@ pub async fn status(server: Arc<NodeServer>, _: AdminRequest) -> Result<Status, 
         server.clocks.skew_warning(&server.cluster, &view),
         timers::warnings::collect(&server, &view),
         messages::warnings::collect(&server, &view),
-        state_limit::collect_warnings(&server, &view)
+        state_limit::collect_warnings(&server, &view),
+        skew::collect_warnings(&server, &view)
     );
     let alarms = weigher_alarm(&view).into_iter().chain(restore::warning(&view));
     let alarms = alarms
@@ -69,6 +73,7 @@ pub async fn status(server: Arc<NodeServer>, _: AdminRequest) -> Result<Status, 
         .chain(timers)
         .chain(messages)
         .chain(state_limit_warnings)
+        .chain(skew_warnings)
         .chain(store_limits::warnings(view.this_node, &server.cluster.figures()))
         .chain(server.certificate.warning(&view));
     let responders = responding_nodes(&view, &builds);
@@ -247,7 +252,7 @@ async fn shard_rows(server: &NodeServer, view: &View) -> Vec<Shard> {
 
 /// Returns the busiest shards in descending order, with the loads that their owners reported.
 async fn busiest_shards(server: &NodeServer, view: &View, rows: Vec<Shard>, limit: usize) -> Vec<Shard> {
-    let (loads, reported_flags) = weigh::collect_loads(server, view).await;
+    let (loads, reported_flags) = weigh::input::collect_totals(server, view).await;
     let mut shard_loads: Vec<(Shard, ShardLoad, bool)> = rows
         .into_iter()
         .zip(loads)

@@ -43,6 +43,7 @@ pub async fn show(server: Arc<NodeServer>, _: AdminRequest) -> Result<api::Weigh
     Ok(api::Weigher {
         component,
         built_in,
+        config: weigher.map(|weigher| weigher.config.clone()).unwrap_or_default(),
         weights_set: view.weights.is_some(),
         weights: view.weights.as_ref().map(|weights| to_api_weights(weigh::summarize(weights))),
         last_run: last_run.map(|index| Entry::new(index, server.entry_time(index))),
@@ -54,7 +55,8 @@ pub async fn show(server: Arc<NodeServer>, _: AdminRequest) -> Result<api::Weigh
 pub async fn set(server: Arc<NodeServer>, request: AdminRequest<(), api::Choice>) -> Result<Run, Problem> {
     let no_weigher_error = || Problem::new(Code::BadRequest, "specify a component or a built-in weigher");
     let choice = parse_choice(request.body.component, request.body.built_in)?.ok_or_else(no_weigher_error)?;
-    let weights = to_api_weights(weigh::set(&server, &request.authorization, choice).await?);
+    let weights =
+        to_api_weights(weigh::set(&server, &request.authorization, choice, request.body.config).await?);
     let (component, built_in) = to_api_fields(Some(choice));
     Ok(Run { component, built_in, weights, ..Run::default() })
 }
@@ -66,8 +68,9 @@ pub async fn run(
 ) -> Result<Run, Problem> {
     let RunQuery { dry } = request.query;
     let choice = parse_choice(request.body.component, request.body.built_in)?;
-    if !dry && choice.is_some() {
-        let detail = "only a dry run can use a weigher other than the current one: add dry=true \
+    let config = &request.body.config;
+    if !dry && (choice.is_some() || !config.is_empty()) {
+        let detail = "only a dry run can use another weigher or config: add dry=true \
             (--dry-run), or set the weigher first";
         return Err(Problem::new(Code::BadRequest, detail));
     }
@@ -76,7 +79,7 @@ pub async fn run(
     };
     let effective = choice.or_else(set);
     let (weights, found) = if dry {
-        let rows = weigh::dry_run(&server, choice).await?;
+        let rows = weigh::dry_run(&server, choice, config).await?;
         let weights: Vec<u32> = rows.iter().map(|row| row.weight).collect();
         (weigh::summarize(&weights), Some(dry_run_result(&rows, weights)))
     } else {

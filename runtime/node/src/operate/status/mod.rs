@@ -1,13 +1,14 @@
 //! Collects data and warnings from all nodes for `shardloom status`.
 //!
 //! - [`health`] lists problems by severity. [`serving`] reports which shards are served.
-//! - [`replication`], [`state_limit`] and [`function_alarms`] each detect one kind of problem.
+//! - [`replication`], [`skew`], [`state_limit`] and [`function_alarms`] each detect one kind of problem.
 //! - [`version_stats`] aggregates statistics for each version of a workload.
 
 pub mod function_alarms;
 pub mod health;
 pub mod replication;
 pub mod serving;
+pub mod skew;
 pub mod state_limit;
 pub mod store_limits;
 mod tolerance;

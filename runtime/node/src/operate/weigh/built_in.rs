@@ -61,14 +61,7 @@ mod tests {
     use super::*;
 
     fn load(calls_per_second: f64, busy_ms_per_second: f64, weight: u32) -> host::ShardLoad {
-        host::ShardLoad {
-            shard: 0,
-            calls_per_second,
-            busy_ms_per_second,
-            state_bytes: 0,
-            queue_depth: 0,
-            weight,
-        }
+        host::ShardLoad { calls_per_second, busy_ms_per_second, weight, ..host::ShardLoad::default() }
     }
 
     #[test]

@@ -2,14 +2,15 @@
 //! result to the control log.
 
 pub mod built_in;
+pub mod input;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use shardloom_api::weigher::BuiltInWeigher;
-use shardloom_control::ControlCommand;
-use shardloom_control::operations::{SetWeigher, SetWeights, WeigherFailed};
+use shardloom_control::operations::{ConfigureWeigher, SetWeigher, SetWeights, WeigherFailed};
+use shardloom_control::{ControlCommand, WeigherConfig, features};
 use shardloom_host as host;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::rpc::{self, WeighError};
@@ -21,13 +22,14 @@ use tokio::time::Instant;
 
 use super::deploy;
 use crate::access::{AuthorizedAction, ClusterAction, Identity, check_access};
+use crate::cluster::builds;
 use crate::cluster::peers::RpcError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// Timeout for a node to report its loads. The shards of a node that does not reply keep their weights.
-const LOADS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum total size of a configuration's names and values, which are stored in the control log.
+const CONFIG_BYTES_MAX: usize = 16 << 10;
 /// Timeout for a whole run on the leader.
 const RUN_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -64,7 +66,7 @@ impl fmt::Display for WeigherChoice {
 }
 
 /// The weigher's input and output for one shard.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct ShardWeight {
     /// The weigher's input, including the shard's current weight.
     pub load: host::ShardLoad,
@@ -80,14 +82,53 @@ pub async fn set(
     server: &NodeServer,
     authorization: &AuthorizedAction,
     choice: WeigherChoice,
+    config: WeigherConfig,
 ) -> Result<WeightsSummary, Problem> {
+    check_weigher(server, choice, &config).await?;
     if let WeigherChoice::Component(component) = choice {
         deploy::compile_everywhere(server, &[trial(component)]).await?;
     }
     // The leader runs the weigher, and may be another node.
-    let command = ControlCommand::SetWeigher(SetWeigher { component: choice.digest() });
+    let weigher = SetWeigher { component: choice.digest() };
+    let command = match config.is_empty() {
+        true => ControlCommand::SetWeigher(weigher),
+        false => ControlCommand::ConfigureWeigher(ConfigureWeigher { weigher, config }),
+    };
     server.cluster.write_and_await_all_nodes(authorization, command).await?;
     run(server).await
+}
+
+/// Checks that the weigher can run in this cluster with this configuration.
+async fn check_weigher(
+    server: &NodeServer,
+    choice: WeigherChoice,
+    config: &WeigherConfig,
+) -> Result<(), Problem> {
+    let bad_request = |detail: String| Problem::new(Code::BadRequest, detail);
+    let config_bytes: usize = config.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if config_bytes > CONFIG_BYTES_MAX {
+        return Err(bad_request(format!(
+            "the weigher's config is too large: {config_bytes} bytes (the limit is {CONFIG_BYTES_MAX})"
+        )));
+    }
+    let is_v2 = match choice {
+        WeigherChoice::BuiltIn(_) => false,
+        WeigherChoice::Component(component) => {
+            server.guests.weigher(&component).await.map_err(|error| bad_request(error.to_string()))?.is_v2()
+        }
+    };
+    if is_v2 {
+        let is_reached = builds::wait_for_level(&server.cluster, features::LOAD_REPORTS).await;
+        return is_reached.map_err(|reason| {
+            Problem::new(Code::Refused, format!("cannot run a shard-weigher-v2: {reason}"))
+        });
+    }
+    if !config.is_empty() {
+        return Err(bad_request(format!(
+            "the weigher {choice} takes no config: only a component of the world shard-weigher-v2 does"
+        )));
+    }
+    Ok(())
 }
 
 fn trial(component: Digest) -> ComponentTrial {
@@ -101,31 +142,34 @@ fn trial(component: Digest) -> ComponentTrial {
 }
 
 /// Runs `choice`, or by default the configured weigher, on this node without changing the weights or the
-/// alarm.
+/// alarm. The configured weigher uses its stored configuration if `config` is empty.
 ///
 /// Fails with `bad-request` if there is no weigher or the component is not one, and with `refused` if the run
 /// fails.
 pub async fn dry_run(
     server: &NodeServer,
     choice: Option<WeigherChoice>,
+    config: &WeigherConfig,
 ) -> Result<Vec<ShardWeight>, Problem> {
     let view = server.cluster.view();
-    let configured_weigher =
-        view.weigher.as_ref().map(|weigher| WeigherChoice::from_digest(weigher.component));
-    let Some(choice) = choice.or(configured_weigher) else {
-        let detail = "no weigher is set: specify a weigher for the dry run";
-        return Err(Problem::new(Code::BadRequest, detail));
+    let (choice, config) = match (choice, &view.weigher) {
+        (Some(choice), _) => (choice, config),
+        (None, Some(current)) => (
+            WeigherChoice::from_digest(current.component),
+            if config.is_empty() { &current.config } else { config },
+        ),
+        (None, None) => {
+            let detail = "no weigher is set: specify a weigher for the dry run";
+            return Err(Problem::new(Code::BadRequest, detail));
+        }
     };
-    if let WeigherChoice::Component(component) = choice {
-        let ready = server.guests.prepare(&component, ComponentRole::Weigher).await;
-        ready.map_err(|error| Problem::new(Code::BadRequest, error.to_string()))?;
-    }
-    let (loads, weights) = with_timeout(weigh(server, &view, choice))
+    check_weigher(server, choice, config).await?;
+    let (loads, weights) = with_timeout(weigh(server, &view, choice, config))
         .await
         .map_err(|reason| Problem::new(Code::Refused, reason))?;
     let row = |(load, weight): (host::ShardLoad, u32)| ShardWeight {
-        load,
         owner: view.map.owner(ShardId(load.shard)),
+        load,
         weight,
     };
     Ok(loads.into_iter().zip(weights).map(row).collect())
@@ -168,12 +212,13 @@ pub async fn run_local(server: &NodeServer) -> Result<WeightsSummary, WeighError
         return Err(WeighError::Failed("no weigher is set: set one with `shardloom weigher set`".into()));
     };
     let component = weigher.component;
-    let result = with_timeout(weigh(server, &view, WeigherChoice::from_digest(component)))
+    let result = with_timeout(weigh(server, &view, WeigherChoice::from_digest(component), &weigher.config))
         .await
         .map(|(_, weights)| weights);
     // This runs every 30 seconds, so skip the write if the control log already has the same result.
+    let has_succeeded = weigher.last_run.is_some() && weigher.alarm.is_none();
     let command = match &result {
-        Ok(weights) if view.weights.as_deref() == Some(weights) && weigher.alarm.is_none() => {
+        Ok(weights) if has_succeeded && view.weights.as_deref() == Some(weights) => {
             return Ok(summarize(weights));
         }
         Err(reason) if weigher.alarm.as_ref() == Some(reason) => {
@@ -200,7 +245,7 @@ pub async fn run_local(server: &NodeServer) -> Result<WeightsSummary, WeighError
 /// Returns the state size of each shard in bytes, in shard order. `None` means that the owner did not report
 /// it.
 pub async fn state_sizes(server: &NodeServer, view: &View) -> Vec<Option<u64>> {
-    let (loads, reported_flags) = collect_loads(server, view).await;
+    let (loads, reported_flags) = input::collect_totals(server, view).await;
     loads
         .iter()
         .zip(reported_flags)
@@ -218,15 +263,23 @@ async fn weigh(
     server: &NodeServer,
     view: &View,
     choice: WeigherChoice,
+    config: &WeigherConfig,
 ) -> Result<(Vec<host::ShardLoad>, Vec<u32>), String> {
-    let (loads, reported_flags) = collect_loads(server, view).await;
-    let mut weights = match choice {
-        WeigherChoice::BuiltIn(weigher) => built_in::weigh(weigher, &loads),
+    let (loads, reported_flags, mut weights);
+    match choice {
+        WeigherChoice::BuiltIn(weigher) => {
+            (loads, reported_flags) = input::collect_totals(server, view).await;
+            weights = built_in::weigh(weigher, &loads);
+        }
         WeigherChoice::Component(component) => {
             let weigher = server.guests.weigher(&component).await.map_err(|error| error.to_string())?;
-            weigher.weigh(&loads).await.map_err(|error| error.to_string())?
+            (loads, reported_flags) = match weigher.is_v2() {
+                true => input::collect_reports(server, view).await,
+                false => input::collect_totals(server, view).await,
+            };
+            weights = weigher.weigh(&loads, config).await.map_err(|error| error.to_string())?;
         }
-    };
+    }
     for ((weight, load), reported_flags) in weights.iter_mut().zip(&loads).zip(reported_flags) {
         if !reported_flags {
             *weight = load.weight;
@@ -242,45 +295,4 @@ pub fn summarize(weights: &[u32]) -> WeightsSummary {
         max: weights.iter().copied().max().unwrap_or(0),
         sum: weights.iter().copied().map(u64::from).sum(),
     }
-}
-
-/// Returns the load of each shard, in order, and whether its owner reported it. An unreported shard has zero
-/// load and keeps its current weight.
-pub async fn collect_loads(server: &NodeServer, view: &View) -> (Vec<host::ShardLoad>, Vec<bool>) {
-    let weight = |shard: ShardId| {
-        view.weights.as_ref().and_then(|weights| weights.get(shard.index()).copied()).unwrap_or(1)
-    };
-    let mut loads: Vec<host::ShardLoad> = view
-        .map
-        .shards()
-        .map(|shard| host::ShardLoad {
-            shard: shard.0,
-            calls_per_second: 0.0,
-            busy_ms_per_second: 0.0,
-            state_bytes: 0,
-            queue_depth: 0,
-            weight: weight(shard),
-        })
-        .collect();
-    let mut reported_flags = vec![false; loads.len()];
-    let (nodes, local) = (view.live_nodes().collect(), || async { server.router.loads() });
-    let replies =
-        server.cluster.fan_out(nodes, TrafficClass::Control, rpc::Loads, LOADS_TIMEOUT, local).await;
-    for (node, reply) in replies {
-        let reply =
-            reply.inspect_err(|error| tracing::warn!(%node, %error, "failed to get shard loads from node"));
-        for load in reply.unwrap_or_default() {
-            // A lagging node may report a shard that it no longer owns.
-            if let Some(row) = loads.get_mut(load.shard.index())
-                && view.map.owner(load.shard) == Some(node)
-            {
-                row.calls_per_second = load.calls_per_second;
-                row.busy_ms_per_second = load.busy_ms_per_second;
-                row.queue_depth = load.queue_depth;
-                row.state_bytes = load.state_bytes;
-                reported_flags[load.shard.index()] = true;
-            }
-        }
-    }
-    (loads, reported_flags)
 }

@@ -9,7 +9,7 @@
 //! objects_left        the same, for undeployed workloads with object scope
 //! settings            cluster settings that differ from the defaults, in human-readable form
 //! secrets             the names of each workload's secrets, never their values
-//! weigher             the weigher component; or `built_in_weigher`, by name
+//! weigher             the weigher component, with its `weigher_config`; or `built_in_weigher`, by name
 //! components, shards  the files, each with its length and SHA-256 digest
 //! ```
 //!
@@ -60,6 +60,8 @@ pub(crate) struct BackupManifest {
     /// The weigher, if it is built in.
     #[serde(default)]
     pub(crate) built_in_weigher: Option<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) weigher_config: BTreeMap<String, String>,
     /// The component files of the workloads and the weigher.
     pub(crate) components: Vec<FileEntry>,
     /// One entry per shard, in order.
@@ -135,6 +137,7 @@ impl BackupManifest {
             secrets: BTreeMap::new(),
             weigher: None,
             built_in_weigher: None,
+            weigher_config: BTreeMap::new(),
             components: Vec::new(),
             shards: Vec::new(),
         }

@@ -123,7 +123,7 @@ pub(crate) fn write_backup(
     manifest.shards = sent_messages::remove_delivered(directory, &shards)?;
     manifest.secrets = secret_names(client, names.keys())?;
     manifest.add_workloads(names);
-    (manifest.weigher, manifest.built_in_weigher) = weigher(client)?;
+    add_weigher(client, &mut manifest)?;
     manifest.settings = settings(client)?;
     save_components(client, directory, &mut manifest)?;
     directory.finish(&manifest)?;
@@ -306,10 +306,12 @@ fn legacy_workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, 
     Ok(saved.collect())
 }
 
-/// Returns the weigher's digest or built-in name.
-fn weigher(client: &Client) -> anyhow::Result<(Option<Digest>, Option<String>)> {
+fn add_weigher(client: &Client, manifest: &mut BackupManifest) -> anyhow::Result<()> {
     let weigher = client.read(&weigher::SHOW)?.value;
-    Ok((weigher.component.map(|component| component.parse()).transpose()?, weigher.built_in))
+    manifest.weigher = weigher.component.map(|component| component.parse()).transpose()?;
+    manifest.built_in_weigher = weigher.built_in;
+    manifest.weigher_config = weigher.config;
+    Ok(())
 }
 
 /// Returns the settings that differ from their defaults.

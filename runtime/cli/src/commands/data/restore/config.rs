@@ -35,7 +35,8 @@ pub(crate) fn restore_config(client: &Client, manifest: &BackupManifest) -> anyh
     }
     let built_in = manifest.built_in_weigher.as_deref().filter(|_| manifest.weigher.is_none());
     let built_in = built_in.map(|name| name.parse().context("invalid weigher in the backup")).transpose()?;
-    let backup_weigher = Choice { component: manifest.weigher, built_in };
+    let backup_weigher =
+        Choice { component: manifest.weigher, built_in, config: manifest.weigher_config.clone() };
     if backup_weigher == Choice::default() {
         return Ok(config);
     }
@@ -49,7 +50,7 @@ pub(crate) fn restore_config(client: &Client, manifest: &BackupManifest) -> anyh
             config.weigher_error =
                 client.request(&weigher::SET, "", &(), &backup_weigher, LONG_TIMEOUT).err().map(Into::into);
         }
-        current if current == names => {}
+        current_names if current_names == names && current.config == backup_weigher.config => {}
         _ => config.skipped.push("kept this cluster's weigher; the backup has a different one".into()),
     }
     Ok(config)
