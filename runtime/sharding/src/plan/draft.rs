@@ -7,7 +7,7 @@ use super::peers::{NO_PEER, Peer, Peers};
 use super::weights::Weights;
 use crate::change::{Change, Replicas};
 use crate::ids::ShardId;
-use crate::map::{REPLICAS_MAX, ShardMap};
+use crate::map::{REPLICAS_MAX, ShardMap, Slot};
 
 /// Identifies a set of peers, regardless of their order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,8 +46,11 @@ impl ShardPlacement {
         }
     }
 
+    /// Whether the peer has a replica. `peer` must not be `NO_PEER`, which fills the unused slots.
+    #[inline]
     pub(super) fn has(&self, peer: Peer) -> bool {
-        self.replicas().contains(&peer)
+        debug_assert_ne!(peer, NO_PEER);
+        self.set.iter().fold(false, |has, other| has | (*other == peer))
     }
 
     /// Returns the placement without the replica on `peer`.
@@ -59,9 +62,12 @@ impl ShardPlacement {
 
     /// Whether both have the same owner, and the same replicas in any order.
     pub(super) fn is_equivalent(&self, other: &ShardPlacement) -> bool {
-        self.owner == other.owner
-            && self.count == other.count
-            && self.replicas().iter().all(|peer| other.has(*peer))
+        self.owner == other.owner && self.has_same_replicas(other)
+    }
+
+    #[inline]
+    pub(super) fn has_same_replicas(&self, other: &ShardPlacement) -> bool {
+        self.count == other.count && self.replicas().iter().all(|peer| other.has(*peer))
     }
 
     #[inline]
@@ -133,7 +139,7 @@ impl<'a> Draft<'a> {
         let mut owner_loads = vec![0; peers.len()];
         if weights.is_uniform() && replica_weights.is_uniform() {
             for (slot, row) in map.table().iter().enumerate() {
-                let peer = usize::from(peers.slot_peer(crate::map::Slot(slot as u16)));
+                let peer = usize::from(peers.slot_peer(Slot(slot as u16)));
                 if row.uses.held > 0 && peer < peers.len() {
                     replica_loads[peer] = u64::from(row.uses.held);
                     owner_loads[peer] = u64::from(row.uses.owned);
@@ -206,11 +212,9 @@ impl<'a> Draft<'a> {
     #[inline]
     pub(super) fn committed(&self, shard: u32) -> ShardPlacement {
         let row = &self.map.rows()[shard as usize];
-        let mut placement = ShardPlacement::with_owner(self.peers.slot_peer(row.owner));
-        for slot in row.slots() {
-            placement.add(self.peers.slot_peer(*slot));
-        }
-        placement
+        // Unused slots are `Slot::NONE`, which has no peer.
+        let set = row.replicas.map(|slot| self.peers.slot_peer(slot));
+        ShardPlacement { owner: self.peers.slot_peer(row.owner), set, count: row.replica_count }
     }
 
     /// Returns the shard's placement, including edits.
@@ -259,9 +263,11 @@ impl<'a> Draft<'a> {
     /// majority contains a replica that has it. Otherwise the missing replicas may hold the only copies, so
     /// none is replaced and no node can take over.
     pub(super) fn can_recover(&self, shard: u32) -> bool {
-        let committed = self.committed(shard);
-        let set = committed.replicas();
-        set.iter().filter(|peer| self.peers.is_reachable(**peer)).count() >= set.len() - set.len() / 2
+        let slots = self.map.rows()[shard as usize].slots();
+        let is_reachable = |slot: &&Slot| {
+            self.peers.slot_is_live(**slot) || self.peers.is_reachable(self.peers.slot_peer(**slot))
+        };
+        slots.iter().filter(is_reachable).count() >= slots.len() - slots.len() / 2
     }
 
     /// Returns the shards edited so far.

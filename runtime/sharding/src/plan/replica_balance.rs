@@ -138,31 +138,30 @@ impl ReplicaBalancer<'_, '_> {
             if !is_movable || !peers.is_live(from) || !loads.may_move_from(pass, from, weight) {
                 continue;
             }
-            let mut consider = |to: Peer, is_new_set: bool| {
-                let rank = (is_new_set, loads.ratio_with(to, weight), -loads.ratio_with(from, 0));
-                if best_candidate.is_none_or(|(best_rank, _, _)| rank < best_rank)
-                    && loads.may_move(pass, from, to, weight)
+            let is_allowed = |to: Peer| {
+                loads.may_move(pass, from, to, weight)
                     && !peers.shares_node(to, set)
                     && peers.keeps_owner(set, from, to)
                     && spread::gain(peers, set, from, to) >= 0
-                {
+            };
+            let may_shed = matches!(pass, BalancePass::Shed | BalancePass::Improve) && loads.is_overloaded(from);
+            let targets = if may_shed { peers.live() } else { underloaded };
+            let Some(first_target) = targets.iter().position(|to| is_allowed(*to)) else { continue };
+            let mut consider = |to: Peer, is_new_set: bool| {
+                let rank = (is_new_set, loads.ratio_with(to, weight), -loads.ratio_with(from, 0));
+                if best_candidate.is_none_or(|(best_rank, _, _)| rank < best_rank) && is_allowed(to) {
                     best_candidate = Some((rank, from, to));
                 }
             };
             let remaining = placement.without(from);
             for (to, set_weight) in self.sets.completions(remaining.replicas()) {
-                if peers.is_live(to)
-                    && (part != BundlePart::Whole || self.sets.may_merge(set_weight + weight))
-                {
+                if peers.is_live(to) && (part != BundlePart::Whole || self.sets.may_merge(set_weight + weight)) {
                     consider(to, false);
                 }
             }
-            let targets: &[Peer] = match (part, pass) {
-                (BundlePart::ToExistingSet, _) => &[],
-                (_, BalancePass::Shed | BalancePass::Improve) if loads.is_overloaded(from) => peers.live(),
-                _ => underloaded,
-            };
-            targets.iter().for_each(|to| consider(*to, true));
+            if part != BundlePart::ToExistingSet {
+                targets[first_target..].iter().for_each(|to| consider(*to, true));
+            }
         }
         best_candidate.map(|(_, from, to)| (from, to))
     }

@@ -24,6 +24,9 @@ const MERGED_BUNDLES_MAX: f64 = 1.25;
 /// The number of size classes by which bundles are ordered, up to a full bundle.
 const SIZE_CLASSES: f64 = 4.0;
 
+/// The size of the lookup cache, in entries per expected set. It keeps collisions rare.
+const CACHE_ENTRIES_PER_SET: usize = 8;
+
 /// Shards that have the same committed and planned replicas, and that move together if possible.
 pub(super) struct Bundle {
     /// The shards, heaviest first. Never empty.
@@ -65,8 +68,18 @@ impl<'a> ReplicaSets<'a> {
             peer_sets: vec![Vec::new(); draft.peers.len()],
             shard_sets: Vec::with_capacity(draft.shard_count() as usize),
         };
+        // Most of a plan's time would go into `id` without this cache, which is indexed by a hash of the set.
+        let mut cache = vec![u32::MAX; (CACHE_ENTRIES_PER_SET * set_count).next_power_of_two()];
+        let peer_hashes: Vec<usize> = (0..draft.peers.len() as u64).map(|peer| scramble(peer + 1) as usize).collect();
+        let mask = cache.len() - 1;
         for shard in 0..draft.shard_count() {
-            let id = index.id(draft.read(shard));
+            let placement = draft.read(shard);
+            let hash = placement.replicas().iter().fold(0, |hash, peer| hash ^ peer_hashes[usize::from(*peer)]);
+            let entry = &mut cache[hash & mask];
+            if !index.sets.get(*entry as usize).is_some_and(|set| set.placement.has_same_replicas(&placement)) {
+                *entry = index.id(placement);
+            }
+            let id = *entry;
             index.sets[id as usize].weight += weights.get(shard);
             index.shard_sets.push(id);
         }
@@ -89,17 +102,17 @@ impl<'a> ReplicaSets<'a> {
 
     /// Groups shards by their replicas, and cuts each group into bundles of about the full weight.
     pub(super) fn bundles(&self, draft: &Draft<'_>, shards: impl IntoIterator<Item = u32>) -> Vec<Bundle> {
-        let mut unmoved: Vec<Vec<u32>> = vec![Vec::new(); self.sets.len()];
-        let mut moved: BTreeMap<(u32, SetKey), Vec<u32>> = BTreeMap::new();
+        // For each set, its shards by their committed replicas. Most sets have only one such group.
+        let mut groups: Vec<Vec<(ShardPlacement, Vec<u32>)>> = vec![Vec::new(); self.sets.len()];
         for shard in shards {
-            let id = self.shard_sets[shard as usize];
-            match draft.new_replica_count(shard) {
-                0 => unmoved[id as usize].push(shard),
-                _ => moved.entry((id, draft.committed(shard).set_key())).or_default().push(shard),
+            let (groups, committed) = (&mut groups[self.shard_sets[shard as usize] as usize], draft.committed(shard));
+            match groups.iter_mut().find(|(placement, _)| placement.has_same_replicas(&committed)) {
+                Some((_, group)) => group.push(shard),
+                None => groups.push((committed, vec![shard])),
             }
         }
         let mut bundles = Vec::new();
-        for group in unmoved.into_iter().chain(moved.into_values()).filter(|group| !group.is_empty()) {
+        for (_, group) in groups.into_iter().flatten() {
             let group = self.weights.heaviest_first(group);
             let count = (self.weigh(&group) as f64 / self.bundle_weight).round() as usize;
             let count = count.clamp(1, group.len());
