@@ -144,7 +144,8 @@ impl ReplicaBalancer<'_, '_> {
                     && peers.keeps_owner(set, from, to)
                     && spread::gain(peers, set, from, to) >= 0
             };
-            let may_shed = matches!(pass, BalancePass::Shed | BalancePass::Improve) && loads.is_overloaded(from);
+            let may_shed =
+                matches!(pass, BalancePass::Shed | BalancePass::Improve) && loads.is_overloaded(from);
             let targets = if may_shed { peers.live() } else { underloaded };
             let Some(first_target) = targets.iter().position(|to| is_allowed(*to)) else { continue };
             let mut consider = |to: Peer, is_new_set: bool| {
@@ -155,7 +156,9 @@ impl ReplicaBalancer<'_, '_> {
             };
             let remaining = placement.without(from);
             for (to, set_weight) in self.sets.completions(remaining.replicas()) {
-                if peers.is_live(to) && (part != BundlePart::Whole || self.sets.may_merge(set_weight + weight)) {
+                if peers.is_live(to)
+                    && (part != BundlePart::Whole || self.sets.may_merge(set_weight + weight))
+                {
                     consider(to, false);
                 }
             }

@@ -70,13 +70,16 @@ impl<'a> ReplicaSets<'a> {
         };
         // Most of a plan's time would go into `id` without this cache, which is indexed by a hash of the set.
         let mut cache = vec![u32::MAX; (CACHE_ENTRIES_PER_SET * set_count).next_power_of_two()];
-        let peer_hashes: Vec<usize> = (0..draft.peers.len() as u64).map(|peer| scramble(peer + 1) as usize).collect();
+        let peer_hashes: Vec<usize> =
+            (0..draft.peers.len() as u64).map(|peer| scramble(peer + 1) as usize).collect();
         let mask = cache.len() - 1;
         for shard in 0..draft.shard_count() {
             let placement = draft.read(shard);
-            let hash = placement.replicas().iter().fold(0, |hash, peer| hash ^ peer_hashes[usize::from(*peer)]);
+            let hash =
+                placement.replicas().iter().fold(0, |hash, peer| hash ^ peer_hashes[usize::from(*peer)]);
             let entry = &mut cache[hash & mask];
-            if !index.sets.get(*entry as usize).is_some_and(|set| set.placement.has_same_replicas(&placement)) {
+            if !index.sets.get(*entry as usize).is_some_and(|set| set.placement.has_same_replicas(&placement))
+            {
                 *entry = index.id(placement);
             }
             let id = *entry;
@@ -105,7 +108,8 @@ impl<'a> ReplicaSets<'a> {
         // For each set, its shards by their committed replicas. Most sets have only one such group.
         let mut groups: Vec<Vec<(ShardPlacement, Vec<u32>)>> = vec![Vec::new(); self.sets.len()];
         for shard in shards {
-            let (groups, committed) = (&mut groups[self.shard_sets[shard as usize] as usize], draft.committed(shard));
+            let (groups, committed) =
+                (&mut groups[self.shard_sets[shard as usize] as usize], draft.committed(shard));
             match groups.iter_mut().find(|(placement, _)| placement.has_same_replicas(&committed)) {
                 Some((_, group)) => group.push(shard),
                 None => groups.push((committed, vec![shard])),

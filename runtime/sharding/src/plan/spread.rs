@@ -36,7 +36,8 @@ pub(super) fn spread(draft: &mut Draft<'_>, target_replicas: usize) {
 /// Whether a zone with a free live peer has at least two replicas fewer than the zone of a live replica.
 /// `zone_sizes` has the number of live peers in each zone.
 fn has_emptier_zone(peers: &Peers, zone_sizes: &[usize], set: &[Peer]) -> bool {
-    let shares_zone = |index: usize| set[..index].iter().any(|peer| peers.zone(*peer) == peers.zone(set[index]));
+    let shares_zone =
+        |index: usize| set[..index].iter().any(|peer| peers.zone(*peer) == peers.zone(set[index]));
     if !(1..set.len()).any(shares_zone) {
         return false;
     }

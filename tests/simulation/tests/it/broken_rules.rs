@@ -185,7 +185,8 @@ fn config_named(name: &str) -> ModelConfig {
 }
 
 /// Seeds that last exposed a rule for which few seeds fail. They are tried first.
-const KNOWN_SEEDS: [(Rule, u64); 2] = [(Rule::UnheardByQuorum, 518), (Rule::GrantWithQuorum, 349)];
+const KNOWN_SEEDS: [(Rule, u64); 3] =
+    [(Rule::UnheardByQuorum, 518), (Rule::GrantWithQuorum, 349), (Rule::SnapshotAtomic, 4_522)];
 
 fn first_failing_seed<T>(rule: Rule, run: impl Fn(u64) -> Result<T, Violation>) -> Option<String> {
     let known_seeds = KNOWN_SEEDS.iter().filter(|(known_rule, _)| *known_rule == rule).map(|(_, seed)| *seed);
