@@ -3,9 +3,10 @@
 use shardloom_control::admin_operations::{EndReason, Invocation};
 use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{
-    AdminStep, FirstStep, FunctionLock, RaiseLevel, RetainForBackup, StartConversion,
+    AdminStep, ConfigureWeigher, FirstStep, FunctionLock, RaiseLevel, RetainForBackup, SetWeigher,
+    StartConversion,
 };
-use shardloom_control::{ControlCommand, RestoreChange};
+use shardloom_control::{ControlCommand, RestoreChange, WeigherConfig};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_sharding::ids::NodeId;
@@ -78,4 +79,17 @@ fn snapshot_retains_function_locks() {
     control.function_locks.insert("w".into(), lock);
     let decoded_state = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap();
     assert_eq!(decoded_state.control.unwrap().function_lock("w"), Some(lock));
+}
+
+#[test]
+fn snapshot_retains_weigher_config() {
+    let mut state = level_9::applied();
+    let mut entries = commands(state.last.unwrap().index);
+    let config = WeigherConfig::from([("write-cost".into(), "5".into())]);
+    let entry =
+        ConfigureWeigher { weigher: SetWeigher { component: Digest([12; 32]) }, config: config.clone() };
+    entries.push(("configure-weigher", ControlCommand::ConfigureWeigher(entry)));
+    level_2::apply_and_encode(&mut state, entries);
+    let decoded_state = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap();
+    assert_eq!(decoded_state.control.unwrap().weigher_config, config);
 }

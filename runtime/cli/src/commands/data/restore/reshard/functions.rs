@@ -12,7 +12,9 @@ use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 
 use crate::commands::data::restore::steps::VerifiedBackup;
+use crate::commands::develop::build::{BuildPolicy, resolve_component};
 use crate::compiled_function::CompiledFunction;
+use crate::project::ProjectKind;
 
 /// The start of the option, as an operation records it.
 pub(crate) const FUNCTION_OPTION: &str = "--shard-function=";
@@ -49,7 +51,8 @@ impl FunctionOverride {
     pub(super) fn read(&self) -> anyhow::Result<Option<Vec<u8>>> {
         let Some(file) = &self.file else { return Ok(None) };
         let context = || format!("cannot read the shard function {}", file.display());
-        ensure!(file.metadata().with_context(context)?.is_file(), "{}: it is not a file", context());
+        let file = resolve_component(file, ProjectKind::ShardFunction, BuildPolicy::IfNeeded)?;
+        ensure!(file.is_file(), "{}: it is not a file", context());
         std::fs::read(file).map(Some).with_context(context)
     }
 }
