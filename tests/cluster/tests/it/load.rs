@@ -143,18 +143,21 @@ fn weigher_config_survives_restart_and_backup() {
 #[test]
 fn planner_uses_the_weights_that_are_shown() {
     with_cluster(ClusterOptions::new(1), |cluster| {
+        cluster.deploy("kv", "docs", &[])?;
+        cluster.call(0, "docs", "large", "put", &[7; 40 << 10])?.ensure_ok()?;
+        let by_size = artefacts::guest("by-state-size")?.display().to_string();
         // Repeating a weigher gives the same weights as before.
-        for step in
-            ["by-load", "by-load", "unset", "by-load", "uniform", "uniform", "by-load", "unset", "unset"]
-        {
+        for step in ["size", "size", "unset", "size", "uniform", "uniform", "size", "unset", "unset"] {
             match step {
-                "unset" => cluster.cli(&["weigher", "unset"])?,
-                name => cluster.cli(&["weigher", "set", "--built-in", name])?,
+                "size" => cluster.cli(&["weigher", "set", &by_size])?,
+                "uniform" => cluster.cli(&["weigher", "set", "--built-in", "uniform"])?,
+                _ => cluster.cli(&["weigher", "unset"])?,
             };
             let weigher = cli_json(cluster, &["weigher", "show"])?;
             ensure!(weigher["last_run"].is_null() == (step == "unset"), "after {step}: {weigher}");
             cluster.wait("the planner's weights", SAMPLE_TIMEOUT, |cluster| {
                 let shown: u64 = cluster.shards(0)?.iter().map(|shard| u64::from(shard.weight)).sum();
+                ensure!(shown == 64 + u64::from(step == "size"), "after {step}: {shown}");
                 let plan = cli_json(cluster, &["plan"])?;
                 ensure!(plan["nodes"][0]["before"]["owned_weight"] == shown, "after {step}: {shown}, {plan}");
                 Ok(())
