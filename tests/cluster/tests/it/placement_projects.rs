@@ -41,7 +41,7 @@ fn expect_error(cluster: &Cluster, args: &[&str], expected: &str) -> Result<()> 
 fn manifest_names_shard_function() {
     with_cluster(ClusterOptions::new(1), |cluster| {
         create_workload(cluster, "../function.wasm")?;
-        expect_error(cluster, &["deploy", "words"], "cannot open the shard function words/../function.wasm")?;
+        expect_error(cluster, &["deploy", "words"], "cannot read the shard function words/../function.wasm")?;
         // The flag takes precedence.
         let function = artefacts::guest("by-tenant")?.display().to_string();
         run_ok(cluster, &["deploy", "words", "--name", "flagged", "--shard-function", &function])?;

@@ -23,7 +23,7 @@ pub(crate) fn resolve_component(
     kind: ProjectKind,
     policy: BuildPolicy,
 ) -> anyhow::Result<PathBuf> {
-    let metadata = path.metadata().with_context(|| format!("cannot open the {kind} {}", path.display()))?;
+    let metadata = path.metadata().with_context(|| format!("cannot read the {kind} {}", path.display()))?;
     if !metadata.is_dir() {
         return Ok(path.to_owned());
     }
