@@ -24,7 +24,7 @@ pub struct HostOptions {
     pub shard_function_start_fuel: u64,
     /// Warm instances retained per shard function. Additional concurrent callers create their own.
     pub shard_function_instances: usize,
-    /// Fuel for one run of a weigher.
+    /// Fuel for one run of a weigher. A run with a large input gets more.
     pub weigher_fuel: u64,
 }
 

@@ -30,9 +30,10 @@ pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreLimiter>> 
     Ok(linker)
 }
 
-/// Creates a store with the given fuel and a workload's default memory limits.
-pub(crate) fn store(engine: &Engine, fuel: u64) -> wasmtime::Result<PureStore> {
-    let limits = Limits::default();
+/// Creates a store with the given fuel and a workload's default limits, but at least `memory_bytes_min`.
+pub(crate) fn store(engine: &Engine, fuel: u64, memory_bytes_min: u64) -> wasmtime::Result<PureStore> {
+    let mut limits = Limits::default();
+    limits.memory_bytes = limits.memory_bytes.max(memory_bytes_min);
     let mut store = Store::new(engine, StoreLimiter::new(&limits));
     store.limiter(|limiter| limiter);
     store.set_fuel(fuel)?;

@@ -189,7 +189,7 @@ impl ShardFunction {
 
     fn instantiate(&self) -> Result<ShardFunctionInstance, ShardFunctionError> {
         let engine = self.0.pre.engine();
-        let mut store = pure::store(engine, self.0.start_fuel)
+        let mut store = pure::store(engine, self.0.start_fuel, 0)
             .map_err(|error| ShardFunctionError::Trap(error.to_string()))?;
         match self.0.pre.instantiate(&mut store) {
             Ok(exports) => Ok(ShardFunctionInstance { store, exports }),

@@ -19,6 +19,12 @@ use crate::world::WEIGH_SHARDS;
 /// The fuel after which a weigher yields its thread, which is about a millisecond's worth.
 const YIELD_FUEL: u64 = 500_000;
 
+/// The fuel that a run gets at least for each shard and workload in its input. The TypeScript and Python
+/// templates need up to 45,000, mostly to receive the input.
+const FUEL_PER_REPORT: u64 = 100_000;
+/// Likewise for memory, in bytes. Those templates need about a quarter of this.
+const MEMORY_BYTES_PER_REPORT: u64 = 2 << 10;
+
 /// A linked weigher. Cheap to clone.
 #[derive(Clone)]
 pub struct Weigher {
@@ -135,12 +141,14 @@ impl Weigher {
         loads: &[ShardLoad],
         config: &BTreeMap<String, String>,
     ) -> Result<Vec<u32>, WeigherError> {
-        let mut store = pure::store(&self.engine, self.fuel)
+        let reports: u64 = loads.iter().map(|load| 1 + load.workloads.len() as u64).sum();
+        let fuel = self.fuel.max(reports * FUEL_PER_REPORT);
+        let mut store = pure::store(&self.engine, fuel, reports * MEMORY_BYTES_PER_REPORT)
             .and_then(|mut store| store.fuel_async_yield_interval(Some(YIELD_FUEL)).map(|()| store))
             .map_err(|error| WeigherError::Trap(error.to_string()))?;
         let weights = match self.call(&mut store, loads, config).await {
             Ok(result) => result.map_err(rejected)?,
-            Err(error) => return Err(self.classify_error(&error, store.data())),
+            Err(error) => return Err(Self::classify_error(&error, store.data(), fuel)),
         };
         if weights.len() != loads.len() {
             return Err(WeigherError::Length { weights: weights.len(), shards: loads.len() });
@@ -170,9 +178,9 @@ impl Weigher {
         }
     }
 
-    fn classify_error(&self, error: &wasmtime::Error, limiter: &StoreLimiter) -> WeigherError {
+    fn classify_error(error: &wasmtime::Error, limiter: &StoreLimiter, fuel: u64) -> WeigherError {
         match PureComponentError::from_error(error, limiter) {
-            PureComponentError::Fuel => WeigherError::Fuel(self.fuel),
+            PureComponentError::Fuel => WeigherError::Fuel(fuel),
             PureComponentError::Limit(hit) => WeigherError::Limit(hit),
             PureComponentError::Trap(text) => WeigherError::Trap(text),
         }

@@ -17,3 +17,11 @@ async fn weights_follow_only_state_size() {
         Ok(vec![1, 1, 2, 2, 3, 17, 4_097, 1_000_000_000])
     );
 }
+
+#[tokio::test]
+async fn limits_grow_with_the_input() {
+    let fixture = Fixture::with_options(|options| options.weigher_fuel = 1);
+    let weigher = fixture.host.weigher(&fixture.load_component("by-state-size").await).await.unwrap();
+    let loads: Vec<ShardLoad> = (0..65_536).map(|shard| load(shard, 0.0)).collect();
+    assert_eq!(weigher.weigh(&loads, &Default::default()).await, Ok(vec![1; 65_536]));
+}
