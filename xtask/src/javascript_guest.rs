@@ -45,6 +45,7 @@ pub(crate) fn build(module: &Path, out: &Path) -> Result<BuildStatus> {
 
 /// Runs `npm ci` in a package, unless its `node_modules` is newer than its lock file.
 pub(crate) fn install_packages(package: &Path) -> Result<()> {
+    let _guard = crate::parallel::lock_installation();
     // npm writes this file last.
     let lock_file = package.join("node_modules/.package-lock.json");
     if guest_build::is_newer(&lock_file, &[package.join("package-lock.json")]) {

@@ -60,6 +60,7 @@ fn has_pip() -> bool {
 
 /// Installs the compiler if it is missing, and returns its directory.
 fn compiler() -> Result<PathBuf> {
+    let _guard = crate::parallel::lock_installation();
     let compiler = tools()?.join("componentize-py");
     if !compiler.join("bin/componentize-py").exists() {
         install(&[COMPONENTIZE_PY], &compiler)?;

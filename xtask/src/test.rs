@@ -10,8 +10,8 @@ use clap::Args;
 use shardloom_harness::artefacts;
 
 use crate::{
-    c_guest, conformance, dashboard, debian, go_guest, guests, nextest, package_checks, parallel,
-    python_guest, step, wasm_target,
+    c_guest, conformance, dashboard, debian, go_guest, guests, javascript_guest, nextest, package_checks,
+    parallel, python_guest, step, wasm_target,
 };
 
 /// The guest SDK and its conformance guest. They are outside the workspace, because guest authors copy them.
@@ -160,6 +160,8 @@ fn test_other_languages(include_all: bool) -> Result<()> {
         eprintln!("the tests in Python and Go are skipped: python3 is not installed");
     }
     if wasm_target::succeeds(Command::new("npm").arg("--version")) {
+        // The examples use the SDK's TypeScript compiler and bundler.
+        javascript_guest::install_packages(&sdk.join("javascript"))?;
         let quick = ["client-javascript", "../examples/board", "../examples/booking"];
         for directory in quick.into_iter().chain(include_all.then_some("javascript")) {
             let mut tests = test_command("npm");
