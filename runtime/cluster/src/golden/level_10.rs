@@ -3,10 +3,10 @@
 use shardloom_control::admin_operations::{EndReason, Invocation};
 use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{
-    AdminStep, ConfigureWeigher, FirstStep, FunctionLock, RaiseLevel, RetainForBackup, SetWeigher,
-    StartConversion,
+    AdminStep, ChangeVersion, ConfigureWeigher, FirstStep, FunctionLock, RaiseLevel, ReplaceFunction,
+    RetainForBackup, SetWeigher, StartConversion,
 };
-use shardloom_control::{ControlCommand, RestoreChange, WeigherConfig};
+use shardloom_control::{ControlCommand, RestoreChange, VersionChange, WeigherConfig};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_sharding::ids::NodeId;
@@ -16,6 +16,12 @@ use crate::raft::SnapshotStore;
 
 /// One name and its bytes per line.
 const LEVEL_10: &str = include_str!("../level-10.golden");
+
+const CANDIDATE: Option<Digest> = Some(Digest([11; 32]));
+
+fn weigher_config() -> WeigherConfig {
+    WeigherConfig::from([("write-cost".into(), "5".into())])
+}
 
 /// Returns entries that follow those of level 9, the last of which started a restore at index `restore`.
 fn commands(restore: u64) -> Vec<(&'static str, ControlCommand)> {
@@ -30,6 +36,10 @@ fn commands(restore: u64) -> Vec<(&'static str, ControlCommand)> {
     let names = |name: &str| [(name.to_owned(), SavedWorkloadState::Rows)].into();
     let digest = Digest([10; 32]);
     let partial = RestoreChange::BeginPartial { backup: digest, names: names("u"), undeployed_after: None };
+    let weigher =
+        ConfigureWeigher { weigher: SetWeigher { component: Digest([12; 32]) }, config: weigher_config() };
+    let change = VersionChange::RollBack { to: None };
+    let rollback = ControlCommand::ChangeVersion(ChangeVersion { name: "o".into(), base: 1, change });
     vec![
         ("raise-level", ControlCommand::RaiseLevel(raise)),
         ("end-adopted-restore", ControlCommand::Restore(Box::new(RestoreChange::End { restore }))),
@@ -45,6 +55,12 @@ fn commands(restore: u64) -> Vec<(&'static str, ControlCommand)> {
             "restore-converted",
             AdminStep::RestoreConverted { operation: restore + 10, backup: digest, names: names("v") }.into(),
         ),
+        ("configure-weigher", ControlCommand::ConfigureWeigher(weigher)),
+        (
+            "lock-function",
+            ReplaceFunction::Lock { name: "o".into(), candidate: CANDIDATE, until: 900 }.into(),
+        ),
+        ("commit-stale-lock", ReplaceFunction::Commit { lock: restore, change: Box::new(rollback) }.into()),
     ]
 }
 
@@ -54,7 +70,11 @@ fn level_10_encoding_is_stable() {
     let restore = state.last.unwrap().index;
     let encodings = level_2::apply_and_encode(&mut state, commands(restore));
     let decoded_state = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap();
-    let table = decoded_state.control.unwrap().admin_operations;
+    let control = decoded_state.control.unwrap();
+    assert_eq!(control.weigher_config, weigher_config());
+    let lock = FunctionLock { index: restore + 13, candidate: CANDIDATE, until: 900 };
+    assert_eq!(control.function_lock("o"), Some(lock));
+    let table = control.admin_operations;
     let endings: Vec<EndReason> = table.ended().map(|record| record.ending).collect();
     let expected = [
         EndReason::Completed,
@@ -66,30 +86,4 @@ fn level_10_encoding_is_stable() {
     assert_eq!(endings, expected);
     assert_eq!(table.get(restore + 10).unwrap().restore(), Some(restore + 11));
     assert_golden(LEVEL_10, &encodings);
-}
-
-#[test]
-fn snapshot_retains_function_locks() {
-    let mut state = level_9::applied();
-    let restore = state.last.unwrap().index;
-    level_2::apply_and_encode(&mut state, commands(restore));
-    let lock = FunctionLock { index: restore, candidate: Some(Digest([11; 32])), until: 900 };
-    let control = state.control.as_mut().unwrap();
-    control.movable.insert("w".into(), restore);
-    control.function_locks.insert("w".into(), lock);
-    let decoded_state = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap();
-    assert_eq!(decoded_state.control.unwrap().function_lock("w"), Some(lock));
-}
-
-#[test]
-fn snapshot_retains_weigher_config() {
-    let mut state = level_9::applied();
-    let mut entries = commands(state.last.unwrap().index);
-    let config = WeigherConfig::from([("write-cost".into(), "5".into())]);
-    let entry =
-        ConfigureWeigher { weigher: SetWeigher { component: Digest([12; 32]) }, config: config.clone() };
-    entries.push(("configure-weigher", ControlCommand::ConfigureWeigher(entry)));
-    level_2::apply_and_encode(&mut state, entries);
-    let decoded_state = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap();
-    assert_eq!(decoded_state.control.unwrap().weigher_config, config);
 }
