@@ -123,6 +123,8 @@ pub struct ClusterOptions {
     pub timing: Timing,
     /// The timing of the Raft group.
     pub raft: RaftTiming,
+    /// How long a connection to a peer may go without a packet.
+    pub peer_idle: Duration,
     /// The timing of gossip.
     pub gossip: GossipTiming,
     /// The limits of the write-ahead log.
@@ -135,6 +137,8 @@ pub struct ClusterOptions {
     pub size_reports: SizeReports,
 }
 
+/// The number of keep-alives within a connection's idle timeout. All but one may be lost.
+const KEEP_ALIVES_PER_TIMEOUT: u32 = 4;
 /// Maximum number of peer messages queued for the shell. Beyond that, their streams are not read.
 const INCOMING_MAX: usize = 1_024;
 /// The deviation of a node's weight from its share that starts rebalancing, in percent. Used until the leader
@@ -180,7 +184,12 @@ pub async fn start_with(options: ClusterOptions, state: StateOptions) -> Result<
         bootstrap::check_address_unclaimed(options.listen_peer, options.bootstrap_listen_time).await?;
     }
     let secret = storage.identity.endpoint_secret()?;
-    let net = PeerNet::bind_with_secret(options.listen_peer, secret, PeerOptions::default())?;
+    let peer_options = PeerOptions {
+        idle_max: options.peer_idle,
+        keep_alive: options.peer_idle / KEEP_ALIVES_PER_TIMEOUT,
+        ..PeerOptions::default()
+    };
+    let net = PeerNet::bind_with_secret(options.listen_peer, secret, peer_options)?;
     let assemble_result = assemble(&options, state, storage, net.clone(), first).await;
     if assemble_result.is_err() {
         net.close().await;

@@ -40,6 +40,9 @@ pub(crate) struct FormationBench {
     /// How often a node is killed, and how often the leader is.
     #[arg(long, default_value_t = 3)]
     runs: usize,
+    /// Override a setting on every node, such as `timings.peer_idle_ms=60000`. Can be repeated.
+    #[arg(long, value_name = "SECTION.NAME=VALUE")]
+    set: Vec<String>,
     /// Print one JSON value.
     #[arg(long)]
     json: bool,
@@ -56,8 +59,9 @@ impl FormationBench {
     pub(crate) fn run(self) -> Result<()> {
         prepare()?;
         let nodes = usize::from(self.nodes);
+        let flags = self.set.iter().map(|setting| format!("--set={setting}")).collect();
         let mut cluster =
-            Cluster::start_with(ClusterOptions { shards: self.shards, ..ClusterOptions::new(1)? })?;
+            Cluster::start_with(ClusterOptions { shards: self.shards, flags, ..ClusterOptions::new(1)? })?;
         // Repeated kills must not quarantine a node.
         cluster.cli(&["settings", "set", "flap_limit=0"])?;
         let first_epoch = cluster.status(0)?.epoch;

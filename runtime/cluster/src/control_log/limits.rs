@@ -31,7 +31,11 @@ pub const STATE_BYTES_CEILING: u64 = shardloom_store::db::LARGE_BYTES_MAX as u64
 /// The size limit for such a cluster, in bytes, with headroom for a full audit log.
 const LEGACY_STATE_BYTES_MAX: u64 = 56 << 20;
 /// The minimum interval between two measurements for metrics and warnings. Each walks the whole state.
-const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
+const MEASURE_INTERVAL_MIN: Duration = Duration::from_secs(2);
+/// The maximum interval, which limits how far the metrics lag.
+const MEASURE_INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// Within those limits, the interval is this many times the duration of the last measurement.
+const MEASURE_INTERVAL_FACTOR: u32 = 1_000;
 
 /// Limits on the control state. The leader's values apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -192,7 +196,7 @@ impl Quota {
         .await
     }
 
-    /// Returns the current usage. The size lags by a few seconds at most.
+    /// Returns the current usage. The size lags by ten seconds at most.
     pub fn usage(&self) -> ControlUsage {
         let applied = self.applied.read();
         ControlUsage {
@@ -206,13 +210,14 @@ impl Quota {
     pub(crate) async fn measure(self: Arc<Self>) -> Result<(), ClusterError> {
         let mut index = self.applied.index();
         loop {
-            let applied = self.applied.clone();
+            let (applied, started) = (self.applied.clone(), tokio::time::Instant::now());
             let bytes = blocking(move || {
                 let state = applied.read().control.clone();
                 state.as_ref().map_or(0, SnapshotStore::state_bytes)
             });
             self.state_bytes.store(bytes.await, Ordering::Relaxed);
-            tokio::time::sleep(MEASURE_INTERVAL).await;
+            let interval = started.elapsed() * MEASURE_INTERVAL_FACTOR;
+            tokio::time::sleep(interval.clamp(MEASURE_INTERVAL_MIN, MEASURE_INTERVAL_MAX)).await;
             if index.changed().await.is_err() {
                 return Ok(());
             }

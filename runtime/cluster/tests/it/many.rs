@@ -110,6 +110,7 @@ impl SharedRuntimeCluster {
             bootstrap_listen_time: Duration::ZERO,
             timing: Timing::DEFAULT,
             raft: RaftTiming::default(),
+            peer_idle: shardloom_transport::PeerOptions::default().idle_max,
             gossip: GossipTiming::default(),
             // Many nodes share one disk here, so large segments would only fill it with zeros.
             wal: WalOptions { segment_bytes: 4 << 20, queue_bytes_max: 1 << 20, cache_bytes_max: 1 << 20 },

@@ -238,6 +238,7 @@ impl TestCluster {
             raft: self.raft.clone(),
             limits: self.limits,
             size_reports: SizeReports::Optional,
+            peer_idle: shardloom_transport::PeerOptions::default().idle_max,
             gossip: GossipTiming::default(),
             wal: WalOptions::default(),
             space: SpaceWatermarks { low_bytes: 0, high_bytes: 0 },

@@ -191,6 +191,9 @@ pub struct Timings {
     pub election_min_ms: u64,
     /// Maximum time without a leader before a voter starts an election.
     pub election_max_ms: u64,
+    /// Time without a packet after which a connection to another node is closed. An idle connection sends
+    /// four keep-alives in this time.
+    pub peer_idle_ms: u64,
     pub gossip_ms: u64,
     /// Time that a node with --bootstrap and a new disk listens for another cluster that expects a member at
     /// its address. Matches the longest delay between a peer's connection attempts. Skipped on loopback,
@@ -225,6 +228,7 @@ impl Default for Timings {
             heartbeat_ms: 100,
             election_min_ms: 300,
             election_max_ms: 500,
+            peer_idle_ms: 4_000,
             gossip_ms: 1_000,
             bootstrap_listen_ms: 5_000,
             join_retry_min_ms: 1_000,
@@ -261,6 +265,7 @@ impl Timings {
         check_range("timings.ack_wait_ms", self.ack_wait_ms, 10, 60_000)?;
         check_range("timings.hold_ms", self.hold_ms, 0, 10_000)?;
         check_range("timings.heartbeat_ms", self.heartbeat_ms, 10, 10_000)?;
+        check_range("timings.peer_idle_ms", self.peer_idle_ms, 1_000, 600_000)?;
         check_range("timings.gossip_ms", self.gossip_ms, 20, 60_000)?;
         check_range("timings.token_ms", self.token_ms, 1, 86_400_000)?;
         if self.election_min_ms < 2 * self.heartbeat_ms {

@@ -314,6 +314,7 @@ async fn start_cluster(config: &NodeConfig) -> anyhow::Result<(Cluster, Option<D
             election_max_ms: timings.election_max_ms,
             ..RaftTiming::default()
         },
+        peer_idle: ms(timings.peer_idle_ms),
         gossip: GossipTiming { interval: ms(timings.gossip_ms), ..GossipTiming::default() },
         wal: WalOptions::default(),
         space: SpaceWatermarks {

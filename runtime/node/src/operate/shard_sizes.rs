@@ -13,18 +13,22 @@ use crate::view::View;
 
 /// Interval between collections. It limits how long a growing shard can still count as small.
 const COLLECT_INTERVAL: Duration = Duration::from_secs(10);
-/// Interval between collections while a new leader lacks sizes, and therefore balances no replicas.
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// Initial backoff while a new leader lacks sizes, and therefore balances no replicas. It doubles, because
+/// every collection costs all nodes CPU time, and sizes are often missing because nodes are overloaded.
+const RETRY_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
 /// Runs until the server shuts down.
 pub async fn report_periodically(server: &NodeServer) {
+    let mut backoff = RETRY_INTERVAL_MIN;
     loop {
         let view = server.cluster.view();
         let is_leader = view.leader == Some(view.this_node);
         if is_leader && !server.cluster.report_sizes(collect(server, &view).await).await {
-            sleep(RETRY_INTERVAL).await;
+            sleep(backoff).await;
+            backoff = (2 * backoff).min(COLLECT_INTERVAL);
             continue;
         }
+        backoff = RETRY_INTERVAL_MIN;
         let leadership = (view.leader, view.term);
         drop(view);
         let has_new_leader = |view: &View| (view.leader, view.term) != leadership;

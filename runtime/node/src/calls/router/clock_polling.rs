@@ -20,6 +20,8 @@ use crate::cluster::peers::decode_reply;
 
 /// The age at which an idle peer is polled. The allowance for clock drift is 100 ms by then.
 const POLL_AGE: Duration = Duration::from_secs(5);
+/// A large cluster polls at a greater age, this much per member, so that a node's rate of polls is constant.
+const POLL_AGE_PER_MEMBER: Duration = Duration::from_millis(500);
 /// The timeout of a poll, and the longest interval between two checks for old readings.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The shortest interval between two checks: the view may change many times per second.
@@ -71,7 +73,8 @@ impl Relays {
         }
         let clocks = &mut self.peers().clocks;
         clocks.retain(|node| view.members.contains_key(node));
-        let is_due = |node: &NodeId| clocks.get(*node).is_none_or(|clock| clock.age(now) >= POLL_AGE);
+        let poll_age = POLL_AGE.max(POLL_AGE_PER_MEMBER * view.members.len() as u32);
+        let is_due = |node: &NodeId| clocks.get(*node).is_none_or(|clock| clock.age(now) >= poll_age);
         view.live_nodes().filter(|node| *node != view.this_node).filter(is_due).collect()
     }
 }

@@ -89,6 +89,7 @@ impl TestNode {
                 election_max_ms: timings.election_max_ms,
                 ..RaftTiming::default()
             },
+            peer_idle: shardloom_transport::PeerOptions::default().idle_max,
             gossip: GossipTiming::default(),
             wal: WalOptions::default(),
             space: SpaceWatermarks { low_bytes: 0, high_bytes: 0 },
