@@ -5,12 +5,13 @@ use std::panic::resume_unwind;
 use std::pin::Pin;
 use std::sync::LazyLock;
 use std::task::Poll;
+use std::time::Duration;
 
 use rustix::process::setpriority_process;
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::cpu_time::CpuClock;
+use crate::cpu_time::{CpuClock, charge_delegated, meter_cpu};
 use crate::scheduler::parallelism;
 
 /// The nice value of the threads. Under contention they get a tenth of a CPU, which is enough to release
@@ -51,8 +52,16 @@ pub(crate) async fn run<T: Send + 'static>(
         return output;
     }
     let Some(threads) = &*THREADS else { return call.await };
-    match AbortOnDropHandle::new(threads.spawn(call)).await {
-        Ok(output) => output,
+    let metered_call = async move {
+        let mut cpu = Duration::ZERO;
+        let output = meter_cpu(call.as_mut(), |used| cpu += used).await;
+        (output, cpu)
+    };
+    match AbortOnDropHandle::new(threads.spawn(metered_call)).await {
+        Ok((output, cpu)) => {
+            charge_delegated(cpu);
+            output
+        }
         // The runtime is never shut down, so the task must have panicked.
         Err(error) => resume_unwind(error.into_panic()),
     }

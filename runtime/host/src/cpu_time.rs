@@ -8,6 +8,7 @@
 //! thread. Time used by other tasks must not be charged to it, so calls are polled through
 //! [`CpuClock::measure`], which tracks when the call is on a thread.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -163,15 +164,27 @@ impl CpuClock {
     }
 }
 
-/// Awaits `future`, and passes the CPU time of each poll to `record`. Waiting and other tasks do not count.
+thread_local! {
+    /// The total CPU time that other threads have used on behalf of this thread's futures.
+    static DELEGATED_NS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Adds CPU time that another thread has used to the poll that is running on this thread.
+pub(crate) fn charge_delegated(cpu: Duration) {
+    DELEGATED_NS.set(DELEGATED_NS.get().saturating_add(u64::try_from(cpu.as_nanos()).unwrap_or(u64::MAX)));
+}
+
+/// Awaits `future`, and passes the CPU time of each poll to `record`. Waiting and other tasks do not count,
+/// but a call that moves to the background threads does.
 pub fn meter_cpu<F: Future>(
     mut future: Pin<&mut F>,
     mut record: impl FnMut(Duration),
 ) -> impl Future<Output = F::Output> {
     poll_fn(move |context| {
-        let start_ns = thread_time_ns();
+        let charged_ns = || thread_time_ns().saturating_add(DELEGATED_NS.get());
+        let start_ns = charged_ns();
         let poll_result = future.as_mut().poll(context);
-        record(Duration::from_nanos(thread_time_ns().saturating_sub(start_ns)));
+        record(Duration::from_nanos(charged_ns().saturating_sub(start_ns)));
         poll_result
     })
 }
@@ -256,6 +269,21 @@ mod tests {
         assert!(poll(&mut call).is_ready());
         drop(call);
         assert!((RUN_MAX / 5..RUN_MAX).contains(&cpu), "{cpu:?}");
+    }
+
+    #[tokio::test]
+    async fn meter_follows_call_to_background_threads() {
+        let clock = CpuClock::default();
+        clock.0.cpu_bound.store(true, Ordering::Relaxed);
+        let call = Box::pin(async {
+            tokio::task::yield_now().await;
+            burn(RUN_MAX);
+            std::thread::current().id()
+        });
+        let mut cpu = Duration::ZERO;
+        let thread = meter_cpu(pin!(crate::background::run(clock, call)), |used| cpu += used).await;
+        assert_ne!(thread, std::thread::current().id());
+        assert!((RUN_MAX..2 * RUN_MAX).contains(&cpu), "{cpu:?}");
     }
 
     #[test]
