@@ -17,6 +17,20 @@ async fn set_weigher(cluster: &TestCluster, node: usize, name: &str) -> crate::c
     client.admin("POST", "/v1/admin/weigher", choice.as_bytes()).await
 }
 
+/// Checks that the faulty weigher cannot replace the current one. Then runs it as if it had worked at first.
+async fn run_faulty_weigher(cluster: &TestCluster) -> crate::client::Reply {
+    let before = get_weigher(cluster).await;
+    let rejection = set_weigher(cluster, 1, "faulty-weigher").await.problem(409, "refused", "no");
+    assert!(rejection["detail"].to_string().contains("was not replaced"), "{rejection}");
+    assert_eq!(get_weigher(cluster).await["component"], before["component"]);
+    let digest = json!(cluster.client(1).upload(&guest("faulty-weigher")).await);
+    let component: Digest = digest.as_str().unwrap().parse().unwrap();
+    cluster.write(ControlCommand::SetWeigher(SetWeigher { component })).await;
+    let is_set = |node| cluster.view(node).weigher.as_ref().is_some_and(|set| set.component == component);
+    until("the weigher is set everywhere", || (0..2).all(is_set)).await;
+    cluster.client(1).admin("POST", "/v1/admin/weigher/run", b"").await
+}
+
 async fn get_weigher(cluster: &TestCluster) -> Value {
     cluster.client(1).admin("GET", "/v1/admin/weigher", b"").await.json()
 }
@@ -69,7 +83,7 @@ async fn failing_weigher_raises_alarm() {
         TestCluster::start_with_setup(2, ClusterSetup { shards: 4, ..ClusterSetup::default() }).await;
     assert_eq!(set_weigher(&cluster, 0, "by-busy-time").await.status, 200);
     let initial_weights = weights(&cluster, 0);
-    let reply = set_weigher(&cluster, 1, "faulty-weigher").await;
+    let reply = run_faulty_weigher(&cluster).await;
     let detail = reply.problem(409, "refused", "no")["detail"].as_str().unwrap().to_owned();
     assert!(detail.contains("four is too many"), "{detail}");
     until("the alarm is known everywhere", || {
@@ -90,7 +104,7 @@ async fn out_of_range_weights_are_rejected() {
         TestCluster::start_with_setup(2, ClusterSetup { shards: 5, ..ClusterSetup::default() }).await;
     assert_eq!(set_weigher(&cluster, 0, "by-busy-time").await.status, 200);
     let initial_weights = weights(&cluster, 0);
-    let reply = set_weigher(&cluster, 1, "faulty-weigher").await;
+    let reply = run_faulty_weigher(&cluster).await;
     let detail = reply.problem(409, "refused", "no")["detail"].as_str().unwrap().to_owned();
     assert!(detail.contains("weight 4294967295 for shard 0"), "{detail}");
     until("the alarm is known everywhere", || {

@@ -166,3 +166,23 @@ fn planner_uses_the_weights_that_are_shown() {
         Ok(())
     });
 }
+
+#[test]
+fn readers_see_no_failed_key_and_no_weigher_config() {
+    with_cluster(ClusterOptions::new(1), |cluster| {
+        let guest = |name| artefacts::guest(name).map(|path| path.display().to_string());
+        cluster.deploy("counter", "carts", &["--shard-function", &guest("faulty-shard-function")?])?;
+        ensure!(cluster.call(0, "carts", "trap", "get", b"")?.ensure_ok().is_err());
+        cluster.cli(&["weigher", "set", &guest("by-workload")?, "--config", "carts=31337"])?;
+        let token = cluster.cli(&["token", "create", "--name", "viewer", "--role", "reader"])?;
+        for (path, visible, private) in
+            [("/v1/status", "shard function of carts", "for key"), ("/v1/admin/weigher", "carts", "31337")]
+        {
+            let for_admin = cluster.admin(0, "GET", path).send()?.ensure_ok()?.text();
+            ensure!(for_admin.contains(private), "{for_admin}");
+            let for_reader = cluster.request(0, "GET", path).token(token.trim()).send()?.ensure_ok()?.text();
+            ensure!(for_reader.contains(visible) && !for_reader.contains(private), "{for_reader}");
+        }
+        Ok(())
+    });
+}

@@ -101,6 +101,13 @@ fn failing_weigher_alarms_and_keeps_weights() {
             let weigher = artefacts::guest("faulty-weigher")?.display().to_string();
             let rejection = cluster.cli_output(&["weigher", "set", &weigher])?;
             ensure!(!rejection.status.success(), "a weigher that returns no weights was accepted");
+            ensure!(cluster.cli(&["weigher", "show"])?.contains("by-load"), "the weigher was replaced");
+            ensure!(weights(cluster, 0)? == before, "the weights have changed");
+
+            // Without a current weigher, it is set and raises the alarm.
+            cluster.cli(&["weigher", "unset"])?;
+            let before = weights(cluster, 0)?;
+            ensure!(!cluster.cli_output(&["weigher", "set", &weigher])?.status.success());
             for node in 0..2 {
                 ensure!(weights(cluster, node)? == before, "the weights have changed on node {node}");
                 let status = cluster.wait("the warning", REBALANCE_TIMEOUT, |cluster| {

@@ -17,6 +17,7 @@ use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::leader::{MoveStatus, MoveStep};
 use shardloom_sharding::route::HandoverStatus;
 
+use super::load::may_see_keys;
 use super::operations::summarize;
 use super::{certificates, plans};
 use crate::cluster::{builds, tolerance};
@@ -41,7 +42,7 @@ pub fn format_node_ids(nodes: impl IntoIterator<Item = NodeId>) -> Vec<String> {
 }
 
 /// `GET /v1/status`
-pub async fn status(server: Arc<NodeServer>, _: AdminRequest) -> Result<Status, Problem> {
+pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<Status, Problem> {
     let view = server.cluster.view();
     let (
         served_flags,
@@ -55,7 +56,7 @@ pub async fn status(server: Arc<NodeServer>, _: AdminRequest) -> Result<Status, 
         skew_warnings,
     ) = tokio::join!(
         serving::collect(&server, &view),
-        function_alarms::collect_warnings(&server, &view),
+        function_alarms::collect_warnings(&server, &view, may_see_keys(request.role)),
         builds::collect_builds(&server.cluster, &view),
         replication::collect_warnings(&server, &view),
         server.clocks.skew_warning(&server.cluster, &view),

@@ -13,6 +13,7 @@ use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::WeightsSummary;
 use shardloom_sharding::ids::NodeId;
 
+use super::workloads::redact_values;
 use crate::ingress::admin_request::AdminRequest;
 use crate::operate::weigh::{self, ShardWeight, WeigherChoice};
 use crate::problem::{Code, Problem};
@@ -34,16 +35,18 @@ pub fn parse_choice(
 }
 
 /// `GET /v1/admin/weigher`
-pub async fn show(server: Arc<NodeServer>, _: AdminRequest) -> Result<api::Weigher, Problem> {
+pub async fn show(server: Arc<NodeServer>, request: AdminRequest) -> Result<api::Weigher, Problem> {
     let view = server.cluster.view();
     let weigher = view.weigher.as_ref();
     let (component, built_in) =
         to_api_fields(weigher.map(|weigher| WeigherChoice::from_digest(weigher.component)));
     let last_run = weigher.and_then(|weigher| weigher.last_run);
+    let mut config = weigher.map(|weigher| weigher.config.clone()).unwrap_or_default();
+    redact_values(request.role, config.values_mut());
     Ok(api::Weigher {
         component,
         built_in,
-        config: weigher.map(|weigher| weigher.config.clone()).unwrap_or_default(),
+        config,
         weights_set: view.weights.is_some(),
         weights: view.weights.as_ref().map(|weights| to_api_weights(weigh::summarize(weights))),
         last_run: last_run.map(|index| Entry::new(index, server.entry_time(index))),

@@ -92,10 +92,15 @@ fn row(server: &NodeServer, view: &View, workload: &view::Workload, role: TokenR
 /// Returns the spec with config values hidden from roles below deployer.
 fn redact(role: TokenRole, spec: &WorkloadSpec) -> WorkloadSpec {
     let mut spec = spec.clone();
-    if role < TokenRole::Deployer {
-        spec.config.values_mut().for_each(|value| HIDDEN.clone_into(value));
-    }
+    redact_values(role, spec.config.values_mut());
     spec
+}
+
+/// Hides config values from roles below deployer.
+pub(super) fn redact_values<'a>(role: TokenRole, values: impl Iterator<Item = &'a mut String>) {
+    if role < TokenRole::Deployer {
+        values.for_each(|value| HIDDEN.clone_into(value));
+    }
 }
 
 /// Builds the row for a retained version, with its call statistics.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use shardloom_protocol::peer::{FunctionAlarm, rpc};
+use shardloom_protocol::workload::StateScope;
 use shardloom_transport::TrafficClass;
 
 use crate::cluster::peers::skip_failures;
@@ -15,7 +16,7 @@ use crate::view::remedies::sanitize;
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Collects shard function warnings from all live nodes.
-pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
+pub async fn collect_warnings(server: &NodeServer, view: &View, may_see_keys: bool) -> Vec<String> {
     if view.workloads.values().all(|workload| workload.spec.shard_function.is_none()) {
         return Vec::new();
     }
@@ -37,16 +38,20 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
             }
         }
     }
-    alarms_by_workload.into_values().map(|alarm| format_warning(&alarm)).collect()
+    alarms_by_workload.into_values().map(|alarm| format_warning(&alarm, view, may_see_keys)).collect()
 }
 
-fn format_warning(alarm: &FunctionAlarm) -> String {
+fn format_warning(alarm: &FunctionAlarm, view: &View, may_see_keys: bool) -> String {
     let FunctionAlarm { workload, calls, key, reason, seconds_ago } = alarm;
-    let (key, reason) = (sanitize(key), sanitize(reason));
+    let key = if may_see_keys { format!(" for key {:?}", sanitize(key)) } else { String::new() };
+    let remedy = match view.workloads.get(workload).map(|workload| workload.spec.state_scope) {
+        Some(StateScope::Object) => "Deploy a fix that keeps the other keys on their shards".to_owned(),
+        _ => format!("If {workload} has state, deploy the fix under another workload name"),
+    };
     format!(
         "the shard function of {workload} failed for {calls} recent call(s), most recently {seconds_ago} s \
-         ago for key {key:?}: {reason}. These calls return shard-function-failed; other keys are \
-         unaffected. Fix the function or avoid these keys. If {workload} has state, deploy the fix under \
-         another workload name"
+         ago{key}: {}. These calls return shard-function-failed; other keys are unaffected. Fix the function \
+         or avoid these keys. {remedy}",
+        sanitize(reason)
     )
 }

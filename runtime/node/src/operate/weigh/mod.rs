@@ -77,7 +77,8 @@ pub struct ShardWeight {
 
 /// Sets the weigher and runs it. A component is first validated on all live nodes.
 ///
-/// Fails like a deploy. Also fails if the weigher was set but returned no weights, which raises the alarm.
+/// Fails like a deploy. A weigher that returns no weights does not replace the current one. If there is none,
+/// it is set and raises the alarm, so that a restore keeps a weigher that fails only on an idle cluster.
 pub async fn set(
     server: &NodeServer,
     authorization: &AuthorizedAction,
@@ -88,6 +89,12 @@ pub async fn set(
     if let WeigherChoice::Component(component) = choice {
         deploy::compile_everywhere(server, &[trial(component)]).await?;
     }
+    let view = server.cluster.view();
+    if view.weigher.is_some() {
+        with_timeout(weigh(server, &view, choice, &config)).await.map_err(|reason| {
+            Problem::new(Code::Refused, format!("{reason}; the current weigher was not replaced"))
+        })?;
+    }
     // The leader runs the weigher, and may be another node.
     let weigher = SetWeigher { component: choice.digest() };
     let command = match config.is_empty() {
@@ -95,7 +102,10 @@ pub async fn set(
         false => ControlCommand::ConfigureWeigher(ConfigureWeigher { weigher, config }),
     };
     server.cluster.write_and_await_all_nodes(authorization, command).await?;
-    run(server).await
+    run(server).await.map_err(|problem| Problem {
+        detail: format!("the weigher is set, but its first run failed: {}", problem.detail),
+        ..problem
+    })
 }
 
 /// Checks that the weigher can run in this cluster with this configuration.
