@@ -108,7 +108,10 @@ pub fn parse_error_response(server: &str, status: u16, body: &[u8]) -> ClientErr
              data directory of the node that bootstrapped the cluster"
         }
         Code::UnknownWorkload => "; run `shardloom workloads` to list deployed workloads",
-        Code::DeployConflict => "; retry after the other deploy finishes",
+        Code::UnknownRoute => "; the node may run an older build than this command, and need an upgrade",
+        Code::DeployConflict if !problem.detail.contains("retry") => {
+            "; retry after the other deploy finishes"
+        }
         _ => "",
     };
     ClientError::Rejected { problem: Box::new(Problem { status, ..problem }), hint }

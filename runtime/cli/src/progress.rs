@@ -7,6 +7,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use crate::bars;
 use crate::waiting::report_hidden_bar;
 
+/// The message of an upload's bar, which is shown only without a terminal.
+pub(crate) const UPLOAD_LABEL: &str = "bytes uploaded";
 /// Interval between spinner frames.
 const TICK: Duration = Duration::from_millis(120);
 
@@ -14,7 +16,7 @@ const TICK: Duration = Duration::from_millis(120);
 pub fn upload(bytes: usize) -> ProgressBar {
     let style =
         ProgressStyle::with_template("uploading {bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta} left");
-    start(bar(bytes as u64, style).with_message("bytes uploaded"))
+    start(bar(bytes as u64, style).with_message(UPLOAD_LABEL))
 }
 
 /// Creates a bar that counts completed items.

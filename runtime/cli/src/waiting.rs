@@ -78,8 +78,11 @@ pub(crate) fn report_hidden_bar(bar: WeakProgressBar) {
         };
         let (message, position) = (bar.message(), bar.position());
         WaitReason::Cause(match bar.length() {
-            Some(all) if position == all => format!("{message}, {all} of {all}; awaiting the response"),
-            Some(all) => format!("{message}, {position} of {all}"),
+            Some(all) if position == all && message == crate::progress::UPLOAD_LABEL => {
+                "the upload is complete, and the node is processing it".to_owned()
+            }
+            Some(all) if position == all => message,
+            Some(all) => format!("{message}: {position} of {all}"),
             None => message,
         })
     });

@@ -208,7 +208,10 @@ impl GuestRuntime {
             ComponentRole::Weigher => self.weigher(component).await.map(drop),
             ComponentRole::ShardFunction => {
                 let function = self.shard_function(component).await?;
-                function.shard_of("", 1).map(drop).map_err(|error| rejected(component, &error))
+                function.shard_of("", 1).map(drop).map_err(|error| GuestError::Rejected {
+                    component: *component,
+                    reason: format!("a shard function must accept the empty key with 1 shard, but {error}"),
+                })
             }
             ComponentRole::Handler => {
                 let handler = self.handler(component).await?;

@@ -63,6 +63,7 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
         setting
     };
     let function = upload("by-tenant").await;
+    let built_in = json!({ "component": faulty["component"], "shard_function": null });
     let handshake = [
         ("connection", "upgrade"),
         ("upgrade", "websocket"),
@@ -73,7 +74,8 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
     let mut cases = cases!(WorkloadSpec {
         component:
             case(&faulty, &json!({ "component": posted_manifest["component"] }), Visible(call("ok", ""), "no method")),
-        shard_function: case(&faulty, &json!({ "shard_function": function }), Rejected),
+        // A manifest without the field would keep the current function.
+        shard_function: case(&built_in, &json!({ "shard_function": function }), Rejected),
         config: case(&faulty, &json!({ "config": { "word": "loud" } }), Visible(call("config", ""), "loud")),
         limits: case(
             &faulty,

@@ -1,6 +1,6 @@
 //! Tests for the leader's plans: previews, manual rebalancing, pausing and cooldowns.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use shardloom_sharding::change::Change;
@@ -11,7 +11,7 @@ use shardloom_sharding::protocol::leader::{
     ClusterSettings, FlapRule, LeaderCommand, LeaderCore, LeaderEvent, LeaderSettings, MoveOutcome,
     PlanAssumption, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, RebalancingMode, SizeReports,
 };
-use shardloom_sharding::protocol::messages::{FromLeader, ToLeader};
+use shardloom_sharding::protocol::messages::{FromLeader, ShardEpoch, ToLeader};
 use shardloom_sharding::protocol::node::ChangedShards;
 use shardloom_sharding::protocol::timing::{Time, Timing};
 
@@ -53,6 +53,8 @@ struct InstantCluster {
     catch_ups_left: Option<usize>,
     /// The replies that are withheld because of that limit.
     withheld: Vec<LeaderEvent>,
+    /// If set, the moves that copy a replica, with their owners. They wait for `finish_copy`.
+    copies: Option<VecDeque<(NodeId, ShardEpoch)>>,
 }
 
 impl InstantCluster {
@@ -72,6 +74,7 @@ impl InstantCluster {
             started: Vec::new(),
             catch_ups_left: None,
             withheld: Vec::new(),
+            copies: None,
         };
         cluster.set_members(&[1, 2, 3, 4]);
         let election = LeaderEvent::Elected { term: TERM, at: cluster.now };
@@ -126,8 +129,20 @@ impl InstantCluster {
 
     fn execute(&mut self, command: LeaderCommand, events: &mut Vec<LeaderEvent>) {
         match command {
-            LeaderCommand::Send { to, message: FromLeader::Learn { shards } } => {
+            LeaderCommand::Send { to, message: FromLeader::Learn { mut shards } } => {
                 self.started.extend(shards.iter().map(|(shard_epoch, _)| shard_epoch.shard));
+                if let Some(copies) = &mut self.copies {
+                    let map = self.control.committed();
+                    let new_copies = shards.extract_if(.., |(shard_epoch, learners)| {
+                        let is_held = |learner| map.replicas(shard_epoch.shard).any(|held| held == learner);
+                        !learners.replicas.iter().copied().all(is_held)
+                    });
+                    for (shard_epoch, _) in new_copies {
+                        if !copies.contains(&(to, shard_epoch)) {
+                            copies.push_back((to, shard_epoch));
+                        }
+                    }
+                }
                 let is_allowed = self.catch_ups_left != Some(0);
                 self.catch_ups_left = self.catch_ups_left.map(|left| left.saturating_sub(shards.len()));
                 let shards = shards.into_iter().map(|(shard_epoch, _)| shard_epoch).collect();
@@ -151,6 +166,16 @@ impl InstantCluster {
     fn allow_catch_ups(&mut self, count: Option<usize>) {
         self.catch_ups_left = count;
         std::mem::take(&mut self.withheld).into_iter().for_each(|reply| self.step(reply));
+    }
+
+    /// Reports that the oldest copy has caught up.
+    fn finish_copy(&mut self) {
+        if let Some((from, shard_epoch)) = self.copies.as_mut().and_then(VecDeque::pop_front) {
+            self.step(LeaderEvent::Message {
+                from,
+                message: ToLeader::CaughtUp { shards: vec![shard_epoch] },
+            });
+        }
     }
 
     fn commit(&mut self, changes: &[Change]) {
@@ -420,6 +445,7 @@ fn manual_rebalance_ignores_cooldown() {
         moved: BTreeMap::new(),
         started: Vec::new(),
         withheld: Vec::new(),
+        copies: None,
         core: cluster.core.clone(),
         control: cluster.control.clone(),
         nodes: cluster.nodes.clone(),
@@ -589,4 +615,42 @@ fn interrupted_plans_leave_few_replica_sets() {
     cluster.settle();
     let sets: BTreeSet<BTreeSet<NodeId>> = cluster.map().into_iter().map(|(_, replicas)| replicas).collect();
     assert!(sets.len() <= 2 * SETS_PER_NODE * 30, "{} sets", sets.len());
+}
+
+#[test]
+fn slow_copies_at_most_double_handovers() {
+    let member = |(node, capacity, zone)| Member {
+        replica: replica(node),
+        capacity,
+        zone: Zone(zone),
+        status: MemberStatus::Live,
+    };
+    let members = [(1, 100, 0), (2, 100, 1), (3, 100, 2), (4, 100, 0), (5, 200, 1)].map(member);
+    for (shards, moves_in_flight) in [(32, 8), (32, 2), (256, 8)] {
+        let mut cluster =
+            InstantCluster::with_shards(shards, ClusterSettings { moves_in_flight, ..DEFAULTS });
+        cluster.step(LeaderEvent::Members(members[..3].to_vec()));
+        cluster.step(LeaderEvent::Sizes(vec![Some(2 << 20); shards as usize]));
+        cluster.settle();
+        cluster.moved.clear();
+        cluster.copies = Some(VecDeque::new());
+        for count in [4, 5] {
+            cluster.nodes = (1..=count as u64).collect();
+            cluster.step(LeaderEvent::Members(members[..count].to_vec()));
+            cluster.advance(&[]);
+        }
+        let mut handovers = 0;
+        for _ in 0..4 * shards {
+            let before = cluster.map();
+            cluster.finish_copy();
+            cluster.wait(Duration::from_millis(500));
+            handovers += before.iter().zip(cluster.map()).filter(|(old, new)| old.0 != new.0).count();
+        }
+        let owned = [1, 2, 3, 4, 5].map(|node| cluster.control.committed().owned(NodeId(node)));
+        let needed = (owned[3] + owned[4]) as usize;
+        assert!(
+            needed * 5 >= shards as usize * 2 && handovers <= 2 * needed,
+            "{handovers} handovers for {owned:?}"
+        );
+    }
 }

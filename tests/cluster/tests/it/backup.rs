@@ -422,7 +422,7 @@ fn backup_includes_full_cluster_configuration() {
                 "a backup of the restored cluster differs from the original"
             );
             let deploy_error = other
-                .deploy("counter", "left", &[])
+                .deploy("counter", "left", &["--shard-function", "built-in"])
                 .err()
                 .context("a deploy with a different key mapping succeeded")?;
             ensure!(format!("{deploy_error:#}").contains("has state on"), "{deploy_error:#}");

@@ -114,7 +114,7 @@ fn format_plan(plan: &Planned) -> String {
     text.push_str(&format_moves(&plan.moves));
     text.push_str(&format_nodes(&plan.nodes));
     text.push_str(&match (&plan.why_not, plan.moves.is_empty()) {
-        (Some(why_not), _) => format!("\nplan {} cannot be applied: {why_not}\n", plan.plan),
+        (Some(why_not), _) => format!("\npreview only; {why_not}\n"),
         (None, true) => String::new(),
         (None, false) => format!("\nto apply this plan, run: shardloom rebalance now --plan {}\n", plan.plan),
     });
@@ -236,6 +236,6 @@ mod tests {
         assert!(!output.contains("balance_threshold"), "{output}");
         reply["why_not"] = json!("the plan assumes nodes that have not joined");
         let output = format_plan(&serde_json::from_value(reply.clone()).unwrap());
-        assert!(output.contains("cannot be applied") && !output.contains("rebalance now"), "{output}");
+        assert!(output.contains("preview only") && !output.contains("rebalance now"), "{output}");
     }
 }

@@ -62,9 +62,11 @@ impl Top {
 
 fn format_load(load: &TopLoad) -> String {
     let mut text = format!("total      {}\n", format_rates(load.total));
-    if !load.missing_nodes.is_empty() {
+    if load.upgrading {
+        text.push_str("warning    only one node is shown until all nodes have been upgraded\n");
+    } else if !load.missing_nodes.is_empty() {
         text.push_str(&format!(
-            "incomplete no report from {}; run `shardloom status` to check these nodes\n",
+            "warning    no report from {}; run `shardloom status` to check these nodes\n",
             load.missing_nodes.join(", ")
         ));
     }
@@ -116,10 +118,15 @@ fn key_table(keys: &[TopKey]) -> Table {
     ]);
     for row in keys {
         let [reads, writes, cpu] = cells(row.rates);
-        let key = if row.truncated { format!("{}...", row.key) } else { row.key.clone() };
+        let key = if row.truncated { format!("{}...", row.key) } else { visible_key(&row.key) };
         table.row([key, row.workload.clone(), row.shard.to_string(), reads, writes, cpu]);
     }
     table
+}
+
+/// Quotes a key that is empty, or that starts or ends with a space.
+pub(super) fn visible_key(key: &str) -> String {
+    if key.is_empty() || key.trim() != key { format!("\"{key}\"") } else { key.to_owned() }
 }
 
 pub(super) fn format_rates(rates: CallRates) -> String {
@@ -146,5 +153,8 @@ mod tests {
         assert!(!text.contains('\u{1b}') && text.contains("b...  w") && text.contains("2.0"), "{text}");
         let text = format_load(&serde_json::from_value(json!({ "missing_nodes": ["a1"] })).unwrap());
         assert!(text.contains("no report from a1") && text.contains("admin role"), "{text}");
+        let upgrading = json!({ "missing_nodes": ["a1"], "upgrading": true });
+        let text = format_load(&serde_json::from_value(upgrading).unwrap());
+        assert!(text.contains("upgraded") && !text.contains("a1"), "{text}");
     }
 }

@@ -73,7 +73,7 @@ struct WeigherArgs {
     /// Use a built-in weigher: `uniform` (equal weights) or `by-load` (calls and CPU time).
     #[arg(long, alias = "builtin", value_name = "NAME", conflicts_with = "file")]
     built_in: Option<BuiltInWeigher>,
-    /// Pass a value to the weigher. Can be repeated. Setting a weigher replaces all earlier values.
+    /// Pass a value to the weigher. Can be repeated. Values from earlier commands are not kept.
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_value, conflicts_with = "built_in")]
     config: Vec<(String, String)>,
 }

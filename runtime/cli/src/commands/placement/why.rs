@@ -8,7 +8,7 @@ use shardloom_api::load::{KEY_SHARD, KeyShard, KeyShardQuery, LOAD, LoadQuery, R
 use shardloom_api::text::escape_line;
 use shardloom_api::why::{Reason, WHY, Why as Reasons};
 
-use super::top::format_rates;
+use super::top::{format_rates, visible_key};
 use crate::client::{Client, SHORT_TIMEOUT};
 use crate::client_error::ClientError;
 use crate::global::Global;
@@ -77,7 +77,7 @@ fn format_key(location: &KeyShard) -> String {
     let KeyShard { workload, key, shard, shard_count, shard_function, .. } = location;
     format!(
         "key        {} of {workload} maps to shard {shard} of {shard_count}\nfunction   {}\n",
-        escape_line(key),
+        escape_line(&visible_key(key)),
         shard_function.as_deref().unwrap_or("built-in")
     )
 }

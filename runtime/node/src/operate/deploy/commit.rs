@@ -137,17 +137,22 @@ async fn check_objects(
     )];
     if report.hashed_keys > 0 {
         let hashed_keys = format!(
-            "{} other key(s) have only idempotency records, which store a hash of the key",
+            "{} key(s) have no state except idempotency records, which store only a hash of the key",
             report.hashed_keys
         );
         if let Some(key) = first_disagreement(server, request).await {
-            let reason = format!(
-                "may move objects that cannot be checked: {hashed_keys}, and the two functions disagree on \
-                 the sample key {key:?}"
+            let detail = format!(
+                "the new shard function of {name} may move keys that cannot be checked: {hashed_keys}, and \
+                 the two functions disagree on the sample key {key:?}. Nothing was changed. Deploy again \
+                 when the records have expired. Or stop the workload's traffic, and run `shardloom backup \
+                 DIR`, then `shardloom restore DIR --workload {name} --shard-function {name}=FILE`"
             );
-            return Err(rejection(name, &reason));
+            return Err(Problem::new(Code::Refused, detail));
         }
-        notes.push(format!("{hashed_keys}. In their place, the functions were compared on sample keys"));
+        notes.push(format!(
+            "{hashed_keys}. The functions agree on sample keys. If the new one moves such a key anyway, a \
+             retry of its earlier calls runs again"
+        ));
     }
     Ok(notes)
 }

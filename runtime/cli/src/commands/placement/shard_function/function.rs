@@ -76,7 +76,7 @@ impl LocalFunction {
             if failures.load(Ordering::Relaxed) >= FAILURES_MAX {
                 return KeyResult::Skipped;
             }
-            self.shard_of(key, shard_count).map(KeyResult::Shard).unwrap_or_else(|error| {
+            self.stable_shard_of(key, shard_count).map(KeyResult::Shard).unwrap_or_else(|error| {
                 failures.fetch_add(1, Ordering::Relaxed);
                 KeyResult::Failed(error.into())
             })
@@ -97,6 +97,14 @@ impl LocalFunction {
         });
         bar.finish_and_clear();
         results
+    }
+
+    /// Evaluates the key twice, to detect a function that keeps state between calls.
+    fn stable_shard_of(&self, key: &str, shard_count: u32) -> Result<u32, String> {
+        match (self.shard_of(key, shard_count)?, self.shard_of(key, shard_count)?) {
+            (first, second) if first == second => Ok(first),
+            (first, second) => Err(format!("not deterministic: it returned shard {first}, then {second}")),
+        }
     }
 
     fn shard_of(&self, key: &str, shard_count: u32) -> Result<u32, String> {

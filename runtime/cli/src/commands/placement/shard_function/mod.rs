@@ -72,20 +72,23 @@ struct Trial {
 impl ShardFunction {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let ShardFunctionAction::Try(trial) = self.action;
-        let distribution = match &trial.workload {
+        let (mut distribution, function) = match &trial.workload {
             Some(name) => trial.on_workload(global, name)?,
             None => trial.on_file(global)?,
         };
+        let deploy_warning = function.deploy_warning();
+        distribution.warnings.extend(deploy_warning.clone());
         let json = serde_json::to_value(&distribution)?;
         global.output().print(&json, || report::format(&distribution))?;
         let failures = distribution.failures.count;
         ensure!(failures == 0, "the shard function failed on {failures} key(s)");
+        ensure!(deploy_warning.is_none(), "the shard function failed on the empty key");
         Ok(())
     }
 }
 
 impl Trial {
-    fn on_file(&self, global: &Global) -> anyhow::Result<Distribution> {
+    fn on_file(&self, global: &Global) -> anyhow::Result<(Distribution, LocalFunction)> {
         let path = self.keys.as_deref().context("pass --keys or --workload")?;
         let file = key_file::read(path, &KeyFormat { column: self.column.clone(), has_header: self.header })?;
         let shard_count = match self.shards {
@@ -97,11 +100,10 @@ impl Trial {
         let function = LocalFunction::open(&self.function)?;
         let mut distribution = Distribution::new(&function.run(&file.keys, shard_count), shard_count);
         distribution.notes.extend(file.notes);
-        distribution.warnings.extend(function.deploy_warning());
-        Ok(distribution)
+        Ok((distribution, function))
     }
 
-    fn on_workload(&self, global: &Global, name: &str) -> anyhow::Result<Distribution> {
+    fn on_workload(&self, global: &Global, name: &str) -> anyhow::Result<(Distribution, LocalFunction)> {
         let client = global.client()?;
         let deployed = workload::read(&client, name)?;
         let shard_count = self.shards.unwrap_or(deployed.shard_count);
@@ -127,8 +129,7 @@ impl Trial {
             ));
         }
         distribution.moved = Some(moved);
-        distribution.warnings.extend(function.deploy_warning());
-        Ok(distribution)
+        Ok((distribution, function))
     }
 }
 

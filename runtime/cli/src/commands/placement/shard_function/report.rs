@@ -1,6 +1,6 @@
 //! Formats a [`Distribution`] as text.
 
-use super::distribution::Distribution;
+use super::distribution::{Distribution, Sample};
 use crate::table::{Align, Table};
 
 /// Up to this many shards, the histogram has one row per shard. Above it, shards are grouped by size.
@@ -18,8 +18,10 @@ pub(super) fn format(distribution: &Distribution) -> String {
     let Distribution { keys, shard_count, keys_per_shard, mean, failures, .. } = distribution;
     let min = keys_per_shard.iter().min().unwrap_or(&0);
     let max = keys_per_shard.iter().max().unwrap_or(&0);
+    let placed: usize = keys_per_shard.iter().sum();
+    let count = if placed == *keys { keys.to_string() } else { format!("{placed} of {keys}") };
     let mut text =
-        format!("{keys} key(s) on {shard_count} shard(s): min {min}, mean {mean:.1}, max {max} per shard\n");
+        format!("{count} key(s) on {shard_count} shard(s): min {min}, mean {mean:.1}, max {max} per shard\n");
     if *max > 0 {
         text += &format!("\n{}\nFullest shards:\n{}", histogram(keys_per_shard), fullest(distribution));
     }
@@ -33,9 +35,10 @@ pub(super) fn format(distribution: &Distribution) -> String {
                 .iter()
                 .map(|failure| format!("  {}: {}", quote(&failure.key), first_line(&failure.error))),
         );
+        lines.extend(omitted(failures));
     }
     if distribution.skipped > 0 {
-        lines.push(format!("{} key(s) were skipped after that many failures.", distribution.skipped));
+        lines.push(format!("The remaining {} key(s) were not tried.", distribution.skipped));
     }
     if let Some(moved) = &distribution.moved {
         let end = if moved.count == 0 { '.' } else { ':' };
@@ -46,10 +49,17 @@ pub(super) fn format(distribution: &Distribution) -> String {
                 .iter()
                 .map(|key| format!("  {}: shard {} to {}", quote(&key.key), key.from, key.to)),
         );
+        lines.extend(omitted(moved));
     }
     lines.extend(distribution.notes.iter().map(|note| format!("note: {note}")));
     lines.extend(distribution.warnings.iter().map(|warning| format!("warning: {warning}")));
     format!("{text}\n{}", lines.join("\n"))
+}
+
+/// Returns a line that counts the items without an example, if there are any.
+fn omitted<T>(sample: &Sample<T>) -> Option<String> {
+    let count = sample.count - sample.examples.len();
+    (count > 0).then(|| format!("  and {count} more"))
 }
 
 fn histogram(keys_per_shard: &[usize]) -> Table {

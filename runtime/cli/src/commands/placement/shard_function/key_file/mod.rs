@@ -8,7 +8,9 @@ use std::path::Path;
 use std::str::FromStr;
 
 use anyhow::{Context, bail, ensure};
+use serde::de::IgnoredAny;
 use shardloom_api::text;
+use shardloom_objects::object::KEY_BYTES_MAX;
 
 /// The largest key file, which holds tens of millions of keys. The file and its keys must fit in memory.
 const FILE_BYTES_MAX: u64 = 2 << 30;
@@ -72,6 +74,10 @@ pub(super) fn read(path: &Path, format: &KeyFormat) -> anyhow::Result<KeyList> {
 
 fn parse(bytes: Vec<u8>, is_table: bool, format: &KeyFormat) -> anyhow::Result<KeyList> {
     let text = decode(bytes)?;
+    ensure!(
+        !is_json_array(&text),
+        "this is a JSON array: convert it to one key per line, for example with `jq -r '.[]'`"
+    );
     let is_quoted = |line: &str| line.len() >= 2 && line.starts_with('"') && line.ends_with('"');
     let mut list = if is_table || format.column.is_some() || lines(&text).all(is_quoted) {
         table::read_column(&text, format)?
@@ -85,7 +91,17 @@ fn parse(bytes: Vec<u8>, is_table: bool, format: &KeyFormat) -> anyhow::Result<K
     if listed > list.keys.len() {
         list.notes.push(format!("ignored {} duplicate key(s)", listed - list.keys.len()));
     }
+    let long_count = list.keys.iter().filter(|key| key.len() > KEY_BYTES_MAX).count();
+    if long_count > 0 {
+        list.notes
+            .push(format!("{long_count} key(s) exceed the {KEY_BYTES_MAX} bytes that object scope allows"));
+    }
     Ok(list)
+}
+
+fn is_json_array(text: &str) -> bool {
+    let items = serde_json::from_str::<Vec<IgnoredAny>>(text.trim());
+    items.is_ok_and(|items| !items.is_empty())
 }
 
 /// Decodes the file, and converts its line endings to `\n`.
@@ -110,7 +126,13 @@ fn decode(mut bytes: Vec<u8>) -> anyhow::Result<String> {
 
 fn read_lines(text: &str, has_header: Option<bool>) -> KeyList {
     let (mut list, mut keys) = (KeyList::default(), lines(text).peekable());
-    if let Some(header) = keys.next_if(|first| has_header.unwrap_or_else(|| is_header_name(first))) {
+    // A line such as `customer_id` may also be a key, unless only numbers follow.
+    let is_number = |line: &str| line.bytes().all(|byte| byte.is_ascii_digit());
+    let is_header = |first: &str| {
+        let mut others = lines(text).skip(1).peekable();
+        is_header_name(first) || !is_number(first) && others.peek().is_some() && others.all(is_number)
+    };
+    if let Some(header) = keys.next_if(|first| has_header.unwrap_or_else(|| is_header(first))) {
         list.notes.push(header_note(header));
     }
     list.keys = keys.map(str::to_owned).collect();

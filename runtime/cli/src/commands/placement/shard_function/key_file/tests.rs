@@ -59,8 +59,16 @@ fn keeps_first_row_and_commas_of_keys() {
 }
 
 #[test]
+fn skips_header_above_numbers() {
+    assert_eq!(keys("customer_id\n17\n4\n", None).unwrap(), ["17", "4"]);
+    assert_eq!(keys("ann\nbob\n4\n", None).unwrap(), ["4", "ann", "bob"]);
+    assert_eq!(keys("ann\n", None).unwrap(), ["ann"]);
+}
+
+#[test]
 fn errors_name_the_cause() {
-    let cases: [(&[u8], Option<&str>, &str); 8] = [
+    let cases: [(&[u8], Option<&str>, &str); 9] = [
+        (b"[\n\"a:1\",\n\"b:2\"\n]\n", None, "this is a JSON array"),
         (b"\n \n", None, "found no keys"),
         (b"a\nzo\xeb\n", None, "line 2: not valid UTF-8"),
         (b"PK\x03\x04", None, "export the keys as CSV"),
