@@ -87,6 +87,10 @@ pub struct TopWorkload {
     pub rates: CallRates,
     /// The size of the workload's state, in bytes.
     pub state_bytes: u64,
+    /// The shard that holds the most of that state.
+    pub fullest_shard: u32,
+    /// The size of the workload's state on that shard, in bytes.
+    pub fullest_shard_bytes: u64,
 }
 
 /// The load of the shards that a node owns.

@@ -108,7 +108,8 @@ pub enum RestoreError {
     /// The deployed version would not find the restored state.
     #[error(
         "the shard function, --key-from or --state-scope of {name} differs from the backup. Nothing was \
-         changed: restore the workload with its versions, or undeploy it first"
+         changed: restore the workload with its versions, or undeploy it first. If only the function \
+         differs, pass the deployed one with --shard-function {name}=FILE"
     )]
     Elsewhere { name: String },
 }

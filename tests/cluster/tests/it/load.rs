@@ -43,6 +43,7 @@ fn top_names_hot_key_only_to_admins() {
         let stamp = cluster.call(0, "carts", HOT_KEY, "get", b"")?.owner_and_epoch().context("no stamp")?;
         let why = cli_json(cluster, &["why", "carts", HOT_KEY])?;
         ensure!(why["shard"] == stamp.shard && why["key"]["key"] == HOT_KEY, "{why}");
+        ensure!(cli_json(cluster, &["top", "carts"])?["workloads"][0]["fullest_shard"] == stamp.shard);
         ensure!(cluster.cli(&["top", "--shard", &stamp.shard.to_string()])?.contains(HOT_KEY));
         let error = cluster.cli(&["why", "user-7"]).err().context("a key was taken for a shard")?;
         ensure!(error.to_string().contains("why WORKLOAD KEY"), "{error}");

@@ -76,10 +76,28 @@ fn format_load(load: &TopLoad) -> String {
         Some(keys) => text.push_str(&format!("\n{}", key_table(keys))),
     }
     if !load.workloads.is_empty() {
-        let mut table = Table::new(&[("WORKLOAD", Align::Left), READS, WRITES, CPU, STATE]);
+        let mut table = Table::new(&[
+            ("WORKLOAD", Align::Left),
+            READS,
+            WRITES,
+            CPU,
+            STATE,
+            ("FULLEST SHARD", Align::Left),
+        ]);
         for row in &load.workloads {
             let [reads, writes, cpu] = cells(row.rates);
-            table.row([row.name.clone(), reads, writes, cpu, HumanBytes(row.state_bytes).to_string()]);
+            let fullest = match row.fullest_shard_bytes {
+                0 => String::new(),
+                bytes => format!("{} ({})", row.fullest_shard, HumanBytes(bytes)),
+            };
+            table.row([
+                row.name.clone(),
+                reads,
+                writes,
+                cpu,
+                HumanBytes(row.state_bytes).to_string(),
+                fullest,
+            ]);
         }
         text.push_str(&format!("\n{table}"));
     }

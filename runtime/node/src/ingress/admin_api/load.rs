@@ -35,9 +35,20 @@ pub async fn top(server: Arc<NodeServer>, request: AdminRequest<LoadQuery>) -> R
     };
     let load = load::collect(&server, &view, &selection, REPLY_TIMEOUT).await;
 
-    let workloads = load.workloads.into_values().map(|(WorkloadReport { name, rates, state_bytes }, _)| {
-        (rates, TopWorkload { name, rates: to_api_rates(rates), state_bytes })
-    });
+    let workloads =
+        load.workloads.into_values().map(|(WorkloadReport { name, rates, state_bytes }, fullest)| {
+            let (fullest_shard, fullest_shard_bytes) = (fullest.shard.0, fullest.bytes);
+            (
+                rates,
+                TopWorkload {
+                    name,
+                    rates: to_api_rates(rates),
+                    state_bytes,
+                    fullest_shard,
+                    fullest_shard_bytes,
+                },
+            )
+        });
     let nodes = load
         .nodes
         .iter()

@@ -94,7 +94,7 @@ async fn replace_function(
             ComparisonRequest { workload: name.to_owned(), current, candidate, lock, shards: Vec::new() };
         let is_locked =
             || server.cluster.view().function_locks.get(name).is_some_and(|held| held.index == lock);
-        let problem = match check_objects(server, authorization, &request, deadline).await {
+        let problem = match check_objects(server, authorization, &request, &change, deadline).await {
             Ok(notes) => {
                 let commit = ReplaceFunction::Commit { lock, change: Box::new(change.clone()) };
                 match server.cluster.write_and_await_all_nodes(authorization, commit.into()).await {
@@ -125,11 +125,12 @@ async fn check_objects(
     server: &NodeServer,
     authorization: &AuthorizedAction,
     request: &ComparisonRequest,
+    change: &ControlCommand,
     deadline: Instant,
 ) -> Result<Vec<String>, Problem> {
     let (name, report) = (&request.workload, comparison::compare(server, request, deadline).await?);
     if let Some(moved) = &report.moved {
-        return Err(rejection(name, &describe_move(moved, authorization.role())));
+        return Err(rejection(name, &describe_move(moved, authorization.role()), change));
     }
     let mut notes = vec![format!(
         "the new shard function places all {} object(s) of {name} as before, and now applies to all versions",
@@ -183,10 +184,19 @@ fn describe_move(MovedKey { key, from, to }: &MovedKey, role: TokenRole) -> Stri
     }
 }
 
-fn rejection(name: &str, reason: &str) -> Problem {
+fn rejection(name: &str, reason: &str, change: &ControlCommand) -> Problem {
+    if let ControlCommand::ChangeVersion(ChangeVersion { change: VersionChange::RollBack { .. }, .. }) =
+        change
+    {
+        let detail = format!(
+            "that version of {name} has another shard function, which {reason}. Nothing was changed. To run \
+             its code with the current function, deploy its component again"
+        );
+        return Problem::new(Code::Refused, detail);
+    }
     let detail = format!(
-        "the new shard function of {name} {reason}. Nothing was changed. Omit the function to keep the \
-         current one. To count the objects that would move, run `shardloom shard-function try FILE \
+        "the new shard function of {name} {reason}. Nothing was changed. To keep the current function, \
+         deploy without --shard-function and without shard_function in shardloom.toml. To count the objects that would move, run `shardloom shard-function try FILE \
          --workload {name}`. To move them, stop the workload's traffic, and run `shardloom backup DIR`, then \
          `shardloom restore DIR --workload {name} --shard-function {name}=FILE`"
     );

@@ -175,6 +175,12 @@ impl Restore {
         for change in &access_changes {
             output::print_stderr(format!("shardloom: warning: {change}"));
         }
+        for name in reshard::changed_functions(client, &names)? {
+            output::print_stderr(format!(
+                "shardloom: warning: the restore replaces the shard function of {name}. Later deploys must \
+                 name the restored function, or none"
+            ));
+        }
         self.confirm(&format!("The state{versions} of {name_list}"), backup)?;
         let rows = partial::restore(client, backup, &names, invocation)?;
         let follow_up = backup.follow_up(client, &names);

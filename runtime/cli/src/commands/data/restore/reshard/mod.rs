@@ -91,6 +91,17 @@ pub(crate) fn moved_since(client: &Client, backup: &VerifiedBackup) -> anyhow::R
     Ok(backup.names().into_iter().filter(has_moved).map(|(name, _)| name).collect())
 }
 
+/// Returns the deployed workloads whose shard function a restore of `names` replaces.
+pub(super) fn changed_functions(client: &Client, names: &Workloads) -> anyhow::Result<Vec<String>> {
+    let deployed = client.read(&LIST)?.value.into_iter().filter(|workload| {
+        names.get(&workload.name).is_some_and(|saved| {
+            matches!(saved, SavedWorkloadState::Deployed(_))
+                && function_of(saved) != workload.spec.shard_function
+        })
+    });
+    Ok(deployed.map(|workload| workload.name).collect())
+}
+
 /// Replaces the shard functions in `names`, and adds them to the backup's components and digest. A restore
 /// with other functions thus cannot resume this one.
 fn apply_overrides(
