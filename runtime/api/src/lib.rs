@@ -16,9 +16,9 @@
 //! - [`string_enum`]: string-valued enums; [`text`]: decoding and escaping of untrusted text.
 //! - [`manifest`]: the body of a deploy; [`spec_fields`]: the workload spec as stored in deploys and backups.
 //! - By topic: [`access`], [`audit`], [`backup`], [`calls`], [`certificates`], [`components`], [`events`],
-//!   [`health`], [`load`], [`logs`], [`messages`], [`moves`], [`nodes`], [`operations`], [`location`], [`plan`],
-//!   [`repair`], [`restore`], [`secrets`], [`settings`], [`shards`], [`status`], [`timers`], [`tolerance`],
-//!   [`traffic`], [`weigher`], [`why`], [`workloads`].
+//!   [`health`], [`load`], [`logs`], [`messages`], [`moves`], [`nodes`], [`operations`], [`location`],
+//!   [`plan`], [`repair`], [`restore`], [`secrets`], [`settings`], [`shards`], [`status`], [`timers`],
+//!   [`tolerance`], [`traffic`], [`weigher`], [`why`], [`workloads`].
 
 pub mod access;
 pub mod audit;

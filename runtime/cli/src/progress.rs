@@ -5,10 +5,8 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::bars;
-use crate::waiting::report_hidden_bar;
+use crate::waiting::{UPLOAD_LABEL, report_hidden_bar};
 
-/// The message of an upload's bar, which is shown only without a terminal.
-pub(crate) const UPLOAD_LABEL: &str = "bytes uploaded";
 /// Interval between spinner frames.
 const TICK: Duration = Duration::from_millis(120);
 

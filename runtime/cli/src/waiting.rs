@@ -63,6 +63,9 @@ impl WaitReporter {
     }
 }
 
+/// The message of an upload's bar, which is shown only without a terminal.
+pub(crate) const UPLOAD_LABEL: &str = "bytes uploaded";
+
 /// Reports the progress of a hidden bar until it finishes. A problem that blocks the underlying request takes
 /// precedence.
 pub(crate) fn report_hidden_bar(bar: WeakProgressBar) {
@@ -78,7 +81,7 @@ pub(crate) fn report_hidden_bar(bar: WeakProgressBar) {
         };
         let (message, position) = (bar.message(), bar.position());
         WaitReason::Cause(match bar.length() {
-            Some(all) if position == all && message == crate::progress::UPLOAD_LABEL => {
+            Some(all) if position == all && message == UPLOAD_LABEL => {
                 "the upload is complete, and the node is processing it".to_owned()
             }
             Some(all) if position == all => message,

@@ -1,9 +1,12 @@
 //! The entries of the control log.
 
+mod replace_function;
+
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_sharding::ids::NodeId;
 
+pub use self::replace_function::ReplaceFunction;
 use crate::audit;
 use crate::author::Author;
 use crate::certificates::CertificateChange;

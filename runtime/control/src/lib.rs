@@ -47,7 +47,7 @@ pub use audit::{AuditEntry, AuditLog};
 pub use author::Author;
 pub use bootstrap::{BootstrapConfig, JoinPolicy};
 pub use certificates::{CertificateAuthority, CertificateChange, Certificates, Rotation, RotationPhase};
-pub use command::{AuditedCommand, ControlCommand, MoveKeys};
+pub use command::{AuditedCommand, ControlCommand, MoveKeys, ReplaceFunction};
 pub use erasures::{Erasures, workload_of_namespace};
 pub use events::{Event, EventPage, EventRing, ShardMove, ShardRange};
 pub use exclusions::{Exclusions, Labels, LabelsError, QuarantineError, QuarantineRecord, RequiredLabel};
@@ -60,5 +60,7 @@ pub use secrets::{SealedValue, Secret, Secrets, WorkloadSecrets};
 pub use settings::{Setting, SettingError, SettingUnit, Settings};
 pub use state::{ChangedShards, ControlState};
 pub use token_limits::{ParsePatternError, TokenLimits, WorkloadPattern};
-pub use versions::{Canary, VersionChange, VersionError, Workload, WorkloadVersion, check_canary};
+pub use versions::{
+    Canary, FunctionLock, VersionChange, VersionError, Workload, WorkloadVersion, check_canary,
+};
 pub use weigher::{WeigherConfig, WeigherState};

@@ -24,12 +24,11 @@ use crate::exclusions::Exclusions;
 use crate::history::{self, AbsenceReason, ProposalContext, ShardHistory};
 use crate::level::FormatLevel;
 use crate::member::{JoinRecords, Member};
-use crate::operations::FunctionLock;
 use crate::outcome::ControlRejection;
 use crate::restores::Restores;
 use crate::secrets::Secrets;
 use crate::settings::Settings;
-use crate::versions::Workload;
+use crate::versions::{FunctionLock, Workload};
 use crate::weigher::{WeigherConfig, WeigherState};
 
 /// All state that the control log determines, for a bootstrapped cluster.

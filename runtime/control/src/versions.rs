@@ -84,6 +84,18 @@ impl VersionChange {
     }
 }
 
+/// Restricts a workload's writes while a new shard function is compared with the current one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FunctionLock {
+    /// The index of the entry that took the lock.
+    pub index: u64,
+    /// The new function, or `None` for the built-in one.
+    pub candidate: Option<Digest>,
+    /// The time after which any write releases the lock, in milliseconds since 1970. It only limits how long
+    /// an interrupted deploy makes writes evaluate two functions.
+    pub until: u64,
+}
+
 /// The reason why a version change was rejected. Each message says how to proceed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {

@@ -3,10 +3,12 @@
 use shardloom_control::admin_operations::{EndReason, Invocation};
 use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{
-    AdminStep, ChangeVersion, ConfigureWeigher, FirstStep, FunctionLock, RaiseLevel, ReplaceFunction,
-    RetainForBackup, SetWeigher, StartConversion,
+    AdminStep, ChangeVersion, ConfigureWeigher, FirstStep, RaiseLevel, RetainForBackup, SetWeigher,
+    StartConversion,
 };
-use shardloom_control::{ControlCommand, RestoreChange, VersionChange, WeigherConfig};
+use shardloom_control::{
+    ControlCommand, FunctionLock, ReplaceFunction, RestoreChange, VersionChange, WeigherConfig,
+};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_sharding::ids::NodeId;

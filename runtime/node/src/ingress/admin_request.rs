@@ -32,6 +32,14 @@ pub struct AdminRequest<Q = (), B = ()> {
     pub body: B,
 }
 
+impl<Q, B> AdminRequest<Q, B> {
+    /// Returns whether the reply may contain keys. They are users' data, so they need the role that may list
+    /// them.
+    pub fn may_see_keys(&self) -> bool {
+        shardloom_api::objects::LIST.role.is_none_or(|required| self.role >= required)
+    }
+}
+
 impl<Q, B> AdminRequest<Q, B>
 where
     Q: DeserializeOwned + 'static,

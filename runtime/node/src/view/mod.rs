@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use shardloom_api::nodes::{NodeRole, NodeState};
 use shardloom_cluster::leadership::inputs::MovesSummary;
+use shardloom_control::FunctionLock;
 use shardloom_control::admin_operations::AdminOperations;
-use shardloom_control::operations::FunctionLock;
 use shardloom_control::{
     self as control, AccessTokens, ControlState, Erasures, FormatLevel, Labels, Restores, Secrets, Settings,
     WeigherConfig, WeigherState, WorkloadSecrets, WorkloadVersion,

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use shardloom_control::ControlCommand;
-use shardloom_control::operations::{ReplaceFunction, SetMovable};
+use shardloom_control::ReplaceFunction;
+use shardloom_control::operations::SetMovable;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 

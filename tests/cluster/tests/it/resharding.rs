@@ -163,7 +163,8 @@ fn objects_move_to_other_shards_and_functions() {
             small.cli(&[&both[..], &["--no-deploy"]].concat())?;
             small.deploy("posted", "carts", &carts)?;
             check_carts(small)?;
-            // The object gets the messages that were in flight to it, although their channels no longer exist.
+            // The object gets the messages that were in flight to it, although their channels no longer
+            // exist.
             small.cli(&["restore", &backup, "--workload", "ledger", "--key", "zoe"])?;
             small.wait("the restored messages to run", WAIT_TIMEOUT, |small| {
                 let lines = call(small, "ledger", "zoe", "notes", "")?;

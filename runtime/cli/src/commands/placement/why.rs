@@ -18,8 +18,8 @@ use crate::terms;
 /// Explain the placement of a shard or a key.
 ///
 /// Shows the shard's owner, its replicas and their zones, its weight, any change in progress, and recent
-/// changes with their reasons. If the shard is not being served, the output explains why. For a key, the output
-/// starts with the shard that the key maps to.
+/// changes with their reasons. If the shard is not being served, the output explains why. For a key, the
+/// output starts with the shard that the key maps to.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom why 17
@@ -52,8 +52,8 @@ impl Why {
     }
 }
 
-/// Prints the key's shard, followed by the placement of that shard. The JSON output is that of the shard, with
-/// a `key` field added.
+/// Prints the key's shard, followed by the placement of that shard. The JSON output is that of the shard,
+/// with a `key` field added.
 fn explain_key(global: &Global, workload: &str, key: String) -> anyhow::Result<()> {
     let client = global.client()?;
     let location = client.request(&KEY_SHARD, workload, &KeyShardQuery { key }, &(), SHORT_TIMEOUT)?;

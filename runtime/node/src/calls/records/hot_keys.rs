@@ -1,5 +1,5 @@
-//! Finds the busiest keys of a shard in constant space, with the Space-Saving algorithm (Metwally, Agrawal and
-//! El Abbadi, 2005).
+//! Finds the busiest keys of a shard in constant space, with the Space-Saving algorithm (Metwally, Agrawal
+//! and El Abbadi, 2005).
 //!
 //! A key that is not tracked replaces the key with the lowest priority and inherits that priority. So every
 //! key that causes more than `1 / KEYS_MAX` of the shard's load is tracked. The reported rates count only the

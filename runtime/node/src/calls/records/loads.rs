@@ -30,7 +30,8 @@ struct ShardMeters {
     workloads: BTreeMap<String, LoadMeter>,
     keys: HotKeys,
     /// The part of the averaging period during which this node owned the shard. Rates are divided by it.
-    /// Otherwise a shard would look idle after each move, and the planner would move more shards to its owner.
+    /// Otherwise a shard would look idle after each move, and the planner would move more shards to its
+    /// owner.
     coverage: f64,
 }
 

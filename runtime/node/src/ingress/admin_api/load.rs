@@ -7,8 +7,7 @@ use shardloom_api::load::{
     CallRates, KeyShard, KeyShardQuery, LoadQuery, ROWS_DEFAULT, ROWS_MAX, TopKey, TopLoad, TopNode,
     TopShard, TopWorkload,
 };
-use shardloom_api::objects;
-use shardloom_control::{TokenRole, features};
+use shardloom_control::features;
 use shardloom_protocol::load::{KeyReport, LoadRates, ShardReport, SummaryRequest, WorkloadReport};
 use shardloom_sharding::ids::ShardId;
 
@@ -26,7 +25,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 pub async fn top(server: Arc<NodeServer>, request: AdminRequest<LoadQuery>) -> Result<TopLoad, Problem> {
     let view = server.cluster.view();
     let limit = check_query(&view, &request.query)?;
-    let may_see_keys = may_see_keys(request.role);
+    let may_see_keys = request.may_see_keys();
     let selection = SummaryRequest {
         workload: request.query.workload,
         shard: request.query.shard.map(ShardId),
@@ -68,11 +67,6 @@ pub async fn top(server: Arc<NodeServer>, request: AdminRequest<LoadQuery>) -> R
         missing_nodes: format_node_ids(load.missing_nodes),
         upgrading: view.format_level < features::LOAD_REPORTS,
     })
-}
-
-/// Keys are users' data, so they need the role that may list them.
-pub(super) fn may_see_keys(role: TokenRole) -> bool {
-    objects::LIST.role.is_none_or(|required| role >= required)
 }
 
 /// Validates the query, and returns the number of rows.

@@ -17,7 +17,6 @@ use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::leader::{MoveStatus, MoveStep};
 use shardloom_sharding::route::HandoverStatus;
 
-use super::load::may_see_keys;
 use super::operations::summarize;
 use super::{certificates, plans};
 use crate::cluster::{builds, tolerance};
@@ -56,7 +55,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         skew_warnings,
     ) = tokio::join!(
         serving::collect(&server, &view),
-        function_alarms::collect_warnings(&server, &view, may_see_keys(request.role)),
+        function_alarms::collect_warnings(&server, &view, request.may_see_keys()),
         builds::collect_builds(&server.cluster, &view),
         replication::collect_warnings(&server, &view),
         server.clocks.skew_warning(&server.cluster, &view),

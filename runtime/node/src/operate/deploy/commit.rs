@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use shardloom_api::calendar::now_unix_ms;
-use shardloom_control::operations::{ChangeVersion, ReplaceFunction, SetMovable};
-use shardloom_control::{ControlCommand, TokenRole, VersionChange, features};
+use shardloom_control::operations::{ChangeVersion, SetMovable};
+use shardloom_control::{ControlCommand, ReplaceFunction, TokenRole, VersionChange, features};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::placement::{ComparisonRequest, MovedKey};
 use shardloom_protocol::workload::WorkloadSpec;

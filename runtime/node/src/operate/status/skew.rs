@@ -32,7 +32,8 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
     }
     let capacities = view.members.iter().map(|(node, member)| (*node, member.capacity)).collect();
     let node_warning = || hot_node(&load, &capacities).filter(|_| view.weigher.is_none());
-    // The built-in function spreads keys evenly. A full shard then means one large key, which may be intended.
+    // The built-in function spreads keys evenly. A full shard then means one large key, which may be
+    // intended.
     let has_function =
         |name: &str| view.workloads.get(name).is_some_and(|workload| workload.spec.shard_function.is_some());
     hot_shard(&load).or_else(node_warning).into_iter().chain(full_shards(&load, has_function)).collect()

@@ -69,8 +69,8 @@ pub struct Restore {
     key: Option<String>,
     /// Place the objects of a workload with another shard function. Can be repeated.
     ///
-    /// FILE is a component, a project directory or `built-in`. The function applies to all restored versions of
-    /// the workload.
+    /// FILE is a component, a project directory or `built-in`. The function applies to all restored versions
+    /// of the workload.
     #[arg(long, value_name = "WORKLOAD=FILE", conflicts_with = "key")]
     shard_function: Vec<FunctionOverride>,
     /// Do not prompt for confirmation. When not run in a terminal, the command proceeds without prompting.

@@ -5,9 +5,9 @@
 //! ```
 //!
 //! The invariant: while a lock holds, the workload writes only for keys that both functions map to the same
-//! shard. A lock is a [`SetMovable`](super::SetMovable) mark with that exception, so a call that writes for
-//! any other key clears it first. So does every change of the workload's versions or state. A lock never
-//! blocks anything, which is why an interrupted deploy needs no cleanup.
+//! shard. A lock is a [`SetMovable`](crate::operations::SetMovable) mark with that exception, so a call that
+//! writes for any other key clears it first. So does every change of the workload's versions or state. A lock
+//! never blocks anything, which is why an interrupted deploy needs no cleanup.
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
@@ -19,6 +19,7 @@ use crate::level::FormatLevel;
 use crate::operation::{ApplyContext, AuditSummary, Operation};
 use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
+use crate::versions::FunctionLock;
 
 /// A step of a shard function's replacement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,18 +32,6 @@ pub enum ReplaceFunction {
         lock: u64,
         change: Box<ControlCommand>,
     },
-}
-
-/// Restricts a workload's writes while a new shard function is compared with the current one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FunctionLock {
-    /// The index of the entry that took the lock.
-    pub index: u64,
-    /// The new function, or `None` for the built-in one.
-    pub candidate: Option<Digest>,
-    /// The time after which any write releases the lock, in milliseconds since 1970. It only limits how long
-    /// an interrupted deploy makes writes evaluate two functions.
-    pub until: u64,
 }
 
 impl Operation for ReplaceFunction {
