@@ -32,6 +32,16 @@ pub struct AdminRequest<Q = (), B = ()> {
     pub body: B,
 }
 
+/// Placeholder shown to the reader role instead of a config value, which may be a secret.
+const HIDDEN: &str = "(hidden from readers)";
+
+/// Hides config values from roles below deployer.
+pub fn redact_values<'a>(role: TokenRole, values: impl Iterator<Item = &'a mut String>) {
+    if role < TokenRole::Deployer {
+        values.for_each(|value| HIDDEN.clone_into(value));
+    }
+}
+
 impl<Q, B> AdminRequest<Q, B> {
     /// Returns whether the reply may contain keys. They are users' data, so they need the role that may list
     /// them.

@@ -13,8 +13,7 @@ use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::WeightsSummary;
 use shardloom_sharding::ids::NodeId;
 
-use super::workloads::redact_values;
-use crate::ingress::admin_request::AdminRequest;
+use crate::ingress::admin_request::{AdminRequest, redact_values};
 use crate::operate::weigh::{self, ShardWeight, WeigherChoice};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;

@@ -16,7 +16,7 @@ use shardloom_protocol::peer::VersionCount;
 use shardloom_protocol::workload::WorkloadSpec;
 
 use super::status::format_node_ids;
-use crate::ingress::admin_request::AdminRequest;
+use crate::ingress::admin_request::{AdminRequest, redact_values};
 use crate::objects::inspect;
 use crate::operate::deploy::{self, FunctionChoice, Rollout};
 use crate::operate::state::usage::{StateUsage, collect_usage};
@@ -27,9 +27,6 @@ use crate::problem::Problem;
 use crate::server::NodeServer;
 use crate::telemetry::latencies::quantile;
 use crate::view::{self, View};
-
-/// Placeholder shown to the reader role instead of a config value, which may be a secret.
-const HIDDEN: &str = "(hidden from readers)";
 
 /// `GET /v1/workloads`. Lists only the workloads that the token has access to.
 pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<Vec<Workload>, Problem> {
@@ -94,13 +91,6 @@ fn redact(role: TokenRole, spec: &WorkloadSpec) -> WorkloadSpec {
     let mut spec = spec.clone();
     redact_values(role, spec.config.values_mut());
     spec
-}
-
-/// Hides config values from roles below deployer.
-pub(super) fn redact_values<'a>(role: TokenRole, values: impl Iterator<Item = &'a mut String>) {
-    if role < TokenRole::Deployer {
-        values.for_each(|value| HIDDEN.clone_into(value));
-    }
 }
 
 /// Builds the row for a retained version, with its call statistics.
