@@ -21,11 +21,11 @@ static const char *weigh_with(const char *key, const char *value) {
 
 int main(void) {
   // Reads, writes and CPU time count.
-  assert(weigh(shards, 2, (sl_config){NULL, 0}, weights) == NULL && weights[0] == 1 && weights[1] == 171);
-  assert(weigh_with("write-cost", "1") == NULL && weights[1] == 131);
+  assert(weigh(shards, 2, (sl_config){NULL, 0}, weights) == NULL && weights[0] == 1 && weights[1] == 17001);
+  assert(weigh_with("write-cost", "1") == NULL && weights[1] == 13001);
 
   // The ignored workload is left out.
-  assert(weigh_with("ignore", "backfill") == NULL && weights[1] == 131);
+  assert(weigh_with("ignore", "backfill") == NULL && weights[1] == 13001);
 
   // An invalid write cost is rejected.
   assert(weigh_with("write-cost", "high") != NULL);

@@ -22,8 +22,8 @@ static const char *weigh(const sl_shard_report *shards, size_t count, sl_config 
       sl_workload_report workload = shards[i].workloads[j];
       if (strcmp(workload.name, ignore) == 0) load -= cost(workload.load, write_cost);
     }
-    // Idle shards weigh 1, so that they are spread evenly too.
-    weights[i] = (uint32_t)fmin(1 + round(load), SL_WEIGHT_MAX);
+    // An idle shard weighs 1. The factor of 100 keeps many idle shards from masking the load.
+    weights[i] = (uint32_t)fmin(1 + round(100 * load), SL_WEIGHT_MAX);
   }
   return NULL;
 }

@@ -32,8 +32,8 @@ func weigh(shards []weigher.ShardReport, config map[string]string) ([]uint32, er
 				load -= cost(workload.Load)
 			}
 		}
-		// Idle shards weigh 1, so that they are spread evenly too.
-		weights[i] = uint32(min(1+math.Round(load), weigher.WeightMax))
+		// An idle shard weighs 1. The factor of 100 keeps many idle shards from masking the load.
+		weights[i] = uint32(min(1+math.Round(100*load), weigher.WeightMax))
 	}
 	return weights, nil
 }

@@ -24,12 +24,12 @@ func expectWeights(t *testing.T, config map[string]string, want ...uint32) {
 }
 
 func TestWeighsReadsWritesAndCPUTime(t *testing.T) {
-	expectWeights(t, nil, 1, 171)
-	expectWeights(t, map[string]string{"write-cost": "1"}, 1, 131)
+	expectWeights(t, nil, 1, 17001)
+	expectWeights(t, map[string]string{"write-cost": "1"}, 1, 13001)
 }
 
 func TestLeavesOutTheIgnoredWorkload(t *testing.T) {
-	expectWeights(t, map[string]string{"ignore": "backfill"}, 1, 131)
+	expectWeights(t, map[string]string{"ignore": "backfill"}, 1, 13001)
 }
 
 func TestRejectsAnInvalidWriteCost(t *testing.T) {

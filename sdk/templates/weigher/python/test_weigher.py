@@ -14,11 +14,11 @@ SHARDS = [
 
 class WeigherTest(unittest.TestCase):
     def test_weighs_reads_writes_and_cpu_time(self) -> None:
-        self.assertEqual(weigh(SHARDS, {}), [1, 171])
-        self.assertEqual(weigh(SHARDS, {"write-cost": "1"}), [1, 131])
+        self.assertEqual(weigh(SHARDS, {}), [1, 17001])
+        self.assertEqual(weigh(SHARDS, {"write-cost": "1"}), [1, 13001])
 
     def test_leaves_out_the_ignored_workload(self) -> None:
-        self.assertEqual(weigh(SHARDS, {"ignore": "backfill"}), [1, 131])
+        self.assertEqual(weigh(SHARDS, {"ignore": "backfill"}), [1, 13001])
 
     def test_rejects_an_invalid_write_cost(self) -> None:
         with self.assertRaisesRegex(ValueError, "write-cost"):

@@ -12,8 +12,8 @@ def weigh(shards: list[ShardReport], config: dict[str, str]) -> list[int]:
 
     def weight(shard: ShardReport) -> int:
         ignored = sum(cost(workload) for workload in shard.workloads if workload.name == ignore)
-        # Idle shards weigh 1, so that they are spread evenly too.
-        return 1 + round(cost(shard) - ignored)
+        # An idle shard weighs 1. The factor of 100 keeps many idle shards from masking the load.
+        return 1 + round(100 * (cost(shard) - ignored))
 
     return [weight(shard) for shard in shards]
 

@@ -20,8 +20,8 @@ impl Guest for Weigher {
             if let Some(ignored) = shard.workloads.iter().find(|workload| Some(&*workload.name) == ignore) {
                 load -= cost(ignored.reads_per_second, ignored.writes_per_second, ignored.cpu_ms_per_second);
             }
-            // Idle shards weigh 1, so that they are spread evenly too.
-            (1.0 + load.round()) as u32
+            // An idle shard weighs 1. The factor of 100 keeps many idle shards from masking the load.
+            (1.0 + (100.0 * load).round()) as u32
         };
         Ok(shards.iter().map(weight).collect())
     }
@@ -65,13 +65,13 @@ mod tests {
 
     #[test]
     fn weighs_reads_writes_and_cpu_time() {
-        assert_eq!(weigh(&[]), Ok(vec![1, 171]));
-        assert_eq!(weigh(&[("write-cost", "1")]), Ok(vec![1, 131]));
+        assert_eq!(weigh(&[]), Ok(vec![1, 17001]));
+        assert_eq!(weigh(&[("write-cost", "1")]), Ok(vec![1, 13001]));
     }
 
     #[test]
     fn leaves_out_the_ignored_workload() {
-        assert_eq!(weigh(&[("ignore", "backfill")]), Ok(vec![1, 131]));
+        assert_eq!(weigh(&[("ignore", "backfill")]), Ok(vec![1, 13001]));
     }
 
     #[test]

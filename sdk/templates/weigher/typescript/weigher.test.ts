@@ -9,12 +9,12 @@ const backfill = { ...noLoad, name: "backfill", writesPerSecond: 8 };
 const busy = { ...idle, shard: 1, readsPerSecond: 100, writesPerSecond: 10, cpuMsPerSecond: 20, workloads: [backfill] };
 
 test("weighs reads, writes and CPU time", () => {
-  assert.deepEqual(weigh([idle, busy], {}), [1, 171]);
-  assert.deepEqual(weigh([idle, busy], { "write-cost": "1" }), [1, 131]);
+  assert.deepEqual(weigh([idle, busy], {}), [1, 17001]);
+  assert.deepEqual(weigh([idle, busy], { "write-cost": "1" }), [1, 13001]);
 });
 
 test("leaves out the ignored workload", () => {
-  assert.deepEqual(weigh([idle, busy], { ignore: "backfill" }), [1, 131]);
+  assert.deepEqual(weigh([idle, busy], { ignore: "backfill" }), [1, 13001]);
 });
 
 test("rejects an invalid write cost", () => {

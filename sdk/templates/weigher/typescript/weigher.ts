@@ -11,7 +11,7 @@ export function weigh(shards: ShardReport[], config: Config): number[] {
 
   return shards.map((shard) => {
     const ignored = shard.workloads.find((workload) => workload.name === config.ignore);
-    // Idle shards weigh 1, so that they are spread evenly too.
-    return 1 + Math.round(cost(shard) - (ignored ? cost(ignored) : 0));
+    // An idle shard weighs 1. The factor of 100 keeps many idle shards from masking the load.
+    return 1 + Math.round(100 * (cost(shard) - (ignored ? cost(ignored) : 0)));
   });
 }

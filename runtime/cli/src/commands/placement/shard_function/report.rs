@@ -36,6 +36,13 @@ pub(super) fn format(distribution: &Distribution) -> String {
                 .map(|failure| format!("  {}: {}", quote(&failure.key), first_line(&failure.error))),
         );
         lines.extend(omitted(failures));
+        if failures.examples.iter().any(|failure| failure.error.contains("trapped")) {
+            lines.push(
+                "A trap is an exception, a panic or an invalid result. To see its message, pass the key \
+                        to the function in its unit test."
+                    .to_owned(),
+            );
+        }
     }
     if distribution.skipped > 0 {
         lines.push(format!("The remaining {} key(s) were not tried.", distribution.skipped));
