@@ -132,7 +132,7 @@ fn every_kind_of_object_prevents_a_move() {
         let set = cluster.request(0, "POST", &call_path("record", "trap", "set"));
         set.header("idempotency-key", "once").body("later +3600000 add 1").send()?.ensure_ok()?;
         call(cluster, "record", "trap", "cancel", "later")?;
-        check("timed", "record", "only idempotency records")?;
+        check("timed", "record", "no state except idempotency records")?;
 
         cluster.deploy("timed", "shared", &["--shard-function", &old])?;
         call(cluster, "shared", "a", "add", "1")?;
