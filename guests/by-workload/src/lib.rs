@@ -17,7 +17,8 @@ impl Guest for ByWorkload {
     fn weigh_shards(shards: Vec<ShardReport>, config: Vec<(String, String)>) -> Result<Vec<u32>, String> {
         let mut costs = BTreeMap::new();
         for (name, value) in config {
-            let cost: u32 = value.parse().map_err(|_| format!("{name} must be a whole number, not {value:?}"))?;
+            let cost: u32 =
+                value.parse().map_err(|_| format!("{name} must be a whole number, not {value:?}"))?;
             costs.insert(name, f64::from(cost));
         }
         Ok(shards.iter().map(|shard| weight(shard, &costs)).collect())
