@@ -32,6 +32,14 @@ impl ShardPlacement {
         &self.set[..usize::from(self.count)]
     }
 
+    /// Returns the replicas in ascending order. Edits and the map order them differently, so a search that
+    /// takes the first match would otherwise find moves in the next plan that it missed in this one.
+    pub(super) fn sorted_replicas(&self) -> impl Iterator<Item = Peer> + use<> {
+        let (mut set, count) = (self.set, usize::from(self.count));
+        set[..count].sort_unstable();
+        set.into_iter().take(count)
+    }
+
     /// Adds a replica, unless the shard already has the maximum number.
     pub(super) fn add(&mut self, peer: Peer) {
         if let Some(slot) = self.set.get_mut(usize::from(self.count)) {

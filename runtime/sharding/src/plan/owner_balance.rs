@@ -184,7 +184,7 @@ fn search(
             if is_explored || !may_hand_over(draft, shard) {
                 continue;
             }
-            for to in placement.replicas().iter().copied() {
+            for to in placement.sorted_replicas() {
                 if is_visited[usize::from(to)] || !may_own(draft, shard, to, OwnerCandidates::Any) {
                     continue;
                 }

@@ -28,7 +28,7 @@ pub(super) fn find_swap(
     let heaviest_first = |peer: Peer| draft.weights.heaviest_first(owned_by[usize::from(peer)].clone());
     for from in draft.peers.owners().iter().copied().filter(is_far_over) {
         for shard in heaviest_first(from).into_iter().rev().take(CANDIDATE_SHARDS_MAX) {
-            for to in draft.read(shard).replicas().iter().copied() {
+            for to in draft.read(shard).sorted_replicas() {
                 if to == from || !may_take(shard, to) {
                     continue;
                 }

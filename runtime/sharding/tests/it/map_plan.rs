@@ -450,3 +450,16 @@ fn assert_ownership_balanced(cluster: &PlannerFixture) {
     let spread = owner_loads.iter().max().unwrap() - owner_loads.iter().min().unwrap();
     assert!(spread <= 1, "{owner_loads:?}");
 }
+
+#[test]
+fn handover_chains_ignore_replica_order() {
+    let mut cluster = PlannerFixture::new(9, 3);
+    cluster.settings.threshold_percent = 15;
+    for (capacity, zone) in [(2, 2), (4, 1), (4, 2), (1, 0), (1, 0), (3, 1), (3, 0), (3, 0), (1, 2), (1, 0)] {
+        cluster.join(capacity, zone);
+    }
+    cluster.settle(1);
+    cluster.join(0, 0);
+    cluster.weights = vec![2, 44, 83, 98, 94, 52, 69, 17, 11];
+    assert!(!cluster.settle(1).is_empty());
+}
