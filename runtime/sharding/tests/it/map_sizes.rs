@@ -1,5 +1,7 @@
 //! Tests that weights move ownership, and that only sizes move replicas.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use proptest::prelude::*;
 
 use crate::planner_fixture::PlannerFixture;
@@ -59,7 +61,21 @@ proptest! {
         cluster.weights = (0..1_024).map(|shard| 1_000_000 / (nodes as u32 / 2 + rank(shard))).collect();
         cluster.settle(1);
         let owned: Vec<u64> = cluster.loads().iter().map(|load| load.0).collect();
-        prop_assert!(max_over_mean(&owned) <= 1.1, "{owned:?}");
+        // The heaviest shards may share a replica set, whose three nodes must then own them all.
+        let mut set_weights: BTreeMap<BTreeSet<_>, u64> = BTreeMap::new();
+        for shard in cluster.map.shards() {
+            let weight = u64::from(cluster.weights[shard.index()]);
+            *set_weights.entry(cluster.map.replicas(shard).collect()).or_default() += weight;
+        }
+        let mean = owned.iter().sum::<u64>() / nodes as u64;
+        let limit = (mean * 11 / 10).max(set_weights.values().max().unwrap() / 3);
+        // A node may also be left with a few heavy shards that fit on none of their other replicas.
+        for (member, load) in cluster.members.iter().zip(&owned) {
+            let owner = Some(member.replica.node);
+            let shards = cluster.map.shards().filter(|shard| cluster.map.owner(*shard) == owner);
+            let lightest = shards.map(|shard| cluster.weights[shard.index()]).min().unwrap();
+            prop_assert!(load - u64::from(lightest) <= limit, "{owned:?}");
+        }
     }
 
     #[test]
