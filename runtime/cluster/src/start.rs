@@ -123,7 +123,7 @@ pub struct ClusterOptions {
     pub timing: Timing,
     /// The timing of the Raft group.
     pub raft: RaftTiming,
-    /// How long a connection to a peer may go without a packet.
+    /// The idle timeout of connections to peers.
     pub peer_idle: Duration,
     /// The timing of gossip.
     pub gossip: GossipTiming,

@@ -30,7 +30,7 @@ pub type RowReader<'a, E> = dyn Fn(&mut dyn FnMut(StateRow) -> Result<(), E>) ->
 /// Returns the new shard of a workload's key.
 pub type ShardLookup<'a> = dyn Fn(&str, &str) -> Result<ShardId, StateError> + 'a;
 
-/// How the keys of a restored workload move.
+/// The movement of a restored workload's keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyMovement {
     /// The shard count and the shard function are unchanged.

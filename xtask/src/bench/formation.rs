@@ -37,7 +37,7 @@ pub(crate) struct FormationBench {
     /// The number of shards. Each node must get at least 32.
     #[arg(long, default_value_t = 10_000)]
     shards: u32,
-    /// How often a node is killed, and how often the leader is.
+    /// The number of runs. Each kills one node, and then the leader.
     #[arg(long, default_value_t = 3)]
     runs: usize,
     /// Override a setting on every node, such as `timings.peer_idle_ms=60000`. Can be repeated.

@@ -180,8 +180,8 @@ impl ShardSlots {
         TaskSender(sender)
     }
 
-    /// Drops the tasks of those `shards` that this node no longer owns in their epoch, and their tasks of
-    /// undeployed workloads. A busy task is dropped after its last call.
+    /// For each of `shards`, drops the tasks that belong to an earlier epoch, a lost shard or an undeployed
+    /// workload. A busy task is dropped after its last call.
     pub fn apply_view(&self, view: &View, shards: impl Iterator<Item = ShardId>) {
         for shard in shards {
             let Some(slot) = self.slot(shard) else { continue };

@@ -8,7 +8,7 @@ use crate::parts::{PartsId, id_of_part};
 use crate::rows::{AuxiliaryKind, RowKind};
 use crate::timers::{TimerName, parse_due_row};
 
-/// What resharding does with a row.
+/// The role of a row, which determines its treatment in resharding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RowRole<'a> {
     /// It moves unchanged to the shard of this key.

@@ -24,11 +24,11 @@ use crate::view::View;
 
 /// Maximum number of shards per request, which limits the work that is lost with an owner.
 const REQUEST_SHARDS_MAX: usize = 64;
-/// How long to retry shards while none can be read. This is several times as long as a failover.
+/// The timeout for retries while no shard can be read. It is several times as long as a failover.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay before retrying shards that could not be read.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// How long an owner waits to apply the entry that took the lock.
+/// The timeout for an owner to apply the entry that took the lock.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Compares all shards, or stops at the first key that would move. A shard whose owner fails is read again

@@ -30,7 +30,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for an owner's reply before asking for progress again.
 const LEARN_RESEND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a small move that has caught up waits for the others. Its shard is served in the meantime.
+/// The maximum wait of a caught-up small move for the rest of its batch. Its shard is served meanwhile.
 const BATCH_WAIT: Duration = Duration::from_millis(200);
 
 /// Maximum number of concurrent moves across all nodes. This limits how many shards are held at once, and how

@@ -13,7 +13,7 @@ use super::super::timing::Time;
 /// A shard with at most this many bytes is *small*: copying it costs less than its handover.
 const SMALL_SHARD_BYTES_MAX: u64 = 64 << 10;
 
-/// How long a new leader waits for the sizes of all shards. This covers a restart of the whole cluster.
+/// The timeout for a new leader to get all shards' sizes. It covers a restart of the whole cluster.
 /// Afterwards, a shard that has not been reported counts as average.
 const REPORT_WAIT: Duration = Duration::from_secs(30);
 
