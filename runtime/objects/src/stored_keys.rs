@@ -165,7 +165,7 @@ mod tests {
     /// The kind that [`store`] uses for an idempotency record.
     const RECORD: u8 = 8;
 
-    fn sent(state: &mut MemoryState, from: &str, (workload, shard, to): (&str, ShardId, &str)) -> Bytes {
+    fn sent(state: &mut MemoryState, from: &str, workload: &str, shard: ShardId, to: &str) -> Bytes {
         let name = MessageName::new(AllRules, Epoch(1), Position(0), state.0.len() as u32);
         let row = Channel { workload, shard, origin: 0 }.row(name);
         let message = SentMessage {
@@ -189,7 +189,7 @@ mod tests {
             4 => erasure::marker_row(key),
             5 => [&HEADS, key.as_bytes()].concat().into(),
             6 => numbered(sockets::row_range(key).start),
-            7 => return drop(sent(state, key, ("other", ShardId(0), "x"))),
+            7 => return drop(sent(state, key, "other", ShardId(0), "x")),
             _ => {
                 let reply = GuestReply { status: 200, headers: Vec::new(), body: Bytes::new() };
                 let call = IdempotentCall::for_message(key, state.0.len() as u64);
@@ -229,12 +229,12 @@ mod tests {
     #[test]
     fn lists_receivers_of_one_workload() {
         let mut state = MemoryState::default();
-        for receiver in
+        for (workload, shard, to) in
             [("w", ShardId(1), "a"), ("w", UNROUTABLE, "b"), ("x", SHARD, "c"), ("ww", SHARD, "d")]
         {
-            sent(&mut state, "sender", receiver);
+            sent(&mut state, "sender", workload, shard, to);
         }
-        let row = sent(&mut state, "sender", ("w", ShardId(2), "retained"));
+        let row = sent(&mut state, "sender", "w", ShardId(2), "retained");
         let message = state.0.remove(&row).unwrap();
         state.0.insert([&[RETAINED], &row[1..]].concat().into(), message);
         let expected = [("a".to_owned(), ShardId(1)), ("retained".to_owned(), ShardId(2))];
