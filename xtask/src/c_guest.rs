@@ -75,12 +75,12 @@ fn has_sanitizers(work: &Path) -> Result<bool> {
 
 /// Writes the world's header, source and type section. Returns the files to compile and link.
 ///
-/// If the world has a variant with timers or with both drafts of `wasi:keyvalue`, that variant is generated
-/// under the original name. Unused imports are dropped.
+/// If the world has a variant with more imports, that variant is generated under the original name. Unused
+/// imports are dropped.
 fn write_bindings(wit: &Path, world: &str, work: &Path) -> Result<Vec<PathBuf>> {
     let mut resolve = Resolve::default();
     let (package, _) = resolve.push_dir(wit).with_context(|| wit.display().to_string())?;
-    let mut variant = ["timed", "keyvalue"].into_iter().map(|variant| format!("{world}-{variant}"));
+    let mut variant = ["timed-sending", "keyvalue"].into_iter().map(|suffix| format!("{world}-{suffix}"));
     let variant = variant.find(|name| resolve.packages[package].worlds.contains_key(name));
     let id = resolve.select_world(&[package], Some(variant.as_deref().unwrap_or(world)))?;
     let mut files = Files::default();

@@ -21,6 +21,9 @@ const SHARD_HANDLER: &str = "shard-handler";
 /// The WIT world for C `wasi:http` components. Unused imports are dropped.
 const HTTP: &str = "http-proxy-placed";
 
+/// The suffixes of a world's variants, by preference. The WIT files of an older project lack the first.
+const WORLD_SUFFIXES: [&str; 3] = ["timed-sending", "timed", "keyvalue"];
+
 /// The name of the bindings of a shard function or weigher, by which the SDK's headers refer to them.
 const PLACEMENT_BINDINGS: &str = "sl-wit";
 
@@ -114,12 +117,11 @@ fn sources(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
 /// Writes the header, source and type section for `world`, under the name `bindings`. Returns the files to
 /// compile and link.
 ///
-/// If the world has a variant with timers, or with both drafts of `wasi:keyvalue`, that variant is used.
-/// Unused imports are dropped.
+/// If the world has a variant with more imports, that variant is used. Unused imports are dropped.
 fn write_bindings(wit: &Path, world: &str, bindings: &str, work: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut resolve = Resolve::default();
     let (package, _) = resolve.push_dir(wit).with_context(|| wit.display().to_string())?;
-    let mut variant = ["timed", "keyvalue"].into_iter().map(|variant| format!("{world}-{variant}"));
+    let mut variant = WORLD_SUFFIXES.into_iter().map(|suffix| format!("{world}-{suffix}"));
     let variant = variant.find(|name| resolve.packages[package].worlds.contains_key(name));
     let id = resolve.select_world(&[package], Some(variant.as_deref().unwrap_or(world)))?;
     let mut files = Files::default();

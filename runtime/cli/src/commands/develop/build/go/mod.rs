@@ -12,8 +12,8 @@ use super::tool::{capture_stdout, pip_install, run, tool};
 use super::venv;
 use crate::project::ProjectKind;
 
-/// The WIT world for Go shard handlers.
-const SHARD_HANDLER: &str = "shard-handler-timed";
+/// The WIT world for Go shard handlers. Unused imports are dropped.
+const SHARD_HANDLER: &str = "shard-handler-timed-sending";
 
 /// The WIT world for Go `wasi:http` components. Unused imports are dropped.
 const HTTP: &str = "http-proxy-placed-keyvalue";
