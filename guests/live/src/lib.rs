@@ -15,9 +15,14 @@
 //! | `talk` | `join`, `notes`, or any | for sockets. It opens as `view`; `join` notes and publishes the socket as `joined`; `notes` is that method; all else is `add` |
 //! | `left` | none | is told of the end of a socket that has joined; notes and publishes it as `left` |
 //! | `notes` | none | answers with what is noted, a line each |
+//! | `echo` | any | A WebSocket without an opening message, which returns each message with its frame type |
+//! | `finish` | `TOPIC DATA` | Erases the room and publishes a last event |
+//! | `publish-binary` | `TOPIC BYTES` | Publishes a binary event |
+//! | `relay` | any | A WebSocket without an opening message, which publishes each message with its frame type |
+//! | `params` | any | A feed or WebSocket whose state and replies are the URL parameters |
 
 use exports::shardloom::shard::handler::{Failure, Guest, Reply, Request};
-use shardloom::shard::{feed, questions, store};
+use shardloom::shard::{binary_feed, erasure, feed, questions, store};
 
 wit_bindgen::generate!({ path: "../../wit", world: "shard-handler-timed", generate_all });
 
@@ -31,6 +36,38 @@ impl Guest for Live {
         let from = header(&request, "shardloom-from");
         let answer = match (request.method.as_str(), from) {
             ("view", _) | ("talk", None) => return view(&request),
+            ("echo" | "relay", None) => {
+                return Ok(reply("", &[("shardloom-feed", "*"), ("shardloom-frame", "none")]));
+            }
+            ("echo", Some(_)) => {
+                let head = reply(
+                    "",
+                    &[("shardloom-frame", header(&request, "shardloom-frame").unwrap_or_default())],
+                );
+                return Ok(Reply { body: request.body, ..head });
+            }
+            ("relay", Some(_)) => match header(&request, "shardloom-frame") {
+                Some("binary") => binary_feed::publish("relayed", &request.body),
+                _ => feed::publish("relayed", &body),
+            }
+            .map(|()| String::new())
+            .map_err(failed)?,
+            ("finish", _) => {
+                erasure::erase().map_err(failed)?;
+                tell(&body, feed::publish)?
+            }
+            ("publish-binary", _) => {
+                let mut parts = request.body.splitn(2, |byte| *byte == b' ');
+                let topic = String::from_utf8_lossy(parts.next().unwrap_or_default());
+                binary_feed::publish(&topic, parts.next().unwrap_or_default()).map_err(failed)?;
+                String::new()
+            }
+            ("params", _) => {
+                return Ok(reply(
+                    header(&request, "shardloom-params").unwrap_or_default(),
+                    &[("shardloom-feed", "*")],
+                ));
+            }
             ("talk", Some(socket)) if body == "join" => {
                 note("joined", socket)?;
                 return Ok(reply(socket, &[("shardloom-when-closed", "left")]));

@@ -2,7 +2,7 @@
 //!
 //! A request without the header `mcp-session-id` begins a session (201), and one with it goes on (200); each is answered with the name,
 //! in that header and in the cookie `visitor`, and with the number of its visits. A name that is not known here is 404, and `DELETE` ends
-//! a session.
+//! a session. `/live` opens a feed or a WebSocket for a known session.
 
 use wasi::keyvalue0_2_0_draft2::store;
 use wasip2::http::types::{
@@ -39,6 +39,7 @@ impl wasip2::exports::http::incoming_handler::Guest for WebSession {
             let _ = headers.set(HEADER, &[name.clone().into_bytes()]);
             let _ = headers.set("set-cookie", &[format!("visitor={name}; Path=/; HttpOnly").into_bytes()]);
         }
+        let _ = headers.set("shardloom-feed", &[b"*".to_vec()]);
         let response = OutgoingResponse::new(headers);
         let _ = response.set_status_code(status);
         let body = response.body().expect("a response has one body");
@@ -58,6 +59,9 @@ fn answer(request: &IncomingRequest) -> Result<Answer, store::Error> {
         bucket.set(&name, b"1")?;
         return Ok((201, Some(name), "1".to_owned()));
     };
+    if request.path_with_query().as_deref() == Some("/live") && bucket.exists(&name)? {
+        return Ok((200, Some(name), "live".to_owned()));
+    }
     let visits = bucket.get(&name)?.and_then(|kept| String::from_utf8(kept).ok()?.parse::<u64>().ok());
     let Some(visits) = visits else { return Ok((404, None, format!("there is no session {name}"))) };
     if matches!(request.method(), Method::Delete) {

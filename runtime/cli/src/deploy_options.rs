@@ -89,7 +89,8 @@ pub(crate) struct DeployOptions {
     pub(crate) key_limits: Vec<KeyLimit>,
     /// Default call timeout, such as `500ms`, `60s` or `1m`. Used if a call does not set its own.
     ///
-    /// The node setting `timings.call_max_ms` is the upper limit.
+    /// Above a minute, it also sets how long any call, timer or message may wait, for example for a response.
+    /// The maximum is `15m`.
     #[arg(long, value_name = "TIME")]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) timeout: Option<Timeout>,

@@ -79,3 +79,6 @@ pub const OPERATIONS: FormatLevel = FormatLevel(10);
 pub const RECHECK: FormatLevel = FormatLevel(10);
 /// The control log rejects a hostname that another workload uses.
 pub const UNIQUE_HOSTS: FormatLevel = FormatLevel(10);
+/// Shard handlers can be asynchronous and send HTTP requests, and all nodes have the imports that came with
+/// them.
+pub const WAITING_HANDLERS: FormatLevel = FormatLevel(10);

@@ -54,7 +54,7 @@ pub const LEVELS: [(FormatLevel, &str); 10] = [
     ),
     (
         FormatLevel(10),
-        "admin operations, call deadlines, snapshots over 64 MiB and their recovery from a peer, messages and idempotency records in the restore of an object, and notices of erased keys",
+        "admin operations, call deadlines, snapshots over 64 MiB and their recovery from a peer, messages and idempotency records in the restore of an object, notices of erased keys, handlers that wait, and binary and large events",
     ),
 ];
 
@@ -82,6 +82,9 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
         host_only,
         origins,
     } = spec;
+    if limits.event_bytes.is_some() || limits.subscribers.is_some() {
+        return FormatLevel(10);
+    }
     let has_key_from_response =
         http.as_ref().is_some_and(|http| matches!(http.key_from, KeyFrom::FromResponse(_)));
     let has_query_grant = grants.iter().any(|grant| matches!(grant, Grant::Ask { .. }));

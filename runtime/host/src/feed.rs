@@ -1,10 +1,10 @@
-//! `shardloom:shard/feed`: publishes the current call's events to [subscribers](shardloom_objects::feed).
+//! `shardloom:shard/feed` and `binary-feed`: publish the current call's events to
+//! [subscribers](shardloom_objects::feed).
 
-use shardloom_objects::feed::{check_ephemeral_event, check_feed_key};
 use shardloom_objects::limits::Rejection;
 use shardloom_protocol::live::{FeedEntry, FeedEvent, ObjectName};
 
-use crate::bindings::shard_handler::shardloom::shard::feed as wit;
+use crate::bindings::shard_handler::shardloom::shard::{binary_feed, feed as wit};
 use crate::guest::Guest;
 use crate::transaction_slot::TransactionClosed;
 use wit::FeedError;
@@ -13,7 +13,7 @@ type FeedResult = wasmtime::Result<Result<(), FeedError>>;
 
 impl wit::Host for Guest {
     fn publish(&mut self, topic: String, data: String) -> FeedResult {
-        self.stage_feed_entry("publish", FeedEntry::Event(FeedEvent { topic, data }))
+        self.stage_feed_entry("publish", FeedEntry::Event(FeedEvent::text(&topic, data)))
     }
 
     fn recheck(&mut self, topic: String) -> FeedResult {
@@ -21,22 +21,33 @@ impl wit::Host for Guest {
     }
 
     fn hint(&mut self, topic: String, data: String) -> FeedResult {
-        let event = FeedEvent { topic, data };
-        let validation = self
-            .purpose
-            .check_allowed("hint")
-            .and(check_feed_key(&self.key))
-            .and(check_ephemeral_event(&event));
-        let result = to_feed_result(self.transaction.with(|_| Ok(validation))?);
+        self.send_ephemeral(FeedEvent::text(&topic, data))
+    }
+}
+
+impl binary_feed::Host for Guest {
+    fn publish(&mut self, topic: String, data: Vec<u8>) -> FeedResult {
+        self.stage_feed_entry("publish", FeedEntry::Event(FeedEvent::binary(&topic, data)))
+    }
+
+    fn hint(&mut self, topic: String, data: Vec<u8>) -> FeedResult {
+        self.send_ephemeral(FeedEvent::binary(&topic, data))
+    }
+}
+
+impl Guest {
+    fn send_ephemeral(&self, event: FeedEvent) -> FeedResult {
+        let permission_check = self.purpose.check_allowed("hint");
+        let result = to_feed_result(self.transaction.with(|call| {
+            Ok(permission_check.and_then(|()| call.check_ephemeral_event(&self.key, &event)))
+        })?);
         if let (Ok(()), Some(gateway)) = (&result, &self.gateway) {
             let object = ObjectName { workload: self.info.workload.to_string(), key: self.key.clone() };
             gateway.send_ephemeral(self.info.shard, self.info.epoch, object, event);
         }
         Ok(result)
     }
-}
 
-impl Guest {
     fn stage_feed_entry(&self, operation: &str, entry: FeedEntry) -> FeedResult {
         let permission_check = self.purpose.check_allowed(operation);
         Ok(to_feed_result(

@@ -15,6 +15,7 @@ use shardloom_objects::transaction::Transaction;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Engine, Store};
 
+use crate::async_handler::{AsyncHandlerExports, AsyncHandlerPre, HandleResult};
 use crate::background;
 use crate::bindings::shard_handler as wit;
 use crate::buckets::Buckets;
@@ -60,11 +61,13 @@ pub struct PreparedHandler {
 #[derive(Clone)]
 enum HandlerPre {
     Shard(wit::ShardHandlerKeyvaluePre<Guest>),
+    AsyncShard(AsyncHandlerPre),
     Http(HttpPre),
 }
 
 enum HandlerExports {
     Shard(wit::ShardHandlerKeyvalue),
+    AsyncShard(AsyncHandlerExports),
     Http(HttpExports),
 }
 
@@ -127,12 +130,15 @@ impl PreparedHandler {
     ) -> wasmtime::Result<PreparedHandler> {
         let mut linker = Linker::new(engine);
         let component_type = component.component_type();
-        link(world, &mut linker, component_type.imports(engine).map(|(name, _)| name))?;
+        link(&mut linker, component_type.imports(engine).map(|(name, _)| name))?;
         missing_imports::link(world, &mut linker, component, engine)?;
         let instance_pre = linker.instantiate_pre(component)?;
         let pre = match world {
             World::HttpHandler => HandlerPre::Http(HttpPre::new(instance_pre)?),
-            _ => HandlerPre::Shard(wit::ShardHandlerKeyvaluePre::new(instance_pre)?),
+            _ => match AsyncHandlerPre::new(&instance_pre)? {
+                Some(pre) => HandlerPre::AsyncShard(pre),
+                None => HandlerPre::Shard(wit::ShardHandlerKeyvaluePre::new(instance_pre)?),
+            },
         };
         Ok(PreparedHandler { digest, pre, engine: engine.clone(), ticker, stack_bytes })
     }
@@ -140,6 +146,11 @@ impl PreparedHandler {
     /// Returns whether this is an HTTP component.
     pub fn is_http(&self) -> bool {
         matches!(self.pre, HandlerPre::Http(_))
+    }
+
+    /// Returns whether this is a shard handler that exports `async-handler`.
+    pub fn is_async(&self) -> bool {
+        matches!(self.pre, HandlerPre::AsyncShard(_))
     }
 
     pub fn digest(&self) -> &Digest {
@@ -189,7 +200,8 @@ impl HandlerInstance {
         store.epoch_deadline_callback(|mut store| store.data_mut().time_limiter.tick());
         let reply_limits = ReplyLimits::new(limits);
         let reply_bytes = limits.reply_bytes + u64::from(limits.reply_header_bytes);
-        let hostcall_bytes = reply_bytes.max(limits.batch_bytes) + HOSTCALL_SLACK_BYTES;
+        let hostcall_bytes =
+            reply_bytes.max(limits.batch_bytes).max(limits.event_bytes.into()) + HOSTCALL_SLACK_BYTES;
         CallLimits {
             hostcall_bytes: usize::try_from(hostcall_bytes).unwrap_or(usize::MAX),
             handles: limits.handles as usize,
@@ -202,6 +214,9 @@ impl HandlerInstance {
         let instantiation = async {
             match &handler.pre {
                 HandlerPre::Shard(pre) => pre.instantiate_async(&mut store).await.map(HandlerExports::Shard),
+                HandlerPre::AsyncShard(pre) => {
+                    pre.instantiate(&mut store).await.map(HandlerExports::AsyncShard)
+                }
                 HandlerPre::Http(pre) => pre.instantiate(&mut store).await.map(HandlerExports::Http),
             }
         };
@@ -296,11 +311,12 @@ impl HandlerInstance {
             match exports {
                 HandlerExports::Shard(exports) => {
                     let handler = exports.shardloom_shard_handler();
-                    let result = match handler.call_handle(store, &request.into()).await? {
-                        Ok(reply) => reply_limits.check(reply.into()).map_err(CallError::Limit),
-                        Err(failure) => Err(CallError::Failure(failure.into())),
-                    };
-                    Ok(GuestOutcome { result, usable: true })
+                    let result = handler.call_handle(store, &request.into()).await?;
+                    Ok(GuestOutcome { result: check_result(result, reply_limits), usable: true })
+                }
+                HandlerExports::AsyncShard(exports) => {
+                    let (result, usable) = Box::pin(exports.call(store, request.into())).await?;
+                    Ok(GuestOutcome { result: check_result(result, reply_limits), usable })
                 }
                 // Boxed so that the future of a shard handler call does not reserve space for it.
                 HandlerExports::Http(exports) => Box::pin(exports.call(store, request, reply_limits)).await,
@@ -316,6 +332,11 @@ impl HandlerInstance {
                 (Err(guest.stop_reason(&error, self.stack_bytes, reply_limits.reply_bytes).into()), false)
             }
         };
+        if !matches!(self.exports, HandlerExports::Http(_))
+            && let Some(wasi) = &mut self.store.data_mut().wasi
+        {
+            wasi.cancel_requests();
+        }
         self.dead =
             !(usable && matches!(outcome, Ok(_) | Err(CallError::Failure(_) | CallError::NoResponse(_))));
         outcome
@@ -344,6 +365,14 @@ impl HandlerInstance {
     /// Returns the current size of the instance's linear memory.
     pub fn memory_bytes(&self) -> u64 {
         self.store.data().limiter.memory_bytes()
+    }
+}
+
+/// Converts a shard handler's result, and checks its reply against the limits.
+fn check_result(result: HandleResult, limits: ReplyLimits) -> Result<Reply, CallError> {
+    match result {
+        Ok(reply) => limits.check(reply.into()).map_err(CallError::Limit),
+        Err(failure) => Err(CallError::Failure(failure.into())),
     }
 }
 

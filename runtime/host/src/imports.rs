@@ -3,27 +3,24 @@
 use wasmtime::component::{HasSelf, Linker};
 
 use crate::bindings::shard_handler::shardloom::shard::{
-    calendar, erasure, expiry, feed, messages, questions, shard_info, store, timers,
+    binary_feed, calendar, erasure, expiry, feed, messages, questions, shard_info, store, timers,
 };
 use crate::bindings::shard_handler::wasi::config::store as config;
 use crate::bindings::shard_handler::wasi::logging::logging;
 use crate::guest::Guest;
 use crate::keyvalue;
 use crate::spans;
-use crate::world::{CONFIG_RUNTIME, CONFIG_STORE, LOGGING, TRACING, World};
+use crate::world::{CONFIG_RUNTIME, CONFIG_STORE, LOGGING, TRACING};
 
-/// Links exactly the imports that `world` grants. `imports` lists the names that the component imports.
+/// Links exactly the imports that a workload is granted. `imports` lists the names that the component imports.
 pub(crate) fn link<'a>(
-    world: World,
     linker: &mut Linker<Guest>,
     imports: impl Iterator<Item = &'a str>,
 ) -> wasmtime::Result<()> {
     wasmtime_wasi::p2::add_to_linker_async(linker)?;
+    wasmtime_wasi_http::p2::add_only_http_to_linker_async(linker)?;
     if linker.engine().get_concurrency_support() {
         wasmtime_wasi::p3::add_to_linker(linker)?;
-    }
-    if world == World::HttpHandler {
-        wasmtime_wasi_http::p2::add_only_http_to_linker_async(linker)?;
         wasmtime_wasi_http::p3::add_to_linker(linker)?;
     }
     store::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
@@ -35,6 +32,7 @@ pub(crate) fn link<'a>(
     messages::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     questions::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     feed::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    binary_feed::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     shard_info::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     logging::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     config::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

@@ -39,6 +39,7 @@ pub mod weigher;
 pub mod world;
 
 mod artifacts;
+mod async_handler;
 mod background;
 mod bindings;
 mod buckets;
@@ -109,5 +110,5 @@ pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStream
 pub use weigher::{ShardLoad, Weigher, WeigherError, WorkloadLoad};
 pub use world::{
     World, imports_calendar, imports_erasure, imports_expiry, imports_feed, imports_messages,
-    imports_queries, imports_timers, missing_imports, outgoing_http,
+    imports_queries, imports_timers, level_10_import, missing_imports, outgoing_http,
 };

@@ -1,7 +1,9 @@
 //! Resource limits for a workload's guest. Each deploy can set them, up to the host's maximums.
 
 use serde::{Deserialize, Serialize};
-use shardloom_objects::limits::{BATCH_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX, WriteLimits};
+use shardloom_objects::limits::{
+    BATCH_BYTES_MAX, EVENT_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX, WriteLimits,
+};
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
@@ -46,6 +48,8 @@ pub struct Limits {
     pub batch_bytes: u64,
     /// Total size of the keys and values that the workload may store on one shard.
     pub state_bytes: u64,
+    /// Total size of one call's events, and the size of an ephemeral event.
+    pub event_bytes: u32,
 }
 
 /// The error for a limit outside the allowed range.
@@ -61,7 +65,7 @@ pub struct LimitsError {
 
 impl Default for Limits {
     fn default() -> Limits {
-        let WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes } =
+        let WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, event_bytes } =
             WriteLimits::default();
         Limits {
             deadline_ms: 1_000,
@@ -82,6 +86,7 @@ impl Default for Limits {
             changes,
             batch_bytes,
             state_bytes,
+            event_bytes,
         }
     }
 }
@@ -92,13 +97,13 @@ impl Limits {
 
     /// Returns the limits that apply to writes.
     pub fn write_limits(&self) -> WriteLimits {
-        let Limits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, .. } = *self;
-        WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes }
+        let Limits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, event_bytes, .. } = *self;
+        WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, event_bytes }
     }
 
     /// Checks that each limit is in the allowed range, and reports the first that is not.
     pub fn check(&self) -> Result<(), LimitsError> {
-        let rows: [(&'static str, u64, u64, u64); 16] = [
+        let rows: [(&'static str, u64, u64, u64); 17] = [
             ("deadline_ms", self.deadline_ms.into(), 1, 600_000),
             ("memory_bytes", self.memory_bytes, 64 * KIB, Self::MEMORY_BYTES_MAX),
             ("table_elements", self.table_elements.into(), 0, 1_000_000),
@@ -115,6 +120,7 @@ impl Limits {
             ("changes", self.changes.into(), 0, 10_000),
             ("batch_bytes", self.batch_bytes, 0, BATCH_BYTES_MAX),
             ("state_bytes", self.state_bytes, 0, 64 * 1024 * MIB),
+            ("event_bytes", self.event_bytes.into(), 0, EVENT_BYTES_MAX.into()),
         ];
         match rows.into_iter().find(|(_, value, min, max)| value < min || value > max) {
             Some((name, value, min, max)) => Err(LimitsError { name, value, min, max }),

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use shardloom_objects::queries::InvocationKind;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use wasmtime_wasi_http::{Error as WasiError, RequestOptions, WasiBody, WasiHttpHooks};
 
 /// Maximum in-flight requests per instance. This is enough to contact several services, but too few to flood
@@ -113,6 +113,8 @@ const BODY_BUFFER_CHUNK_BYTES: usize = 4 << 10;
 pub(crate) struct HttpHooks {
     outgoing: Option<Arc<dyn OutgoingHttp>>,
     in_flight: Arc<Semaphore>,
+    /// Dropped to cancel the requests in flight. `None` if there can be none.
+    request_owner: Option<watch::Sender<()>>,
     /// The number of bodies that the current call has opened.
     bodies: u32,
     /// Whether the current call is a query.
@@ -122,11 +124,19 @@ pub(crate) struct HttpHooks {
 impl HttpHooks {
     pub(crate) fn new(outgoing: Option<Arc<dyn OutgoingHttp>>) -> HttpHooks {
         let in_flight = Arc::new(Semaphore::new(REQUESTS_MAX));
-        HttpHooks { outgoing, in_flight, bodies: 0, purpose: InvocationKind::Call }
+        HttpHooks { outgoing, in_flight, request_owner: None, bodies: 0, purpose: InvocationKind::Call }
     }
 
     pub(crate) fn start_call(&mut self) {
         self.bodies = 0;
+    }
+
+    /// Cancels the requests in flight, and closes their connections.
+    pub(crate) fn cancel_requests(&mut self) {
+        if self.request_owner.take().is_some() {
+            // The cancelled requests release their permits later, which must not limit the next call.
+            self.in_flight = Arc::new(Semaphore::new(REQUESTS_MAX));
+        }
     }
 }
 
@@ -167,15 +177,21 @@ impl WasiHttpHooks for HttpHooks {
             first_byte: options.first_byte_timeout,
             between_bytes: options.between_bytes_timeout,
         });
+        let mut owner = self.request_owner.get_or_insert_default().subscribe();
         Box::new(async move {
             let request = request
                 .map(|body| body.map_err(|error| OutgoingError::Body(error.to_string())).boxed_unsync());
-            let (response, driver) = outgoing.send(request, timeouts).await?;
+            let (response, driver) = tokio::select! {
+                response = outgoing.send(request, timeouts) => response?,
+                _ = owner.changed() => return Err(WasiError::ConnectionTerminated),
+            };
             let response = response.map(|body| body.map_err(WasiError::from).boxed_unsync());
             let driver: ConnectionDriver = Box::new(async move {
                 let _permit = permit;
-                driver.await;
-                Ok(())
+                tokio::select! {
+                    () = driver => Ok(()),
+                    _ = owner.changed() => Err(WasiError::ConnectionTerminated),
+                }
             });
             Ok((response, driver))
         })

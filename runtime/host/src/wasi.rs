@@ -77,6 +77,10 @@ impl WasiState {
         self.hooks.start_call();
     }
 
+    pub(crate) fn cancel_requests(&mut self) {
+        self.hooks.cancel_requests();
+    }
+
     pub(crate) fn ctx(&mut self) -> WasiCtxView<'_> {
         WasiCtxView { ctx: &mut self.ctx, table: &mut self.table }
     }

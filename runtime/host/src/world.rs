@@ -20,7 +20,7 @@ pub enum World {
 
 /// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
 /// versions only add functions.
-const HANDLER_GRANTS: [&str; 17] = [
+const HANDLER_GRANTS: [&str; 18] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
@@ -29,6 +29,7 @@ const HANDLER_GRANTS: [&str; 17] = [
     ERASURE,
     QUERIES,
     FEED,
+    BINARY_FEED,
     "shardloom:shard/shard-info@0.1.",
     "wasi:logging/logging@0.1.0-draft",
     "wasi:config/store@0.2.0-rc.1",
@@ -61,6 +62,15 @@ const ERASURE: &str = "shardloom:shard/erasure@0.1.";
 const QUERIES: &str = "shardloom:shard/questions@0.1.";
 /// The import for publishing events to subscribers.
 const FEED: &str = "shardloom:shard/feed@0.1.";
+const BINARY_FEED: &str = "shardloom:shard/binary-feed@0.1.";
+
+/// The imports that nodes have from format level 10.
+const LEVEL_10_IMPORTS: &[&str] = &[BINARY_FEED];
+
+/// The export of a shard handler.
+const HANDLER: &str = "shardloom:shard/handler@0.1.";
+/// The export of a shard handler that awaits WASI 0.3 functions.
+pub(crate) const ASYNC_HANDLER: &str = "shardloom:shard/async-handler@0.1.";
 
 /// WASI imports that are available to every workload, because many toolchains always import them. Files,
 /// sockets and the machine's environment are not accessible through them.
@@ -78,7 +88,7 @@ const WASI_GRANTS: [&str; 11] = [
     "wasi:sockets/*@0.3.",
 ];
 
-/// Additional imports that are available to HTTP components.
+/// The imports for HTTP, which are available to every workload.
 const HTTP_GRANTS: [&str; 4] = [
     "wasi:http/types@0.2.",
     "wasi:http/outgoing-handler@0.2.",
@@ -105,7 +115,7 @@ impl World {
             "shard-of" => Some(World::ShardFunction),
             "weigh" | WEIGH_SHARDS => Some(World::ShardWeigher),
             _ if HTTP_EXPORTS.iter().any(|export| matches_pattern(export, name)) => Some(World::HttpHandler),
-            _ if name.starts_with("shardloom:shard/handler@0.1.") => Some(World::ShardHandler),
+            _ if name.starts_with(HANDLER) || name.starts_with(ASYNC_HANDLER) => Some(World::ShardHandler),
             _ => None,
         }
     }
@@ -114,8 +124,7 @@ impl World {
     /// matches every interface of a package.
     pub(crate) fn grants(self) -> impl Iterator<Item = &'static str> {
         let sets: &[&[&str]] = match self {
-            World::ShardHandler => &[&HANDLER_GRANTS, &WASI_GRANTS],
-            World::HttpHandler => &[&HANDLER_GRANTS, &WASI_GRANTS, &HTTP_GRANTS],
+            World::ShardHandler | World::HttpHandler => &[&HANDLER_GRANTS, &WASI_GRANTS, &HTTP_GRANTS],
             World::ShardFunction => &[],
             World::ShardWeigher => &[&WEIGHER_GRANTS],
         };
@@ -177,6 +186,14 @@ pub fn imports_queries(imports: &[String]) -> bool {
 /// Returns whether a component can publish events to subscribers.
 pub fn imports_feed(imports: &[String]) -> bool {
     imports.iter().any(|import| matches_pattern(FEED, import))
+}
+
+/// Returns an import that nodes below format level 10 do not give to this world.
+pub fn level_10_import(world: World, imports: &[String]) -> Option<&String> {
+    let http: &[&str] = if world == World::ShardHandler { &HTTP_GRANTS } else { &[] };
+    imports
+        .iter()
+        .find(|import| LEVEL_10_IMPORTS.iter().chain(http).any(|name| matches_pattern(name, import)))
 }
 
 /// Returns whether a component imports any part of WASI 0.3, which is asynchronous.
@@ -247,7 +264,10 @@ mod tests {
         }
         for import in ["wasi:http/types@0.2.3", "wasi:http/client@0.3.0"] {
             assert!(World::HttpHandler.is_granted(import), "{import}");
-            assert!(!World::ShardHandler.is_granted(import), "{import}");
+            assert!(World::ShardHandler.is_granted(import), "{import}");
+            let imports = [import.to_owned()];
+            assert_eq!(level_10_import(World::ShardHandler, &imports), Some(&imports[0]));
+            assert_eq!(level_10_import(World::HttpHandler, &imports), None);
         }
         for import in [
             "wasi:nn/graph@0.2.0",

@@ -16,6 +16,8 @@ pub const BODY_BYTES_MAX: u32 = 48 << 10;
 /// Maximum bytes of keys, timers and messages that one call may change. They must fit in one log entry,
 /// unlike values.
 pub const ENTRY_BYTES_MAX: u64 = 1 << 20;
+/// The highest `event_bytes` limit. A call's events travel in one peer message, like the body of a call.
+pub const EVENT_BYTES_MAX: u32 = 8 << 20;
 
 /// A workload's write limits.
 #[derive(Debug, Clone, Copy)]
@@ -30,6 +32,8 @@ pub struct WriteLimits {
     pub batch_bytes: u64,
     /// Maximum bytes of keys and values that the workload may store on one shard.
     pub state_bytes: u64,
+    /// Maximum size of one call's events, and of an ephemeral event.
+    pub event_bytes: u32,
 }
 
 /// The reason why a guest's operation was rejected.
@@ -60,6 +64,8 @@ impl Default for WriteLimits {
             batch_bytes: BATCH_BYTES_MAX,
             // Small enough to move to another node within seconds, along with the shard.
             state_bytes: 256 << 20,
+            // Enough for a pasted image, or for a large document as one update.
+            event_bytes: 4 << 20,
         }
     }
 }
@@ -74,6 +80,7 @@ impl WriteLimits {
             changes: workload_limits.changes.unwrap_or(default.changes),
             batch_bytes: workload_limits.batch_bytes.unwrap_or(default.batch_bytes),
             state_bytes: workload_limits.state_bytes.unwrap_or(default.state_bytes),
+            event_bytes: workload_limits.event_bytes.unwrap_or(default.event_bytes),
         }
     }
 

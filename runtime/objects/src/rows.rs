@@ -155,6 +155,8 @@ pub const EVENTS: [u8; 2] = AuxiliaryKind::FeedEvents.prefix();
 pub const WATCHED: [u8; 2] = AuxiliaryKind::Socket.prefix();
 /// The format level that introduced feeds, sockets and queries.
 pub const LIVE_SINCE: u32 = 9;
+/// The format level from which a feed retains its events by time, and events can be large.
+pub const FEED_LOG_SINCE: u32 = 10;
 
 /// Returns the lowest format level that handles a row correctly, or `None` for a row from a newer build.
 pub fn level(row: &[u8]) -> Option<u32> {

@@ -4,7 +4,7 @@
 //! notifications or as replies to polls, in any order, and may be duplicated or lost. Each [`Subscriber`]
 //! follows the links independently. If a link is missing, the node polls the owner for it.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use shardloom_protocol::live::{
@@ -13,12 +13,17 @@ use shardloom_protocol::live::{
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::feed::ALL_TOPICS;
+use crate::limits::EVENT_BYTES_MAX;
 
-/// Maximum number of links, and of ephemeral events, cached per object. Older links are fetched again for
-/// subscribers that lag further behind.
-const CACHED_ITEMS_MAX: usize = 256;
-/// Maximum bytes of cached links, and of cached ephemeral events.
-const CACHED_BYTES_MAX: usize = 1 << 20;
+/// Maximum bytes of links, and of ephemeral events, cached per object: twice the largest link. Older links
+/// are fetched again for subscribers that lag further behind.
+const CACHED_BYTES_MAX: usize = 2 * EVENT_BYTES_MAX as usize;
+/// The memory that a cached item takes beyond its encoded size.
+const ITEM_OVERHEAD_BYTES: usize = 256;
+/// The number of unread calls beyond which a subscriber is far behind. They fill about one write.
+const LAG_CALLS_MAX: u64 = 256;
+/// The size of unread calls beyond which a subscriber is far behind. It is well within the cache.
+const LAG_BYTES_MAX: usize = 1 << 20;
 /// Maximum bytes that a subscriber reads at once. They stay in memory until its client has received them.
 const READ_BYTES_MAX: usize = 16 << 10;
 
@@ -26,7 +31,9 @@ const READ_BYTES_MAX: usize = 16 << 10;
 #[derive(Debug, Default)]
 pub struct FeedCache {
     /// The entries after each cursor. `None` marks a gap.
-    links: RecentItems<(EventId, Option<Arc<PublishedEntries>>)>,
+    links: BTreeMap<EventId, Option<Arc<PublishedEntries>>>,
+    /// The cursors of the links, in eviction order.
+    link_order: RecentItems<EventId>,
     ephemeral_events: RecentItems<EphemeralEvent>,
     /// The latest known cursor.
     newest: Option<EventId>,
@@ -43,7 +50,7 @@ impl FeedCache {
                 self.add_link(published);
             }
             FeedNotification::Hint(ephemeral) => {
-                self.ephemeral_events.add(ephemeral.event.bytes(), ephemeral)
+                self.ephemeral_events.add(ephemeral.event.bytes(), ephemeral, drop)
             }
             FeedNotification::Removed => self.newest = None,
         }
@@ -65,7 +72,7 @@ impl FeedCache {
             FeedBacklog::Some(calls) => calls.into_iter().for_each(|call| self.add_link(call)),
             FeedBacklog::Gap => {
                 self.newest.take_if(|newest| *newest == cursor);
-                self.links.add(0, (cursor, None));
+                self.insert_link(cursor, None);
             }
         }
         is_new
@@ -83,8 +90,17 @@ impl FeedCache {
 
     /// Evicts everything that was already cached at the previous call.
     pub fn evict_old(&mut self) {
-        self.links.evict_old();
-        self.ephemeral_events.evict_old();
+        self.link_order.evict_old(|cursor| drop(self.links.remove(&cursor)));
+        self.ephemeral_events.evict_old(drop);
+    }
+
+    /// Returns whether a subscriber at `cursor` has much left to read. Its client should not publish more
+    /// until it has caught up.
+    pub fn is_far_behind(&self, cursor: EventId) -> bool {
+        let Some(newest) = self.newest.filter(|newest| newest.call > cursor.call) else { return false };
+        let unread = self.links.range(cursor..newest).filter_map(|(_, link)| link.as_ref());
+        newest.call - cursor.call > LAG_CALLS_MAX
+            || unread.map(|link| link.bytes()).sum::<usize>() > LAG_BYTES_MAX
     }
 
     /// Returns the total number of ephemeral events received.
@@ -94,14 +110,19 @@ impl FeedCache {
 
     fn add_link(&mut self, published_entries: PublishedEntries) {
         self.to_poll.remove(&published_entries.after);
-        if self.link_after(published_entries.after).is_none() {
-            self.links
-                .add(published_entries.bytes(), (published_entries.after, Some(Arc::new(published_entries))));
+        self.insert_link(published_entries.after, Some(Arc::new(published_entries)));
+    }
+
+    fn insert_link(&mut self, cursor: EventId, link: Option<Arc<PublishedEntries>>) {
+        if !self.links.contains_key(&cursor) {
+            let bytes = link.as_ref().map_or(0, |link| link.bytes());
+            self.links.insert(cursor, link);
+            self.link_order.add(bytes, cursor, |evicted| drop(self.links.remove(&evicted)));
         }
     }
 
     fn link_after(&self, cursor: EventId) -> Option<Option<&Arc<PublishedEntries>>> {
-        self.links.items.iter().rfind(|((after, _), _)| *after == cursor).map(|((_, link), _)| link.as_ref())
+        self.links.get(&cursor).map(Option::as_ref)
     }
 }
 
@@ -123,24 +144,27 @@ impl<T> Default for RecentItems<T> {
 }
 
 impl<T> RecentItems<T> {
-    fn add(&mut self, bytes: usize, item: T) {
-        self.items.push_back((item, bytes));
-        self.bytes += bytes;
-        while self.items.len() > CACHED_ITEMS_MAX || self.bytes > CACHED_BYTES_MAX {
-            self.evict_oldest();
+    fn add(&mut self, bytes: usize, item: T, mut on_evict: impl FnMut(T)) {
+        self.items.push_back((item, bytes + ITEM_OVERHEAD_BYTES));
+        self.bytes += bytes + ITEM_OVERHEAD_BYTES;
+        while self.bytes > CACHED_BYTES_MAX {
+            self.evict_oldest(&mut on_evict);
         }
     }
 
-    fn evict_old(&mut self) {
+    fn evict_old(&mut self, mut on_evict: impl FnMut(T)) {
         while self.evicted < self.added_before_last_eviction {
-            self.evict_oldest();
+            self.evict_oldest(&mut on_evict);
         }
         self.added_before_last_eviction = self.evicted + self.items.len() as u64;
         self.items.shrink_to_fit();
     }
 
-    fn evict_oldest(&mut self) {
-        self.bytes -= self.items.pop_front().map_or(0, |(_, bytes)| bytes);
+    fn evict_oldest(&mut self, on_evict: &mut impl FnMut(T)) {
+        if let Some((item, bytes)) = self.items.pop_front() {
+            self.bytes -= bytes;
+            on_evict(item);
+        }
         self.evicted += 1;
     }
 }
@@ -253,12 +277,19 @@ impl Subscriber {
     /// Returns the next ephemeral event. Each is delivered at the cursor where it was emitted, or not at all.
     fn next_ephemeral_event<'a>(&mut self, cache: &'a FeedCache) -> Option<&'a FeedEvent> {
         let RecentItems { items, evicted, .. } = &cache.ephemeral_events;
-        let mut unread = (*evicted..).zip(items).skip(self.ephemeral_seen.saturating_sub(*evicted) as usize);
-        let (number, (ephemeral, _)) = unread.find(|(_, (ephemeral, _))| {
-            ephemeral.after == self.cursor && self.topics.matches(&ephemeral.event.topic)
-        })?;
-        self.ephemeral_seen = number + 1;
-        Some(&ephemeral.event)
+        self.ephemeral_seen = self.ephemeral_seen.max(*evicted);
+        // The events are in the order of their cursors, so the search stops at the first one that is ahead.
+        while let Some((ephemeral, _)) = items.get((self.ephemeral_seen - evicted) as usize) {
+            let (emitted_at, cursor) = (ephemeral.after, self.cursor);
+            if (emitted_at.call, emitted_at.number) > (cursor.call, cursor.number) {
+                break;
+            }
+            self.ephemeral_seen += 1;
+            if emitted_at == cursor && self.topics.matches(&ephemeral.event.topic) {
+                return Some(&ephemeral.event);
+            }
+        }
+        None
     }
 }
 
@@ -273,7 +304,7 @@ mod tests {
     }
 
     fn event(topic: &str, data: impl ToString) -> FeedEvent {
-        FeedEvent { topic: topic.into(), data: data.to_string() }
+        FeedEvent::text(topic, data.to_string())
     }
 
     fn call(number: u64, topic: &str) -> PublishedEntries {
@@ -286,7 +317,8 @@ mod tests {
 
     fn read(subscriber: &mut Subscriber, cache: &mut FeedCache) -> (String, ReadOutcome) {
         let mut received = Vec::new();
-        let stop = subscriber.read(AllRules, cache, |_, event| received.push(event.data.clone()));
+        let stop = subscriber
+            .read(AllRules, cache, |_, event| received.push(String::from_utf8(event.data.to_vec()).unwrap()));
         (received.join(" "), stop)
     }
 
@@ -314,12 +346,14 @@ mod tests {
     #[test]
     fn cache_is_bounded_and_ages_out() {
         let mut cache = FeedCache::default();
-        (1..1_000)
+        (1..100_000)
             .for_each(|number| cache.handle_notification(FeedNotification::Published(call(number, "a"))));
-        assert_eq!(cache.links.items.len(), CACHED_ITEMS_MAX);
+        let cached = cache.links.len();
+        assert!((10_000..=CACHED_BYTES_MAX / ITEM_OVERHEAD_BYTES).contains(&cached), "{cached}");
+        assert_eq!([99_000, 99_900].map(|call| cache.is_far_behind(id(call))), [true, false]);
         cache.evict_old();
-        assert_eq!(cache.links.items.len(), CACHED_ITEMS_MAX);
+        assert_eq!(cache.links.len(), cached);
         cache.evict_old();
-        assert_eq!((cache.links.items.len(), cache.links.bytes), (0, 0));
+        assert_eq!((cache.links.len(), cache.link_order.bytes), (0, 0));
     }
 }

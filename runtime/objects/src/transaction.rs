@@ -28,7 +28,7 @@ use crate::state::{ScanFn, StateError, StateView, Write};
 /// The buffered changes of a running call.
 pub struct Transaction {
     pub(crate) view: Arc<dyn StateView>,
-    limits: WriteLimits,
+    pub(crate) limits: WriteLimits,
     changes: BTreeMap<Bytes, PendingChange>,
     /// The expiry times of the values that the call wrote, by key.
     expires: BTreeMap<Bytes, u64>,

@@ -2,7 +2,9 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::{NodeId, ShardId};
 
@@ -13,6 +15,10 @@ use crate::credentials::ClientCall;
 pub const FEED_HEADER: &str = "shardloom-feed";
 /// The header in which the owner sends the resume cursor to the subscriber's node. Clients never see it.
 pub const CURSOR_HEADER: &str = "shardloom-feed-place";
+/// The header with the frame type of a WebSocket message or of its reply.
+pub const FRAME_HEADER: &str = "shardloom-frame";
+/// The request header with a subscriber's URL parameters, still percent-encoded.
+pub const PARAMS_HEADER: &str = "shardloom-params";
 
 /// A cursor in an object's feed, written `17.0-5f3a9c01`. Its ordering is not meaningful, because numbering
 /// restarts with each new feed.
@@ -37,11 +43,39 @@ pub enum FeedEntry {
     Closed(SocketId),
 }
 
-/// A stored or ephemeral event.
+/// A stored or ephemeral event. Clones share the data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "EncodedEvent", into = "EncodedEvent")]
 pub struct FeedEvent {
-    pub topic: String,
-    pub data: String,
+    pub topic: Arc<str>,
+    /// UTF-8, unless the event is binary.
+    pub data: Bytes,
+    pub is_binary: bool,
+}
+
+/// The frozen encoding of an event: two strings. A binary event needs format level 10, and has
+/// [`BINARY_MARK`] before its topic.
+#[derive(Serialize, Deserialize)]
+struct EncodedEvent {
+    topic: String,
+    data: Bytes,
+}
+
+/// A character that no valid topic contains.
+const BINARY_MARK: char = ' ';
+
+impl From<FeedEvent> for EncodedEvent {
+    fn from(FeedEvent { topic, data, is_binary }: FeedEvent) -> EncodedEvent {
+        let topic = if is_binary { format!("{BINARY_MARK}{topic}") } else { topic.to_string() };
+        EncodedEvent { topic, data }
+    }
+}
+
+impl From<EncodedEvent> for FeedEvent {
+    fn from(EncodedEvent { topic, data }: EncodedEvent) -> FeedEvent {
+        let binary_topic = topic.strip_prefix(BINARY_MARK);
+        FeedEvent { topic: binary_topic.unwrap_or(&topic).into(), data, is_binary: binary_topic.is_some() }
+    }
 }
 
 /// One call's entries after a cursor.
@@ -97,7 +131,7 @@ pub enum FeedNotification {
     Published(PublishedEntries),
     /// A call emitted an ephemeral event.
     Hint(EphemeralEvent),
-    /// The feed was removed.
+    /// The feed was removed, or notifications were dropped. The subscribers' node must poll the owner.
     Removed,
 }
 
@@ -172,15 +206,18 @@ pub enum LiveReply {
 }
 
 impl PublishedEntries {
+    /// An upper bound on the encoded size of the two IDs and the number of entries.
+    const OVERHEAD_BYTES: usize = 48;
+
     /// Returns the ID of the entry at `index`.
     pub fn id(&self, index: usize) -> EventId {
         let later_entries = self.entries.len().saturating_sub(index + 1) as u32;
         EventId { number: self.last.number.saturating_sub(later_entries), ..self.last }
     }
 
-    /// Returns the approximate size.
+    /// Returns an upper bound on the encoded size.
     pub fn bytes(&self) -> usize {
-        self.entries.iter().map(FeedEntry::bytes).sum()
+        PublishedEntries::OVERHEAD_BYTES + self.entries.iter().map(FeedEntry::bytes).sum::<usize>()
     }
 }
 
@@ -200,6 +237,14 @@ impl FeedEntry {
 }
 
 impl FeedEvent {
+    pub fn text(topic: &str, data: impl Into<String>) -> FeedEvent {
+        FeedEvent { topic: topic.into(), data: data.into().into(), is_binary: false }
+    }
+
+    pub fn binary(topic: &str, data: impl Into<Bytes>) -> FeedEvent {
+        FeedEvent { topic: topic.into(), data: data.into(), is_binary: true }
+    }
+
     /// Returns the size of the topic and the data.
     pub fn bytes(&self) -> usize {
         self.topic.len() + self.data.len()
@@ -251,6 +296,15 @@ impl fmt::Display for SocketId {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn text_event_keeps_its_encoding() {
+        let (text, binary) = (FeedEvent::text("said", "hi"), FeedEvent::binary("said", &b"\xff"[..]));
+        assert_eq!(postcard::to_stdvec(&text), postcard::to_stdvec(&("said", "hi")));
+        for event in [text, binary] {
+            assert_eq!(postcard::from_bytes(&postcard::to_stdvec(&event).unwrap()), Ok(event));
+        }
+    }
 
     #[test]
     fn event_id_round_trips() {

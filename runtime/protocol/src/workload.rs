@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,10 @@ use crate::digest::Digest;
 use crate::grant::Grant;
 use crate::key_from::KeyFrom;
 use crate::origin::Origin;
+
+/// The longest that a workload's calls may wait, which is enough for a slow answer of a language model. The
+/// object is blocked for that time.
+pub const TIMEOUT_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The component and deploy options of a workload version.
 // The field comments appear in `/v1/openapi.json`, and the field order is that of the JSON. With `remote`,
@@ -52,7 +57,8 @@ pub struct WorkloadSpec {
     /// Rate or concurrency limits by key prefix, such as `tenant-a/=100/s`.
     #[schemars(with = "Vec<String>")]
     pub key_limits: Vec<KeyLimit>,
-    /// The timeout for calls that do not specify one, in milliseconds.
+    /// The timeout for calls that do not specify one, in milliseconds. Above a minute, it also sets how long
+    /// any call, timer or message may wait.
     pub timeout_ms: Option<u32>,
     /// Hostnames for an HTTP component. Requests for these hosts are routed to it regardless of their path.
     #[schemars(with = "Vec<String>")]
@@ -70,6 +76,11 @@ impl WorkloadSpec {
     /// Returns the default specification for a component.
     pub fn new(component: Digest) -> WorkloadSpec {
         WorkloadSpec { component, ..WorkloadSpec::default() }
+    }
+
+    /// Returns the workload's timeout, up to [`TIMEOUT_MAX`], or zero if it has none.
+    pub fn wait_max(&self) -> Duration {
+        Duration::from_millis(self.timeout_ms.unwrap_or(0).into()).min(TIMEOUT_MAX)
     }
 
     /// Lists the non-default settings of the fields after `grants`. The control log stores them in this
@@ -113,6 +124,8 @@ impl WorkloadSpec {
             ("callers", callers) => self.callers = callers.parse()?,
             ("key-limit", limit) => self.key_limits.push(limit.parse()?),
             ("timeout-ms", ms) => self.timeout_ms = Some(ms.parse()?),
+            ("event-bytes", bytes) => self.limits.event_bytes = Some(bytes.parse()?),
+            ("subscribers", count) => self.limits.subscribers = Some(count.parse()?),
             ("host", host) => drop(self.hosts.insert(host.parse()?)),
             ("host-only", target) => drop(self.host_only.insert(target.to_owned())),
             ("origin", origin) => drop(self.origins.insert(origin.parse()?)),
@@ -247,8 +260,9 @@ pub enum InstanceReuse {
 }
 
 /// Limits that a manifest may set for a workload. Omitted limits use the host's defaults.
+// The trait impls of serde are in `written_spec`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(remote = "Self", default, deny_unknown_fields)]
 pub struct WorkloadLimits {
     /// Maximum compute time of one call, counting only the guest's own running time.
     pub deadline_ms: Option<u32>,
@@ -270,4 +284,10 @@ pub struct WorkloadLimits {
     pub batch_bytes: Option<u64>,
     /// Maximum bytes of keys and values that the workload may store on one shard.
     pub state_bytes: Option<u64>,
+    /// Maximum size of one call's events, of an ephemeral event, and of a WebSocket message from a client.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub event_bytes: Option<u32>,
+    /// Maximum number of feeds and WebSockets on one node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subscribers: Option<u32>,
 }

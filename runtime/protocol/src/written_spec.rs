@@ -26,8 +26,12 @@ struct FrozenSpec {
 pub(crate) fn serialize<S: Serializer>(spec: &WorkloadSpec, serializer: S) -> Result<S::Ok, S::Error> {
     let WorkloadSpec { component, shard_function, config, limits, http, grants, .. } = spec.clone();
     let settings = spec.settings();
-    let grants =
-        grants.iter().map(Grant::to_string).chain(settings.iter().map(DeploySetting::encode)).collect();
+    let later_limits = [("event-bytes", limits.event_bytes), ("subscribers", limits.subscribers)];
+    let later_limits =
+        later_limits.into_iter().filter_map(|(name, value)| Some(format!("{name}:{}", value?)));
+    let grants = grants.iter().map(Grant::to_string).chain(settings.iter().map(DeploySetting::encode));
+    let grants = grants.chain(later_limits).collect();
+    let limits = WorkloadLimits { event_bytes: None, subscribers: None, ..limits };
     FrozenSpec { component, shard_function, config, limits, http, grants }.serialize(serializer)
 }
 
@@ -61,6 +65,46 @@ impl<'de> Deserialize<'de> for WorkloadSpec {
     }
 }
 
+/// The limits that binary formats encode by position.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "WorkloadLimits")]
+struct FrozenLimits {
+    deadline_ms: Option<u32>,
+    memory_bytes: Option<u64>,
+    table_elements: Option<u32>,
+    reply_bytes: Option<u64>,
+    log_bytes_per_s: Option<u32>,
+    key_bytes: Option<u32>,
+    value_bytes: Option<u32>,
+    changes: Option<u32>,
+    batch_bytes: Option<u64>,
+    state_bytes: Option<u64>,
+    #[serde(skip)]
+    event_bytes: Option<u32>,
+    #[serde(skip)]
+    subscribers: Option<u32>,
+}
+
+impl Serialize for WorkloadLimits {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if serializer.is_human_readable() {
+            WorkloadLimits::serialize(self, serializer)
+        } else {
+            FrozenLimits::serialize(self, serializer)
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for WorkloadLimits {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<WorkloadLimits, D::Error> {
+        if deserializer.is_human_readable() {
+            WorkloadLimits::deserialize(deserializer)
+        } else {
+            FrozenLimits::deserialize(deserializer)
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -77,6 +121,8 @@ mod tests {
             "host:shop.example",
             "host-only:/a:b",
             "origin:https://shop.example",
+            "event-bytes:1000",
+            "subscribers:20",
         ];
         let mut spec = WorkloadSpec::default();
         entries.iter().rev().for_each(|entry| spec.apply_entry(entry).unwrap());

@@ -84,8 +84,9 @@ impl Default for PeerOptions {
                 limits(16 * MIB, 256, 4096, 60),
                 // Appends: a batch of writes.
                 limits(16 * MIB, 1024, 8192, 60),
-                // Requests: the largest body of a call, 8 MiB, and its headers.
-                limits(9 * MIB, 2048, 8192, 300),
+                // Requests: the largest body of a call, 8 MiB, and its headers. A call's timeout is an
+                // hour at most.
+                limits(9 * MIB, 2048, 8192, 3600),
                 // Bulk: a component, a snapshot, or a call with a large body. Their total size is also
                 // limited.
                 limits(1024 * MIB, 64, 256, 3600),

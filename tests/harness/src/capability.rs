@@ -30,6 +30,8 @@ pub enum Capability {
     Proxies,
     /// h2spec, a conformance suite for HTTP/2 servers.
     H2spec,
+    /// `wstest`, the Autobahn conformance suite for WebSocket servers.
+    Autobahn,
     /// A C compiler, and a loader that can preload its output.
     Compiler,
 }
@@ -62,6 +64,7 @@ impl Capability {
             }
             Capability::Proxies => Proxy::probe(),
             Capability::H2spec => run("h2spec", &["--version"]).map(drop),
+            Capability::Autobahn => run("wstest", &["--autobahnversion"]).map(drop),
             Capability::Compiler => run("cc", &["--version"]).map(drop),
         }
     }

@@ -201,7 +201,10 @@ impl FeedSimulation {
         let mut is_early = false;
         if let Some(subscriber) = subscriber {
             let stop = subscriber.read(self.rules, &mut self.chains[client_index % NODES], |id, event| {
-                let numbers: Vec<u64> = event.data.split(' ').filter_map(|word| word.parse().ok()).collect();
+                let numbers: Vec<u64> = String::from_utf8_lossy(&event.data)
+                    .split(' ')
+                    .filter_map(|word| word.parse().ok())
+                    .collect();
                 match (id, &numbers[..]) {
                     (None, [events, balances @ ..]) => {
                         is_early |= (received.len() as u64) < *events;

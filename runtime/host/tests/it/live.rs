@@ -33,7 +33,11 @@ impl ObjectGateway for EchoGateway {
     }
 
     fn send_ephemeral(&self, _: ShardId, _: Epoch, ObjectName { key, .. }: ObjectName, event: FeedEvent) {
-        self.0.lock().unwrap().push(format!("{key} {} {}", event.topic, event.data));
+        self.0.lock().unwrap().push(format!(
+            "{key} {} {}",
+            event.topic,
+            String::from_utf8_lossy(&event.data)
+        ));
     }
 }
 

@@ -1,5 +1,7 @@
 //! The outcomes of a call on the owner, and their conversion to results for the caller.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use shardloom_cluster::shards::state::limits::REPLY_STORED_BYTES_MAX;
 use shardloom_host::{BODY_BUFFER_BYTES_MAX, CallError, Failure, InstantiateError, LimitHit, Reply};
@@ -84,21 +86,32 @@ pub fn to_deadline_exceeded(problem: Problem) -> Problem {
     Problem::new(Code::DeadlineExceeded, problem.detail).executed(Executed::RolledBack)
 }
 
-/// Adds advice to an HTTP component's timeout error. The component may have been waiting for its response
-/// body to be read.
-pub fn explain_http_timeout(
-    result: Result<Result<GuestReply, GuestFailure>, Problem>,
-) -> Result<Result<GuestReply, GuestFailure>, Problem> {
-    result.map_err(|mut problem| {
-        if matches!(problem.code, Code::GuestTimeout | Code::DeadlineExceeded) {
-            let mib = BODY_BUFFER_BYTES_MAX >> 20;
-            problem.detail.push_str(&format!(
-                ". The response was incomplete. For an unbounded response, deploy with --stream. For a \
-                 response over {mib} MiB, the handler must return it before writing the rest of the body"
-            ));
-        }
-        problem
-    })
+/// The kind of caller that waited for a guest, which determines the advice after a timeout.
+#[derive(Debug, Clone, Copy)]
+pub enum Waiter {
+    Query,
+    /// A client that waited for a buffered HTTP response.
+    HttpClient,
+    Other,
+}
+
+/// The advice for a call that ran out of time.
+pub const TIMEOUT_ADVICE: &str =
+    "To allow more time, deploy with --timeout (`timeout` in shardloom.toml), up to 15m";
+
+/// Names the limit in the error of a guest that was stopped after `duration`.
+pub fn explain_timeout(mut problem: Problem, duration: Duration, waiter: Waiter) -> Problem {
+    let advice = match waiter {
+        Waiter::Query => "A query blocks its object's writes, so do the waiting in a call".to_owned(),
+        Waiter::HttpClient => format!(
+            "{TIMEOUT_ADVICE}. The response is buffered: an endless one needs --stream, and one over {} MiB must \
+             be returned before the rest of its body is written",
+            BODY_BUFFER_BYTES_MAX >> 20
+        ),
+        Waiter::Other => TIMEOUT_ADVICE.to_owned(),
+    };
+    problem.detail.push_str(&format!(" after {:.1} s. {advice}", duration.as_secs_f64()));
+    problem
 }
 
 /// Separates the guest's own reply or failure from errors that the host raised.

@@ -348,7 +348,7 @@ impl<K: Hash + Eq> KeyedMutex<K> {
 /// Returns a workload's limits: the host's defaults, overridden by the manifest.
 pub fn limits(overrides: &WorkloadLimits) -> host::Limits {
     let default = host::Limits::default();
-    let WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes } =
+    let WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, event_bytes } =
         WriteLimits::from_workload(overrides);
     host::Limits {
         deadline_ms: overrides.deadline_ms.unwrap_or(default.deadline_ms),
@@ -361,6 +361,7 @@ pub fn limits(overrides: &WorkloadLimits) -> host::Limits {
         changes,
         batch_bytes,
         state_bytes,
+        event_bytes,
         ..default
     }
 }

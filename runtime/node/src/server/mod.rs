@@ -8,6 +8,7 @@ pub mod event_times;
 pub mod readiness_probes;
 pub mod record_times;
 pub mod shutdown;
+pub mod subscriber_limits;
 pub mod subscriptions;
 pub mod workload_locks;
 

@@ -10,11 +10,13 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use shardloom_objects::subscription::FeedCache;
-use shardloom_protocol::live::{FeedNotification, ObjectName, SocketId};
+use shardloom_protocol::live::{EventId, FeedNotification, ObjectName, SocketId};
 use shardloom_sharding::ids::ShardId;
 use tokio::sync::oneshot::error::TryRecvError;
-use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
+
+use super::subscriber_limits::SubscriberLimiter;
 
 /// Number of subscribers woken together. Calls get to run between two groups.
 const WAKE_GROUP_SIZE: usize = 16;
@@ -32,12 +34,16 @@ const OBJECT_REQUERIES_MAX: usize = 8;
 /// How long a rerun query holds its node-wide permit. A slower one is waiting for its object, and must not
 /// block others.
 const PERMIT_HOLD_TIMEOUT: Duration = Duration::from_millis(100);
+/// Maximum number of WebSocket messages that a node sends to one object at once. It is enough to share a
+/// commit among many calls, and a crowd waits here instead of overflowing the object's queue.
+const OBJECT_MESSAGES_MAX: u32 = 64;
+/// A message counts once more towards that limit for each of these bytes.
+const MESSAGE_UNIT_BYTES: usize = 64 << 10;
 
 /// All feed subscriptions on this node.
 #[derive(Debug)]
 pub struct FeedSubscribers {
-    /// One permit per subscriber.
-    pub permits: Arc<Semaphore>,
+    pub(crate) limiter: Arc<SubscriberLimiter>,
     /// Permits for rerunning queries.
     requery_permits: Semaphore,
     /// Whether this node has had no lease for so long that subscribers should reconnect elsewhere.
@@ -59,6 +65,8 @@ pub struct Feed {
     waiting: Mutex<VecDeque<oneshot::Sender<WakeGroupGuard>>>,
     /// Permits for rerunning the queries of this feed's subscribers.
     requery_permits: Semaphore,
+    /// Permits for executing the messages of this feed's WebSockets.
+    message_permits: Semaphore,
     chain: Mutex<FeedCache>,
     shard: Mutex<Option<ShardId>>,
     /// Whether the feed is in [`FeedSubscribers::poll_queue`], or a poll of its owner is in flight.
@@ -127,6 +135,27 @@ impl Feed {
         locked(&self.waiting).retain(|waiter| !waiter.is_closed());
     }
 
+    /// Waits until a WebSocket may execute a message of `bytes`. Its subscriber, whose position is `cursor`,
+    /// must first have caught up with the feed. When the node cannot deliver events as fast as they are
+    /// published, all senders therefore slow down, but a slow client delays only itself.
+    pub async fn admit_message(
+        &self,
+        bytes: usize,
+        cursor: &mut watch::Receiver<EventId>,
+    ) -> Option<SemaphorePermit<'_>> {
+        let permits = ((1 + bytes / MESSAGE_UNIT_BYTES) as u32).min(OBJECT_MESSAGES_MAX);
+        loop {
+            let permit = self.message_permits.acquire_many(permits).await.ok();
+            let position = *cursor.borrow_and_update();
+            // Once the subscription has ended, the remaining messages run regardless.
+            if !self.chain().is_far_behind(position) || cursor.has_changed().is_err() {
+                return permit;
+            }
+            drop(permit);
+            let _ = cursor.changed().await;
+        }
+    }
+
     /// Locks the feed's chain.
     pub fn chain(&self) -> MutexGuard<'_, FeedCache> {
         locked(&self.chain)
@@ -142,9 +171,7 @@ impl FeedSubscribers {
     /// Creates an empty set that admits at most `subscribers_max` subscribers.
     pub fn new(subscribers_max: u64) -> FeedSubscribers {
         FeedSubscribers {
-            permits: Arc::new(Semaphore::new(
-                usize::try_from(subscribers_max).unwrap_or(Semaphore::MAX_PERMITS),
-            )),
+            limiter: SubscriberLimiter::new(subscribers_max),
             requery_permits: Semaphore::new(REQUERIES_MAX),
             is_cut_off: AtomicBool::new(false),
             feeds: Mutex::default(),
@@ -166,6 +193,7 @@ impl FeedSubscribers {
             object: object.clone(),
             waiting: waiters,
             requery_permits,
+            message_permits: Semaphore::new(OBJECT_MESSAGES_MAX as usize),
             chain,
             shard,
             is_poll_pending,

@@ -53,6 +53,8 @@ pub struct WorkloadMetrics {
     failures: Family<CauseLabels, Counter>,
     dead_letters: Family<CauseLabels, Gauge>,
     state_used: Family<WorkloadLabels, Gauge<f64, AtomicU64>>,
+    subscribers: Family<WorkloadLabels, Gauge>,
+    subscribers_rejected: Family<WorkloadLabels, Counter>,
 }
 
 fn cause_labels(workload: &str, cause: CallCause) -> CauseLabels {
@@ -68,6 +70,8 @@ impl WorkloadMetrics {
             failures: Family::default(),
             dead_letters: Family::default(),
             state_used: Family::default(),
+            subscribers: Family::default(),
+            subscribers_rejected: Family::default(),
         };
         registry.register_with_unit("call", "Call latency", Unit::Seconds, metrics.calls.clone());
         let failures = "Failed calls, message attempts and timer attempts";
@@ -76,6 +80,13 @@ impl WorkloadMetrics {
         registry.register("given_up", dead_letters, metrics.dead_letters.clone());
         let used = "Fraction of state_bytes in use on the fullest of this node's shards";
         registry.register("state_used_ratio", used, metrics.state_used.clone());
+        registry.register(
+            "subscribers",
+            "Open feeds and WebSockets of a workload",
+            metrics.subscribers.clone(),
+        );
+        let rejected = "Feeds and WebSockets rejected because of a limit on subscribers";
+        registry.register("subscribers_rejected", rejected, metrics.subscribers_rejected.clone());
         metrics
     }
 
@@ -94,10 +105,14 @@ impl WorkloadMetrics {
                 self.failures.remove(&labels);
                 self.dead_letters.remove(&labels);
             }
-            self.state_used.remove(&WorkloadLabels { workload: removed.clone() });
+            let labels = WorkloadLabels { workload: removed.clone() };
+            self.state_used.remove(&labels);
+            self.subscribers.remove(&labels);
+            self.subscribers_rejected.remove(&labels);
         }
         for new in deployed_names.difference(&previous_names) {
             CAUSES.into_iter().for_each(|cause| drop(self.failures.get_or_create(&cause_labels(new, cause))));
+            drop(self.subscribers_rejected.get_or_create(&WorkloadLabels { workload: new.clone() }));
         }
     }
 
@@ -110,6 +125,22 @@ impl WorkloadMetrics {
     pub fn count_failure(&self, workload: &str, cause: CallCause) {
         if let Some(failures) = self.failures.get(&cause_labels(workload, cause)) {
             failures.inc();
+        }
+    }
+
+    pub fn count_rejected_subscriber(&self, workload: &str) {
+        if let Some(rejected) =
+            self.subscribers_rejected.get(&WorkloadLabels { workload: workload.to_owned() })
+        {
+            rejected.inc();
+        }
+    }
+
+    /// Records each workload's number of subscribers.
+    pub fn observe_subscribers(&self, count: impl Fn(&str) -> u64) {
+        for workload in self.deployed.lock().iter() {
+            let labels = WorkloadLabels { workload: workload.clone() };
+            self.subscribers.get_or_create(&labels).set(count(workload) as i64);
         }
     }
 

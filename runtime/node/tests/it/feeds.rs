@@ -60,7 +60,12 @@ async fn feed_resumes_or_resends_state() {
     for _ in 0..CALLS_RETAINED {
         call(&client, &key, "add", "").await;
     }
-    for cursor in [&*cursor, "last-event-id: 65.0-00000000-00000000\r\n", "last-event-id: nonsense\r\n"] {
+    let mut late = Subscriber::connect(&cluster, 2, &key, &cursor).await;
+    late.expect(&["said b"]).await;
+    for count in 1..=CALLS_RETAINED + 1 {
+        late.expect(&[&format!("added {count}")]).await;
+    }
+    for cursor in ["last-event-id: 65.0-00000000-00000000\r\n", "last-event-id: nonsense\r\n"] {
         Subscriber::connect(&cluster, 2, &key, cursor).await.expect(&["state 65"]).await;
     }
 }
@@ -214,4 +219,88 @@ async fn resubscription_is_not_limited_or_blocked() {
     call(&client, &other_key, "ban", "eve").await;
     call(&client, &other_key, "add", "").await;
     subscriber.expect(&["state 0", "banned eve", "added 1"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_and_binary_events_survive_handover() {
+    let (cluster, key, shard) = start_live_cluster().await;
+    let (client, mut subscriber) = (cluster.client(0), Subscriber::connect(&cluster, 1, &key, "").await);
+    subscriber.expect(&["state 0"]).await;
+    let (cursor, large) =
+        (format!("last-event-id: {}\r\n", subscriber.id), format!("said {}", "é".repeat(1 << 20)));
+    call(&client, &key, "publish", &large).await;
+    assert_eq!(client.call("w", &key, "publish-binary", b"bytes \xff\x00\n").await.status, 200);
+    assert!(subscriber.next().await == large);
+    drop(subscriber);
+    cluster.hand_over(shard, 2).await;
+    let mut resumed = Subscriber::connect(&cluster, 0, &key, &cursor).await;
+    assert!(resumed.next().await == large);
+    resumed.expect(&["bytes base64 /wAK"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erasing_call_delivers_its_events() {
+    let (cluster, key, _) = start_live_cluster().await;
+    let (client, mut subscriber) = (cluster.client(0), Subscriber::connect(&cluster, 1, &key, "").await);
+    subscriber.expect(&["state 0"]).await;
+    let cursor = format!("last-event-id: {}\r\n", subscriber.id);
+    call(&client, &key, "add", "").await;
+    call(&client, &key, "finish", "over ada has won").await;
+    let events = ["added 1", "over ada has won", "state 0"];
+    subscriber.expect(&events).await;
+    Subscriber::connect(&cluster, 2, &key, &cursor).await.expect(&events).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erasure_deletes_a_long_feed_before_it_returns() {
+    let (cluster, key, shard) = start_live_cluster().await;
+    let (client, subscriber) = (cluster.client(0), Subscriber::connect(&cluster, 1, &key, "").await);
+    for _ in 0..3 {
+        call(&client, &key, "publish", &format!("said {}", "x".repeat(1 << 20))).await;
+    }
+    drop(subscriber);
+    let erasure =
+        client.admin("POST", "/v1/workloads/w/erase", json!({ "key": key }).to_string().as_bytes()).await;
+    assert_eq!(erasure.status, 200);
+    let bytes = cluster.state(shard).served().bytes("w");
+    assert!(bytes < 1_000, "{bytes}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn workload_leaves_subscribers_to_others() {
+    let cluster =
+        TestCluster::start_with(1, Limits { followers_max: 10, ..Limits::default() }, long_timeouts()).await;
+    let (client, mut subscribers) = (cluster.client(0), Vec::new());
+    deploy(&client, "w", json!({})).await;
+    deploy(&client, "other", json!({})).await;
+    deploy(&client, "closed", json!({ "limits": { "subscribers": 0 } })).await;
+    for _ in 0..9 {
+        subscribers.push(Subscriber::connect(&cluster, 0, "a", "").await);
+    }
+    for workload in ["w", "closed"] {
+        let mut rejected =
+            Subscriber::open(&cluster, 0, &format!("/v1/call/{workload}/a?method=view"), "").await;
+        assert!(rejected.line().await.unwrap().contains("--limit subscribers"));
+    }
+    Subscriber::open(&cluster, 0, "/v1/call/other/a?method=view", "").await.expect(&["state 0"]).await;
+    let metrics = client.admin("GET", "/metrics", b"").await;
+    for line in
+        ["shardloom_subscribers{workload=\"w\"} 9", "shardloom_subscribers_rejected_total{workload=\"w\"} 1"]
+    {
+        assert!(metrics.text().contains(line), "{}", metrics.text());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn query_timeout_is_permanent() {
+    let (cluster, key, _) = start_live_cluster().await;
+    let client = cluster.client(1);
+    let component = client.upload(&crate::guests::guest("faulty")).await;
+    deploy(&client, "faulty", json!({ "component": component, "limits": { "deadline_ms": 50 } })).await;
+    let path = format!("/v1/call/faulty/{key}?method=loop");
+    client.send("GET", &path, &[("accept", "text/event-stream")], b"").await.problem(
+        504,
+        "guest-timeout",
+        "rolled-back",
+    );
 }

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use shardloom::config::HttpConfig;
+use shardloom::config::limits::{Limits, Timings};
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::UpdateMember;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -210,6 +211,19 @@ async fn workload_sets_default_timeout() {
     deploy(&client, "site", "web-faulty", site).await;
     let late_reply = client.send("GET", "/w/site/wait", &[], b"").await;
     assert_eq!((late_reply.status, &late_reply.json()["code"]), (504, &json!("deadline-exceeded")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn workload_timeout_overrides_node_maximum() {
+    let timings = Timings { call_default_ms: 100, call_max_ms: 100, ..crate::test_cluster::long_timeouts() };
+    let cluster = TestCluster::start_with(1, Limits::default(), timings).await;
+    let client = cluster.client(0);
+    deploy(&client, "site", "web-faulty", json!({ "http": { "key_from": "path:1" }, "timeout_ms": 1_000 }))
+        .await;
+    let started = std::time::Instant::now();
+    let late_reply = client.send("GET", "/w/site/wait", &[("shardloom-timeout-ms", "5000")], b"").await;
+    assert!(late_reply.json()["detail"].as_str().unwrap().contains("--timeout"), "{}", late_reply.text());
+    assert!(started.elapsed().as_millis() >= 900, "the call was stopped before its timeout");
 }
 
 #[tokio::test(flavor = "multi_thread")]

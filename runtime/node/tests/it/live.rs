@@ -55,11 +55,13 @@ pub(crate) struct Subscriber {
 impl Subscriber {
     /// Subscribes to `view` through `node`. Each line of `headers` must end with CRLF.
     pub(crate) async fn connect(cluster: &TestCluster, node: usize, key: &str, headers: &str) -> Subscriber {
+        Subscriber::open(cluster, node, &format!("/v1/call/w/{key}?method=view"), headers).await
+    }
+
+    pub(crate) async fn open(cluster: &TestCluster, node: usize, path: &str, headers: &str) -> Subscriber {
         let mut stream = TcpStream::connect(cluster.address(node)).await.unwrap();
         // HTTP/1.0 avoids chunked encoding.
-        let request = format!(
-            "GET /v1/call/w/{key}?method=view HTTP/1.0\r\naccept: text/event-stream\r\n{headers}\r\n"
-        );
+        let request = format!("GET {path} HTTP/1.0\r\naccept: text/event-stream\r\n{headers}\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut subscriber =
             Subscriber { lines: BufReader::new(stream).lines(), head: String::new(), id: String::new() };
@@ -79,7 +81,7 @@ impl Subscriber {
         while let Some(line) = self.line().await {
             match line.split_once(": ") {
                 Some(("id", id)) => id.clone_into(&mut self.id),
-                Some(("event" | "data", text)) => event.push(text.to_owned()),
+                Some(("event" | "encoding" | "data", text)) => event.push(text.to_owned()),
                 None if !event.is_empty() => return event.join(" "),
                 _ => {}
             }

@@ -2,22 +2,30 @@
 
 use futures::{SinkExt, StreamExt};
 use serde_json::json;
+use shardloom::config::limits::Limits;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 use crate::live::{Subscriber, WAIT_TIMEOUT, call, deploy, start_live_cluster};
-use crate::test_cluster::{ADMIN_TOKEN, TestCluster};
+use crate::test_cluster::{ADMIN_TOKEN, TestCluster, long_timeouts};
 
-struct Socket(WebSocketStream<TcpStream>);
+pub(crate) struct Socket(WebSocketStream<TcpStream>);
 
 impl Socket {
     /// Opens a socket to `talk` through the second node. Returns the HTTP status if the upgrade is rejected.
     async fn open(cluster: &TestCluster, key: &str, header: Option<(&str, &str)>) -> Result<Socket, u16> {
+        Socket::connect(cluster, &format!("/v1/call/w/{key}?method=talk"), header).await
+    }
+
+    pub(crate) async fn connect(
+        cluster: &TestCluster,
+        path: &str,
+        header: Option<(&str, &str)>,
+    ) -> Result<Socket, u16> {
         let address = cluster.address(1);
-        let request =
-            ClientRequestBuilder::new(format!("ws://{address}/v1/call/w/{key}?method=talk").parse().unwrap());
+        let request = ClientRequestBuilder::new(format!("ws://{address}{path}").parse().unwrap());
         let request =
             header.into_iter().fold(request, |request, (name, value)| request.with_header(name, value));
         match client_async(request, TcpStream::connect(address).await.unwrap()).await {
@@ -36,19 +44,32 @@ impl Socket {
         (socket, from)
     }
 
-    async fn send_text(&mut self, text: &str) {
+    pub(crate) async fn send_text(&mut self, text: &str) {
         self.0.send(Message::text(text)).await.unwrap();
     }
 
     /// Returns the next text message, or the close code.
-    async fn next(&mut self) -> String {
+    pub(crate) async fn next(&mut self) -> String {
+        match self.next_message().await {
+            Message::Text(text) => text.to_string(),
+            Message::Close(frame) => frame.unwrap().code.to_string(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn next_message(&mut self) -> Message {
         loop {
             match timeout(WAIT_TIMEOUT, self.0.next()).await.expect("a message arrives").unwrap().unwrap() {
-                Message::Text(text) => return text.to_string(),
-                Message::Close(frame) => return frame.unwrap().code.to_string(),
-                _ => {}
+                Message::Ping(_) => {}
+                message => return message,
             }
         }
+    }
+
+    /// Returns the code and the reason of the next message, which must be a close frame.
+    async fn close_frame(&mut self) -> (u16, String) {
+        let Message::Close(Some(frame)) = self.next_message().await else { panic!("the socket is open") };
+        (frame.code.into(), frame.reason.to_string())
     }
 }
 
@@ -70,12 +91,10 @@ async fn messages_stay_ordered_during_handover() {
             cluster.hand_over(shard, 2).await;
         }
     }
-    talker.send_text(&"x".repeat(50 << 10)).await;
-    assert!(
-        talker.next().await.contains(r#""code":"failed""#),
-        "its event is too large, and the socket stays"
-    );
-    talker.send_text(&"x".repeat(65 << 10)).await;
+    deploy(&cluster.client(0), "w", json!({ "limits": { "event_bytes": 1_000 } })).await;
+    talker.send_text(&"x".repeat(1_000)).await;
+    assert_eq!(talker.next().await, "51");
+    talker.send_text(&"x".repeat(1 << 20)).await;
     assert_eq!(talker.next().await, "1009");
 }
 
@@ -106,7 +125,7 @@ async fn feed_reset_or_end_closes_socket() {
     };
     let mut eve = open(Some(("x-user", "eve"))).await;
     call(&client, &key, "ban", "eve").await;
-    assert_eq!([eve.next().await, eve.next().await], ["eve", "1008"]);
+    assert_eq!((eve.next().await, eve.close_frame().await), ("eve".into(), (1008, "banned eve".into())));
     let mut socket = open(None).await;
     client.admin("POST", "/v1/workloads/w/erase", json!({ "key": key }).to_string().as_bytes()).await;
     assert_eq!(socket.next().await, "1012");
@@ -146,4 +165,78 @@ async fn long_replies_and_read_only_methods() {
     deploy(&client, "w", json!({})).await;
     socket.send_text("notes").await;
     assert_eq!(socket.next().await, format!("banned {user}\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_token_and_bad_deploy_have_their_own_codes() {
+    let (cluster, key, _) = start_live_cluster().await;
+    let client = cluster.client(0);
+    let counter = client.upload(&crate::guests::guest("counter")).await;
+    for (change, code) in [(json!({ "callers": "token" }), 3000), (json!({ "component": counter }), 1011)] {
+        deploy(&client, "w", json!({})).await;
+        let mut socket = Socket::open(&cluster, &key, None).await.unwrap();
+        socket.next().await;
+        deploy(&client, "w", change).await;
+        let (actual, reason) = socket.close_frame().await;
+        assert!(actual == code && !reason.is_empty(), "{actual} {reason}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frame_types_and_sizes_pass_both_ways() {
+    let (cluster, key, _) = start_live_cluster().await;
+    let open = async |method| {
+        Socket::connect(&cluster, &format!("/v1/call/w/{key}?method={method}"), None).await.unwrap()
+    };
+    let messages = [
+        Message::text(""),
+        Message::binary(""),
+        Message::binary("valid UTF-8"),
+        Message::text("é".repeat(100_000)),
+        Message::binary((0..4 << 20).map(|number: u32| (number % 251) as u8).collect::<Vec<_>>()),
+    ];
+    // `echo` returns a message as its reply, and `relay` as an event.
+    for method in ["echo", "relay"] {
+        let mut socket = open(method).await;
+        for message in &messages {
+            socket.0.send(message.clone()).await.unwrap();
+            assert!(socket.next_message().await == *message, "{method}, {} bytes", message.len());
+        }
+    }
+    let mut socket = Socket::open(&cluster, &key, Some(("x-topics", "none"))).await.unwrap();
+    socket.next().await;
+    socket.0.send(Message::binary("hello")).await.unwrap();
+    assert_eq!(socket.next_message().await, Message::binary("1"), "a reply has the type of its request");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn url_parameters_reach_the_handler() {
+    let (cluster, key, _) = start_live_cluster().await;
+    let (path, params) = (format!("/v1/call/w/{key}?name=a%26b&method=params&flag"), "name=a%26b&flag");
+    let mut socket = Socket::connect(&cluster, &path, Some(("shardloom-params", "forged"))).await.unwrap();
+    socket.send_text("again").await;
+    assert_eq!([socket.next().await, socket.next().await], [params; 2]);
+    Subscriber::open(&cluster, 2, &path, "").await.expect(&[&format!("state {params}")]).await;
+    cluster.client(0).send("POST", &path, &[], b"").await.problem(400, "bad-request", "no");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_wait_while_the_queue_is_full() {
+    let limits = Limits { shard_queue_calls_max: 2, ..Limits::default() };
+    let cluster = TestCluster::start_with(2, limits, long_timeouts()).await;
+    deploy(&cluster.client(0), "w", json!({})).await;
+    let mut sockets = Vec::new();
+    for _ in 0..40 {
+        sockets.push(Socket::open(&cluster, "a", Some(("x-topics", "none"))).await.unwrap());
+    }
+    for socket in &mut sockets {
+        socket.next().await;
+        socket.send_text("hello").await;
+    }
+    let mut counts = Vec::new();
+    for socket in &mut sockets {
+        counts.push(socket.next().await.parse::<u32>().unwrap());
+    }
+    counts.sort_unstable();
+    assert_eq!(counts, Vec::from_iter(1..=40));
 }

@@ -9,6 +9,8 @@ use shardloom_sharding::key::shard_of_str;
 
 use crate::client::{Client, Reply, key_owned_by};
 use crate::guests::guest;
+use crate::live::Subscriber;
+use crate::sockets::Socket;
 use crate::test_cluster::{SHARDS, TestCluster};
 use crate::wait::until;
 
@@ -100,6 +102,14 @@ async fn sessions_resolve_through_any_node() {
             assert_eq!((next.status, next.text(), session_id(&next)), (200, visits, name.clone()));
         }
         let session_header = [("mcp-session-id", name.as_str())];
+        let header_line = format!("mcp-session-id: {name}\r\n");
+        let mut subscriber = Subscriber::open(&cluster, 1, "/w/web-session/live", &header_line).await;
+        assert!(subscriber.head.contains(header_line.trim_end()), "{}", subscriber.head);
+        subscriber.expect(&["state live"]).await;
+        let mut socket =
+            Socket::connect(&cluster, "/w/web-session/live", Some(session_header[0])).await.unwrap();
+        socket.send_text("hello").await;
+        assert_eq!([socket.next().await, socket.next().await], ["live"; 2]);
         assert_eq!(
             cluster.client(0).send("DELETE", "/w/web-session/", &session_header, b"").await.status,
             204
@@ -388,5 +398,5 @@ async fn body_buffer_limit_is_reported() {
         }
     };
     let detail = stalled_reply.problem(504, "deadline-exceeded", "rolled-back")["detail"].to_string();
-    assert!(detail.contains("2 MiB"), "{detail}");
+    assert!(detail.contains("2 MiB") && detail.contains("--timeout"), "{detail}");
 }

@@ -201,9 +201,13 @@ impl Cluster {
             }
             Step::Erase => erasure::start_writes(state, key, now).unwrap().into(),
             Step::Publish => {
-                write(state, feed::create(AllRules, key, 1, now).unwrap().1);
+                let context = feed::FeedContext { key, level: 10, now, nonce: 1 };
+                write(state, feed::create(AllRules, state, context).unwrap().1);
                 let staged = feed::stage_entries(&[FeedEntry::Recheck(now.to_string())]);
-                feed::resolve_staged(AllRules, state, key, staged, 2).unwrap().0
+                let change = feed::FeedChange::Publish(staged.value.unwrap());
+                feed::update(AllRules, state, feed::FeedContext { nonce: 2, ..context }, change)
+                    .unwrap()
+                    .writes
             }
             Step::Watch => {
                 let context =
@@ -347,7 +351,7 @@ impl Cluster {
                     see(format!("{row:?}"));
                 }
             }
-            let start = feed::create(AllRules, key, 1, 0).unwrap().0;
+            let start = shardloom_protocol::live::EventId { call: 0, number: 0, word: 1 };
             see(format!("{:?}", feed::read_backlog(AllRules, state, key, start)));
             see(format!("{:?}", ExpiryWatermark::read(state, key)));
             // Only the order per sender is defined.

@@ -13,6 +13,7 @@ use crate::memory::MemoryState;
 use crate::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 
 const LIMITS: WriteLimits = WriteLimits {
+    event_bytes: 0,
     key_bytes: 3,
     value_bytes: 500_000,
     changes: 8,

@@ -72,4 +72,5 @@ mod tolerance;
 mod undeploy;
 mod upgrades;
 mod versions;
+mod websocket_suite;
 mod why;

@@ -1,8 +1,8 @@
-//! WebSockets during node failures.
+//! WebSockets in a crowded room, and during node failures.
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::live::load::find_room;
 use shardloom_harness::live::socket::Socket;
@@ -62,5 +62,41 @@ fn socket_survives_failover_and_closes_once() {
             );
             Ok(())
         })
+    });
+}
+
+/// Every socket sends a message at once, and the owner shuts down while the next round is in flight.
+/// `SHARDLOOM_SOCKETS` sets the size of the crowd.
+#[test]
+fn crowd_survives_owner_shutdown() {
+    let count: usize = std::env::var("SHARDLOOM_SOCKETS").map_or(300, |count| count.parse().unwrap());
+    with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
+        wait_for_latest_format_level(cluster)?;
+        LiveLoad::deploy(cluster)?;
+        let room = find_room(cluster, 0, "hall")?;
+        let open = |index: usize| {
+            let mut socket = Socket::open(cluster.node(1 + index % 2).addresses.http, &room, "*")?;
+            next_message(&mut socket).map(|_| socket)
+        };
+        let mut sockets = (0..count).map(open).collect::<Result<Vec<Socket>>>()?;
+        for round in 0..2 {
+            sockets.iter_mut().try_for_each(|socket| socket.send("hello"))?;
+            if round == 1 {
+                cluster.terminate(0)?;
+            }
+            for socket in &mut sockets {
+                // A socket gets every event, and the reply to its own message at some point.
+                let (mut next, mut replies) = (round * count + 1, 0);
+                while next <= (round + 1) * count || replies == 0 {
+                    let message = next_message(socket)?;
+                    match message.strip_suffix(" hello") {
+                        Some(number) if number == next.to_string() => next += 1,
+                        _ if replies == 0 && message.parse::<usize>().is_ok() => replies += 1,
+                        _ => bail!("received {message:?} instead of event {next}"),
+                    }
+                }
+            }
+        }
+        Ok(())
     });
 }

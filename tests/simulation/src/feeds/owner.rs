@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use shardloom_objects::feed::{FeedChange, FeedContext, FeedUpdate};
 use shardloom_objects::queries::reply_gate;
+use shardloom_objects::rows::{FEED_LOG_SINCE, LIVE_SINCE};
 use shardloom_objects::{Write, feed};
 use shardloom_protocol::live::{EphemeralEvent, EventId, FeedEntry, FeedEvent, FeedNotification};
 use shardloom_sharding::ids::Position;
@@ -34,8 +36,8 @@ pub(super) enum FeedCall {
     Ban,
 }
 
-/// A batch and the notification that it produces.
-type PreparedBatch = (Vec<Write>, Option<FeedNotification>);
+/// A batch and the notifications that it produces.
+type PreparedBatch = (Vec<Write>, Vec<FeedNotification>);
 
 struct PendingQuery {
     client: usize,
@@ -50,6 +52,8 @@ pub(super) struct FeedOwner {
     pub(super) log: ShardLog,
     random: Random,
     last_number: u64,
+    /// The format level, which selects the layout of the rows.
+    level: u32,
     /// The running call, and its batch if that was built too early.
     call: Option<(FeedCall, Option<PreparedBatch>)>,
     queries: Vec<PendingQuery>,
@@ -68,6 +72,7 @@ impl FeedOwner {
             log: ShardLog::new(),
             random: Random::new(!seed),
             last_number: 0,
+            level: if seed.is_multiple_of(4) { LIVE_SINCE } else { FEED_LOG_SINCE },
             call,
             queries,
             subscribed_nodes,
@@ -104,9 +109,9 @@ impl FeedOwner {
             }
             call if is_query_running && self.rules.is_enabled(Rule::PlaceWithState) => self.call = call,
             Some((call, prepared)) => {
-                let (batch, notification) = prepared.map_or_else(|| self.prepare_batch(call), Ok)?;
+                let (batch, notifications) = prepared.map_or_else(|| self.prepare_batch(call), Ok)?;
                 self.log.write(batch);
-                if let Some(notification) = notification {
+                for notification in notifications {
                     self.notify(feed::event_gate(self.rules, self.log.last()), notification);
                 }
             }
@@ -120,22 +125,34 @@ impl FeedOwner {
         self.last_number += if let FeedCall::Publish(count) = call { count } else { 1 };
         let new_numbers: Vec<u64> = (first..=self.last_number).collect();
         let (write, staged_events) = match call {
-            FeedCall::Pay => return Ok((vec![append_number(rows, BALANCE, first)], None)),
-            FeedCall::EditState => (append_number(rows, NUMBERS, first), feed::staged_feed_removal()),
+            FeedCall::Pay => return Ok((vec![append_number(rows, BALANCE, first)], Vec::new())),
+            FeedCall::EditState => (append_number(rows, NUMBERS, first), FeedChange::Remove),
             FeedCall::Ban => {
                 let events = read_list(rows, NUMBERS).len() as u64;
-                (append_number(rows, BANS, events), feed::stage_entries(&[FeedEntry::Recheck("*".into())]))
+                (append_number(rows, BANS, events), publish(&[FeedEntry::Recheck("*".into())]))
             }
             FeedCall::Publish(_) => {
                 let events: Vec<FeedEntry> =
                     new_numbers.iter().map(|number| FeedEntry::Event(event(number.to_string()))).collect();
-                (append_numbers(rows, NUMBERS, &new_numbers), feed::stage_entries(&events))
+                (append_numbers(rows, NUMBERS, &new_numbers), publish(&events))
             }
         };
-        let (mut batch, notification) =
-            feed::resolve_staged(self.rules, rows, KEY, staged_events, self.random.bits() as u32)?;
-        batch.push(write);
-        Ok((batch, notification))
+        let context = self.feed_context();
+        let FeedUpdate { mut writes, notifications, .. } =
+            feed::update(self.rules, self.log.rows(), context, staged_events)
+                .map_err(|error| Violation(error.to_string()))?;
+        writes.push(write);
+        Ok((writes, notifications))
+    }
+
+    /// Each change takes a second, so that old calls expire during a run.
+    fn feed_context(&mut self) -> FeedContext<'static> {
+        FeedContext {
+            key: KEY,
+            level: self.level,
+            now: self.last_number * 1_000,
+            nonce: self.random.bits() as u32,
+        }
     }
 
     /// Advances one query, which either reads the state or obtains its cursor.
@@ -151,7 +168,8 @@ impl FeedOwner {
         let head = match feed::head(self.log.rows(), KEY)? {
             Some(head) => head,
             None => {
-                let (head, batch) = feed::create(self.rules, KEY, self.random.bits() as u32, 0)?;
+                let context = self.feed_context();
+                let (head, batch) = feed::create(self.rules, self.log.rows(), context)?;
                 self.log.write(batch);
                 head
             }
@@ -202,5 +220,9 @@ impl FeedOwner {
 }
 
 fn event(data: String) -> FeedEvent {
-    FeedEvent { topic: "added".into(), data }
+    FeedEvent::text("added", data)
+}
+
+fn publish(entries: &[FeedEntry]) -> FeedChange {
+    FeedChange::Publish(feed::stage_entries(entries).value.unwrap_or_default())
 }

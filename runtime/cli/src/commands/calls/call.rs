@@ -9,14 +9,13 @@ use clap::Args;
 use serde_json::json;
 use shardloom_api::calls::{CALL, TIMEOUT_HEADER};
 use shardloom_api::endpoint::encode_segment;
+use shardloom_protocol::workload::TIMEOUT_MAX;
 use ureq::http::Method;
 
 use crate::client::{OutgoingRequest, RawResponse};
 use crate::global::Global;
 use crate::waiting::WaitReporter;
 
-/// The default call timeout.
-const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 /// Extra time that the client waits beyond the deadline, so that the node can report the timeout.
 const RESPONSE_GRACE_MS: u64 = 3_000;
 
@@ -41,20 +40,22 @@ pub struct Call {
     /// Request body: literal text, `@FILE`, or `-` for standard input.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT|@FILE|-")]
     body: String,
-    /// Timeout for the call, in milliseconds.
-    #[arg(long, value_name = "MS", default_value_t = DEFAULT_TIMEOUT_MS)]
-    timeout_ms: u64,
+    /// Timeout for the call, in milliseconds. Defaults to the workload's timeout, or 10 s if it has none.
+    #[arg(long, value_name = "MS")]
+    timeout_ms: Option<u64>,
 }
 
 impl Call {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let body = read_body_arg(&self.body)?;
-        let deadline = Duration::from_millis(self.timeout_ms.saturating_add(RESPONSE_GRACE_MS));
-        let outgoing = OutgoingRequest::new(Method::POST, self.path())
+        let timeout = self.timeout_ms.map_or(TIMEOUT_MAX, Duration::from_millis);
+        let mut outgoing = OutgoingRequest::new(Method::POST, self.path())
             .body(&body)
-            .deadline(deadline)
-            .header(TIMEOUT_HEADER, self.timeout_ms.to_string())
+            .deadline(timeout.saturating_add(Duration::from_millis(RESPONSE_GRACE_MS)))
             .token_on_challenge();
+        if let Some(timeout_ms) = self.timeout_ms {
+            outgoing = outgoing.header(TIMEOUT_HEADER, timeout_ms.to_string());
+        }
         let reply = global.caller_client(self.token_file.as_deref())?.send(outgoing)?;
         let output = global.output();
         if output.is_json() {
@@ -120,7 +121,7 @@ mod tests {
             key: key.into(),
             method: method.into(),
             body: String::new(),
-            timeout_ms: 1,
+            timeout_ms: None,
             token_file: None,
         };
         assert_eq!(call("a/b?c#d", "").path(), "/v1/call/w/a%2Fb%3Fc%23d");

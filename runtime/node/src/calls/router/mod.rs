@@ -626,8 +626,10 @@ impl Drop for CancelOnDrop<'_> {
 /// Returns the error for a call whose deadline has passed.
 fn deadline_exceeded(executed: Executed) -> Problem {
     let detail = match executed {
-        Executed::No => "the deadline passed before the call started",
-        Executed::RolledBack | Executed::Unknown => "the deadline passed while the call was in flight",
+        Executed::No => "the deadline passed before the call started".to_owned(),
+        Executed::RolledBack | Executed::Unknown => {
+            format!("the deadline passed while the call was in flight. {}", super::outcome::TIMEOUT_ADVICE)
+        }
     };
     Problem::new(Code::DeadlineExceeded, detail).executed(executed)
 }

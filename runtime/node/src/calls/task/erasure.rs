@@ -2,6 +2,7 @@
 
 use shardloom_host::Write;
 use shardloom_objects::erasure::{self, Erasure};
+use shardloom_objects::feed::{self, FeedChange};
 use shardloom_objects::replies;
 use shardloom_protocol::call::GuestReply;
 use shardloom_protocol::live::ObjectName;
@@ -52,6 +53,12 @@ pub(super) async fn finish(cx: &CallContext<'_>) -> Result<bool, ShardWriteError
         .records
         .erased
         .push(ObjectName { workload: cx.call.workload.name.clone(), key: key.to_owned() });
+    while feed::has_rows_to_purge(&*cx.handle.view, key)? {
+        cx.wait_for_commit(cx.handle.state.last_write_position()).await?;
+        let changes =
+            CallChanges { feed: Some(FeedChange::Trim), is_internal_write: true, ..CallChanges::default() };
+        cx.write(changes, &empty_reply()).await?;
+    }
     while erasure.is_in_progress(&*cx.handle.view)? {
         // Wait for the commit, so that other calls on the shard queue behind at most one step.
         cx.wait_for_commit(cx.handle.state.last_write_position()).await?;

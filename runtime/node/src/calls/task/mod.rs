@@ -21,6 +21,7 @@ mod erasure;
 pub(crate) mod execute;
 mod expiry;
 mod failure_report;
+mod feed_rows;
 pub mod gate;
 pub mod instances;
 mod large_values;

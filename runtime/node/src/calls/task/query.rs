@@ -27,7 +27,6 @@ use super::reply::empty_reply;
 use super::timer::FROM_HEADER;
 use super::warm_instance::{GuestRun, to_host_request};
 use super::write::WriteOrder;
-use super::write::event_nonce;
 use crate::calls::outcome::CallOutcome;
 use crate::calls::request::{CallKind, CallRequest};
 use crate::calls::state_handles::StateHandle;
@@ -118,8 +117,7 @@ impl AuthorizedCall<'_> {
                 ));
             }
             None => {
-                let (head, writes) =
-                    feed::create(AllRules, key, event_nonce(), self.cluster_time_ms_or_zero())?;
+                let (head, writes) = feed::create(AllRules, view, self.feed_context())?;
                 self.submit(to_changes(with_timer_index(view, writes)?), None, WriteOrder::Any).await?;
                 head
             }

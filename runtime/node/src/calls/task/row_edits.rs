@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use shardloom_host::{StateView, Write};
 use shardloom_objects::extract::{is_shared_row, replace_shared, replace_state};
-use shardloom_objects::feed;
+use shardloom_objects::feed::FeedChange;
 use shardloom_objects::object::scope_writes;
 use shardloom_protocol::call::GuestReply;
 use shardloom_protocol::objects::RowChanges;
@@ -68,10 +68,13 @@ impl AuthorizedCall<'_> {
         }
         let reply = GuestReply { body: count.to_string().into(), ..empty_reply() };
         let write_result = match writes {
-            Ok(mut writes) => {
-                writes.push(feed::staged_feed_removal());
-                self.write(CallChanges { writes, shared: shared_change, ..CallChanges::default() }, &reply)
-                    .await
+            Ok(writes) => {
+                let feed = Some(FeedChange::Remove);
+                self.write(
+                    CallChanges { writes, feed, shared: shared_change, ..CallChanges::default() },
+                    &reply,
+                )
+                .await
             }
             Err(error) => Err(error),
         };

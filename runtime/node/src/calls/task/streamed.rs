@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use shardloom_api::logs::Failure;
 use shardloom_host::{
-    BodyStreams, CallError, CallOutput, Request, ResponseStreamError, StateView, meter_cpu,
+    BodyStreams, CallError, CallOutput, Request, ResponseStreamError, StateView, TimeoutKind, meter_cpu,
 };
 use shardloom_objects::object::scope_writes;
 use shardloom_protocol::call::GuestRequest;
@@ -77,8 +77,12 @@ impl ShardTask {
             result: Err(CallError::Host("the node is shutting down".into())),
             writes: Vec::new(),
         });
+        let has_timed_out = matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
         let guest_result =
-            outcome::explain_http_timeout(self.classify_result(workload, result, || last_output));
+            self.classify_result(workload, result, || last_output).map_err(|problem| match has_timed_out {
+                true => outcome::explain_timeout(problem, deadline - started, outcome::Waiter::Other),
+                false => problem,
+            });
         let write_result = match &guest_result {
             Ok(Ok(head)) if !writes.is_empty() && !request.is_preflight() => {
                 let writes = scope_writes(workload.spec.state_scope, &request.key, writes);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use shardloom_api::location::CallCause;
 use shardloom_host::{HttpTarget, InvocationKind, Request, StateView, Write};
 use shardloom_objects::expiry_index::reschedule_sweep;
-use shardloom_objects::feed::{self, SubscriberPresence};
+use shardloom_objects::feed::{FeedChange, SubscriberPresence};
 use shardloom_objects::object::scope_writes;
 use shardloom_objects::timers::{ERASING, EXPIRY_TIMER_NAME, FEED_CLEANUP, MESSAGES, Timer, TimerName};
 use shardloom_protocol::call::GuestFailure;
@@ -80,19 +80,19 @@ impl ShardTask {
                 return cx.fail(Problem::new(Code::Overloaded, message));
             }
             (TimerAction::Fire, Some(now)) if timer.fires(AllRules, name.name, now) => {
-                let next = match name.name {
+                let mut changes = CallChanges { is_stored: true, ..CallChanges::default() };
+                match name.name {
                     MESSAGES => return self.run_next_message(cx, timer.schedule.tries + 1, now, view).await,
                     // A sweep step runs before every call, including this one.
-                    EXPIRY_TIMER_NAME => reschedule_sweep(&*cx.handle.view, key),
+                    EXPIRY_TIMER_NAME => match reschedule_sweep(&*cx.handle.view, key) {
+                        Ok(next) => changes.writes.push(next),
+                        Err(error) => return cx.read_failure(error),
+                    },
                     FEED_CLEANUP => {
-                        feed::handle_cleanup_timer(key, &timer, self.subscribers(cx.workload, key), now)
+                        changes.feed = Some(FeedChange::CleanUp(self.subscribers(cx.workload, key)))
                     }
                     _ => return self.fire(cx, name, timer, now, view).await,
-                };
-                let changes = match next {
-                    Ok(next) => CallChanges { writes: vec![next], is_stored: true, ..CallChanges::default() },
-                    Err(error) => return cx.read_failure(error),
-                };
+                }
                 return cx.complete(cx.write(changes, &empty_reply()).await, Ok(Ok(empty_reply())));
             }
             (TimerAction::Fire, _) => return complete_unchanged(Ok(empty_reply())),

@@ -21,7 +21,8 @@ use super::instances::ObservedState;
 use super::request_gate::RequestGate;
 use crate::access::AuthorizedRun;
 use crate::calls::other_objects::GuestEgress;
-use crate::calls::outcome;
+use crate::calls::outcome::{self, Waiter};
+use crate::calls::request::CallKind;
 use crate::calls::state_handles::StateHandle;
 use crate::guests;
 use crate::guests::outgoing::GrantedHosts;
@@ -91,7 +92,8 @@ impl WarmInstance {
 /// time.
 const REPLY_MARGIN: Duration = Duration::from_millis(100);
 
-/// How long a call may wait for a thread or for remote hosts, in addition to its compute time.
+/// How long a call may wait for a thread or for remote hosts, in addition to its compute time. A longer
+/// timeout of the workload extends it.
 const CALL_WAIT_TIME_MAX: Duration = Duration::from_secs(59);
 
 /// The time limit of a query, which blocks its object's writes while it runs.
@@ -100,7 +102,8 @@ pub const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns the longest time that one call may occupy its shard. The caller's deadline is ignored here,
 /// because an impatient caller would otherwise discard the guest's memory for everyone.
 pub fn call_duration_max(workload: &Workload) -> Duration {
-    Duration::from_millis(guests::limits(&workload.spec.limits).deadline_ms.into()) + CALL_WAIT_TIME_MAX
+    let compute_time = Duration::from_millis(guests::limits(&workload.spec.limits).deadline_ms.into());
+    (compute_time + CALL_WAIT_TIME_MAX).max(workload.spec.wait_max())
 }
 
 /// A guest's reply or failure, or the error that prevented one.
@@ -126,7 +129,8 @@ impl ShardTask {
         let (workload, started) = (cx.workload, Instant::now());
         let mut deadline = started + call_duration_max(workload);
         let caller_deadline = cx.call.deadline - REPLY_MARGIN.min((cx.call.deadline - started) / 10);
-        if cx.call.query.is_some() && !workload.spec.read_only.contains(&request.method) {
+        let is_query = cx.call.query.is_some() && !workload.spec.read_only.contains(&request.method);
+        if is_query {
             deadline = deadline.min(started + QUERY_TIMEOUT);
         }
         // A single-use instance can stop at the caller's deadline, so the caller learns the outcome of its
@@ -135,7 +139,11 @@ impl ShardTask {
         if uses_caller_deadline {
             deadline = caller_deadline;
         }
-        let is_http = request.http.is_some();
+        let waiter = match cx.input.kind {
+            _ if is_query => Waiter::Query,
+            CallKind::Call if request.http.is_some() => Waiter::HttpClient,
+            _ => Waiter::Other,
+        };
         warm.gate_requests(cx.handle);
         let call_result = tokio::select! {
             biased;
@@ -143,16 +151,16 @@ impl ShardTask {
             () = cx.handle.epoch_ended() => None,
         };
         let (warm, CallOutput { result, writes }) = call_result?;
-        let is_late =
-            uses_caller_deadline && matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
-        let guest_result = self.classify_result(workload, result, || warm.instance.error_tail());
-        let guest_result =
-            if is_late { guest_result.map_err(outcome::to_deadline_exceeded) } else { guest_result };
-        Some(GuestRun {
-            warm,
-            answer: if is_http { outcome::explain_http_timeout(guest_result) } else { guest_result },
-            writes,
-        })
+        let has_timed_out = matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
+        let answer =
+            self.classify_result(workload, result, || warm.instance.error_tail()).map_err(|problem| {
+                if !has_timed_out {
+                    return problem;
+                }
+                let problem = outcome::explain_timeout(problem, deadline - started, waiter);
+                if uses_caller_deadline { outcome::to_deadline_exceeded(problem) } else { problem }
+            });
+        Some(GuestRun { warm, answer, writes })
     }
 
     /// Retains a call's instance for the next call, if it is reusable.
@@ -260,12 +268,7 @@ impl ShardTask {
                 guests.lines().sink(&workload.name, self.shard),
                 &guests::limits(&spec.limits),
             ),
-            outgoing: GrantedHosts::from_grants(
-                &workload.name,
-                &spec.grants,
-                &context.cluster,
-                guests.outgoing(),
-            ),
+            outgoing: GrantedHosts::from_grants(&workload.name, spec, &context.cluster, guests.outgoing()),
             clock: self.clock(),
             recipients: self.recipients(workload),
             gateway: Some(Arc::new(GuestEgress {

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use shardloom_host::{StateError, StateView, Write};
 use shardloom_objects::expiry::parse_ttl_row;
 use shardloom_objects::expiry_index::with_expiry;
+use shardloom_objects::feed::{FeedChange, FeedUpdate};
 use shardloom_objects::limits::ENTRY_BYTES_MAX;
 use shardloom_objects::messages::{SentMessage, decode};
 use shardloom_objects::outbox::staged_message;
@@ -15,7 +16,6 @@ use shardloom_objects::timers::with_timer_index;
 use shardloom_objects::{erasure, feed};
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::call::GuestReply;
-use shardloom_protocol::live::ObjectName;
 use shardloom_sharding::ids::{Position, ShardId};
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::timeout_at;
@@ -24,7 +24,6 @@ use super::TaskContext;
 use super::call::CallContext;
 use super::gate::LogEffect;
 use super::query_lock::ExclusiveGuard;
-use crate::calls::follow_up::subscriptions::CommitBarrier;
 use crate::calls::lookup::shard_of;
 use crate::calls::outcome::encode_for_log;
 use crate::calls::shared_rows::{SharedRows, UNDELIVERED_MAX};
@@ -37,6 +36,8 @@ use crate::guests;
 pub(super) struct CallChanges<'a> {
     /// The writes of the guest or of an operator.
     pub(super) writes: Vec<Write>,
+    /// The change to the object's feed, unless `writes` has the staged row.
+    pub(super) feed: Option<FeedChange>,
     /// The idempotency key under which the reply is stored.
     pub(super) idempotent: Option<IdempotentCall>,
     /// Additional changes to the rows that objects share.
@@ -65,9 +66,10 @@ impl CallContext<'_> {
     /// Writes a call's changes and its reply.
     pub(super) async fn write(
         &self,
-        changes: CallChanges<'_>,
+        mut changes: CallChanges<'_>,
         reply: &GuestReply,
     ) -> Result<LogEffect, ShardWriteError> {
+        changes.feed = feed::take_staged(&mut changes.writes).or(changes.feed);
         if fit(&changes.writes, UNSPLIT_BYTES_MAX) && !self.handle.may_have_chunks()? {
             return self.write_unchunked(changes, reply).await;
         }
@@ -89,13 +91,17 @@ impl CallContext<'_> {
     /// Writes a call's changes and its reply. Every value must fit into a single row.
     pub(super) async fn write_unchunked(
         &self,
-        changes: CallChanges<'_>,
+        mut changes: CallChanges<'_>,
         reply: &GuestReply,
     ) -> Result<LogEffect, ShardWriteError> {
         let receivers = target_shards(self.services, &changes.writes).await?;
-        let erases = erasure::requested_key(&changes.writes).is_some();
+        let feed_change = match (changes.feed.take(), erasure::requested_key(&changes.writes)) {
+            (Some(FeedChange::Publish(entries)), Some(_)) => Some(FeedChange::PublishAndRemove(entries)),
+            (_, Some(_)) => Some(FeedChange::Remove),
+            (change, None) => change,
+        };
         // The handling of events depends on the feed head, which a query may write (rule 40).
-        let publishes = erases || changes.writes.iter().any(feed::is_staged);
+        let publishes = feed_change.is_some();
         // Lock this before the shared rows, so that no other object waits for this object's queries.
         let needs_lock = !self.call.is_enqueue && (publishes || self.services.object_locks.has_queries());
         let _write_guard = if needs_lock { Some(self.exclude_queries().await) } else { None };
@@ -106,10 +112,16 @@ impl CallContext<'_> {
             let stored_reply = (!changes.is_internal_write).then(|| encode_for_log(reply));
             return self.submit(to_changes(writes), stored_reply, order).await;
         }
+        let FeedUpdate { writes: feed_rows, notifications, .. } = match feed_change {
+            Some(change) => Box::pin(self.prepare_feed_update(change)).await?,
+            None => FeedUpdate::default(),
+        };
+        changes.writes.extend(feed_rows);
         let mut shared_rows = self.handle.lock_shared_rows().await;
         let write_result = self.write_shared(changes, order, receivers, reply, &mut shared_rows).await;
-        if write_result.is_err() {
-            shared_rows.invalidate_counts();
+        match write_result {
+            Ok(_) => self.notify_subscribers(notifications),
+            Err(_) => shared_rows.invalidate_counts(),
         }
         write_result
     }
@@ -123,8 +135,7 @@ impl CallContext<'_> {
         reply: &GuestReply,
         shared_rows: &mut SharedRows,
     ) -> Result<LogEffect, ShardWriteError> {
-        let CallChanges { mut writes, idempotent, shared: change, is_stored, .. } = changes;
-        let mut staged_write = writes.extract_if(.., |write| feed::is_staged(write)).last();
+        let CallChanges { writes, idempotent, shared: change, is_stored, is_internal_write, .. } = changes;
         if !receivers.is_empty() {
             let undelivered = shared_rows.undelivered(&*self.handle.view)?;
             if !is_stored && *undelivered >= UNDELIVERED_MAX {
@@ -145,13 +156,7 @@ impl CallContext<'_> {
             self.handle.record_erasure()?;
             let marker_rows = erasure::start_writes(&*self.handle.view, key, self.cluster_time_ms_or_zero())?;
             writes.extend(marker_rows);
-            staged_write = Some(feed::staged_feed_removal());
         }
-        let stored = staged_write.map(|staged_write| {
-            feed::resolve_staged(AllRules, &*self.handle.view, self.key(), staged_write, event_nonce())
-        });
-        let (rows, notification) = stored.transpose()?.unwrap_or_default();
-        writes.extend(rows);
         let mut changes = with_index_rows(self.handle, writes)?;
         let (time_served, mut growth) = (shared_rows.aged_until.elapsed(), 0);
         if let Some(idempotency) = &idempotent {
@@ -169,20 +174,10 @@ impl CallContext<'_> {
         if changes.is_empty() {
             return Ok(LogEffect::Unchanged);
         }
-        self.submit(to_changes(changes), Some(encode_for_log(reply)), order).await?;
+        self.submit(to_changes(changes), (!is_internal_write).then(|| encode_for_log(reply)), order).await?;
         if idempotent.is_some() {
             shared_rows.aged_until += time_served;
             self.handle.view.add_quota_exempt_bytes(growth);
-        }
-        if let Some(notification) = notification {
-            let object = ObjectName { workload: self.call.workload.name.clone(), key: self.key().to_owned() };
-            let gate_position = feed::event_gate(AllRules, self.handle.state.last_write_position());
-            let commit = CommitBarrier {
-                shard_epoch: (self.handle.shard, self.handle.epoch),
-                upto: gate_position,
-                committed: self.handle.state.committed(),
-            };
-            self.services.follow_up.subscriptions.notify(object, notification, commit);
         }
         Ok(LogEffect::Appended)
     }
@@ -286,11 +281,6 @@ async fn target_shards(context: &TaskContext, writes: &[Write]) -> Result<Vec<Sh
         );
     }
     Ok(shards)
-}
-
-/// Returns the random part of an event ID.
-pub(super) fn event_nonce() -> u32 {
-    rand::random()
 }
 
 /// Adds the index rows for timers and expiring values to a call's writes.

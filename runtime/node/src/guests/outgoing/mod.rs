@@ -25,6 +25,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use shardloom_host::{OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse, OutgoingTimeouts};
 use shardloom_protocol::grant::{Grant, strip_host};
+use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_transport::outbound::{OutboundTlsError, TrustStore};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -47,10 +48,9 @@ const LOOKUPS_MAX: usize = 16;
 /// Maximum number of concurrent DNS lookups per workload, so that one unresponsive name server cannot starve
 /// other workloads.
 const WORKLOAD_LOOKUPS_MAX: usize = 4;
-/// Default timeout for the response head.
-const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Default timeout between frames of the response body.
-const BETWEEN_BYTES_TIMEOUT: Duration = Duration::from_secs(30);
+/// Default timeout for the response head, and between frames of the response body. A longer timeout of the
+/// workload replaces it.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Concurrency limits on the outgoing requests of all guests on a node.
 #[derive(Debug)]
@@ -109,6 +109,7 @@ impl Default for OutgoingLimiter {
 /// Sends a workload's outgoing requests, restricted to its granted hosts.
 pub struct GrantedHosts {
     grants: Vec<Grant>,
+    response_timeout: Duration,
     cluster: Arc<ClusterClient>,
     limiter: Arc<OutgoingLimiter>,
     quota: Arc<WorkloadQuota>,
@@ -118,17 +119,24 @@ impl GrantedHosts {
     /// Returns `None` if the grants allow no HTTP requests.
     pub fn from_grants(
         workload: &str,
-        grants: &[Grant],
+        spec: &WorkloadSpec,
         cluster: &Arc<ClusterClient>,
         limiter: &Arc<OutgoingLimiter>,
     ) -> Option<Arc<dyn OutgoingHttp>> {
         let is_http = |grant: &&Grant| matches!(grant, Grant::Http { .. });
-        let grants: Vec<Grant> = grants.iter().filter(is_http).cloned().collect();
+        let grants: Vec<Grant> = spec.grants.iter().filter(is_http).cloned().collect();
         if grants.is_empty() {
             return None;
         }
         let (cluster, quota) = (Arc::clone(cluster), limiter.quota(workload));
-        Some(Arc::new(GrantedHosts { grants, cluster, limiter: Arc::clone(limiter), quota }))
+        let response_timeout = RESPONSE_TIMEOUT.max(spec.wait_max());
+        Some(Arc::new(GrantedHosts {
+            grants,
+            response_timeout,
+            cluster,
+            limiter: Arc::clone(limiter),
+            quota,
+        }))
     }
 
     fn target(&self, request: &http::Request<OutgoingBody>) -> Result<GrantedTarget, OutgoingError> {
@@ -175,8 +183,10 @@ impl OutgoingHttp for GrantedHosts {
     fn send(
         &self,
         request: http::Request<OutgoingBody>,
-        timeouts: OutgoingTimeouts,
+        mut timeouts: OutgoingTimeouts,
     ) -> BoxFuture<'static, Result<OutgoingResponse, OutgoingError>> {
+        timeouts.first_byte.get_or_insert(self.response_timeout);
+        timeouts.between_bytes.get_or_insert(self.response_timeout);
         let target = self.target(&request);
         let cluster = self.cluster_hosts();
         let (limiter, quota) = (Arc::clone(&self.limiter), Arc::clone(&self.quota));
@@ -320,14 +330,13 @@ where
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(protocol)?;
     let connection = connection.map(drop).boxed();
     let pending_response = sender.send_request(origin_form(request)?);
-    let pending_response =
-        timeout(timeouts.first_byte.unwrap_or(FIRST_BYTE_TIMEOUT), pending_response).boxed();
+    let pending_response = timeout(timeouts.first_byte.unwrap_or(RESPONSE_TIMEOUT), pending_response).boxed();
     let (response_result, driver) = match select(pending_response, connection).await {
         Either::Left((response_result, connection)) => (response_result, connection),
         Either::Right(((), pending_response)) => (pending_response.await, async {}.boxed()),
     };
     let response = response_result.map_err(|_| OutgoingError::Timeout)?.map_err(protocol)?;
-    let frame_timeout = timeouts.between_bytes.unwrap_or(BETWEEN_BYTES_TIMEOUT);
+    let frame_timeout = timeouts.between_bytes.unwrap_or(RESPONSE_TIMEOUT);
     let driver = async move {
         let _permit = permit;
         driver.await;

@@ -74,4 +74,5 @@ fn observe_states(server: &NodeServer) {
         .into_iter()
         .map(|usage| (usage.workload.clone(), state_limit::used_fraction(&usage)));
     server.metrics.workloads.observe_states(dead_letters, &used.collect());
+    server.metrics.workloads.observe_subscribers(|workload| server.subscriptions.limiter.count(workload));
 }

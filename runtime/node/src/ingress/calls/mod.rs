@@ -29,6 +29,7 @@ use shardloom_host::fields;
 use shardloom_protocol::call::{CALLER, Executed, GuestRequest, HttpTarget, is_preflight};
 use shardloom_protocol::credentials::Credentials;
 use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::live::PARAMS_HEADER;
 use shardloom_protocol::trailers::{append_trailers, take_trailers};
 use tokio::time::{Instant, timeout_at};
 
@@ -84,7 +85,7 @@ pub(crate) struct CallTarget {
     /// The request target, for wasi:http components.
     pub(super) http: Option<HttpTarget>,
     pub(super) kind: CallKind,
-    /// Headers that tell a wasi:http component how the request reached the node.
+    /// Headers that the node adds for the guest, such as those that say how the request reached the node.
     pub(super) forwarded_headers: Vec<(String, String)>,
     /// Whether the request looks like a CORS preflight, which carries no credentials.
     pub(super) is_preflight: bool,
@@ -96,8 +97,24 @@ impl CallTarget {
         self.http.as_ref().map_or(&self.method, |http| &http.path_and_query)
     }
 
-    /// Parses a path of the form `{prefix}WORKLOAD/KEY`.
+    /// Parses a path of the form `{prefix}WORKLOAD/KEY`. Rejects unknown URL parameters, which are more likely
+    /// a typo than meant for the handler.
     pub(super) fn parse(request: &Request, prefix: &str, limits: &Limits) -> Result<CallTarget, Problem> {
+        let target = CallTarget::parse_with_params(request, prefix, limits)?;
+        if !target.forwarded_headers.is_empty() {
+            let message = "the query string of a call accepts only `method` and `key`";
+            return Err(Problem::new(Code::BadRequest, message));
+        }
+        Ok(target)
+    }
+
+    /// Like [`CallTarget::parse`], but passes other URL parameters to the handler in a header. Browsers cannot
+    /// set headers on a feed or a WebSocket.
+    pub(super) fn parse_with_params(
+        request: &Request,
+        prefix: &str,
+        limits: &Limits,
+    ) -> Result<CallTarget, Problem> {
         let path = request.uri().path().strip_prefix(prefix).unwrap_or_default();
         let parts = path.split_once('/').filter(|(workload, key)| !workload.is_empty() && !key.contains('/'));
         let Some((workload, key)) = parts else {
@@ -106,7 +123,7 @@ impl CallTarget {
                 format!("the path must be {prefix}WORKLOAD/KEY; encode a slash in the key as %2F"),
             ));
         };
-        let query = parse_query(request.uri())?;
+        let (query, params) = parse_query(request.uri())?;
         let key = match query.key {
             None => percent_decode(key, "the key")?,
             Some(from_query) if key.is_empty() => from_query,
@@ -125,28 +142,26 @@ impl CallTarget {
             key_from: None,
             http: None,
             kind: CallKind::Call,
-            forwarded_headers: Vec::new(),
+            forwarded_headers: Vec::from_iter(
+                (!params.is_empty()).then(|| (PARAMS_HEADER.to_owned(), params.join("&"))),
+            ),
             is_preflight: false,
         })
     }
 }
 
-/// Parses the query string of a call: `method`, and `key` for clients that cannot put it in the path.
-fn parse_query(uri: &Uri) -> Result<CallParams, Problem> {
-    let mut query = CallParams::default();
+/// Parses the query string of a call: `method`, and `key` for clients that cannot put it in the path. Also
+/// returns the other pairs, undecoded.
+fn parse_query(uri: &Uri) -> Result<(CallParams, Vec<&str>), Problem> {
+    let (mut query, mut others) = (CallParams::default(), Vec::new());
     for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
         match pair.split_once('=') {
             Some(("method", name)) => query.method = percent_decode(&name.replace('+', " "), "the method")?,
             Some(("key", key)) => query.key = Some(percent_decode(&key.replace('+', " "), "the key")?),
-            _ => {
-                return Err(Problem::new(
-                    Code::BadRequest,
-                    "the query string of a call accepts only `method` and `key`",
-                ));
-            }
+            _ => others.push(pair),
         }
     }
-    Ok(query)
+    Ok((query, others))
 }
 
 /// Checks a key against `limits.key_bytes_max`.
@@ -280,11 +295,11 @@ pub(super) async fn admit(
         .await?;
     if workload.spec.http.is_some() {
         guest_headers.retain(|(name, _)| !forwarded::NAMES.contains(&name.as_str()));
-        guest_headers.extend(target.forwarded_headers.iter().cloned());
         if headers::accepts_trailers(request_headers) {
             guest_headers.push((header::TE.as_str().to_owned(), "trailers".to_owned()));
         }
     }
+    guest_headers.extend(target.forwarded_headers.iter().cloned());
     guest_headers.extend(caller.map(|caller| (CALLER.to_owned(), caller)));
     Ok(AdmittedCall { headers: guest_headers, identity, permit })
 }
@@ -326,19 +341,19 @@ pub(super) fn timeout(
     workload: &Workload,
     headers: &HeaderMap,
 ) -> Result<Duration, Problem> {
-    let call_max = Duration::from_millis(timings.call_max_ms);
+    let call_max = Duration::from_millis(timings.call_max_ms).max(workload.spec.wait_max());
     let Some(value) = headers.get(headers::TIMEOUT_MS) else {
         if let Some(grpc_timeout) = grpc::timeout(headers).filter(|_| workload.spec.http.is_some()) {
             return Ok(grpc_timeout.min(call_max));
         }
-        let workload_timeout = workload.spec.timeout_ms.map(|ms| u64::from(ms).min(timings.call_max_ms));
-        return Ok(Duration::from_millis(workload_timeout.unwrap_or(timings.call_default_ms)));
+        let default_ms = workload.spec.timeout_ms.map_or(timings.call_default_ms, u64::from);
+        return Ok(Duration::from_millis(default_ms).min(call_max));
     };
     let requested_ms = value.to_str().ok().and_then(|text| text.parse::<u64>().ok()).filter(|ms| *ms > 0);
     let requested_ms = requested_ms.ok_or_else(|| {
         Problem::new(Code::BadRequest, format!("{} must be a positive integer", headers::TIMEOUT_MS))
     })?;
-    Ok(Duration::from_millis(requested_ms.min(timings.call_max_ms)))
+    Ok(Duration::from_millis(requested_ms).min(call_max))
 }
 
 /// Returns the declared body length, or `None` for a chunked body. Fails if `content-length` is not a number.
@@ -497,11 +512,12 @@ mod tests {
 
     #[test]
     fn method_is_optional_and_percent_decoded() {
-        let parse_method = |uri: &'static str| parse_query(&Uri::from_static(uri)).map(|query| query.method);
+        let parse_method =
+            |uri: &'static str| parse_query(&Uri::from_static(uri)).map(|(query, _)| query.method);
         assert_eq!(parse_method("/x").unwrap(), "");
         assert_eq!(parse_method("/x?method=get%20it").unwrap(), "get it");
         assert_eq!(parse_method("/x?method=").unwrap(), "");
-        assert_eq!(parse_method("/x?other=1").unwrap_err().code, Code::BadRequest);
+        assert_eq!(parse_query(&Uri::from_static("/x?a=%20&method=m&b")).unwrap().1, ["a=%20", "b"]);
         assert_eq!(parse_method("/x?method=%ff").unwrap_err().code, Code::BadRequest);
     }
 }

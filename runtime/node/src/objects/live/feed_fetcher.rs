@@ -7,13 +7,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
+use shardloom_objects::limits::EVENT_BYTES_MAX;
 use shardloom_protocol::live::FeedSubscription;
 use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::feed_publisher;
-use super::request::request;
+use super::request::request_large;
 use crate::server::NodeServer;
 use crate::server::subscriptions::Feed;
 use crate::view::View;
@@ -76,9 +77,9 @@ async fn fetch(server: &NodeServer, owner: Option<NodeId>, feeds: Vec<Arc<Feed>>
     let responses = match owner.filter(|_| !cursors.is_empty()) {
         Some(node) if node == view.this_node => feed_publisher::events_after(server, node, cursors).await,
         Some(node) => tokio::select! {
-            reply = request(server, node, rpc::Follow(view.this_node, cursors)) => reply.unwrap_or_default(),
+            reply = request_large(server, node, rpc::Follow(view.this_node, cursors), EVENT_BYTES_MAX as usize) => reply.unwrap_or_default(),
             // Do not wait for a dead owner.
-            _ = server.cluster.view_when(has_moved, Instant::now() + POLL_INTERVAL) => Vec::new(),
+            _ = server.cluster.view_when(has_moved, Instant::now() + 2 * POLL_INTERVAL) => Vec::new(),
         },
         None => Vec::new(),
     };

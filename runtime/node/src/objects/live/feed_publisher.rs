@@ -1,7 +1,7 @@
 //! The owner side of feeds: sends notifications once they are committed, and returns the events after a
 //! cursor (rules 41 and 42).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,13 +16,16 @@ use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use super::request::request;
+use super::request::request_large;
 use crate::calls::follow_up::subscriptions::{NOTIFICATION_OVERHEAD_BYTES, PendingNotification};
 use crate::server::NodeServer;
 
-/// Maximum size of the notifications queued for one node, and of one response. A node that misses some
-/// fetches them.
+/// Maximum size of the notifications queued for one node, and of one response, unless a single item is larger.
+/// Either fits into one peer message. A node that misses some fetches them.
 const BYTES_MAX: usize = 4 << 20;
+/// Maximum number of objects for which a node is told that it missed notifications. It finds the others with
+/// its next periodic poll.
+const OVERFLOWED_MAX: usize = 256;
 /// Time that a response waits for commits. Anything still missing is requested again.
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Number of cursors read before yielding. Each read may hit the disk.
@@ -33,6 +36,8 @@ const READS_PER_YIELD: usize = 16;
 struct NotificationQueue {
     notifications: Vec<(ObjectName, FeedNotification)>,
     bytes: usize,
+    /// The objects whose events did not fit.
+    overflowed: BTreeSet<ObjectName>,
     is_busy: bool,
 }
 
@@ -68,9 +73,10 @@ pub async fn run(server: Arc<NodeServer>) {
         }
         queues.retain(|_, queue| queue.is_busy || !queue.notifications.is_empty());
         for (node, queue) in queues.iter_mut().filter(|(_, queue)| !queue.is_busy) {
-            let NotificationQueue { notifications, .. } =
+            let NotificationQueue { mut notifications, bytes, overflowed, .. } =
                 std::mem::replace(queue, NotificationQueue { is_busy: true, ..NotificationQueue::default() });
-            requests.push(send(&server, *node, notifications));
+            notifications.extend(overflowed.into_iter().map(|object| (object, FeedNotification::Removed)));
+            requests.push(send(&server, *node, notifications, bytes));
         }
     }
 }
@@ -105,9 +111,12 @@ fn distribute(
             continue;
         }
         let queue = queues.entry(node).or_default();
-        if queue.bytes < BYTES_MAX {
-            queue.bytes += notification.bytes() + object.key.len() + NOTIFICATION_OVERHEAD_BYTES;
+        let bytes = notification.bytes() + object.key.len() + NOTIFICATION_OVERHEAD_BYTES;
+        if queue.notifications.is_empty() || queue.bytes + bytes <= BYTES_MAX {
+            queue.bytes += bytes;
             queue.notifications.push((object.clone(), notification.clone()));
+        } else if queue.overflowed.len() < OVERFLOWED_MAX {
+            queue.overflowed.insert(object.clone());
         }
     }
 }
@@ -116,8 +125,9 @@ async fn send(
     server: &NodeServer,
     node: NodeId,
     notifications: Vec<(ObjectName, FeedNotification)>,
+    bytes: usize,
 ) -> NodeId {
-    request(server, node, rpc::FeedNotifications(notifications)).await;
+    request_large(server, node, rpc::FeedNotifications(notifications), bytes).await;
     node
 }
 
@@ -140,7 +150,11 @@ pub async fn events_after(
             server.router.follow_up.subscriptions.subscribe(object.clone(), node);
             let catch_up = feed::read_backlog(AllRules, &*handle.view, &object.key, cursor).ok()?;
             if let FeedBacklog::All(calls) | FeedBacklog::Some(calls) = &catch_up {
+                let is_first = bytes == 0;
                 bytes += calls.iter().map(PublishedEntries::bytes).sum::<usize>();
+                if bytes > BYTES_MAX && !is_first {
+                    return None;
+                }
             }
             Some((
                 catch_up,

@@ -19,12 +19,12 @@ use shardloom_control::{
 use shardloom_host as host;
 use shardloom_host::{
     AdmittedComponent, World, imports_calendar, imports_erasure, imports_expiry, imports_feed,
-    imports_messages, imports_queries, imports_timers, missing_imports, outgoing_http,
+    imports_messages, imports_queries, imports_timers, level_10_import, missing_imports, outgoing_http,
 };
 use shardloom_objects::rows::{ERASED_SINCE, LIVE_SINCE};
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::peer::{ComponentRole, ComponentTrial, rpc};
-use shardloom_protocol::workload::{BodyMode, InstanceReuse, StateScope, WorkloadSpec};
+use shardloom_protocol::workload::{BodyMode, InstanceReuse, StateScope, TIMEOUT_MAX, WorkloadSpec};
 use shardloom_sharding::canary::CanaryShare;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
@@ -374,6 +374,15 @@ async fn check_compatibility(
         let message = |message| format!("{name} uses messages or TTLs: {message}");
         is_reached.map_err(|error| Problem::new(Code::Refused, message(error)))?;
     }
+    if server.cluster.view().format_level < features::WAITING_HANDLERS {
+        let is_async = server.guests.handler(&spec.component).await.is_ok_and(|handler| handler.is_async());
+        let interface = level_10_import(world, &imports).map(String::as_str);
+        if let Some(interface) = interface.or(is_async.then_some("async-handler")) {
+            let is_reached = builds::wait_for_level(&server.cluster, features::WAITING_HANDLERS).await;
+            let message = |message| format!("cannot deploy {name}, which uses `{interface}`: {message}");
+            is_reached.map_err(|error| Problem::new(Code::Refused, message(error)))?;
+        }
+    }
     if !spec.read_only.is_empty() && spec.state_scope == StateScope::Shard {
         return bad_request(format!("{name}: --read-only requires --state-scope object"));
     }
@@ -390,6 +399,9 @@ async fn check_compatibility(
         ));
     }
     let mut notes = Vec::new();
+    if spec.timeout_ms.is_some_and(|ms| Duration::from_millis(ms.into()) > TIMEOUT_MAX) {
+        notes.push(format!("{name} has a timeout above the maximum: its calls are stopped after 15 minutes"));
+    }
     if let [import, others @ ..] = &missing_imports(world, &imports)[..] {
         let others = match others.len() {
             0 => ", which is".to_owned(),

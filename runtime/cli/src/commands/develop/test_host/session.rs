@@ -1,7 +1,6 @@
 //! Handles a test's commands, which start and end calls, advance time and deliver messages.
 
 use anyhow::{Context, bail};
-use shardloom_objects::feed::check_ephemeral_event;
 use shardloom_objects::key_layout::split_bucket_and_key;
 use shardloom_objects::limits::{Rejection, WriteLimits};
 use shardloom_objects::messages::SentMessage;
@@ -91,9 +90,11 @@ impl TestSession {
             }
             "end" => self.end(&args.next::<String>()?),
             "ask" => self.begin_query(args),
-            "publish" | "hint" | "recheck" => self.notify(command, args).map(|()| reply),
+            "publish" | "publish-binary" | "hint" | "hint-binary" | "recheck" => {
+                self.notify(command, args).map(|()| reply)
+            }
             "told" => Ok(self.notifications.drain(..).fold(reply, |reply, (key, kind, event)| {
-                reply.text(key).text(kind).text(event.topic).text(event.data)
+                reply.text(key).text(kind).text(event.topic).bytes(event.data)
             })),
             "next-timer" => {
                 self.expect_no_call()?;
@@ -138,6 +139,7 @@ impl TestSession {
                 changes: args.next()?,
                 batch_bytes: args.next()?,
                 state_bytes: args.next()?,
+                ..write_limits(self.spec())
             },
             None => write_limits(self.spec()),
         };
@@ -210,13 +212,12 @@ impl TestSession {
         let key = call.key.clone();
         for entry in self.host.finish_call(call, run, &self.name)? {
             match entry {
-                FeedEntry::Event(event) => self.notifications.push((key.clone(), "event", event)),
+                FeedEntry::Event(event) => {
+                    let kind = if event.is_binary { "binary-event" } else { "event" };
+                    self.notifications.push((key.clone(), kind, event));
+                }
                 FeedEntry::Recheck(topic) => {
-                    self.notifications.push((
-                        key.clone(),
-                        "recheck",
-                        FeedEvent { topic, data: String::new() },
-                    ));
+                    self.notifications.push((key.clone(), "recheck", FeedEvent::text(&topic, "")));
                 }
                 FeedEntry::Closed(_) => {}
             }
@@ -256,14 +257,20 @@ impl TestSession {
     fn notify(&mut self, command: &str, mut args: LineReader<'_>) -> anyhow::Result<()> {
         let TestCall { key, transaction, .. } =
             self.call.as_mut().context("cannot notify subscribers: no call is in progress")?;
-        self.invocation_kind.check_allowed(command)?;
-        let event = FeedEvent { topic: args.next()?, data: args.optional()?.unwrap_or_default() };
-        match command {
+        let operation = command.trim_end_matches("-binary");
+        self.invocation_kind.check_allowed(operation)?;
+        let topic: String = args.next()?;
+        let event = match operation == command {
+            true => FeedEvent::text(&topic, args.optional::<String>()?.unwrap_or_default()),
+            false => FeedEvent::binary(&topic, args.bytes()?),
+        };
+        match operation {
             "publish" => transaction.publish(key, FeedEntry::Event(event))?,
-            "recheck" => transaction.publish(key, FeedEntry::Recheck(event.topic))?,
+            "recheck" => transaction.publish(key, FeedEntry::Recheck(topic))?,
             _ => {
-                check_ephemeral_event(&event)?;
-                self.notifications.push((key.clone(), "hint", event));
+                transaction.check_ephemeral_event(key, &event)?;
+                let kind = if event.is_binary { "binary-hint" } else { "hint" };
+                self.notifications.push((key.clone(), kind, event));
             }
         }
         Ok(())
@@ -448,6 +455,11 @@ mod tests {
                 ("end refused", "ok"),
                 ("told", "ok ada hint soon 1 ada event added 1"),
                 ("get - n", "ok 1"),
+                ("begin ada add", "ok"),
+                ("publish-binary added 4", "ok"),
+                ("hint-binary soon 4", "ok"),
+                ("end done", "ok"),
+                ("told", "ok ada binary-hint soon 4 ada binary-event added 4"),
             ],
         );
     }

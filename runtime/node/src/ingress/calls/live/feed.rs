@@ -11,9 +11,12 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use futures::stream::{self, StreamExt};
 use shardloom_objects::feed::STATE;
+use shardloom_protocol::live::FeedEvent;
 use tokio::time::Instant;
 
+use super::event_encoder::EventEncoder;
 use super::subscription::{ClientCursor, StoredRequest, Subscription, SubscriptionUpdate, is_transient};
+use crate::calls::in_flight::InFlightLimiter;
 use crate::calls::outcome::CallResponse;
 use crate::ingress::calls::respond;
 use crate::ingress::connection::takeover::SubscriberResponse;
@@ -65,61 +68,50 @@ pub(crate) async fn open(stored_request: StoredRequest, headers: &HeaderMap, sta
             }
             Err(result) => return respond(result),
         };
-    let mut first = format!("retry: {}\n", rand::random_range(RECONNECT_MS));
-    let state = query_response.result.as_ref().map_or(&[][..], |reply| &reply.body);
-    match (resume_cursor == Some(subscription.cursor()), str::from_utf8(state)) {
-        // Send the ID in the same block: some clients forget their cursor at the end of a block without one.
-        (true, _) => first.push_str(&format_heartbeat(subscription.cursor())),
-        (false, Ok(state)) => write_event(&mut first, STATE, Some(subscription.cursor()), state),
-        (false, Err(_)) => {
+    let state = query_response.result.as_ref().map(|reply| reply.body.clone()).unwrap_or_default();
+    let first = match resume_cursor == Some(subscription.cursor()) {
+        // Some clients forget their cursor at the end of a block without an ID.
+        true => SubscriptionUpdate::Heartbeat(subscription.cursor()),
+        false if str::from_utf8(&state).is_ok() => SubscriptionUpdate::State(subscription.cursor(), state),
+        false => {
             let message =
                 "the reply is not UTF-8, which a feed requires: encode it as text, or use a WebSocket";
             return respond(Err(Problem::new(Code::BadRequest, message)));
         }
-    }
-    // Like a reply, a large state counts against the in-flight limit until the client has read it.
+    };
     let in_flight = Arc::clone(&server.router.in_flight);
-    let texts = stream::iter([Some(first)]).chain(subscription.into_updates().map(format_update));
-    let parts = texts
-        .map(move |text| in_flight.track_reply(text?.into()).ok())
-        .take_while(|part| ready(part.is_some()));
-    let parts = parts.filter_map(|part| ready(part.filter(|part| !part.is_empty()).map(Ok::<_, Infallible>)));
+    let mut prefix = format!("retry: {}\n", rand::random_range(RECONNECT_MS));
+    let encoders = stream::iter([first])
+        .chain(subscription.into_updates())
+        .scan((), move |(), update| ready(encode_update(update, std::mem::take(&mut prefix), &in_flight)));
+    let parts = encoders.flat_map(stream::iter).map(Ok::<_, Infallible>);
     let mut response = into_event_stream(respond(Ok(query_response)), Body::from_stream(parts));
     response.extensions_mut().insert(SubscriberResponse);
     response
 }
 
-/// Formats an update as server-sent events. Returns `None` at the end of the subscription.
-fn format_update(update: SubscriptionUpdate) -> Option<String> {
-    let mut text = String::new();
-    match update {
-        SubscriptionUpdate::Events(events) => {
-            events.iter().for_each(|(id, event)| write_event(&mut text, &event.topic, *id, &event.data));
-        }
+/// Encodes an update after `text`. Returns `None` at the end of the subscription.
+fn encode_update(
+    update: SubscriptionUpdate,
+    mut text: String,
+    in_flight: &Arc<InFlightLimiter>,
+) -> Option<EventEncoder> {
+    let events = match update {
+        SubscriptionUpdate::Events(events) => events,
         SubscriptionUpdate::State(cursor, state) => {
-            write_event(&mut text, STATE, Some(cursor), str::from_utf8(&state).ok()?)
+            str::from_utf8(&state).ok()?;
+            // Like a reply, a large state counts against the in-flight limit until the client has read it.
+            let data = in_flight.track_reply(state).ok()?;
+            vec![(Some(cursor), FeedEvent { topic: STATE.into(), data, is_binary: false })]
         }
-        SubscriptionUpdate::Heartbeat(cursor) => text = format_heartbeat(cursor),
-        SubscriptionUpdate::Closed(_) => {}
+        SubscriptionUpdate::Heartbeat(cursor) => {
+            let _ = write!(text, "id: {cursor}\n\n");
+            Vec::new()
+        }
+        SubscriptionUpdate::Closed(_) => Vec::new(),
         SubscriptionUpdate::End(_) => return None,
-    }
-    Some(text)
-}
-
-fn format_heartbeat(cursor: ClientCursor) -> String {
-    format!("id: {cursor}\n\n")
-}
-
-fn write_event(text: &mut String, name: &str, id: Option<ClientCursor>, data: &str) {
-    text.extend(["event: ", name, "\n"]);
-    if let Some(id) = id {
-        let _ = writeln!(text, "id: {id}");
-    }
-    // Clients treat CRLF, CR and LF as line ends. Split on all three, or the data could forge events.
-    for line in data.split("\r\n").flat_map(|lines| lines.split(['\r', '\n'])) {
-        text.extend(["data: ", line, "\n"]);
-    }
-    text.push('\n');
+    };
+    Some(EventEncoder::new(text, events))
 }
 
 /// Turns a response into an event stream, keeping the headers that do not describe the original body.
@@ -134,16 +126,4 @@ fn into_event_stream(mut response: Response, body: Body) -> Response {
     // Otherwise nginx buffers the events.
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     response
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn data_cannot_forge_events() {
-        let mut text = String::new();
-        write_event(&mut text, "said", None, " a\r\n\revent: x\n");
-        assert_eq!(text, "event: said\ndata:  a\ndata: \ndata: event: x\ndata: \n\n");
-    }
 }

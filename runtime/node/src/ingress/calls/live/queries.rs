@@ -31,7 +31,9 @@ pub async fn handle_query(
     State(server): State<Arc<NodeServer>>,
     request: Request,
 ) -> Result<Response, Problem> {
-    let (started, target) = (Instant::now(), CallTarget::parse(&request, CALL_PREFIX, &server.limits)?);
+    let subscribes = upgrade::is_requested(request.headers()) || feed::is_requested(request.headers());
+    let parse = if subscribes { CallTarget::parse_with_params } else { CallTarget::parse };
+    let (started, target) = (Instant::now(), parse(&request, CALL_PREFIX, &server.limits)?);
     if upgrade::is_requested(request.headers()) {
         return Ok(upgrade::open(server, target, request, started).await);
     }

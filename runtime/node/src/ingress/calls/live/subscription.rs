@@ -16,20 +16,22 @@ use shardloom_api::calendar::now_unix_ms;
 use shardloom_api::calls::IDEMPOTENCY_HEADER;
 use shardloom_objects::feed::check_feed_key;
 use shardloom_objects::subscription::{ReadOutcome, Subscriber, Topics};
+use shardloom_protocol::call::Executed;
 use shardloom_protocol::live::{
-    CURSOR_HEADER, EventId, FEED_HEADER, FeedEvent, ObjectName, QuerySource, SocketId,
+    CURSOR_HEADER, EventId, FEED_HEADER, FRAME_HEADER, FeedEvent, ObjectName, QuerySource, SocketId,
 };
 use shardloom_sharding::protocol::rules::AllRules;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::calls::outcome::CallResponse;
+use crate::calls::outcome::{CallResponse, failure_problem};
 use crate::calls::request::CallKind;
 use crate::ingress::auth::bearer;
 use crate::ingress::calls::{CallTarget, execute};
 use crate::objects::live::queries::require_format_level;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
+use crate::server::subscriber_limits::{MessageBudget, SubscriberPermit};
 use crate::server::subscriptions::{Feed, FeedWaiter};
 use crate::view::SubscriptionBasis;
 
@@ -43,6 +45,9 @@ const AUTHORIZATION_TTL_MIN: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// Delay before a query is retried after a transient failure.
 const QUERY_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The number of consecutive times that a repeated query may run out of time before it counts as failed. Once
+/// can be the fault of a busy node.
+const QUERY_TIMEOUTS_MAX: u32 = 3;
 
 /// A client's request, stored so that the node can repeat it.
 pub(crate) struct StoredRequest {
@@ -64,12 +69,17 @@ impl StoredRequest {
         ObjectName { workload: self.target.workload.clone(), key: self.target.key.clone() }
     }
 
-    /// Executes the request as the given kind of call, with an optional body.
-    pub(crate) async fn call(&self, kind: CallKind, body: Option<Bytes>) -> Result<CallResponse, Problem> {
+    /// Executes the request as the given kind of call, with a WebSocket message's frame type and data.
+    pub(crate) async fn call(
+        &self,
+        kind: CallKind,
+        message: Option<(&str, Bytes)>,
+    ) -> Result<CallResponse, Problem> {
         let mut target = CallTarget { kind, ..self.target.clone() };
         let mut request = Request::new(Body::empty());
         *request.headers_mut() = self.headers.clone();
-        if let Some(body) = body {
+        if let Some((frame_type, body)) = message {
+            target.forwarded_headers.push((FRAME_HEADER.to_owned(), frame_type.to_owned()));
             request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from(body.len()));
             *request.body_mut() = body.into();
             if target.http.is_some() {
@@ -132,14 +142,32 @@ pub(crate) enum SubscriptionUpdate {
 }
 
 /// The reason why a subscription ended.
-#[derive(Clone, Copy)]
 pub(crate) enum SubscriptionEnd {
     /// The node is shutting down or disconnected, or the workload was undeployed.
     Unavailable,
-    /// The query was re-run and rejected.
-    Rejected,
-    /// The query was re-run and failed.
-    Failed,
+    /// The client's token has expired or was revoked.
+    Unauthenticated(String),
+    /// The repeated query was rejected.
+    Rejected(String),
+    /// The repeated query failed, or a new version does not support it.
+    Failed(String),
+}
+
+impl SubscriptionEnd {
+    /// Classifies the result of a repeated query that did not allow the subscription.
+    fn from_result(result: Result<CallResponse, Problem>, is_new_version: bool) -> SubscriptionEnd {
+        let (status, reason) = match result.and_then(|response| response.result.map_err(failure_problem)) {
+            Err(problem) if problem.code == Code::UnknownWorkload => return SubscriptionEnd::Unavailable,
+            Err(problem) => (problem.code.status(), problem.detail),
+            Ok(reply) => (reply.status, String::from_utf8_lossy(&reply.body).into_owned()),
+        };
+        match status {
+            401 => SubscriptionEnd::Unauthenticated(reason),
+            400 | 404 | 405 if is_new_version => SubscriptionEnd::Failed(reason),
+            500.. => SubscriptionEnd::Failed(reason),
+            _ => SubscriptionEnd::Rejected(reason),
+        }
+    }
 }
 
 /// The result of a query that did not open a feed, to be returned like that of a plain call.
@@ -151,28 +179,39 @@ pub(crate) fn is_transient(result: &Result<CallResponse, Problem>) -> bool {
         Ok(CallResponse { result: outcome, .. }) => {
             outcome.as_ref().is_ok_and(|reply| matches!(reply.status, 429 | 503))
         }
+        Err(problem) if has_handler_timed_out(problem) => false,
         Err(problem) => matches!(problem.code.status(), 429 | 503 | 504) || problem.code == Code::OwnerLost,
     }
+}
+
+/// Returns whether the handler ran and was stopped, which a retry would only repeat.
+fn has_handler_timed_out(problem: &Problem) -> bool {
+    problem.code == Code::GuestTimeout
+        || (problem.code == Code::DeadlineExceeded && problem.executed == Executed::RolledBack)
 }
 
 /// An active subscription to an object's feed.
 pub(crate) struct Subscription {
     pub(crate) request: Arc<StoredRequest>,
-    feed: Arc<Feed>,
+    pub(crate) feed: Arc<Feed>,
     alarm: FeedWaiter,
     subscriber: Subscriber,
+    /// Publishes the subscriber's cursor.
+    progress: watch::Sender<EventId>,
+    /// The number of consecutive repeated queries that ran out of time.
+    query_timeouts: u32,
     /// The workload status under which the query ran, and the time at which its authorization expires.
     authorization: (SubscriptionBasis, Instant),
     /// The reason why reading stopped, which must be handled before any more events are read.
     pending_stop: Option<ReadOutcome>,
     /// The time at which the next heartbeat is due.
     next_heartbeat: Instant,
-    _slot: SubscriberSlot,
+    slot: SubscriberSlot,
 }
 
 /// Counts a subscriber against the limit and in the metrics until dropped.
 struct SubscriberSlot {
-    _permit: OwnedSemaphorePermit,
+    permit: SubscriberPermit,
     server: Arc<NodeServer>,
 }
 
@@ -200,15 +239,18 @@ impl Subscription {
         let validation = check_feed_key(&stored_request.target.key);
         validation.map_err(|message| reject(Problem::new(Code::BadRequest, message.to_string())))?;
         require_format_level(&server).await.map_err(reject)?;
-        let permit = Arc::clone(&server.subscriptions.permits)
-            .try_acquire_owned()
-            .ok()
-            .filter(|_| !is_unavailable(&server));
-        let rejection_message = "this node is not accepting subscribers: it is shutting down, is disconnected from the \
-            cluster, or has reached `limits.followers_max`";
-        let permit = permit.ok_or_else(|| reject(Problem::new(Code::Overloaded, rejection_message)))?;
+        if is_unavailable(&server) {
+            let message = "this node is not accepting subscribers: it is shutting down or disconnected";
+            return Err(reject(Problem::new(Code::Overloaded, message)));
+        }
+        let workload = &stored_request.target.workload;
+        let permit =
+            server.subscriptions.limiter.admit(&server.cluster.view(), workload).map_err(|message| {
+                server.metrics.workloads.count_rejected_subscriber(workload);
+                reject(Problem::new(Code::Overloaded, message))
+            })?;
         server.metrics.subscribers.inc();
-        let slot = SubscriberSlot { _permit: permit, server };
+        let slot = SubscriberSlot { permit, server };
         // Register before running the query, so that notifications that overtake the reply are not lost.
         let feed = slot.server.subscriptions.feed(stored_request.object());
         let mut query_response = run_query(
@@ -232,11 +274,13 @@ impl Subscription {
                 request: Arc::new(stored_request),
                 feed,
                 alarm,
+                progress: watch::Sender::new(follower.cursor()),
+                query_timeouts: 0,
                 subscriber: follower,
                 authorization: leave,
                 pending_stop: None,
                 next_heartbeat,
-                _slot: slot,
+                slot,
             },
             answer,
         ))
@@ -244,6 +288,15 @@ impl Subscription {
 
     pub(crate) fn cursor(&self) -> ClientCursor {
         client_cursor(&self.subscriber)
+    }
+
+    /// Returns a watch on the cursor, which closes when the subscription ends.
+    pub(crate) fn progress(&self) -> watch::Receiver<EventId> {
+        self.progress.subscribe()
+    }
+
+    pub(crate) fn message_budget(&self) -> MessageBudget {
+        self.slot.permit.message_budget()
     }
 
     /// Converts the subscription into a stream of updates.
@@ -271,6 +324,8 @@ impl Subscription {
                 let stop = self.subscriber.read(AllRules, &mut feed.chain(), |id, event| {
                     events.push((id.map(|position| ClientCursor { position, topics }), event.clone()))
                 });
+                let cursor = self.subscriber.cursor();
+                self.progress.send_if_modified(|published| std::mem::replace(published, cursor) != cursor);
                 match stop {
                     ReadOutcome::Wait => server.subscriptions.schedule_poll(&feed),
                     ReadOutcome::Full => {}
@@ -317,19 +372,19 @@ impl Subscription {
         let outcome = self.request.server.subscriptions.run_requery(&self.feed, query).await;
         let AcceptedQuery { answer, subscriber, authorization } = match outcome.map_err(|result| *result) {
             Ok(allowed) => allowed,
-            Err(result) if is_transient(&result) => {
-                sleep(QUERY_RETRY_DELAY).await;
-                return None;
+            Err(result) => {
+                let has_timed_out = result.as_ref().is_err_and(has_handler_timed_out);
+                self.query_timeouts += u32::from(has_timed_out);
+                if is_transient(&result) || (has_timed_out && self.query_timeouts < QUERY_TIMEOUTS_MAX) {
+                    sleep(QUERY_RETRY_DELAY).await;
+                    return None;
+                }
+                let basis = self.request.server.cluster.view().subscription_basis(&self.feed.object.workload);
+                let is_new_version = !basis.has_same_activation(&self.authorization.0);
+                return Some(SubscriptionUpdate::End(SubscriptionEnd::from_result(result, is_new_version)));
             }
-            Err(Err(problem)) if problem.code == Code::UnknownWorkload => {
-                return Some(SubscriptionUpdate::End(SubscriptionEnd::Unavailable));
-            }
-            Err(result) if has_failed(&result) => {
-                return Some(SubscriptionUpdate::End(SubscriptionEnd::Failed));
-            }
-            Err(_) => return Some(SubscriptionUpdate::End(SubscriptionEnd::Rejected)),
         };
-        (self.authorization, self.pending_stop) = (authorization, None);
+        (self.authorization, self.pending_stop, self.query_timeouts) = (authorization, None, 0);
         if resume_cursor != Some(subscriber.cursor()) {
             self.subscriber = subscriber;
             return Some(SubscriptionUpdate::State(
@@ -347,13 +402,6 @@ impl Subscription {
 
 fn client_cursor(subscriber: &Subscriber) -> ClientCursor {
     ClientCursor { position: subscriber.cursor(), topics: subscriber.topics().digest() }
-}
-
-fn has_failed(result: &Result<CallResponse, Problem>) -> bool {
-    match result {
-        Ok(CallResponse { result: outcome, .. }) => outcome.as_ref().is_ok_and(|reply| reply.status >= 500),
-        Err(problem) => problem.code.status() >= 500,
-    }
 }
 
 /// The initiator of a subscriber's query.

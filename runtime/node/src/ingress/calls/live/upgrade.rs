@@ -44,7 +44,7 @@ pub(crate) async fn open(
     drop(view);
     let accept = match version.and_then(|version| check_handshake(&server, &version, &request)) {
         Ok(accept) => accept,
-        Err(problem) => return problem.into_response(),
+        Err(problem) => return ([(header::SEC_WEBSOCKET_VERSION, VERSION)], problem).into_response(),
     };
     let (mut headers, workload) = (request.into_parts().0.headers, target.workload.clone());
     let offered_protocols = extract_token(&mut headers);
@@ -53,8 +53,8 @@ pub(crate) async fn open(
             Ok(opened) => opened,
             Err(result) => return respond(&server, &workload, *result, None, started),
         };
-    let first = query_response.result.as_ref().map(|reply| reply.body.clone()).unwrap_or_default();
-    let Ok(first) = server.router.in_flight.track_reply(first) else {
+    let first = query_response.result.as_ref().ok().and_then(socket::opening_message);
+    let Ok(first) = first.map(|message| message.track(&server.router.in_flight)).transpose() else {
         return Problem::new(Code::Overloaded, "too many unread replies on this node").into_response();
     };
     let mut response = respond(&server, &workload, Ok(query_response), None, started);

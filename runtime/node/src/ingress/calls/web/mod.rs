@@ -45,19 +45,35 @@ pub async fn serve(State(server): State<Arc<NodeServer>>, mut request: Request) 
         Ok(version) => version,
         Err(problem) => return respond(&server, &target.workload, Err(problem), None, started),
     };
-    if upgrade::is_requested(request.headers()) {
-        return Box::pin(upgrade::open(server, target, request, started)).await;
+    let session = session::strip_key(&target, request.headers_mut());
+    let mut response = match upgrade::is_requested(request.headers()) {
+        true => Box::pin(upgrade::open(server, target, request, started)).await,
+        false => relay(server, &view, &version, target, request, started).await,
+    };
+    if let Some(session) = session {
+        session.append_key(response.headers_mut());
     }
+    response
+}
+
+/// Runs a request in the component, and returns its response or opens its feed.
+async fn relay(
+    server: Arc<NodeServer>,
+    view: &View,
+    version: &Arc<Workload>,
+    target: CallTarget,
+    request: Request,
+    started: Instant,
+) -> Response {
     let head = request.method() == Method::HEAD;
     // Only the response shows whether this is a feed, since the component may stream events itself.
     let feed_request = (request.method() == Method::GET && feed::is_requested(request.headers()))
         .then(|| Box::new((target.clone(), request.headers().clone())));
     let workload = target.workload.clone();
-    let session = session::strip_key(&target, request.headers_mut());
     let call_result = if version.streams() {
-        stream::execute(&server, &view, &version, target, request, started).await
+        stream::execute(&server, view, version, target, request, started).await
     } else {
-        calls::execute(&server, &view, target, request).await.map(|answer| (answer, None))
+        calls::execute(&server, view, target, request).await.map(|answer| (answer, None))
     };
     let (result, body) = match call_result {
         Ok((answer, body)) => (Ok(answer), body),
@@ -84,9 +100,6 @@ pub async fn serve(State(server): State<Arc<NodeServer>>, mut request: Request) 
         reply.filter(|reply| uses_component_length(reply.status)).and(reply_header(&header::CONTENT_LENGTH));
     let trailer = reply_header(&header::TRAILER).filter(|_| is_streamed);
     let mut response = respond(&server, &workload, result, None, started);
-    if let Some(session) = session {
-        session.append_key(response.headers_mut());
-    }
     if let Some(body) = body {
         *response.body_mut() = body;
     }

@@ -1,0 +1,113 @@
+//! Executes a WebSocket's messages as calls, in order.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use shardloom_objects::feed::RETENTION_MS;
+use shardloom_objects::sockets::when_closed;
+use shardloom_protocol::call::{Executed, GuestReply};
+use shardloom_protocol::live::{EventId, SocketContext, SocketId};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::time::{Instant, sleep};
+
+use super::message::{CloseReason, Message, error_reply};
+use crate::calls::outcome::failure_problem;
+use crate::calls::request::CallKind;
+use crate::ingress::calls::live::subscription::{StoredRequest, Subscription};
+use crate::ingress::calls::record_metrics;
+use crate::problem::{Code, Problem};
+use crate::server::subscriber_limits::MessageReservation;
+use crate::server::subscriptions::Feed;
+
+/// The first and the longest delay before a message is retried.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+/// How long a message is retried. A full feed has free capacity again within half of that time.
+const RETRY_TIMEOUT: Duration = Duration::from_millis(2 * RETENTION_MS);
+
+/// A message that waits for its call.
+pub(super) struct QueuedMessage {
+    pub(super) message: Message,
+    /// Its share of the socket's queue, and of the memory for large messages.
+    pub(super) memory: (Option<OwnedSemaphorePermit>, Option<MessageReservation>),
+}
+
+/// The calls of one socket.
+pub(super) struct MessageExecutor {
+    request: Arc<StoredRequest>,
+    feed: Arc<Feed>,
+    cursor: watch::Receiver<EventId>,
+    context: SocketContext,
+}
+
+impl MessageExecutor {
+    pub(super) fn new(subscription: &Subscription, socket: SocketId) -> MessageExecutor {
+        let request = Arc::clone(&subscription.request);
+        let context =
+            SocketContext { socket, node: request.server.cluster.view().this_node, is_watched: false };
+        MessageExecutor {
+            request,
+            feed: Arc::clone(&subscription.feed),
+            cursor: subscription.progress(),
+            context,
+        }
+    }
+
+    /// Executes messages, including any still queued when the socket closes. Returns whether the object may
+    /// need to be notified of the close.
+    pub(super) async fn run(
+        mut self,
+        mut messages: mpsc::Receiver<QueuedMessage>,
+        replies: mpsc::Sender<Result<Message, CloseReason>>,
+    ) -> bool {
+        while let Some(QueuedMessage { message, memory }) = messages.recv().await {
+            // Boxed, or every idle socket would hold the memory for this future.
+            let reply = match Box::pin(self.execute(&message)).await {
+                Ok(reply) => {
+                    self.context.is_watched |= when_closed(&reply).is_some();
+                    let in_flight = &self.request.server.router.in_flight;
+                    message
+                        .reply(&reply)
+                        .map(|reply| reply.track(in_flight).map_err(|_| CloseReason::reload()))
+                }
+                Err(problem) => Some(error_reply(&problem)),
+            };
+            drop((message, memory));
+            let Some(reply) = reply else { continue };
+            let should_close = reply.is_err();
+            // The client may have disconnected.
+            let _ = replies.send(reply).await;
+            if should_close {
+                return true;
+            }
+        }
+        self.context.is_watched
+    }
+
+    /// Runs a message. A WebSocket client has no way to retry it in order, so the node does that while the
+    /// cluster is busy.
+    async fn execute(&mut self, message: &Message) -> Result<GuestReply, Problem> {
+        let (server, started, mut backoff) = (&self.request.server, Instant::now(), BACKOFF.0);
+        loop {
+            let permit = self.feed.admit_message(message.data.len(), &mut self.cursor).await;
+            let kind = CallKind::Socket(Arc::new(self.context));
+            let result = self.request.call(kind, Some((message.frame_type(), message.data.clone()))).await;
+            drop(permit);
+            let may_retry = started.elapsed() < RETRY_TIMEOUT && !server.is_shutting_down();
+            if !may_retry || !result.as_ref().is_err_and(is_cluster_busy) {
+                record_metrics(server, &self.request.target.workload, &result, started);
+                return result?.result.map_err(failure_problem);
+            }
+            sleep(backoff.mul_f64(rand::random_range(0.5..1.0))).await;
+            backoff = (2 * backoff).min(BACKOFF.1);
+        }
+    }
+}
+
+/// Returns whether a message had no effect for a reason that passes, and that is not the client's own rate.
+fn is_cluster_busy(problem: &Problem) -> bool {
+    match problem.code {
+        Code::Overloaded => problem.executed != Executed::Unknown,
+        Code::Resharding | Code::NoLeader | Code::DeadlineExceeded => problem.executed == Executed::No,
+        _ => false,
+    }
+}

@@ -1,0 +1,205 @@
+//! An open WebSocket: a subscription whose incoming messages are executed as calls, one at a time.
+//!
+//! Three futures share the connection's task. `reader` parses frames and queues messages, `calls` executes
+//! them, and `writer` sends replies and events. The queues between them are bounded, so a client that sends
+//! faster than its messages run is slowed by TCP.
+//!
+//! The framing is done here, with tungstenite's header codec. Its connection type cannot wait for memory
+//! before it buffers a message, retains buffers as large as the largest message, and sends nothing once it has
+//! read a close frame, not even the replies to earlier messages.
+
+mod calls;
+mod message;
+mod reader;
+mod writer;
+
+use std::io::Cursor;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use shardloom_objects::limits::WriteLimits;
+use shardloom_protocol::live::SocketId;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
+
+use self::calls::{MessageExecutor, QueuedMessage};
+pub(crate) use self::message::opening_message;
+use self::message::{CloseReason, Message};
+use self::reader::{FrameReader, Incoming, ReadEnd};
+use self::writer::FrameWriter;
+use super::subscription::{StoredRequest, Subscription, SubscriptionUpdate};
+use crate::ingress::connection::takeover::Duplex;
+use crate::objects::live::closed_sockets::notify_closed;
+use crate::server::NodeServer;
+
+/// Maximum number of queued messages. The node stops reading while the queue is full.
+const QUEUED_MAX: usize = 16;
+/// Maximum total size of the queued messages. A larger message is queued alone.
+const QUEUED_BYTES_MAX: usize = 32 << 10;
+/// Interval between pings. Proxies close idle connections after a minute or less.
+const PING_INTERVAL: Duration = Duration::from_secs(20);
+/// Time that a client's close frame waits for the replies to its earlier messages.
+const REPLY_GRACE: Duration = Duration::from_secs(1);
+/// Time allowed for the closing handshake, in which the client may still be sending a large message.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Keeps a socket registered as open until dropped.
+struct OpenSocketGuard(Arc<NodeServer>, SocketId);
+
+impl Drop for OpenSocketGuard {
+    fn drop(&mut self) {
+        self.0.subscriptions.sockets().remove(&self.1);
+    }
+}
+
+/// The inputs of the writing side, other than the subscription.
+struct Outbox {
+    replies: mpsc::Receiver<Result<Message, CloseReason>>,
+    /// The payloads of the client's pings.
+    pings: mpsc::Receiver<Bytes>,
+    read_end: oneshot::Receiver<ReadEnd>,
+}
+
+/// Serves a WebSocket until it closes. `buffered_bytes` holds the bytes read after the upgrade request, and
+/// `first` is the reply to that request.
+pub(crate) async fn serve(
+    io: Box<dyn Duplex>,
+    buffered_bytes: Bytes,
+    subscription: Subscription,
+    first: Option<Message>,
+) {
+    let (request, socket) = (Arc::clone(&subscription.request), SocketId(rand::random()));
+    request.server.subscriptions.sockets().insert(socket);
+    let open = OpenSocketGuard(Arc::clone(&request.server), socket);
+    let (read_half, write_half) = tokio::io::split(io);
+    // A copy, because the original shares the HTTP connection's buffer.
+    let input = Cursor::new(buffered_bytes.to_vec()).chain(read_half);
+    drop(buffered_bytes);
+    let mut reader = FrameReader::new(input, subscription.message_budget());
+    let mut writer = FrameWriter::new(write_half);
+    let ((queue, messages), (reply_sender, replies)) = (mpsc::channel(QUEUED_MAX), mpsc::channel(1));
+    let executor = MessageExecutor::new(&subscription, socket);
+    let relay = async {
+        let ((ping_sender, pings), (end_sender, read_end)) = (mpsc::channel(1), oneshot::channel());
+        let read = async {
+            let _ = end_sender.send(read_messages(&mut reader, &request, queue, ping_sender).await);
+            sleep(CLOSE_TIMEOUT).await;
+        };
+        let outbox = Outbox { replies, pings, read_end };
+        let reason = tokio::select! {
+            reason = write_messages(&mut writer, subscription, socket, first, outbox) => reason.ok().flatten(),
+            // The writer is stuck, because the client does not read.
+            () = read => None,
+        };
+        if let Some(reason) = reason {
+            let _ = timeout(CLOSE_TIMEOUT, Box::pin(close(&mut reader, &mut writer, reason))).await;
+        }
+        drop((reader, writer));
+    };
+    let execute = async {
+        let is_watched = executor.run(messages, reply_sender).await;
+        // Unregister only after the last call: from here on, the owner may detect the close by itself.
+        drop(open);
+        if is_watched {
+            Box::pin(notify_closed(&request.server, request.object(), socket)).await;
+        }
+    };
+    tokio::join!(relay, execute);
+}
+
+/// Queues the client's messages until it closes the socket or breaks the protocol.
+async fn read_messages(
+    reader: &mut FrameReader<impl AsyncRead + Unpin>,
+    request: &StoredRequest,
+    queue: mpsc::Sender<QueuedMessage>,
+    pings: mpsc::Sender<Bytes>,
+) -> ReadEnd {
+    let queued_bytes = Arc::new(Semaphore::new(QUEUED_BYTES_MAX));
+    loop {
+        // A send fails only if the socket is closing.
+        match reader.next(|| message_bytes_max(request)).await {
+            Ok(Incoming::Ping(payload)) => drop(pings.send(payload).await),
+            Ok(Incoming::Message(message, reservation)) => {
+                let bytes = message.data.len().min(QUEUED_BYTES_MAX);
+                let permit = Arc::clone(&queued_bytes).acquire_many_owned(bytes as u32).await.ok();
+                drop(queue.send(QueuedMessage { message, memory: (permit, reservation) }).await);
+                if bytes == QUEUED_BYTES_MAX {
+                    // One client must not reserve the memory for a second large message while this one waits.
+                    drop(queued_bytes.acquire().await);
+                }
+            }
+            Err(end) => return end,
+        }
+    }
+}
+
+/// Returns the current limit on a message from the client.
+fn message_bytes_max(request: &StoredRequest) -> usize {
+    let (server, view) = (&request.server, request.server.cluster.view());
+    let limits = view.workloads.get(&request.target.workload).map(|workload| workload.spec.limits);
+    let event_bytes = WriteLimits::from_workload(&limits.unwrap_or_default()).event_bytes;
+    u64::from(event_bytes).min(server.limits.body_bytes_max) as usize
+}
+
+/// Sends replies, events, pings and pongs. Returns the reason for closing, or `None` if the connection is
+/// lost.
+async fn write_messages(
+    writer: &mut FrameWriter<impl AsyncWrite + Unpin>,
+    subscription: Subscription,
+    socket: SocketId,
+    first: Option<Message>,
+    mut outbox: Outbox,
+) -> std::io::Result<Option<CloseReason>> {
+    let mut updates = pin!(subscription.into_updates());
+    let mut ping_ticks = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
+    ping_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    writer.send(first).await?;
+    let reason = loop {
+        tokio::select! {
+            Some(payload) = outbox.pings.recv() => writer.pong(payload).await?,
+            Some(reply) = outbox.replies.recv() => match reply {
+                Ok(reply) => writer.send([reply]).await?,
+                Err(reason) => return Ok(Some(reason)),
+            },
+            Some(update) = updates.next() => match update {
+                SubscriptionUpdate::Events(events) => writer.send(events.into_iter().map(|(_, event)| event.into())).await?,
+                SubscriptionUpdate::Closed(other) if other != socket => {}
+                SubscriptionUpdate::Heartbeat(_) => {}
+                SubscriptionUpdate::State(..) | SubscriptionUpdate::Closed(_) => return Ok(Some(CloseReason::reload())),
+                SubscriptionUpdate::End(end) => return Ok(Some(end.into())),
+            },
+            _ = ping_ticks.tick() => writer.ping().await?,
+            end = &mut outbox.read_end => match end {
+                Ok(ReadEnd::Close(reason)) => break reason,
+                Ok(ReadEnd::Disconnected) | Err(_) => return Ok(None),
+            },
+        }
+    };
+    while let Ok(payload) = outbox.pings.try_recv() {
+        writer.pong(payload).await?;
+    }
+    let deadline = Instant::now() + REPLY_GRACE;
+    while let Ok(Some(Ok(reply))) = tokio::time::timeout_at(deadline, outbox.replies.recv()).await {
+        writer.send([reply]).await?;
+    }
+    Ok(Some(reason))
+}
+
+/// Sends a close frame and ends the connection. Unread input would reset the connection, and the client would
+/// lose the close frame.
+async fn close(
+    reader: &mut FrameReader<impl AsyncRead + Unpin>,
+    writer: &mut FrameWriter<impl AsyncWrite + Unpin>,
+    reason: CloseReason,
+) -> std::io::Result<()> {
+    writer.close(&reason).await?;
+    // RFC 6455 lets the client answer before the server closes its side.
+    let has_more = reader.has_ended() || reader.discard().await;
+    writer.shut_down().await?;
+    while has_more && reader.discard().await {}
+    Ok(())
+}
