@@ -78,12 +78,10 @@ impl FeedHead {
 
     pub(super) fn read(view: &dyn StateView, key: &str) -> Result<Option<FeedHead>, StateError> {
         let Some(row) = view.get(&head_row(key))? else { return Ok(None) };
-        let (last, rest) = postcard::take_from_bytes::<EventId>(&row)
-            .map_err(|error| StateError::new(format!("cannot decode a feed's head: {error}")))?;
-        Ok(Some(if rest.is_empty() {
-            FeedHead::new(last)
-        } else {
-            FeedHead { last, retention: decode(rest)? }
+        Ok(Some(match decode(&row) {
+            Ok((last, retention)) => FeedHead { last, retention },
+            // The row of a new feed, or of level 9, ends after the ID.
+            Err(_) => FeedHead::new(decode(&row)?),
         }))
     }
 
