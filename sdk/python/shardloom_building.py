@@ -13,7 +13,7 @@ import shardloom_files as files
 import shardloom_locale
 import shardloom_sources as sources
 import shardloom_top as top
-from shardloom_late import import_early
+from shardloom_late import defines_coroutines, import_early
 from shardloom_preload import preload
 
 #: Where the build has the handler's directory.
@@ -34,6 +34,8 @@ def load(name: str, warnings: str) -> ModuleType:
     if applications and "django.core.handlers.wsgi" in sys.modules:
         _begin_django()
     import_early(top.own, top.packaged, top.standard, top.warn)
+    if "shardloom_guest" in sys.modules and ("asyncio" in sys.modules or defines_coroutines(top.own)):
+        import_module("shardloom_event_loop")
     preload()
     if applications:
         _keep_for_frameworks()

@@ -24,7 +24,10 @@ WORLDS = {"Handler": "shard-handler", "IncomingHandler": "http-proxy"}
 APART = ["timers", "messages", "expiry", "erasure", "questions", "feed"]
 #: What is behind the name of a world, in this order, for modules that import any of these.
 MORE = {
-    "shard-handler": {"-timed": {f"shardloom_guest.{name}" for name in APART}},
+    "shard-handler": {
+        "-timed": {f"shardloom_guest.{name}" for name in APART},
+        "-sending": {"shardloom_guest.fetch", "shardloom_guest.aiofetch"},
+    },
     "http-proxy": {
         "-placed": {f"shardloom_http.{name}" for name in ["where", *APART]},
         "-sending": {"shardloom_http.fetch"},

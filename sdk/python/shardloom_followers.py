@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from componentize_py_types import Err
+from shardloom_text import bytes_of
+from wit_world.imports import binary_feed
 from wit_world.imports import feed as host
 
 
@@ -18,16 +20,17 @@ class Feed:
         self._invalid = invalid
         self._failed = failed
 
-    def publish(self, topic: str, data: str) -> None:
+    def publish(self, topic: str, data: str | bytes) -> None:
         """Tells followers an event, once the call is committed. They get it once, and in order.
 
         A topic has 1 to 128 bytes, and no comma, space or control character; `state`, `open`, `error` and `*` are taken.
+        Bytes are sent as a binary event.
         """
-        self._tell(host.publish, topic, data)
+        self._send(host.publish, binary_feed.publish, topic, data)
 
-    def hint(self, topic: str, data: str) -> None:
+    def hint(self, topic: str, data: str | bytes) -> None:
         """Tells followers at once, whatever becomes of the call. Nothing is kept: a hint may be missing, or come twice."""
-        self._tell(host.hint, topic, data)
+        self._send(host.hint, binary_feed.hint, topic, data)
 
     def recheck(self, topic: str) -> None:
         """Has the question of each follower with this topic asked again, once the call is committed; `*` means all followers.
@@ -36,12 +39,17 @@ class Feed:
         """
         self._tell(host.recheck, topic)
 
-    def _tell(self, tell: Callable[..., None], *texts: str) -> None:
-        for text in texts:
-            if not isinstance(text, str):
-                raise TypeError(f"topic and data must be strings, got {type(text).__name__}")
+    def _send(self, text: Callable[..., None], binary: Callable[..., None], topic: str, data: str | bytes) -> None:
+        if isinstance(data, str):
+            self._tell(text, topic, data)
+        else:
+            self._tell(binary, topic, bytes_of(data))
+
+    def _tell(self, tell: Callable[..., None], topic: str, *data: str | bytes) -> None:
+        if not isinstance(topic, str):
+            raise TypeError(f"the topic must be a string, got {type(topic).__name__}")
         try:
-            tell(*texts)
+            tell(topic, *data)
         except Err as refused:
             refusal = self._invalid if isinstance(refused.value, host.FeedError_TooLarge) else self._failed
             raise refusal(refused.value.value) from None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dis
 import gc
+import inspect
 import re
 import sys
 from collections.abc import Callable, Iterator
@@ -73,6 +74,16 @@ def import_early(own: set[str], packaged: set[str], standard: set[str], warn: Ca
                     if is_own and error is not None and not isinstance(error, ImportError):
                         where = f"{function.__code__.co_filename}:{late.line}"
                         warn(where, f"this import failed and will also fail on a node: {error!r}")
+
+
+def defines_coroutines(modules: set[str]) -> bool:
+    """Returns whether any of these modules has an `async def`, at any depth."""
+
+    def has_coroutine(code: CodeType) -> bool:
+        nested = (constant for constant in code.co_consts if isinstance(constant, CodeType))
+        return bool(code.co_flags & inspect.CO_COROUTINE) or any(map(has_coroutine, nested))
+
+    return any(has_coroutine(function.__code__) for function in _functions() if _module(function) in modules)
 
 
 def _functions() -> list[FunctionType]:

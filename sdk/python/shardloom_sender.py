@@ -7,6 +7,10 @@ from urllib.parse import unquote
 
 #: The header that says who calls, if that is no client.
 HEADER = "shardloom-from"
+#: The header with the frame type of a WebSocket message or of its reply.
+FRAME_HEADER = "shardloom-frame"
+#: The header with the percent-encoded URL parameters of a feed or WebSocket.
+PARAMS_HEADER = "shardloom-params"
 
 
 @dataclass(frozen=True)

@@ -20,6 +20,7 @@ The state is kept by `shardloom world`, by the rules of a cluster and what the p
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -79,11 +80,11 @@ class Told:
     """What the followers of an object were told."""
 
     key: str
-    #: `event`, `hint` or `recheck`.
+    #: `event`, `hint`, `binary-event`, `binary-hint` or `recheck`.
     kind: str
     topic: str
-    #: Empty for `recheck`.
-    data: str
+    #: Empty for `recheck`. Bytes for the binary kinds.
+    data: str | bytes
 
 
 @dataclass
@@ -132,10 +133,17 @@ class World(Host):
                 return refused
 
         def answer(key: str, method: str, body: bytes, asker: str) -> bytes | NoAnswer:
+            # On a node the query has its own instance, so its end must not close this call's responses.
+            cleanups = getattr(sys.modules.get("shardloom_guest.serve"), "call_cleanups", [])
+            suspended, cleanups[:] = cleanups[:], []
+            self.hosts.closed = True
             try:
                 reply = carry_out(key, method, body, asker)
             except Exception as error:
                 return NoAnswer("failed", str(error))
+            finally:
+                self.hosts.closed = False
+                cleanups[:0] = suspended
             return NoAnswer("declined", reply.text) if isinstance(reply, Refused) else answer_of(reply.body)
 
         with self._turn(UnderWay(request.key, carry_out, answer)) as turn:
@@ -296,7 +304,10 @@ class World(Host):
 
     def told(self) -> list[Told]:
         """What calls have published, hinted and rechecked since the last `told`, in its order."""
-        return [Told(*map(text, row)) for row in pipe.rows(4, "told")]
+        return [
+            Told(text(key), text(kind), text(topic), (data or b"") if text(kind).startswith("binary-") else text(data))
+            for key, kind, topic, data in pipe.rows(4, "told")
+        ]
 
     @contextmanager
     def _turn(self, under_way: UnderWay) -> Iterator[Turn]:

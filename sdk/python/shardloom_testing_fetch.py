@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from shardloom_testing_http import Err, Fields, Incoming, Ok, OutgoingBody, Owned
+from shardloom_testing_http import Err, Fields, Incoming, Ok, OutgoingBody, Owned, Pollable
 
 
 @dataclass(frozen=True)
@@ -67,7 +67,7 @@ class Hosts:
             raise AssertionError(
                 f"no mock response for {sent.url}: add `world.answers({sent.url!r}, body=...)`"
             )
-        if answer.error is not None and not answer.body:
+        if answer.error is not None and not any(answer.body):
             return Err(error_code(answer.error))
         return Ok(IncomingResponse(answer.headers, answer.parts(), answer.status))
 
@@ -114,16 +114,13 @@ class RequestOptions(Owned):
 
 @dataclass
 class FutureIncomingResponse(Owned):
-    """As the bindings have it, and what tells that the response is there."""
+    """As the bindings have it."""
 
     hosts: Hosts
     request: OutgoingRequest
 
-    def subscribe(self) -> FutureIncomingResponse:
-        return self
-
-    def block(self) -> None:
-        """Waits for the response, which is there."""
+    def subscribe(self) -> Pollable:
+        return Pollable()
 
     def get(self) -> Ok:
         return Ok(self.hosts.answer(self.request))

@@ -48,6 +48,23 @@ class Owned:
         pass
 
 
+class Pollable(Owned):
+    """The pollable of a mock stream or response, which is always ready."""
+
+    def ready(self) -> bool:
+        return True
+
+    def block(self) -> None:
+        pass
+
+
+class PendingTimer(Owned):
+    """A timeout that is polled together with mocks, and so never expires first."""
+
+    def ready(self) -> bool:
+        return False
+
+
 @dataclass
 class KeyResponse:
     """As the bindings have it."""
@@ -228,6 +245,11 @@ class Incoming(Owned):
         part, self.left = self.left[:size], self.left[size:]
         return part
 
+    read = blocking_read
+
+    def subscribe(self) -> Pollable:
+        return Pollable()
+
 
 @dataclass
 class IncomingRequest(Incoming):
@@ -269,7 +291,7 @@ class OutgoingBody(Owned):
 
 @dataclass
 class OutputStream(Owned):
-    """As the bindings have it, and what tells that there is room again."""
+    """As the bindings have it."""
 
     body: OutgoingBody
     #: How much may be written at once; there is none each other time.
@@ -281,11 +303,8 @@ class OutputStream(Owned):
         self.room = 0 if self.room > 0 else WRITE_BYTES_MAX
         return self.room
 
-    def subscribe(self) -> OutputStream:
-        return self
-
-    def block(self) -> None:
-        """Waits for room, which there is the next time."""
+    def subscribe(self) -> Pollable:
+        return Pollable()
 
     def blocking_splice(self, source: Incoming, size: int) -> int:
         if len(self.body.parts) == self.body.parts_max:

@@ -184,7 +184,7 @@ class Host:
             raise Err(ASK_ERRORS[answer.code](answer.words))
         return answer
 
-    def _tell(self, word: str, *values: str) -> None:
+    def _tell(self, word: str, *values: str | bytes) -> None:
         if self.buckets.closed:
             raise Err(FEED_ERRORS["refused"]("the response has started"))
         try:
@@ -275,6 +275,11 @@ def install(world: Host) -> None:
         FeedError_TooLarge=TOO_LARGE,
         FeedError_Refused=NOT_GRANTED,
     )
+    binary_feed = _module(
+        "wit_world.imports.binary_feed",
+        publish=lambda topic, data: world._tell("publish-binary", topic, _bytes(data)),
+        hint=lambda topic, data: world._tell("hint-binary", topic, _bytes(data)),
+    )
     info = _module("wit_world.imports.shard_info", Place=Place, current=lambda: world.place)
     logging = _module("wit_world.imports.logging", Level=Level, log=lambda *line: world.logged.append(line))
     settings = _module("wit_world.imports.wasi_config_store", get=lambda key: world.config.get(key))
@@ -288,6 +293,7 @@ def install(world: Host) -> None:
         erasure=erasure,
         questions=questions,
         feed=feed,
+        binary_feed=binary_feed,
         shard_info=info,
         logging=logging,
         wasi_config_store=settings,
@@ -323,7 +329,14 @@ def _http(world: Host) -> dict[str, ModuleType]:
     outgoing = _module(
         "wit_world.imports.outgoing_handler", handle=lambda request, options: world.hosts.handle(request, options)
     )
+    poll = _module(
+        "wit_world.imports.poll",
+        poll=lambda pollables: [index for index, pollable in enumerate(pollables) if pollable.ready()],
+    )
+    clock = _module("wit_world.imports.monotonic_clock", subscribe_duration=lambda _: http.PendingTimer())
     return {
+        "poll": poll,
+        "monotonic_clock": clock,
         "wasi_keyvalue_store": keyvalue,
         "types": types,
         "atomics": atomics,

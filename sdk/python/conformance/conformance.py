@@ -1,5 +1,6 @@
 """The conformance guest in Python; ../../CONFORMANCE.md says what each method does."""
 
+import asyncio
 import re
 from datetime import timedelta
 
@@ -11,6 +12,7 @@ from shardloom_guest import (
     NotFound,
     Reply,
     Request,
+    aiofetch,
     config,
     feed,
     json_reply,
@@ -117,6 +119,33 @@ def publish(request: Request) -> None:
     feed.recheck("*")
 
 
+def publish_binary(request: Request) -> None:
+    feed.hint("soon", request.body)
+    feed.publish("put", request.body)
+
+
+def socket(request: Request) -> Reply:
+    text = f"{request.frame or 'none'} {request.param('name') or ''}"
+    return reply(text, {"shardloom-feed": "*"})
+
+
+async def fetch(request: Request) -> bytes:
+    state.set(request.key, "before")
+    response = await aiofetch.post(request.text(), body=b"ping", headers={"x-mine": "sent"}, stream=True)
+    body = b""
+    async for chunk in response:
+        feed.hint("chunk", chunk)
+        body += chunk
+    state.set(f"{request.key}/after", body)
+    if response.status != 200:
+        raise Failed(f"status {response.status}")
+    return f"{response.header('x-theirs')} ".encode() + body
+
+
+async def sleep(request: Request) -> None:
+    await asyncio.sleep(decimal(request) / 1000)
+
+
 def log_body(request: Request) -> None:
     log.info(request.text(), "conformance")
 
@@ -168,6 +197,10 @@ Handler = methods(
         "ask": ask,
         "view": view,
         "publish": publish,
+        "publish-binary": publish_binary,
+        "socket": socket,
+        "fetch": fetch,
+        "sleep": sleep,
         "log": log_body,
         "trap": trap,
         "spin": spin,

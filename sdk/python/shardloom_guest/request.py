@@ -6,8 +6,9 @@ import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
+from urllib.parse import parse_qsl
 
-from shardloom_sender import HEADER, Asker, Sender, socket_of
+from shardloom_sender import FRAME_HEADER, HEADER, PARAMS_HEADER, Asker, Sender, socket_of
 from shardloom_text import bytes_of, json_text
 
 from .failure import Invalid
@@ -47,6 +48,16 @@ class Request:
     def socket(self) -> str | None:
         """The id of the socket whose message this is, or whose end it tells; None for any other call."""
         return socket_of(self.header(HEADER))
+
+    @property
+    def frame(self) -> str | None:
+        """The frame type of a WebSocket message: `text` or `binary`. None for any other call."""
+        return self.header(FRAME_HEADER)
+
+    def param(self, name: str) -> str | None:
+        """The first URL parameter with this name, decoded, of the request that opened a feed or WebSocket."""
+        pairs = parse_qsl(self.header(PARAMS_HEADER) or "", keep_blank_values=True)
+        return next((value for other, value in pairs if other == name), None)
 
     def text(self) -> str:
         """The body as text; raises Invalid where it is not UTF-8."""

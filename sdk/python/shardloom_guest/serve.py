@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 from componentize_py_types import Err
 from wit_world import exports
@@ -17,14 +17,18 @@ from .failure import Failure, Invalid
 from .request import Reply, Request, reply, text_reply
 
 #: What a function that answers may return.
-Answer = Reply | str | bytes | None
+Result = Reply | str | bytes | None
+Answer = Result | Awaitable[Result]
+
+#: Functions that run at the end of each call.
+call_cleanups: list[Callable[[], None]] = []
 
 
 def serve(answer: Callable[[Request], Answer]) -> type[exports.Handler]:
     """Makes it of a function from request to reply: `Handler = serve(answer)`.
 
     The function may also return text, bytes, or nothing. A Failure that it raises refuses the request; any other exception
-    is logged and traps.
+    is logged and traps. It may be an `async def` function.
     """
 
     preload()
@@ -34,12 +38,15 @@ def serve(answer: Callable[[Request], Answer]) -> type[exports.Handler]:
             try:
                 begin()
                 asked = Request(request.key, request.method, request.headers, request.body)
-                answered = _replied(answer(asked))
+                answered = _replied(_awaited(answer(asked)))
             except Failure as failure:
                 raise Err(failure.case(str(failure))) from None
             except Exception as error:
                 log.end_by(error)
                 raise
+            finally:
+                for cleanup in call_cleanups:
+                    cleanup()
             return handler.Reply(answered.headers, answered.body)
 
     return Handler
@@ -58,7 +65,16 @@ def methods(table: Mapping[str, Callable[[Request], Answer]]) -> type[exports.Ha
     return serve(answer)
 
 
-def _replied(result: Answer) -> Reply:
+def _awaited(answer: Answer) -> Result:
+    if not isinstance(answer, Awaitable):
+        return answer
+    # asyncio adds 1 MB, so the build includes it only for projects with async code.
+    from shardloom_event_loop import run
+
+    return run(answer)
+
+
+def _replied(result: Result) -> Reply:
     if isinstance(result, Reply):
         return result
     if result is None:

@@ -9,9 +9,9 @@ from itertools import chain
 from typing import Any
 from urllib.parse import unquote
 
+from shardloom_wasi_http.body import Headers
 from wit_world import exports
 
-from .body import Headers
 from .message import Request, Response
 from .serve import serve
 

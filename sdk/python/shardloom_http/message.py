@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
-from shardloom_sender import HEADER, Asker, Sender, socket_of
+from shardloom_sender import FRAME_HEADER, HEADER, Asker, Sender, socket_of
 from shardloom_text import bytes_of, json_text
+from shardloom_wasi_http.body import BODY, Body, Headers, Message, set_default_header
 
-from .body import BODY, Body, Headers, Message
 from .error import HttpError
 
 
@@ -74,6 +74,11 @@ class Request(Message):
         """The id of the socket whose message this is, or whose end it tells; None for any other request."""
         return socket_of(self.header(HEADER))
 
+    @property
+    def frame(self) -> str | None:
+        """The frame type of a WebSocket message: `text` or `binary`. None for any other call."""
+        return self.header(FRAME_HEADER)
+
     def text(self) -> str:
         """The body as text; raises an HttpError of 400 where it is not UTF-8."""
         try:
@@ -113,7 +118,7 @@ class Response:
             self.body = bytes_of(body)
         self.headers: Headers = list(headers.items() if isinstance(headers, Mapping) else headers)
         if isinstance(body, str) and body:
-            name_type(self.headers, "text/plain; charset=utf-8")
+            set_default_header(self.headers, "content-type", "text/plain; charset=utf-8")
 
 
 def json_response(
@@ -121,14 +126,8 @@ def json_response(
 ) -> Response:
     """A response of JSON, without blanks and with all characters as they are."""
     response = Response(bytes_of(json_text(value)), status, headers)
-    name_type(response.headers, "application/json")
+    set_default_header(response.headers, "content-type", "application/json")
     return response
-
-
-def name_type(headers: Headers, kind: str) -> None:
-    """Names the type of a body, unless the headers do."""
-    if not any(name.lower() == "content-type" for name, _ in headers):
-        headers.append(("content-type", kind))
 
 
 class _decoding:

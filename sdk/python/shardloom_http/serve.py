@@ -9,12 +9,13 @@ from componentize_py_types import Err, Ok
 from shardloom_preload import preload
 from shardloom_start import begin
 from shardloom_text import bytes_of
+from shardloom_wasi_http.waiting import block, run_blocking
+from shardloom_wasi_http.wire import Parts, error_name, fields_of, headers_of, write
 from wit_world import exports
 from wit_world.imports import types
 
 from .error import HttpError
 from .message import Request, Response
-from .wire import Parts, cause, fields_of, headers_of, write
 
 #: What a function that answers may return.
 Answer = Response | str | bytes | Iterator[str | bytes] | None
@@ -67,7 +68,7 @@ def _receive(incoming: types.IncomingRequest) -> Request:
 
 
 def _broken_off(why: types.ErrorCode) -> Exception:
-    return ConnectionError(f"the request body was interrupted: {cause(why)}")
+    return ConnectionError(f"the request body was interrupted: {error_name(why)}")
 
 
 def _send(response: Response, out: types.ResponseOutparam) -> None:
@@ -78,4 +79,4 @@ def _send(response: Response, out: types.ResponseOutparam) -> None:
         raise ValueError(f"{response.status} is not a valid response status") from None
     body = outgoing.body()
     types.ResponseOutparam.set(out, Ok(outgoing))
-    write(body, response.body, response.stream)
+    run_blocking(write(body, response.body, response.stream, block))

@@ -6,6 +6,7 @@ from importlib import import_module
 from pathlib import Path
 
 from shardloom_componentize import explained, world_of
+from shardloom_late import defines_coroutines
 from shardloom_preload import ENCODINGS, MODULES
 
 
@@ -34,6 +35,23 @@ class Building(unittest.TestCase):
                 self.assertEqual(world_of(handler), "shard-handler-timed")
                 handler.write_text(f"from shardloom_http import {module}\nIncomingHandler = None")
                 self.assertEqual(world_of(handler), "http-proxy-placed")
+
+    def test_only_a_handler_that_fetches_imports_wasi_http(self) -> None:
+        with tempfile.TemporaryDirectory() as project:
+            handler = Path(project, "handler.py")
+            for modules, expected in [
+                ("state", "shard-handler"),
+                ("fetch", "shard-handler-sending"),
+                ("aiofetch, feed", "shard-handler-timed-sending"),
+            ]:
+                handler.write_text(f"import asyncio\nfrom shardloom_guest import {modules}\nHandler = None")
+                self.assertEqual(world_of(handler), expected)
+
+    def test_async_code_is_detected_inside_functions(self) -> None:
+        for source, expected in [("def f(): pass", False), ("def f():\n    async def g(): pass", True)]:
+            module = {"__name__": f"project_{expected}"}
+            exec(source, module)
+            self.assertEqual(defines_coroutines({f"project_{expected}"}), expected)
 
     def test_a_package_with_a_compiled_part_is_named_where_a_build_fails_for_it(self) -> None:
         with tempfile.TemporaryDirectory() as venv:

@@ -42,7 +42,7 @@ class Telling(unittest.TestCase):
             with self.assertRaisesRegex(Refused, "^failed: .*topic"):
                 world.call(serve(lambda _: telling("a b", "")), "b7")
             with self.assertRaisesRegex(Refused, "^invalid"):
-                world.call(serve(lambda _: telling("moved", "x" * 50_000)), "b7")
+                world.call(serve(lambda _: telling("moved", "x" * (5 << 20))), "b7")
             with self.assertRaisesRegex(Refused, "^failed: .*in a query"):
                 world.ask(serve(lambda _: telling("moved", "")), "b7")
         self.assertEqual(world.request(http.serve(lambda _: http_feed.recheck("a,b")), "POST", "/b7").status, 500)
@@ -57,9 +57,21 @@ class Telling(unittest.TestCase):
             world.request(http.serve(answer), "POST", "/b7", stream=True)
         self.assertEqual(world.told(), [])
 
-    def test_what_is_no_text_is_no_data_of_an_event(self) -> None:
-        with self.assertRaisesRegex(TypeError, "must be strings, got bytes"):
-            world.call(serve(lambda request: feed.publish("moved", request.body)), "b7")
+    def test_bytes_are_binary_events(self) -> None:
+        world.call(serve(lambda _: feed.publish("moved", b"\xff\0")), "b7")
+        world.request(http.serve(lambda _: http_feed.hint("thinking", bytearray())), "POST", "/b8")
+        expected = [Told("b7", "binary-event", "moved", b"\xff\0"), Told("b8", "binary-hint", "thinking", b"")]
+        self.assertEqual(world.told(), expected)
+        with self.assertRaisesRegex(Refused, "^failed: .*topic"):
+            world.call(serve(lambda _: feed.publish("a b", b"")), "b7")
+        with self.assertRaisesRegex(TypeError, "expected str or bytes, got int"):
+            world.call(serve(lambda _: feed.publish("moved", 3)), "b7")
+
+    def test_frame_type_and_url_parameters(self) -> None:
+        handler = serve(lambda request: repr([request.frame, *map(request.param, ["a b", "empty", "absent"])]))
+        headers = [("shardloom-frame", "binary"), ("shardloom-params", "a+b=%C3%BC%26&a+b=2&empty")]
+        self.assertEqual(world.call(handler, "k", headers=headers).body.decode(), "['binary', 'ü&', '', None]")
+        self.assertEqual(world.call(handler, "k").body, b"[None, None, None, None]")
 
 
 if __name__ == "__main__":

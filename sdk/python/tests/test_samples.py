@@ -72,10 +72,17 @@ class Samples(unittest.TestCase):
         with self.assertRaisesRegex(Refused, "invalid"):
             world.call(handler, "bob", "receive", "30")
 
-    def test_a_price_comes_from_another_host_in_the_readmes_sample(self) -> None:
-        handler = handler_of(shown_in("Outbound HTTP requests"))
-        world.answers("https://api.example.com/prices", '{"tea":3}')
-        self.assertEqual(world.request(handler, "GET", "/tea").text, "3\n")
+    def test_tokens_are_streamed_in_the_readmes_sample(self) -> None:
+        handler = handler_of(shown_in("Outbound HTTP requests"), "Handler")
+        world.answers("https://api.example.com/chat", [b"Hel", b"lo"])
+        self.assertEqual(world.call(handler, "ada", "chat", "Hi").body, b"Hello")
+        self.assertEqual([told.data for told in world.told()], [b"Hel", b"lo"])
+
+    def test_prices_are_gathered_in_the_readmes_sample(self) -> None:
+        handler = handler_of(shown_in("Async handlers"), "Handler")
+        world.answers("https://api.example.com/prices/tea", "3")
+        world.answers("https://api.example.com/prices/milk", "2")
+        self.assertEqual(world.call(handler, "ada", "total", '["tea", "milk"]').body, b"5")
 
     def test_a_body_is_sent_back_as_it_comes_in_the_readmes_sample(self) -> None:
         handler = handler_of(shown_in("Streaming"))

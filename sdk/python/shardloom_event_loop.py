@@ -1,0 +1,107 @@
+"""The asyncio event loop of `async def` handlers. It waits on WASI pollables instead of sockets.
+
+Each call gets a new loop, so no task or timer of one call can run in another call's transaction.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+from concurrent import futures
+from typing import Any, TypeVar
+
+try:
+    from wit_world.imports import monotonic_clock, poll
+except ImportError:
+    # The component sends no requests, so it waits only for timers.
+    monotonic_clock = poll = None
+
+T = TypeVar("T")
+
+
+class _Selector:
+    def __init__(self) -> None:
+        #: The pollable that each future waits for.
+        self.pollables: dict[asyncio.Future[None], Any] = {}
+
+    def select(self, timeout: float | None) -> list[asyncio.Future[None]]:
+        """Waits for at most `timeout` seconds. Returns the futures whose pollables are ready."""
+        if not self.pollables:
+            if timeout is None:
+                raise RuntimeError("deadlock: the handler is waiting, but no timer or request is pending")
+            if timeout > 0:
+                time.sleep(timeout)
+            return []
+        waiters, pollables = list(self.pollables), list(self.pollables.values())
+        if timeout is None:
+            ready = poll.poll(pollables)
+        elif timeout == 0:
+            ready = [index for index, pollable in enumerate(pollables) if pollable.ready()]
+        else:
+            with monotonic_clock.subscribe_duration(round(timeout * 1e9)) as timer:
+                ready = poll.poll([*pollables, timer])
+        return [waiters[index] for index in ready if index < len(waiters)]
+
+
+class _EventLoop(asyncio.BaseEventLoop):
+    """Implements the three hooks of asyncio's own loop, which provides tasks, timers and cancellation."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.selector = self._selector = _Selector()
+
+    def _process_events(self, ready: list[asyncio.Future[None]]) -> None:
+        for future in ready:
+            if not future.done():
+                future.set_result(None)
+
+    def _write_to_self(self) -> None:
+        """Does nothing, because no other thread can wake the loop."""
+
+    def run_in_executor(  # type: ignore[override]
+        self, executor: Any, func: Callable[..., Any], *args: Any
+    ) -> asyncio.Future[Any]:
+        """Runs the function immediately, because a component has no threads."""
+        future = self.create_future()
+        try:
+            future.set_result(func(*args))
+        except Exception as error:
+            future.set_exception(error)
+        return future
+
+
+async def wait_until_ready(pollable: Any) -> None:
+    loop = asyncio.get_running_loop()
+    if not isinstance(loop, _EventLoop):
+        raise RuntimeError("aiofetch works only in an `async def` handler")
+    future = loop.create_future()
+    loop.selector.pollables[future] = pollable
+    try:
+        await future
+    finally:
+        del loop.selector.pollables[future]
+
+
+def run(awaitable: Awaitable[T]) -> T:
+    """Like `asyncio.run`: waits for the result, then cancels the remaining tasks."""
+    if asyncio._get_running_loop() is not None:
+        # Only tests get here: they run a handler's query inside its task, and loops cannot nest.
+        with futures.ThreadPoolExecutor(1) as executor:
+            return executor.submit(lambda: run(awaitable)).result()
+    loop = _EventLoop()
+    try:
+        return loop.run_until_complete(awaitable)
+    finally:
+        try:
+            _cancel_tasks(loop)
+            loop.run_until_complete(loop.shutdown_asyncgens())
+        finally:
+            loop.close()
+
+
+def _cancel_tasks(loop: _EventLoop) -> None:
+    while tasks := asyncio.all_tasks(loop):
+        for task in tasks:
+            task.cancel()
+        loop.run_until_complete(asyncio.wait(tasks))

@@ -1,0 +1,5 @@
+"""The wasi:http 0.2 code that `shardloom_guest` and `shardloom_http` share. It is not a public API.
+
+In reading order: `body` holds a message's body, `waiting` lets the same code block or await, `wire` reads and
+writes streams, `exchange` sends one request, `client` adds redirects, and `opener` connects urllib.
+"""

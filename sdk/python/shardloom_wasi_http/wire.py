@@ -1,0 +1,171 @@
+"""Converts headers and bodies to and from the resources of wasi:http 0.2."""
+
+from __future__ import annotations
+
+import re
+import weakref
+from collections.abc import AsyncIterable, Callable, Iterator
+from contextlib import ExitStack
+from typing import Any
+
+from componentize_py_types import Err
+from shardloom_text import bytes_of
+from wit_world.imports import streams, types
+
+from .body import Headers
+from .waiting import Wait
+
+#: Maximum bytes per read, which bounds the memory of one chunk.
+READ_BYTES = 1 << 16
+
+Chunks = Iterator[str | bytes] | AsyncIterable[str | bytes]
+
+
+def headers_of(message: types.IncomingRequest | types.IncomingResponse) -> Headers:
+    """Returns the headers with lowercase names."""
+    with message.headers() as fields:
+        return [(name.lower(), _decode(value)) for name, value in fields.entries()]
+
+
+def fields_of(headers: Headers, owner: str) -> types.Fields:
+    """Converts headers for the host. `owner` names the message in errors."""
+    try:
+        return types.Fields.from_list([(name, value.encode()) for name, value in headers])
+    except Err as error:
+        raise ValueError(f"a header of {owner} was rejected: {type(error.value).__name__}") from None
+
+
+class Parts(Iterator[bytes]):
+    """The chunks of an incoming body. If the body is interrupted, raises the result of `to_exception`."""
+
+    def __init__(
+        self,
+        message: types.IncomingRequest | types.IncomingResponse,
+        to_exception: Callable[[types.ErrorCode], Exception],
+    ) -> None:
+        self._message = message
+        self._to_exception = to_exception
+        self._stream: streams.InputStream | None = None
+        self._has_ended = False
+        self._is_closed = False
+        self._waiting_tasks = 0
+        # Dropping a resource before its children traps, and the garbage collector keeps no order.
+        self._resources = ExitStack()
+        self._resources.enter_context(message)
+        self._release = weakref.finalize(self, self._resources.close)
+
+    def __next__(self) -> bytes:
+        while not self._has_ended:
+            if chunk := self._use(lambda stream: stream.blocking_read(READ_BYTES)):
+                return bytes(chunk)
+        raise StopIteration
+
+    async def read(self, wait: Wait) -> bytes:
+        """Returns the next chunk, or no bytes at the end."""
+        while not self._has_ended:
+            # Waiting first lets other tasks run between the chunks of a fast stream.
+            self._waiting_tasks += 1
+            try:
+                with self._open().subscribe() as pollable:
+                    await wait(pollable)
+            finally:
+                self._waiting_tasks -= 1
+                if self._is_closed or self._has_ended:
+                    self._release_if_idle()
+            if not self._has_ended and (chunk := self._use(lambda stream: stream.read(READ_BYTES))):
+                return bytes(chunk)
+        return b""
+
+    def splice(self, output: streams.OutputStream) -> None:
+        """Forwards the rest in the host, without copying it into the component's memory."""
+        while not self._has_ended:
+            self._use(lambda stream: output.blocking_splice(stream, READ_BYTES))
+
+    def close(self) -> None:
+        self._is_closed = True
+        self._release_if_idle()
+
+    def _release_if_idle(self) -> None:
+        if self._waiting_tasks == 0:
+            self._release()
+
+    def _open(self) -> streams.InputStream:
+        if self._is_closed:
+            raise ValueError("the body is closed")
+        if self._stream is None:
+            body = self._resources.enter_context(self._message.consume())
+            self._stream = self._resources.enter_context(body.stream())
+        return self._stream
+
+    def _use(self, operation: Callable[[streams.InputStream], Any]) -> Any:
+        stream = self._open()
+        try:
+            return operation(stream)
+        except Err as error:
+            code = None if isinstance(error.value, streams.StreamError_Closed) else _error_code(error.value)
+        if code is not None:
+            self.close()
+            raise self._to_exception(code)
+        self._has_ended = True
+        self._release_if_idle()
+        return None
+
+
+async def write(body: types.OutgoingBody, first: bytes, rest: Chunks | None, wait: Wait) -> None:
+    """Sends each chunk as soon as it is available, until the body ends or the peer stops reading."""
+    with body.write() as stream:
+        if await _write_chunk(stream, first, wait) and rest is not None:
+            await _write_chunks(stream, rest, wait)
+    types.OutgoingBody.finish(body, None)
+
+
+def error_name(code: types.ErrorCode) -> str:
+    """Returns the WIT name, such as `HTTP-request-denied` for `ErrorCode_HttpRequestDenied`."""
+    words = re.findall("[A-Z][a-z]*", type(code).__name__.removeprefix("ErrorCode_"))
+    acronyms = ("Dns", "Http", "Ip", "Tls", "Uri")
+    return "-".join(word.upper() if word in acronyms else word.lower() for word in words)
+
+
+def _error_code(failure: streams.StreamError_LastOperationFailed) -> types.ErrorCode:
+    error = failure.value
+    # The debug string may continue with the host's backtrace.
+    return types.http_error_code(error) or types.ErrorCode_InternalError(
+        error.to_debug_string().partition("\n")[0]
+    )
+
+
+def _decode(value: bytes) -> str:
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        return value.decode("latin-1")
+
+
+async def _write_chunks(stream: streams.OutputStream, chunks: Chunks, wait: Wait) -> None:
+    if isinstance(chunks, Parts):
+        chunks.splice(stream)
+    elif isinstance(chunks, Iterator):
+        for chunk in chunks:
+            if not await _write_chunk(stream, bytes_of(chunk), wait):
+                return
+    else:
+        async for chunk in chunks:
+            if not await _write_chunk(stream, bytes_of(chunk), wait):
+                return
+
+
+async def _write_chunk(stream: streams.OutputStream, chunk: bytes, wait: Wait) -> bool:
+    """Returns false if the peer has stopped reading. Does not flush, because flushes are slow."""
+    rest = memoryview(chunk)
+    try:
+        while rest:
+            capacity = stream.check_write()
+            if capacity == 0:
+                with stream.subscribe() as pollable:
+                    await wait(pollable)
+                continue
+            stream.write(bytes(rest[:capacity]))
+            rest = rest[capacity:]
+    except Err:
+        return False
+    return True

@@ -1,0 +1,122 @@
+"""Shard handlers that send requests, sleep and await."""
+
+import asyncio
+import unittest
+import urllib.request
+from collections.abc import AsyncIterator
+
+# isort: off
+from shardloom_testing import Refused, world
+
+from shardloom_guest import Conflict, Request, aiofetch, fetch, questions, serve, state
+# isort: on
+
+URL = "https://api.example.com/x"
+
+
+class Blocking(unittest.TestCase):
+    def setUp(self) -> None:
+        world.reset()
+
+    def test_uncaught_error_rejects_the_call(self) -> None:
+        def handle(_: Request) -> bytes:
+            state.set("before", "1")
+            return fetch.get(URL).body
+
+        world.answers(URL, error="HTTP-request-denied")
+        with self.assertRaisesRegex(Refused, "^failed: .*--grant http:api.example.com"):
+            world.call(serve(handle), "k")
+        self.assertEqual(world.rows, {})
+
+    def test_urlopen_streams(self) -> None:
+        def handle(_: Request) -> bytes:
+            with urllib.request.urlopen(URL) as response:
+                return response.readline()
+
+        world.answers(URL, [b"on", b"e\n"], error="connection-terminated")
+        self.assertEqual(world.call(serve(handle), "k").body, b"one\n")
+
+    def test_response_is_closed_at_the_end_of_its_call(self) -> None:
+        responses = []
+        world.answers(URL, [b"one", b"two"])
+        world.call(serve(lambda _: responses.append(fetch.get(URL, stream=True))), "k")
+        with self.assertRaisesRegex(ValueError, "closed"):
+            world.call(serve(lambda _: responses[0].body), "k")
+
+    def test_nested_query_cannot_send_or_close_responses(self) -> None:
+        def handle(request: Request) -> bytes:
+            response = fetch.get(URL, stream=True)
+            with self.assertRaisesRegex(questions.AskError, "HTTP-request-denied"):
+                questions.ask("other", "")
+            return response.body
+
+        world.answers(URL, "one")
+        self.assertEqual(world.call(serve(handle), "k").body, b"one")
+
+
+class Async(unittest.TestCase):
+    def setUp(self) -> None:
+        world.reset()
+
+    def test_tasks_interleave(self) -> None:
+        order = []
+
+        async def sleep(seconds: float) -> None:
+            await asyncio.sleep(seconds)
+            order.append(seconds)
+
+        async def handle(_: Request) -> str:
+            await asyncio.gather(sleep(0.01), sleep(0))
+            return await asyncio.to_thread(str, order)
+
+        self.assertEqual(world.call(serve(handle), "k").body, b"[0, 0.01]")
+
+    def test_both_bodies_stream(self) -> None:
+        async def upload() -> AsyncIterator[str]:
+            yield "a"
+            await asyncio.sleep(0)
+            yield "b"
+
+        async def handle(_: Request) -> bytes:
+            response = await asyncio.wait_for(aiofetch.put(URL, body=upload(), stream=True), 60)
+            return b"|".join([chunk async for chunk in response])
+
+        world.answers(URL, [b"one", b"two"])
+        self.assertEqual(world.call(serve(handle), "k").body, b"one|two")
+        self.assertEqual(world.fetched()[0].body, b"ab")
+
+    def test_failure_after_await_rolls_back(self) -> None:
+        async def handle(_: Request) -> None:
+            state.set("before", "1")
+            await asyncio.sleep(0)
+            raise Conflict("too late")
+
+        with self.assertRaisesRegex(Refused, "^conflict"):
+            world.call(serve(handle), "k")
+        self.assertEqual(world.rows, {})
+
+    def test_pending_task_is_cancelled_within_its_call(self) -> None:
+        async def background() -> None:
+            try:
+                await asyncio.sleep(3600)
+            except asyncio.CancelledError:
+                state.set("task", "cancelled")
+                raise
+
+        async def handle(_: Request) -> None:
+            asyncio.create_task(background())
+            await asyncio.sleep(0)
+
+        world.call(serve(handle), "k")
+        self.assertEqual(world.rows, {b"task": b"cancelled"})
+
+    def test_deadlock_is_an_error(self) -> None:
+        with self.assertRaisesRegex(RuntimeError, "deadlock"):
+            world.call(serve(lambda _: asyncio.Event().wait()), "k")
+
+    def test_async_handler_queries_itself(self) -> None:
+        async def handle(request: Request) -> bytes:
+            await asyncio.sleep(0)
+            return b"inner" if request.asker else questions.ask("other", "")
+
+        self.assertEqual(world.call(serve(handle), "k").body, b"inner")
