@@ -1,4 +1,4 @@
-// Package fetch has net/http send the requests of a component of wasi:http, to the hosts that the deploy grants:
+// Package fetch has net/http send the requests of a shard handler or HTTP component, to the hosts that the deploy grants:
 // `--grant http:api.example.com`.
 //
 //	import _ "shardloom/fetch"

@@ -91,15 +91,17 @@ func send(request *http.Request) (*http.Response, error) {
 		end(err)
 		return nil, err
 	}
-	defer futureDrop(future)
+	untrack := track(end)
 	response, err := received(ctx, future, request.URL.Host)
+	futureDrop(future)
 	if err != nil {
 		end(err)
+		untrack()
 		return nil, err
 	}
 	var answer abi.Answer
 	incomingResponseConsume(response, &answer)
-	body := &body{ctx: ctx, end: end, response: response, from: wire.IncomingOf(answer.Record().Word(4))}
+	body := &body{ctx: ctx, end: end, untrack: untrack, response: response, from: wire.IncomingOf(answer.Record().Word(4))}
 	status, header := incomingResponseStatus(response), wire.Header(incomingResponseHeaders(response))
 	context.AfterFunc(ctx, body.release)
 	return &http.Response{StatusCode: int(status), Header: header, Body: body}, nil
@@ -205,8 +207,9 @@ func sendBody(sender *sender, end context.CancelCauseFunc, request *http.Request
 
 // body is that of a response, as it comes.
 type body struct {
-	ctx context.Context
-	end context.CancelCauseFunc
+	ctx     context.Context
+	end     context.CancelCauseFunc
+	untrack func()
 	// Held while the handles are in use: to drop them then would trap.
 	lock       sync.Mutex
 	response   uint32
@@ -262,5 +265,6 @@ func (body *body) release() {
 		body.isReleased = true
 		body.from.Drop()
 		incomingResponseDrop(body.response)
+		body.untrack()
 	}
 }

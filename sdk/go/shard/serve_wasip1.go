@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"shardloom/internal/abi"
+	"shardloom/internal/host"
 )
 
 // answered is the last answer, which the host reads once the call is over: result<reply, failure>, and what it refers to.
@@ -24,6 +25,9 @@ func handle(key, method string, headers, headersLen uint32, body string) *[5]uin
 	}
 	abi.Entered()
 	reply, err := serving(request)
+	if host.AtCallEnd != nil {
+		host.AtCallEnd()
+	}
 	if err != nil {
 		failure := FailureOf(err)
 		answered.text = strings.ToValidUTF8(failure.Text, string(utf8.RuneError))

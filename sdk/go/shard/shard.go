@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -49,6 +50,15 @@ func (request *Request) Sender() (shardloom.Sender, bool) {
 // Origin tells where the call comes from.
 func (request *Request) Origin() shardloom.Origin {
 	return shardloom.OriginOf(request.Header(shardloom.FromHeader))
+}
+
+// Frame returns the frame type of a WebSocket message, "text" or "binary". It is empty for any other call.
+func (request *Request) Frame() string { return request.Header(shardloom.FrameHeader) }
+
+// Params returns the URL parameters of the request that opened a feed or WebSocket. It omits malformed pairs.
+func (request *Request) Params() url.Values {
+	params, _ := url.ParseQuery(request.Header("shardloom-params"))
+	return params
 }
 
 // JSON reads the body; what is none is refused as invalid.

@@ -86,17 +86,20 @@ func TestWhatANodeWouldSendOtherwiseThanItIsMeantIsRefused(t *testing.T) {
 	}
 }
 
-func TestAShardHandlerSendsNoRequests(t *testing.T) {
+func TestShardHandlerSendsRequests(t *testing.T) {
 	world.Reset()
-	world.Answers("http://a.example/", http.StatusOK, "")
-	words := panicOf(func() {
-		_, _ = world.Call(func(*shard.Request) (shard.Reply, error) {
-			_, err := http.Get("http://a.example/")
+	world.Answers("http://a.example/", http.StatusOK, "tea")
+	reply, err := world.Call(func(*shard.Request) (shard.Reply, error) {
+		response, err := http.Get("http://a.example/")
+		if err != nil {
 			return shard.Reply{}, err
-		}, "key", "", "")
-	})
-	if !strings.Contains(words, "a shard handler cannot send HTTP requests") {
-		t.Errorf("it says %s", words)
+		}
+		defer response.Body.Close()
+		body, err := io.ReadAll(response.Body)
+		return shard.Reply{Body: body}, err
+	}, "key", "", "")
+	if string(reply.Body) != "tea" || len(world.Fetched()) != 1 {
+		t.Errorf("got %q, %v", reply.Body, err)
 	}
 }
 

@@ -15,7 +15,8 @@ import (
 	"shardloom/shard"
 )
 
-// Telling is what the followers of an object were told. Its Kind is "event", "hint" or "recheck".
+// Telling is what the followers of an object were told. Its Kind is "event", "hint", "binary-event",
+// "binary-hint" or "recheck".
 type Telling = host.Telling
 
 // Told tells what was published, hinted and rechecked since the last time, in order. Of a call that has failed there are only the hints.

@@ -85,8 +85,6 @@ func handle(answer shard.Answer, request *shard.Request) (shard.Reply, error) {
 	var reply shard.Reply
 	var err error
 	host.Current().Turn(request.Key, host.Handler{Call: again, Answer: answererOf(answer)}, func() host.Outcome {
-		hosts.IsShardHandlers.Store(true)
-		defer hosts.IsShardHandlers.Store(false)
 		if reply, err = answer(request); err != nil {
 			return host.Refused
 		}

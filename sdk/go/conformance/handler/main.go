@@ -2,6 +2,11 @@
 package main
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
 	"regexp"
 	"strconv"
 	"strings"
@@ -9,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"shardloom"
+	_ "shardloom/fetch"
 	"shardloom/shard"
 )
 
@@ -16,32 +22,36 @@ func main() {}
 
 func init() {
 	shard.Serve(shard.Methods{
-		"echo":      echo,
-		"put":       put,
-		"get":       get,
-		"delete":    remove,
-		"scan":      scan,
-		"rollback":  rollback,
-		"invalid":   refuse(shard.Invalid),
-		"not-found": refuse(shard.NotFound),
-		"conflict":  refuse(shard.Conflict),
-		"failed":    refuse(shard.Failed),
-		"large":     large,
-		"place":     place,
-		"config":    config,
-		"later":     later,
-		"repeat":    repeat,
-		"timers":    timers,
-		"cancel":    cancel,
-		"erase":     erase,
-		"send":      send,
-		"ask":       ask,
-		"view":      view,
-		"publish":   publish,
-		"log":       log,
-		"trap":      trap,
-		"spin":      spin,
-		"alloc":     alloc,
+		"echo":           echo,
+		"put":            put,
+		"get":            get,
+		"delete":         remove,
+		"scan":           scan,
+		"rollback":       rollback,
+		"invalid":        refuse(shard.Invalid),
+		"not-found":      refuse(shard.NotFound),
+		"conflict":       refuse(shard.Conflict),
+		"failed":         refuse(shard.Failed),
+		"large":          large,
+		"place":          place,
+		"config":         config,
+		"later":          later,
+		"repeat":         repeat,
+		"timers":         timers,
+		"cancel":         cancel,
+		"erase":          erase,
+		"send":           send,
+		"ask":            ask,
+		"view":           view,
+		"publish":        publish,
+		"publish-binary": publishBinary,
+		"socket":         socket,
+		"fetch":          fetch,
+		"sleep":          sleep,
+		"log":            log,
+		"trap":           trap,
+		"spin":           spin,
+		"alloc":          alloc,
 	}.Answer)
 }
 
@@ -184,6 +194,56 @@ func publish(request *shard.Request) (shard.Reply, error) {
 	if err == nil {
 		err = shardloom.Recheck("*")
 	}
+	return shard.Reply{}, err
+}
+
+func publishBinary(request *shard.Request) (shard.Reply, error) {
+	return shard.Reply{}, errors.Join(shardloom.HintBinary("soon", request.Body), shardloom.PublishBinary("put", request.Body))
+}
+
+func socket(request *shard.Request) (shard.Reply, error) {
+	text := cmp.Or(request.Frame(), "none") + " " + request.Params().Get("name")
+	return shard.Reply{Headers: []shard.Header{{Name: shardloom.FeedHeader, Value: "*"}}, Body: []byte(text)}, nil
+}
+
+// chunkRelay collects a body, and sends each chunk as an ephemeral event.
+type chunkRelay struct{ body []byte }
+
+func (relay *chunkRelay) Write(chunk []byte) (int, error) {
+	relay.body = append(relay.body, chunk...)
+	return len(chunk), shardloom.HintBinary("chunk", chunk)
+}
+
+func fetch(request *shard.Request) (shard.Reply, error) {
+	if err := shard.Set(request.Key, []byte("before")); err != nil {
+		return shard.Reply{}, err
+	}
+	outgoing, err := http.NewRequest(http.MethodPost, string(request.Body), strings.NewReader("ping"))
+	if err != nil {
+		return shard.Reply{}, err
+	}
+	outgoing.Header.Set("x-mine", "sent")
+	response, err := http.DefaultClient.Do(outgoing)
+	if err != nil {
+		return shard.Reply{}, err
+	}
+	defer response.Body.Close()
+	var relay chunkRelay
+	if _, err := io.Copy(&relay, response.Body); err != nil {
+		return shard.Reply{}, err
+	}
+	if err := shard.Set(request.Key+"/after", relay.body); err != nil {
+		return shard.Reply{}, err
+	}
+	if response.StatusCode != http.StatusOK {
+		return shard.Reply{}, fmt.Errorf("status %d", response.StatusCode)
+	}
+	return shard.Reply{Body: []byte(response.Header.Get("x-theirs") + " " + string(relay.body))}, nil
+}
+
+func sleep(request *shard.Request) (shard.Reply, error) {
+	milliseconds, err := decimal(request)
+	time.Sleep(time.Duration(milliseconds) * time.Millisecond)
 	return shard.Reply{}, err
 }
 

@@ -11,6 +11,22 @@ func feedHint(topic, data string, answer *abi.Answer)
 //go:wasmimport shardloom:shard/feed@0.1.0 recheck
 func feedRecheck(topic string, answer *abi.Answer)
 
+//go:wasmimport shardloom:shard/binary-feed@0.1.0 publish
+func binaryFeedPublish(topic, data string, answer *abi.Answer)
+
+//go:wasmimport shardloom:shard/binary-feed@0.1.0 hint
+func binaryFeedHint(topic, data string, answer *abi.Answer)
+
+// PublishBinary publishes a binary event after the call commits.
+func PublishBinary(topic string, data []byte) error {
+	return told(func(answer *abi.Answer) { binaryFeedPublish(topic, abi.View(data), answer) })
+}
+
+// HintBinary sends a binary ephemeral event immediately.
+func HintBinary(topic string, data []byte) error {
+	return told(func(answer *abi.Answer) { binaryFeedHint(topic, abi.View(data), answer) })
+}
+
 // Publish tells followers once the call is committed.
 func Publish(topic, data string) error {
 	return told(func(answer *abi.Answer) { feedPublish(topic, data, answer) })

@@ -11,6 +11,9 @@ import (
 // IsCalling is whether a handler under test runs.
 var IsCalling atomic.Bool
 
+// AtCallEnd, if set, runs after a shard handler returns.
+var AtCallEnd func()
+
 // ErrNoConnections is what a handler hears that tries to open one.
 var ErrNoConnections = errors.New(`components cannot open connections: import _ "shardloom/fetch", and set Client.Transport to nil or fetch.Transport`)
 

@@ -24,7 +24,7 @@ type Other func(key, method string, body []byte) ([]byte, error)
 // Telling is what the followers of an object were told.
 type Telling struct {
 	Key string
-	// "event", "hint" or "recheck".
+	// "event", "hint", "binary-event", "binary-hint" or "recheck".
 	Kind  string
 	Topic string
 	// Empty for a recheck.
@@ -104,6 +104,14 @@ func Publish(topic, data string) error { return tell("publish", topic, data) }
 
 // Hint tells followers at once.
 func Hint(topic, data string) error { return tell("hint", topic, data) }
+
+// PublishBinary publishes a binary event after the call commits.
+func PublishBinary(topic string, data []byte) error {
+	return tell("publish-binary", topic, string(data))
+}
+
+// HintBinary sends a binary ephemeral event immediately.
+func HintBinary(topic string, data []byte) error { return tell("hint-binary", topic, string(data)) }
 
 // Recheck has followers checked again once the call is committed.
 func Recheck(topic string) error { return tell("recheck", topic) }

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"sync"
-	"sync/atomic"
 )
 
 // Fetched is a request that was sent to another host.
@@ -31,9 +30,6 @@ var all struct {
 	answers map[string]Answer
 	fetched []Fetched
 }
-
-// IsShardHandlers is whether the call under way is that of a shard handler.
-var IsShardHandlers atomic.Bool
 
 // Reset forgets everything.
 func Reset() {
@@ -62,9 +58,6 @@ func All() []Fetched {
 // Ask keeps a request, and gives its response, or why there is none. It panics where the test has not said which: a handler could
 // take an error for the host's.
 func Ask(request *http.Request, body []byte) (response *http.Response, cause string) {
-	if IsShardHandlers.Load() {
-		panic("a shard handler cannot send HTTP requests: send a message to an HTTP component that makes the request")
-	}
 	url := request.URL.Scheme + "://" + request.URL.Host + request.URL.RequestURI()
 	all.Lock()
 	all.fetched = append(all.fetched, Fetched{request.Method, url, request.Header, body})
