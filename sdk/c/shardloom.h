@@ -26,6 +26,7 @@
 typedef shard_handler_list_u8_t sl_bytes;
 typedef shard_handler_string_t sl_text;
 typedef shard_handler_option_string_t sl_option_text;
+typedef wasi_http_0_2_0_types_list_tuple2_field_key_field_value_t sl_headers;
 typedef exports_shardloom_shard_handler_request_t sl_request;
 typedef exports_shardloom_shard_handler_reply_t sl_reply;
 typedef exports_shardloom_shard_handler_failure_t sl_failure;
@@ -54,6 +55,12 @@ static inline void sl_request_free(sl_request *request) {
   shard_handler_string_free(&request->method);
   shard_handler_list_tuple2_string_string_free(&request->headers);
   shard_handler_list_u8_free(&request->body);
+}
+
+// Decodes a URL parameter of the request that opened the feed or WebSocket. You must free the value.
+static inline bool sl_param(const sl_request *request, const char *name, sl_bytes *value) {
+  sl_bytes query;
+  return sl_header_of(request, "shardloom-params", &query) && sl_query_param(query, name, value);
 }
 
 // Replies

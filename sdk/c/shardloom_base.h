@@ -1,6 +1,6 @@
 // What handlers of both styles work with: bytes, text that grows, headers, timers, messages, settings and the log. `shardloom.h` and
-// `shardloom_http.h` include it, after the types that it needs: sl_bytes, sl_text, sl_option_text, sl_request, and sl_refusal, in which
-// a caller hears of what was not done.
+// `shardloom_http.h` include it, after the types that it needs: sl_bytes, sl_text, sl_option_text, sl_headers, sl_request, and
+// sl_refusal, in which a caller hears of what was not done.
 
 #ifndef SHARDLOOM_BASE_H
 #define SHARDLOOM_BASE_H
@@ -385,5 +385,7 @@ static inline void sl_log(wasi_logging_logging_level_t level, const char *contex
 
 #include "shardloom_feed.h"
 #include "shardloom_questions.h"
+#include "shardloom_wire.h"
+#include "shardloom_fetch.h"
 
 #endif

@@ -60,14 +60,7 @@ typedef sl_response sl_refusal;
 
 // Adds a header.
 static inline void sl_header(sl_response *response, const char *name, sl_bytes value) {
-  size_t len = response->headers.len;
-  void *ptr = realloc(len ? response->headers.ptr : NULL, (len + 1) * sizeof *response->headers.ptr);
-  if (!ptr) __builtin_trap();
-  response->headers.ptr = ptr;
-  sl_bytes key = sl_copy(name, strlen(name)), copy = sl_copy(value.ptr, value.len);
-  response->headers.ptr[len].f0 = (sl_text){key.ptr, key.len};
-  memcpy(&response->headers.ptr[len].f1, &copy, sizeof copy);
-  response->headers.len = len + 1;
+  sl_append_header(&response->headers, name, value);
 }
 
 // Removes the headers of a name, which is in lower case there.

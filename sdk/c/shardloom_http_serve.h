@@ -66,44 +66,12 @@ static inline sl_request sl_receive(wasi_http_0_2_0_types_own_incoming_request_t
   return request;
 }
 
-static inline void sl_headers_free(sl_headers *headers) {
-  for (size_t at = 0; at < headers->len; at++) {
-    if (headers->ptr[at].f0.len > 0) free(headers->ptr[at].f0.ptr);
-    if (headers->ptr[at].f1.len > 0) free(headers->ptr[at].f1.ptr);
-  }
-  if (headers->len > 0) free(headers->ptr);
-  *headers = (sl_headers){NULL, 0};
-}
-
 static inline void sl_request_free(sl_request *request) {
   sl_free(&request->method);
   // The query is a part of what the path begins.
   if (request->path.ptr) free(request->path.ptr);
   sl_headers_free(&request->headers);
   sl_free(&request->body);
-}
-
-// Writes bytes, as many at once as the host takes: one flush for each few thousand would cost more than all else.
-static inline void sl_write(wasi_io_streams_borrow_output_stream_t stream, sl_bytes bytes) {
-  while (bytes.len > 0) {
-    uint64_t room;
-    wasi_io_streams_stream_error_t gone;
-    bool takes = wasi_io_streams_method_output_stream_check_write(stream, &room, &gone);
-    if (takes && room == 0) {
-      wasi_io_poll_own_pollable_t ready = wasi_io_streams_method_output_stream_subscribe(stream);
-      wasi_io_poll_method_pollable_block(wasi_io_poll_borrow_pollable(ready));
-      wasi_io_poll_pollable_drop_own(ready);
-      continue;
-    }
-    sl_bytes part = {bytes.ptr, bytes.len};
-    if (takes && room < part.len) part.len = (size_t)room;
-    if (!takes || !wasi_io_streams_method_output_stream_write(stream, &part, &gone)) {
-      // The host has heard enough. What the bindings have to free this leaves the host's error alone.
-      if (gone.tag == WASI_IO_STREAMS_STREAM_ERROR_LAST_OPERATION_FAILED) wasi_io_error_error_drop_own(gone.val.last_operation_failed);
-      return;
-    }
-    bytes = (sl_bytes){bytes.ptr + part.len, bytes.len - part.len};
-  }
 }
 
 // Gives a response to the host. A header or a status that is none is a mistake of the handler, and a trap.

@@ -190,6 +190,74 @@ static bool publish(sl_request *request, sl_reply *reply, sl_failure *failure) {
          sl_publish(sl_c("put"), data, failure) && sl_recheck(sl_c("*"), failure) && sl_reply_empty(reply);
 }
 
+static bool publish_binary(sl_request *request, sl_reply *reply, sl_failure *failure) {
+  return sl_hint_binary(sl_c("soon"), request->body, failure) && sl_publish_binary(sl_c("put"), request->body, failure) &&
+         sl_reply_empty(reply);
+}
+
+static bool describe_socket(sl_request *request, sl_reply *reply, sl_failure *failure) {
+  (void)failure;
+  static const char *const frames[] = {[SL_FRAME_NONE] = "none ", [SL_FRAME_TEXT] = "text ", [SL_FRAME_BINARY] = "binary "};
+  sl_buffer text = {0};
+  sl_append_c(&text, frames[sl_frame_of(request)]);
+  sl_bytes name;
+  if (sl_param(request, "name", &name)) {
+    sl_append(&text, name.ptr, name.len);
+    sl_free(&name);
+  }
+  sl_reply_take(reply, sl_view_buffer(&text));
+  sl_reply_header(reply, "shardloom-feed", "*");
+  return true;
+}
+
+// Sends each chunk as an ephemeral event, stores the whole body under `KEY/after`, and appends it to `text`.
+static bool relay_body(sl_request *request, sl_fetch_response *response, sl_buffer *text, sl_failure *failure) {
+  sl_buffer body = {0}, key = {0};
+  bool is_ok = true;
+  for (sl_bytes chunk; is_ok && sl_fetch_next(response, &chunk, failure);) {
+    sl_append(&body, chunk.ptr, chunk.len);
+    is_ok = sl_hint_binary(sl_c("chunk"), chunk, failure);
+  }
+  sl_append(&key, request->key.ptr, request->key.len);
+  sl_append_c(&key, "/after");
+  is_ok = is_ok && !response->error && sl_set(sl_view_buffer(&key), sl_view_buffer(&body), failure);
+  sl_append(text, body.ptr, body.len);
+  free(key.ptr);
+  free(body.ptr);
+  return is_ok;
+}
+
+static bool reject_status(uint16_t status, sl_failure *failure) {
+  sl_buffer text = {0};
+  sl_append_c(&text, "status ");
+  sl_append_decimal(&text, status);
+  sl_refuse(failure, SL_FAILED, sl_view_buffer(&text));
+  free(text.ptr);
+  return false;
+}
+
+static bool fetch(sl_request *request, sl_reply *reply, sl_failure *failure) {
+  sl_fetch_header header = {"x-mine", sl_c("sent")};
+  sl_fetch_request outgoing = {.method = "POST", .url = request->body, .headers = &header, .headers_len = 1, .body = sl_c("ping")};
+  sl_fetch_response response;
+  if (!sl_set(sl_view(request->key), sl_c("before"), failure) || !sl_fetch(&outgoing, &response, failure)) return false;
+  sl_bytes value;
+  sl_buffer text = {0};
+  if (sl_find_header(response.headers, "x-theirs", &value)) sl_append(&text, value.ptr, value.len);
+  sl_append_c(&text, " ");
+  bool is_ok = relay_body(request, &response, &text, failure) && (response.status == 200 || reject_status(response.status, failure));
+  sl_fetch_end(&response);
+  if (!is_ok) free(text.ptr);
+  return is_ok && sl_reply_take(reply, sl_view_buffer(&text));
+}
+
+static bool sleep_for(sl_request *request, sl_reply *reply, sl_failure *failure) {
+  uint64_t ms;
+  if (!decimal(request, &ms, failure)) return false;
+  sl_sleep(ms);
+  return sl_reply_empty(reply);
+}
+
 static bool log_body(sl_request *request, sl_reply *reply, sl_failure *failure) {
   if (!is_text(request, failure)) return false;
   sl_log(WASI_LOGGING_LOGGING_LEVEL_INFO, "conformance", request->body);
@@ -229,7 +297,7 @@ static const struct {
     {"large", large},     {"place", place},     {"config", config},   {"later", later},   {"repeat", repeat},
     {"timers", timers},   {"cancel", cancel},   {"send", send},       {"log", log_body},  {"trap", trap},
     {"spin", spin},       {"alloc", alloc},     {"erase", erase},     {"ask", ask},       {"view", view},
-    {"publish", publish},
+    {"publish", publish}, {"publish-binary", publish_binary}, {"socket", describe_socket}, {"fetch", fetch}, {"sleep", sleep_for},
 };
 
 static bool answer_by_method(sl_request *request, sl_reply *reply, sl_failure *failure) {
@@ -238,7 +306,8 @@ static bool answer_by_method(sl_request *request, sl_reply *reply, sl_failure *f
   }
   return sl_no_method(failure, request->method,
                       "echo, put, get, delete, scan, rollback, invalid, not-found, conflict, failed, large, place, config, "
-                      "later, repeat, timers, cancel, erase, send, ask, view, publish, log, trap, spin, alloc");
+                      "later, repeat, timers, cancel, erase, send, ask, view, publish, publish-binary, socket, fetch, sleep, "
+                      "log, trap, spin, alloc");
 }
 
 SL_SERVE(answer_by_method)

@@ -41,7 +41,9 @@ static inline bool world_ask_own(sl_request *request, sl_bytes *answer, sl_ask_e
   world_test.key = world_copy(sl_view(request->key));
   sl_reply reply;
   sl_failure failure;
+  world_http.is_denied = true;
   bool replied = exports_shardloom_shard_handler_handle(request, &reply, &failure);
+  world_http.is_denied = false;
   sl_free(&world_test.key);
   world_test.key = asker;
   world_said ended = WORLD_ASK("end", sl_c(replied ? "done" : "refused"));

@@ -200,6 +200,14 @@ bool shardloom_shard_feed_hint(sl_text *topic, sl_text *data, shardloom_shard_fe
   return world_is_told(WORLD_ASK("hint", sl_view(*topic), sl_view(*data)), error);
 }
 
+bool shardloom_shard_binary_feed_publish(sl_text *topic, sl_bytes *data, shardloom_shard_binary_feed_feed_error_t *error) {
+  return world_is_told(WORLD_ASK("publish-binary", sl_view(*topic), *data), error);
+}
+
+bool shardloom_shard_binary_feed_hint(sl_text *topic, sl_bytes *data, shardloom_shard_binary_feed_feed_error_t *error) {
+  return world_is_told(WORLD_ASK("hint-binary", sl_view(*topic), *data), error);
+}
+
 bool shardloom_shard_feed_recheck(sl_text *topic, shardloom_shard_feed_feed_error_t *error) {
   return world_is_told(WORLD_ASK("recheck", sl_view(*topic)), error);
 }

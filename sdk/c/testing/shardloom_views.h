@@ -142,7 +142,7 @@ static inline const world_message *world_message_at(size_t number) {
 typedef struct {
   // The object whose followers were told.
   sl_text key;
-  // `event`, `hint` or `recheck`.
+  // `event`, `hint`, `binary-event`, `binary-hint` or `recheck`.
   sl_text kind;
   sl_text topic;
   // Empty for a recheck.
