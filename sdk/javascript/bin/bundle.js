@@ -7,17 +7,21 @@ import { fileURLToPath } from "node:url";
 
 import { build } from "esbuild";
 
+import { MARKS, globalsUsedBy, modulesFor } from "./globals.js";
+import { instrument } from "./instrument.js";
 import { interfaces } from "./interfaces.js";
 import { Named, namedBy, usedBy } from "./intl/named.js";
-import { placesOf } from "./places.js";
+import { GENERATED, placesOf } from "./places.js";
+import { POLYFILLS, withoutNativeEncodings } from "./polyfills.js";
 
-export const HTTP = "wasi:http/types@0.3.0";
+const HTTP = "wasi:http/types@0.3.0";
 /** This package, whose own packages are those of each handler. */
 export const SDK = fileURLToPath(new URL("..", import.meta.url));
 
-const LOG = "wasi:logging/logging@0.1.0-draft";
+const CLOCK = "wasi:clocks/monotonic-clock@0.3.0";
 /** What most hosts of wasi:http have. */
 const COMMON = [
+  CLOCK,
   HTTP,
   "wasi:cli/exit@0.2.0",
   "wasi:cli/stderr@0.2.0",
@@ -27,14 +31,8 @@ const COMMON = [
   "wasi:keyvalue/store@0.2.0-draft",
   "wasi:random/random@0.3.0",
 ];
-/** What handlers expect of the web and QuickJS has not: of these files those are put in that a handler uses. */
-const WEB = ["abort", "absent", "clone", "console", "crypto", "env", "form", "headers", "messages", "streams", "text", "url"];
-/** Those of their names that libraries look for in `globalThis`. */
-const GLOBALS = ["Headers", "ReadableStream", "Request", "Response", "TextDecoder", "TextEncoder", "URL", "console", "crypto", "fetch", "structuredClone"];
-/** The packages that these are made of: they name methods of locales, and call none. */
-const POLYFILLS = /node_modules[\\/](core-js-pure|web-streams-polyfill)[\\/]/;
-/** Words of `src/web/no-fetch.js`: a bundle has them if it uses that. */
-const NO_FETCH = "a shard handler cannot use fetch";
+/** Matches code that can create a promise. A shard handler without any keeps the synchronous export, which is smaller and faster. */
+const ASYNCHRONOUS = /\b(async|await|fromAsync|Promise|queueMicrotask)\b/;
 /** What of `Intl` a guest has not. It is undefined there, which is how packages find out. */
 const INTL_ABSENT = /\bIntl\.(DisplayNames|DurationFormat|ListFormat|Locale|PluralRules|RelativeTimeFormat|Segmenter|getCanonicalLocales|supportedValuesOf)\b/g;
 
@@ -59,43 +57,89 @@ const standIns = (texts) => ({
 /** Has the SDK do with `COMMON`: it needs no more of wasi:keyvalue than its first draft has. */
 const WITHIN_COMMON = [
   interfaces((name, importer) => (importer.startsWith(join(SDK, "src", sep)) ? name.replace("-draft2", "-draft") : name)),
-  standIns({
-    "src/mistake.js": 'export * from "./mistake-common.js";',
-    // Its own imports make a circle, which is in every bundle. This import is there only if a handler uses it.
-    "src/web/console.js": `export { log as console } from "${LOG}";`,
-  }),
+  standIns({ "src/mistake.js": 'export * from "./mistake-common.js";' }),
 ];
 
 /**
  * Looks at what a handler is made of. Gives `notes` for its author, and `bundle(entry)`, which bundles it behind a module of `src/entry`.
- * That gives the `script`, its `places`, and its `imports` of the host: those that most hosts have, where they are enough.
+ * That gives the `script`, its `places`, the interface that is `exported`, whether it `isAsync`, and its `imports` of the host: those that
+ * most hosts have, where they are enough.
  */
 export async function survey(handler, minify) {
   const [source, project] = await Promise.all([realpath(handler), realpath(process.env.SHARDLOOM_PROJECT || ".")]);
-  const plain = await bundleWith({ entry: "built", project, fetch: "no-fetch", minify, plugins: [interfaces(), own(source)] });
+  const { plain, globals, code } = await withGlobals(source, project);
   if (process.env.SHARDLOOM_PROJECT) refuseStrangers(project, plain.inputs);
-  const isHttp = plain.imports.includes(HTTP);
+  const uses = (path) => plain.used.includes(join(SDK, path));
+  // `fetch` imports the types of wasi:http too. A handler that imports them itself is an HTTP component.
+  const isHttp = uses("src/wasi-http.js") || (plain.imports.includes(HTTP) && !uses("src/wasi-message.js"));
+  const isAsync = isHttp || plain.imports.includes(CLOCK) || ASYNCHRONOUS.test(code);
+  const exported = isHttp ? "wasi:http/handler@0.3.0" : `shardloom:shard/${isAsync ? "async-handler" : "handler"}@0.1.0`;
   const [named, notes] = [new Named(), new Set()];
   for (const path of plain.used.filter((path) => !path.startsWith(join(SDK, "src", sep)) && !POLYFILLS.test(path))) {
     const [text, isOwn] = [readFileSync(path, "utf8"), !path.includes(`${sep}node_modules${sep}`)];
     named.add(isOwn ? namedBy(text) : usedBy(text));
     for (const [name] of isOwn ? text.matchAll(INTL_ABSENT) : []) notes.add(`components do not support ${name}: install a polyfill, such as one from FormatJS`);
   }
-  if (!isHttp && plain.script.includes(NO_FETCH)) {
-    notes.add("fetch throws in a shard handler: only HTTP components can send requests. Create one with `shardloom new --http`");
-  }
-  const plugins = [standIns({ "src/web/locales.js": named.module() }), own(source)];
   async function bundle(entry) {
-    const settings = { entry, project, fetch: isHttp ? "fetch" : "no-fetch", minify };
-    const common = isHttp && (await bundleWith({ ...settings, plugins: [...WITHIN_COMMON, ...plugins] }));
-    return common && common.imports.every((one) => COMMON.includes(one)) ? common : bundleWith({ ...settings, plugins: [interfaces(), ...plugins] });
+    const shared = [generated({ entry, globals, isAsync, isHttp }), standIns({ "src/web/locales.js": named.module() }), own(source)];
+    const common = isHttp && (await bundleWith({ project, minify, plugins: [...WITHIN_COMMON, ...shared] }));
+    const isCommon = common && common.imports.every((one) => COMMON.includes(one));
+    const built = isCommon ? common : await bundleWith({ project, minify, plugins: [interfaces(), ...shared] });
+    const { script, columnOf } = isAsync ? instrument(built.script) : built;
+    return { script, places: placesOf(JSON.parse(built.map), project, SDK, columnOf), imports: built.imports, exported, isAsync };
   }
   return { notes: [...notes], bundle };
 }
 
-async function bundleWith({ entry, project, fetch, minify, plugins }) {
+/** Bundles a handler with the globals that it uses, and with those that their modules use in turn. */
+async function withGlobals(source, project) {
+  for (let globals = [], names = new Set(); ; ) {
+    const plain = await bundleWith({ project, define: MARKS, plugins: [generated({ entry: "built", globals }), interfaces(), own(source)] });
+    const code = codeToScan(plain);
+    for (const name of globalsUsedBy(code)) names.add(name);
+    if (plain.used.some((path) => path.includes(`${sep}web-streams-polyfill${sep}`))) names.add("ReadableStream");
+    const needed = modulesFor(names);
+    if (needed.length === globals.length) return { plain, globals, code };
+    globals = needed;
+  }
+}
+
+/** Returns a bundle without the polyfills, and without `serve`, which merely accepts promises. esbuild starts each module with its path. */
+function codeToScan({ script, inputs }) {
+  const headings = new Set(inputs.map((input) => `// ${input}`));
+  let isSkipped = false;
+  const lines = script.split("\n").filter((line) => {
+    if (headings.has(line)) isSkipped = POLYFILLS.test(line) || resolve(line.slice(3)) === join(SDK, "src/index.js");
+    return !isSkipped && !line.startsWith("//");
+  });
+  return lines.join("\n");
+}
+
+/** Provides the module `main`, which defines the globals in order and then evaluates a module of `src/entry`. */
+function generated({ entry, globals, isAsync, isHttp }) {
+  const main = [
+    isAsync ? 'import "./promises.js";' : "",
+    ...globals.map((_, index) => `import "${GENERATED}:${index}";`),
+    `import { handler } from "./entry/${entry}.js";`,
+    isAsync && !isHttp ? 'import { asynchronous } from "./entry/asynchronous.js"; export const asyncHandler = asynchronous(handler);' : "export { handler };",
+  ];
+  const defining = ({ path, names }) => `import { ${names} } from "./${path}";
+    for (const [name, value] of Object.entries({ ${names} })) Object.defineProperty(globalThis, name, { value, configurable: true, writable: true });`;
+  return {
+    name: "generated",
+    setup({ onResolve, onLoad }) {
+      onResolve({ filter: new RegExp(`^${GENERATED}:`) }, ({ path }) => ({ path: path.slice(GENERATED.length + 1), namespace: GENERATED }));
+      onLoad({ filter: /./, namespace: GENERATED }, ({ path }) => ({
+        contents: path === "main" ? main.join("\n") : defining(globals[path]),
+        resolveDir: join(SDK, "src"),
+      }));
+    },
+  };
+}
+
+async function bundleWith({ project, minify = false, define, plugins }) {
   const { outputFiles, metafile } = await build({
-    entryPoints: [join(SDK, `src/entry/${entry}.js`)],
+    entryPoints: [`${GENERATED}:main`],
     bundle: true,
     format: "esm",
     target: "es2022",
@@ -106,20 +150,20 @@ async function bundleWith({ entry, project, fetch, minify, plugins }) {
     sourcemap: "external",
     metafile: true,
     logLevel: "silent",
-    inject: [...WEB, fetch].map((name) => join(SDK, `src/web/${name}.js`)),
+    inject: [join(SDK, "src/web/env.js")],
     define: {
-      ...Object.fromEntries(GLOBALS.map((name) => [`globalThis.${name}`, name])),
+      ...define,
       // Packages choose by it which of their files are bundled.
       "process.env.NODE_ENV": '"production"',
     },
-    plugins,
+    plugins: [...plugins, withoutNativeEncodings],
   });
   const outputs = Object.values(metafile.outputs);
   const used = outputs.flatMap((output) => Object.entries(output.inputs)).filter(([, { bytesInOutput }]) => bytesInOutput > 0);
   const [map, script] = outputFiles.map((file) => file.text);
   return {
     script,
-    places: placesOf(JSON.parse(map), project, SDK),
+    map,
     imports: [...new Set(outputs.flatMap((output) => output.imports).map((one) => one.path))],
     inputs: Object.keys(metafile.inputs),
     // What is imported as text is no code.

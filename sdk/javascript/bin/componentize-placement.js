@@ -12,6 +12,7 @@ import { componentize } from "componentize-qjs";
 import { build } from "esbuild";
 
 import { SDK, refuseStrangers } from "./bundle.js";
+import { withoutNativeEncodings } from "./polyfills.js";
 
 const USAGE = "usage: componentize-placement.js SOURCE --world shard-function|shard-weigher-v2 --wit DIR --out FILE";
 
@@ -41,6 +42,7 @@ async function bundle(entry) {
     logLevel: "silent",
     inject: GLOBALS.map((path) => join(SDK, "src", path)),
     define: { "process.env.NODE_ENV": '"production"' },
+    plugins: [withoutNativeEncodings],
   });
   refuseStrangers(project, Object.keys(metafile.inputs));
   return outputFiles.map((file) => file.text).join("");

@@ -16,21 +16,21 @@ import { parseArgs } from "node:util";
 import { componentize } from "componentize-qjs";
 
 import { FOUND } from "../src/starting.js";
-import { HTTP, SDK, survey } from "./bundle.js";
+import { SDK, survey } from "./bundle.js";
 
 const USAGE = "usage: shardloom-componentize HANDLER --out FILE [--wit DIR] [--minify]";
 const DEFERRED = "top-level code reads settings, so it will run each time an instance starts instead of once at build time";
 
 /** Writes the world of a component that has these imports into a directory, with the interfaces that it is made of; returns the directory. */
-async function world(imports, wit, directory) {
+async function world({ imports, exported }, wit, directory) {
   const deps = join(directory, "deps");
   await mkdir(directory);
   await cp(join(wit, "deps"), deps, { recursive: true });
   await cp(wit, join(deps, "shardloom"), { recursive: true, filter: (path) => path !== join(wit, "deps") });
   for (const name of ["exit.wit", "stderr.wit"]) await cp(join(SDK, "wit", name), join(deps, "wasi-cli", name));
   await cp(join(SDK, "wit/client.wit"), join(deps, "wasi-http-0.3/client.wit"));
-  const handler = imports.includes(HTTP) ? "wasi:http/handler@0.3.0" : "shardloom:shard/handler@0.1.0";
-  const lines = [...imports.map((one) => `import ${one};`), `export ${handler};`];
+  await cp(join(SDK, "wit/monotonic-clock.wit"), join(deps, "wasi-clocks-0.3/monotonic-clock.wit"));
+  const lines = [...imports.map((one) => `import ${one};`), `export ${exported};`];
   await writeFile(join(directory, "component.wit"), `package shardloom:component;\nworld component { ${lines.join(" ")} }\n`);
   return directory;
 }
@@ -49,12 +49,11 @@ async function componentOf(bundled, wit) {
     };
     for (const [name, source] of Object.entries(sources)) await writeFile(join(work, name), source);
     const made = await componentize({
-      witPath: await world(bundled.imports, wit, join(work, "wit")),
+      witPath: await world(bundled, wit, join(work, "wit")),
       jsSource: sources["component.js"],
       jsPath: join(work, "component.js"),
       moduleRoot: work,
-      // The handler of wasi:http 0.3 is asynchronous; ours is not.
-      sync: !bundled.imports.includes(HTTP),
+      sync: !bundled.isAsync,
     });
     return made.component;
   } finally {

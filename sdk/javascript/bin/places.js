@@ -6,15 +6,18 @@ import { decode } from "@jridgewell/sourcemap-codec";
 
 import { isInterface } from "./interfaces.js";
 
+/** The namespace of the modules that the build generates. */
+export const GENERATED = "shardloom-generated";
+
 /**
  * The files and ranges of a source map whose sources are named from `directory`. What the SDK is made of is null. Lines and columns
- * begin with 1, as QuickJS counts them.
+ * begin with 1, as QuickJS counts them. `columnOf(line, column)` accounts for code that was inserted after the map was made.
  */
-export function placesOf(map, directory, sdk) {
+export function placesOf(map, directory, sdk, columnOf = (_, column) => column) {
   const own = ["src", "node_modules"].map((part) => join(sdk, part, sep));
   const files = map.sources.map((source) => {
     const path = resolve(directory, source);
-    return isInterface(source) || own.some((part) => path.startsWith(part)) ? null : relative(directory, path).replaceAll(sep, "/");
+    return isInterface(source) || source.startsWith(`${GENERATED}:`) || own.some((part) => path.startsWith(part)) ? null : relative(directory, path).replaceAll(sep, "/");
   });
   const ranges = [];
   let last = "";
@@ -23,7 +26,7 @@ export function placesOf(map, directory, sdk) {
       const place = `${file}:${itsLine}`;
       if (file === undefined || place === last) continue;
       last = place;
-      ranges.push(line + 1, column + 1, file, itsLine + 1);
+      ranges.push(line + 1, columnOf(line, column) + 1, file, itsLine + 1);
     }
   }
   return { files, ranges };

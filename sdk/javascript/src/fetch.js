@@ -1,14 +1,15 @@
-// Components of wasi:http of a function as of `fetch`: what Hono and other frameworks are served by.
+// HTTP components for frameworks that are built on the Fetch API, such as Hono.
 
-import { Response as Answer, serve } from "./http.js";
+import { handlerOf } from "./wasi-http.js";
+import { Body } from "./web/body.js";
+import { headersOfPairs } from "./web/headers.js";
+import { Request } from "./web/request.js";
 
-/** Makes the component's export of it: `export const handler = serveFetch(app.fetch)`. */
-export function serveFetch(fetch) {
-  return serve(async ({ method, scheme, authority, path, queryText, headers, body }) => {
-    const url = `${scheme}://${authority || "localhost"}${path}${queryText && `?${queryText}`}`;
-    const content = body.length > 0 ? { body } : {};
-    const response = await fetch(new Request(url, { method, headers, ...content }));
-    const answered = new Uint8Array(await response.arrayBuffer());
-    return new Answer(answered, { status: response.status, headers: [...response.headers] });
+/** Creates the component's export: `export const handler = serveFetch(app.fetch)`. Both bodies are streamed. */
+export function serveFetch(answer) {
+  return handlerOf(({ method, scheme = "http", authority, target, headers: pairs }, content) => {
+    const headers = headersOfPairs(pairs);
+    const hasBody = method !== "GET" && method !== "HEAD" && headers.get("content-length") !== "0";
+    return answer(new Request(`${scheme}://${authority || "localhost"}${target}`, { method, headers, body: hasBody ? new Body(content) : null }));
   });
 }

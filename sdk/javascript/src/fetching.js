@@ -1,46 +1,65 @@
-// `fetch` of a component of wasi:http. `Request`, `Response` and the like are the global ones: in tests, those of Node.js.
+// The global `fetch`.
 
+import { currentCall } from "./call.js";
+import { TAKE_CONTENT } from "./chunks.js";
 import { exchange } from "./exchange.js";
 import { FetchError } from "./fetch-error.js";
+import { HOP_BY_HOP } from "./header-pairs.js";
 import { expectCall } from "./starting.js";
-import { timeouts } from "./timeouts.js";
+import { Body } from "./web/body.js";
+import { decompressor } from "./web/compression.js";
+import { headersOfPairs, pairsOfHeaders } from "./web/headers.js";
+import { Request } from "./web/request.js";
+import { BODILESS, REDIRECTS, Response, asFetched } from "./web/response.js";
+import { URL } from "./web/url.js";
 
 /** As many as the standard follows. */
 const REDIRECTS_MAX = 20;
-const REDIRECTS = [301, 302, 303, 307, 308];
-/** Statuses whose responses have no body. */
-const BODILESS = [204, 205, 304];
-/** Headers that the host sets itself. */
-const OF_CONNECTION = ["connection", "content-length", "host", "keep-alive", "transfer-encoding"];
 /** Headers that are for one host alone. */
-const PRIVATE = ["authorization", "cookie", "proxy-authorization"];
-const OF_BODY = ["content-encoding", "content-language", "content-location", "content-type"];
+const PRIVATE = ["authorization", "cookie"];
+const OF_BODY = ["content-encoding", "content-language", "content-length", "content-location", "content-type"];
+/** Some servers reject requests without these. Decompression is slow in an interpreter, so none is asked for. */
+const DEFAULT_HEADERS = [["accept", "*/*"], ["accept-encoding", "identity"], ["user-agent", "shardloom"]];
+const CONTENT_CODINGS = new Map([["gzip", "gzip"], ["x-gzip", "gzip"], ["deflate", "deflate"]]);
 
-export function fetch(input, init) {
+export function fetch(input, init = undefined) {
   expectCall("requests can be sent");
-  return fetched(input, init ?? {});
+  // Failures arrive when the caller is no longer on the stack.
+  return fetched(currentCall(), input, init, new Error().stack);
 }
 
-async function fetched(input, init) {
-  const request = new Request(input, init.body instanceof FormData ? withParts(init) : init);
-  const signal = init.signal ?? input.signal;
-  const headers = new Headers(request.headers);
-  // Some hosts refuse who does not say what it is. A guest unpacks nothing.
-  for (const [name, value] of [["accept", "*/*"], ["user-agent", "shardloom"]]) if (!headers.has(name)) headers.set(name, value);
-  headers.set("accept-encoding", "identity");
-  for (const name of OF_CONNECTION) headers.delete(name);
-  let [method, url, body] = [request.method, addressOf(request.url), new Uint8Array(await request.arrayBuffer())];
+async function fetched(call, input, init, stack) {
+  const request = new Request(input, init);
+  const { headers, signal } = request;
+  if (request.integrity !== "") throw new TypeError("fetch does not support the option `integrity`");
+  for (const [name, value] of DEFAULT_HEADERS) if (!headers.has(name)) headers.set(name, value);
+  for (const name of HOP_BY_HOP) headers.delete(name);
+  let [method, url, content] = [request.method, addressOf(request.url), request[TAKE_CONTENT]()];
+  function errorOf(code, detail) {
+    const error = new FetchError(url, code, detail);
+    // Callers that set a deadline expect the name that `AbortSignal.timeout` gives it.
+    if (code.endsWith("timeout") && init?.signal) error.name = "TimeoutError";
+    return Object.defineProperty(error, "stack", { value: stack.replace(/^Error\n/, `${error}\n`), configurable: true, writable: true });
+  }
   for (let redirects = 0; ; redirects++) {
-    const length = body.length > 0 || ["POST", "PUT", "PATCH"].includes(method) ? [["content-length", body.length]] : [];
-    const answer = await answerTo({ method, url, headers: [...headers, ...length], body }, signal);
+    signal.throwIfAborted();
+    if (content instanceof Uint8Array) {
+      headers.delete("content-length");
+      if (content.length > 0 || ["POST", "PUT", "PATCH"].includes(method)) headers.set("content-length", content.length);
+    }
+    const answer = await exchange(call, { method, url, headers: pairsOfHeaders(headers), content, signal }, errorOf);
     const location = answer.headers.find(([name]) => name === "location")?.[1];
-    if (!REDIRECTS.includes(answer.status) || location === undefined || request.redirect === "manual") return responseOf(answer, url, redirects);
-    if (request.redirect === "error") throw new FetchError(url, "HTTP-protocol-error", 'received a redirect, but `redirect` is "error"');
-    if (redirects === REDIRECTS_MAX) throw new FetchError(url, "loop-detected", `redirected more than ${REDIRECTS_MAX} times`);
+    if (!REDIRECTS.includes(answer.status) || location === undefined || request.redirect === "manual") {
+      return asFetched(responseOf(answer, method, errorOf), url.href, redirects > 0);
+    }
+    answer.body.cancel();
+    if (request.redirect === "error") throw errorOf("HTTP-protocol-error", 'received a redirect, but `redirect` is "error"');
+    if (redirects === REDIRECTS_MAX) throw errorOf("loop-detected", `redirected more than ${REDIRECTS_MAX} times`);
     if (answer.status === 303 ? method !== "HEAD" : answer.status < 303 && method === "POST") {
-      [method, body] = ["GET", new Uint8Array()];
+      [method, content] = ["GET", new Uint8Array()];
       for (const name of OF_BODY) headers.delete(name);
     }
+    if (!(content instanceof Uint8Array)) throw errorOf("HTTP-protocol-error", "received a redirect, but a streamed body cannot be sent again");
     const next = addressOf(location, url.href);
     if (next.origin !== url.origin) for (const name of PRIVATE) headers.delete(name);
     url = next;
@@ -55,36 +74,37 @@ function addressOf(...text) {
   return url;
 }
 
-async function answerTo(asked, signal) {
-  signal?.throwIfAborted();
-  const timeoutMs = signal ? timeouts.get(signal) : undefined;
-  try {
-    const answer = await exchange({ ...asked, timeoutMs });
-    signal?.throwIfAborted();
-    return answer;
-  } catch (error) {
-    // The name that the standard gives to the end of `AbortSignal.timeout`.
-    if (error instanceof FetchError && timeoutMs !== undefined && error.code.endsWith("timeout")) error.name = "TimeoutError";
-    throw error;
-  }
+function responseOf({ status, headers: pairs, body }, method, errorOf) {
+  const isValid = status >= 200 && status <= 599;
+  const hasBody = isValid && method !== "HEAD" && !BODILESS.includes(status);
+  if (!hasBody) body.cancel();
+  if (!isValid) throw errorOf("HTTP-protocol-error", `${status} is not a valid response status`);
+  const headers = headersOfPairs(pairs);
+  const format = hasBody && CONTENT_CODINGS.get(headers.get("content-encoding")?.toLowerCase());
+  // They would be wrong in a response that the handler passes on.
+  if (format) for (const name of ["content-encoding", "content-length"]) headers.delete(name);
+  return new Response(hasBody ? new Body(format ? decompressed(body, format, errorOf) : body) : null, { status, headers });
 }
 
-function responseOf({ status, headers, body }, url, redirects) {
-  const packing = headers.find(([name]) => name === "content-encoding")?.[1] ?? "identity";
-  if (packing !== "identity" && body.length > 0) throw new FetchError(url, "HTTP-response-content-coding", `components cannot decompress ${packing}`);
-  if (status < 200 || status > 599) throw new FetchError(url, "HTTP-protocol-error", `${status} is not a valid response status`);
-  const response = new Response(BODILESS.includes(status) ? null : body, { status, headers });
-  return Object.defineProperties(response, { url: { value: url.href }, redirected: { value: redirects > 0 } });
-}
-
-/** The same options with their form as multipart/form-data, which is how a form is sent. */
-function withParts(init) {
-  const boundary = `shardloom-${crypto.randomUUID()}`;
-  const parts = [...init.body].map(([name, value]) => {
-    if (typeof value !== "string") throw new TypeError("files in FormData are not supported");
-    return `--${boundary}\r\nContent-Disposition: form-data; name="${name.replace(/["\r\n]/g, encodeURIComponent)}"\r\n\r\n${value}\r\n`;
-  });
-  const headers = new Headers(init.headers);
-  headers.set("content-type", `multipart/form-data; boundary=${boundary}`);
-  return { ...init, headers, body: `${parts.join("")}--${boundary}--\r\n` };
+function decompressed(source, format, errorOf) {
+  const chunks = [];
+  const push = decompressor(format, (chunk) => chunks.push(chunk));
+  let [hasInput, hasEnded] = [false, false];
+  return {
+    async read() {
+      while (chunks.length === 0 && !hasEnded) {
+        const chunk = await source.read();
+        hasEnded = chunk === null;
+        hasInput ||= !hasEnded;
+        try {
+          if (hasInput) push(chunk);
+        } catch (error) {
+          source.cancel();
+          throw errorOf("HTTP-response-content-coding", error.message);
+        }
+      }
+      return chunks.shift() ?? null;
+    },
+    cancel: () => source.cancel(),
+  };
 }

@@ -1,8 +1,10 @@
-// A request as a handler gets it, and the response that it makes. Bodies are whole: the host holds them so, too.
+// A request as a handler gets it, and the response that it makes.
 
 import { bytesOf } from "./bytes.js";
+import { headerPairs } from "./header-pairs.js";
 import { HttpError } from "./http-error.js";
-import { askerOf, senderOf, socketOf } from "./sender.js";
+import { parameterOf } from "./parameters.js";
+import { askerOf, frameOf, senderOf, socketOf } from "./sender.js";
 import { decode } from "./utf8.js";
 
 /** One request, with its body. */
@@ -26,11 +28,7 @@ export class Request {
 
   /** The first parameter of the query that has this name; undefined where there is none. */
   query(name) {
-    for (const pair of this.queryText.split("&")) {
-      const [given, value] = split(pair, "=");
-      if (formDecoded(given) === name) return formDecoded(value);
-    }
-    return undefined;
+    return parameterOf(this.queryText, name, () => new HttpError(400, "the query must be percent-encoded UTF-8"));
   }
 
   /** The first header of a name; undefined where there is none. */
@@ -66,6 +64,11 @@ export class Request {
     return socketOf(this.headers);
   }
 
+  /** The frame type of the WebSocket message that this request delivers. */
+  get frame() {
+    return frameOf(this.headers);
+  }
+
   /** The body as text. */
   text() {
     const text = decode(this.body);
@@ -84,12 +87,12 @@ export class Request {
   }
 }
 
-/** One response, as of fetch: text, bytes, or nothing for a body. */
+/** One response, as of fetch: text, bytes, a stream of bytes, or nothing for a body. */
 export class Response {
   constructor(body = null, { status = 200, headers = {} } = {}) {
     this.status = status;
-    this.headers = Array.isArray(headers) ? headers.slice() : Object.entries(headers);
-    this.body = body === null ? new Uint8Array() : bytesOf(body);
+    this.headers = headerPairs(headers);
+    this.body = body === null ? new Uint8Array() : body[Symbol.asyncIterator] ? body : bytesOf(body);
     if (typeof body === "string") this.#name("text/plain; charset=utf-8");
   }
 
@@ -111,11 +114,6 @@ export class Response {
 function split(text, mark) {
   const at = text.indexOf(mark);
   return at < 0 ? [text, ""] : [text.slice(0, at), text.slice(at + mark.length)];
-}
-
-/** As forms encode it: a plus is a space. */
-function formDecoded(text) {
-  return decoded(text.replaceAll("+", " "), "the query");
 }
 
 function decoded(text, what) {

@@ -1,15 +1,14 @@
 // Components of wasi:http in JavaScript: what a guest exports, and what it works with. README.md shows it at work.
 
 import { bucket } from "./bucket.js";
-import { Failure } from "./failure.js";
+import { readAll } from "./chunks.js";
 import { FetchError } from "./fetch-error.js";
 import { HttpError, ServerError } from "./http-error.js";
 import { Request, Response } from "./http-message.js";
 import { log } from "./log.js";
-import { endBy } from "./mistake.js";
 import { setting } from "./setting.js";
 import { decode, encode } from "./utf8.js";
-import { receive, send } from "./wasi-http.js";
+import { handlerOf } from "./wasi-http.js";
 import { crypto } from "./web/crypto.js";
 
 export { bucket, decode, encode, FetchError, HttpError, log, Request, Response };
@@ -21,27 +20,7 @@ export { bucket, decode, encode, FetchError, HttpError, log, Request, Response }
  * anything else that it throws is logged and traps.
  */
 export function serve(answer) {
-  return {
-    async handle(incoming) {
-      const request = await receive(incoming);
-      try {
-        return send(responded(await answer(request)));
-      } catch (error) {
-        if (error instanceof HttpError) return send(new Response(`${error.message}\n`, { status: error.status }));
-        // A timer, a message or an event that was not taken, or a question without an answer: their modules are those of shard handlers, too.
-        if (error instanceof Failure) return send(new Response(`${error.message}\n`, { status: 500 }));
-        if (error instanceof FetchError) return send(new Response(`${error.message}\n`, { status: 502 }));
-        endBy(error);
-        throw error;
-      }
-    },
-  };
-}
-
-function responded(result) {
-  if (result instanceof Response) return result;
-  if (result === undefined) return new Response(null, { status: 204 });
-  return new Response(result);
+  return handlerOf(async (head, content) => answer(new Request({ ...head, body: await readAll(content) })));
 }
 
 /** A setting of the deployment (`--config KEY=VALUE`); undefined where it is not set. */

@@ -2,10 +2,12 @@
 
 import { bytesOf, isBytes } from "./bytes.js";
 import { Conflict, Failed, Failure, Invalid, NotFound } from "./failure.js";
+import { headerPairs } from "./header-pairs.js";
 import { log } from "./log.js";
 import { endBy } from "./mistake.js";
+import { parameterOf } from "./parameters.js";
 import { place } from "./place.js";
-import { askerOf, senderOf, socketOf } from "./sender.js";
+import { askerOf, frameOf, senderOf, socketOf } from "./sender.js";
 import { setting } from "./setting.js";
 import { state } from "./state.js";
 import { decode, encode } from "./utf8.js";
@@ -42,6 +44,17 @@ export class Request {
     return socketOf(this.headers);
   }
 
+  /** The frame type of the WebSocket message that this call delivers. */
+  get frame() {
+    return frameOf(this.headers);
+  }
+
+  /** The first parameter with this name in the URL that opened the feed or WebSocket. */
+  param(name) {
+    const invalid = () => new Invalid("the URL parameters must be percent-encoded UTF-8");
+    return parameterOf(this.header("shardloom-params") ?? "", name, invalid);
+  }
+
   /** The body as text. */
   text() {
     const text = decode(this.body);
@@ -70,7 +83,7 @@ export class Reply {
 
 /** A reply of text or bytes, with headers. */
 export function reply(body = "", headers = {}) {
-  return new Reply(bytesOf(body), Array.isArray(headers) ? headers : Object.entries(headers));
+  return new Reply(bytesOf(body), headerPairs(headers));
 }
 
 /** A reply of text. */
@@ -88,22 +101,31 @@ export function json(value) {
 /**
  * Makes the component's export of a function from request to reply: `export const handler = serve(request => ...)`.
  *
- * The function may also return text, bytes, or nothing. A Failure that it throws refuses the request; anything else that it
+ * The function may be async, and may also return text, bytes, or nothing. A Failure that it throws refuses the request; anything else that it
  * throws is logged and traps.
  */
 export function serve(answer) {
   return {
     handle(request) {
       try {
-        const { headers, body } = replied(answer(new Request(request)));
-        return { headers, body };
+        const result = answer(new Request(request));
+        return typeof result?.then === "function" ? Promise.resolve(result).then(lowered).catch(fail) : lowered(result);
       } catch (error) {
-        if (error instanceof Failure) throw { tag: error.tag, val: error.message };
-        endBy(error);
-        throw error;
+        fail(error);
       }
     },
   };
+}
+
+function lowered(result) {
+  const { headers, body } = replied(result);
+  return { headers, body };
+}
+
+function fail(error) {
+  if (error instanceof Failure) throw { tag: error.tag, val: error.message };
+  endBy(error);
+  throw error;
 }
 
 /** The same of a table of functions by the request's method; another method is invalid. */
@@ -122,7 +144,6 @@ function replied(result) {
   if (result === undefined) return reply();
   if (typeof result === "string") return text(result);
   if (isBytes(result)) return reply(result);
-  if (typeof result?.then === "function") throw new TypeError("a handler cannot be asynchronous");
   throw new TypeError("a handler must return a reply, a string, a Uint8Array or nothing: wrap other values in json()");
 }
 

@@ -9,12 +9,22 @@ import { encode } from "./utf8.js";
 /** Bytes that the interface takes at once. */
 const WRITE_BYTES_MAX = 4096;
 
-/** Tells stderr, and ends the component. */
-export function endBy(error) {
-  const text = encode(`${described(error)}\n`);
+function writeLine(line) {
+  const text = encode(`${line}\n`);
   const stderr = getStderr();
   for (let at = 0; at < text.length; at += WRITE_BYTES_MAX) {
     stderr.blockingWriteAndFlush(text.subarray(at, at + WRITE_BYTES_MAX));
   }
+  stderr[Symbol.dispose]();
+}
+
+/** Logs an error that does not end the call. */
+export function report(kind, error) {
+  writeLine(`${kind}: ${described(error)}`);
+}
+
+/** Tells stderr, and ends the component. */
+export function endBy(error) {
+  writeLine(described(error));
   exit({ tag: "err" });
 }

@@ -16,6 +16,11 @@ export function socketOf(headers) {
   return /^socket (.+)$/.exec(fromOf(headers))?.[1];
 }
 
+/** The frame type of a WebSocket message, "text" or "binary"; undefined for any other call. */
+export function frameOf(headers) {
+  return headers.find(([name]) => name === "shardloom-frame")?.[1];
+}
+
 function fromOf(headers) {
   return headers.find(([name]) => name === "shardloom-from")?.[1] ?? "";
 }

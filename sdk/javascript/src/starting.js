@@ -1,6 +1,8 @@
 // Code outside of functions. It runs while the component is built, and what it leaves in memory is in every instance. So it has no
 // call, and no deployment. Where it reads a setting, the build has it run at the start of each instance instead.
 
+import { context } from "./context.js";
+
 /** What the build looks for in an error: behind it stands JSON, with `readsSettings` and `notes`. */
 export const FOUND = "shardloom-found:";
 
@@ -19,9 +21,15 @@ export function isBuilding() {
   return starting === "build";
 }
 
+/** Whether top-level code is running. */
+export function isStarting() {
+  return starting !== undefined;
+}
+
 /** Refuses what only a call has. */
 export function expectCall(what) {
   if (starting !== undefined) throw new Error(`${what} only during a call: move this line into a handler function`);
+  if (context.current.call?.hasEnded) throw new Error(`${what} only during a call, and the call that started this code has ended: await it before returning`);
 }
 
 /** Ends a build that is asked for a setting. */

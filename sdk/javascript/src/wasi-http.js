@@ -1,89 +1,86 @@
-// Between wasi:http 0.3 and the classes of this package.
+// The server side of wasi:http 0.3: runs one request as a call.
 
 import * as http from "wasi:http/types@0.3.0";
 
-import { Request } from "./http-message.js";
-import { decode, encode } from "./utf8.js";
+import { beginCall } from "./call.js";
+import { TAKE_CONTENT, sourceOf } from "./chunks.js";
+import { Failure } from "./failure.js";
+import { FetchError } from "./fetch-error.js";
+import { HOP_BY_HOP } from "./header-pairs.js";
+import { HttpError } from "./http-error.js";
+import { Response } from "./http-message.js";
+import { endBy, report } from "./mistake.js";
+import { IncomingBody, OutgoingBody, fieldsOf, pairsOf } from "./wasi-message.js";
 
-/** Takes a request whole. */
-export async function receive(incoming) {
+/**
+ * Creates the component's export. `answer` takes the request's head and its `IncomingBody`. The call lasts until the
+ * response body has been written.
+ */
+export function handlerOf(answer) {
+  return { handle: (incoming) => new Promise((respond, fail) => serveRequest(incoming, answer, respond).catch(fail)) };
+}
+
+async function serveRequest(incoming, answer, respond) {
+  const call = beginCall();
+  try {
+    const head = headOf(incoming);
+    const errorOf = ({ tag }) => new HttpError(400, `the request body is incomplete (${tag})`);
+    const content = new IncomingBody(call, incoming, (outcome) => http.Request.consumeBody(incoming, outcome), errorOf);
+    const [response, body] = await call.until(responseTo(call, () => answer(head, content)));
+    respond(response);
+    await call.until(body.write().catch((error) => report("the response body failed", error)));
+  } finally {
+    call.end();
+  }
+}
+
+function headOf(incoming) {
   const method = incoming.getMethod();
   const scheme = incoming.getScheme();
-  const head = {
+  return {
     method: method.tag === "other" ? method.val : method.tag.toUpperCase(),
     target: incoming.getPathWithQuery() ?? "/",
     headers: pairsOf(incoming),
     scheme: scheme === null ? undefined : (scheme.val ?? scheme.tag.toLowerCase()),
     authority: incoming.getAuthority() ?? undefined,
   };
-  const [body, trailers] = await wholeOf(http.Request, incoming);
-  trailers.drop();
-  return new Request({ ...head, body });
 }
 
-/** Gives a response to the host, which takes the body when the handler has returned. */
-export function send({ status, headers, body }) {
-  const [response, sent] = http.Response.new(headersOf(headers), contentsOf(body), trailersOf());
-  sent.drop();
+async function responseTo(call, answer) {
   try {
-    response.setStatusCode(status);
+    return hostResponse(call, partsOf(await answer()));
   } catch (error) {
-    if (error instanceof RangeError || error instanceof TypeError) throw error;
-    throw new RangeError(`${status} is not a valid response status`);
+    const status = statusOf(error);
+    if (status !== undefined) return hostResponse(call, new Response(`${error.message}\n`, { status }));
+    endBy(error);
+    throw error;
   }
-  return response;
 }
 
-/** The body of a request or a response of the host's, whose class is `Kind`, and the future of its trailers. */
-export async function wholeOf(Kind, message) {
-  const taken = wit.Future.from({ tag: "ok" }, wit.Future.RESULT_VOID_ERROR_CODE);
-  const [stream, trailers] = Kind.consumeBody(message, taken.readable);
-  const parts = [];
-  for await (const part of stream) parts.push(part);
-  return [joined(parts), trailers];
+/** Returns the status of an error that becomes a response. */
+function statusOf(error) {
+  if (error instanceof HttpError) return error.status;
+  // The modules for timers, messages, events and queries throw the errors of shard handlers.
+  if (error instanceof Failure) return 500;
+  if (error instanceof FetchError || (error instanceof DOMException && error.name === "TimeoutError")) return 502;
+  return undefined;
 }
 
-/** The headers of either, names in lower case. */
-export function pairsOf(message) {
-  return message.getHeaders().copyAll().map(([name, value]) => [name.toLowerCase(), headerText(value)]);
+/** Converts a handler's result. The global `Response` is recognized by its tag, so that it is bundled only if used. */
+function partsOf(result) {
+  if (result instanceof Response) return result;
+  if (result === undefined) return new Response(null, { status: 204 });
+  if (result?.[Symbol.toStringTag] !== "Response") return new Response(result);
+  const headers = [...result.headers].filter(([name]) => !HOP_BY_HOP.includes(name));
+  return { status: result.status, headers, body: result[TAKE_CONTENT]?.() ?? result.body ?? new Uint8Array() };
 }
 
-/** A body as the host takes it. */
-export function contentsOf(body) {
-  return body.length === 0 ? null : wit.Stream.from([body], wit.Stream.U8).readable;
-}
-
-/** No trailers, as the host takes that. */
-export function trailersOf() {
-  return wit.Future.from({ tag: "ok", val: null }, wit.Future.RESULT_OPTION_OTHER_ERROR_CODE).readable;
-}
-
-/** Headers as the host takes them. */
-export function headersOf(headers) {
-  const fields = new http.Fields();
-  for (const [name, value] of headers) {
-    try {
-      fields.append(name, encode(String(value)));
-    } catch (error) {
-      if (error?.payload?.tag === undefined) throw error;
-      throw new TypeError(`the header ${name} was rejected: ${error.payload.tag}`);
-    }
-  }
-  return fields;
-}
-
-/** A header's value as text; what is not UTF-8 is read as Latin-1, which anything is. */
-function headerText(value) {
-  return decode(value) ?? String.fromCharCode(...value);
-}
-
-function joined(parts) {
-  if (parts.length === 1) return parts[0];
-  const whole = new Uint8Array(parts.reduce((length, part) => length + part.length, 0));
-  let at = 0;
-  for (const part of parts) {
-    whole.set(part, at);
-    at += part.length;
-  }
-  return whole;
+function hostResponse(call, { status, headers, body: content }) {
+  if (!Number.isInteger(status) || status < 100 || status > 999) throw new RangeError(`${status} is not a valid response status`);
+  const fields = fieldsOf(headers);
+  const body = new OutgoingBody(call, Symbol.asyncIterator in content ? sourceOf(content) : content);
+  const [response, sent] = http.Response.new(fields, ...body.parts);
+  sent.drop();
+  response.setStatusCode(status);
+  return [response, body];
 }

@@ -1,6 +1,7 @@
 // Resolves the host's interfaces to what `world.js` holds of each, and this package's name to this very package. Other modules
 // are loaded as the build takes them.
 
+import { GLOBALS } from "../bin/globals.js";
 import { loadAsBuilt, resolveAsBuilt } from "./as-built.js";
 
 const NAMES = {
@@ -12,6 +13,8 @@ const NAMES = {
   "shardloom:shard/erasure@0.1.0": ["erasing", ["erase"]],
   "shardloom:shard/questions@0.1.0": ["asking", ["ask"]],
   "shardloom:shard/feed@0.1.0": ["telling", ["publish", "hint", "recheck"]],
+  "shardloom:shard/binary-feed@0.1.0": ["tellingBytes", ["publish", "hint"]],
+  "wasi:clocks/monotonic-clock@0.3.0": ["waiting", ["waitFor"]],
   "shardloom:shard/shard-info@0.1.0": ["info", ["current"]],
   "wasi:logging/logging@0.1.0-draft": ["logging", ["log"]],
   "wasi:config/store@0.2.0-rc.1": ["settings", ["get", "getAll"]],
@@ -21,23 +24,29 @@ const NAMES = {
   "wasi:cli/exit@0.2.0": ["ending", ["exit"]],
   "wasi:random/random@0.3.0": ["random", ["getRandomBytes"]],
 };
-const WORLD = new URL("./world.js", import.meta.url).href;
+const CURRENT = new URL("./current.js", import.meta.url).href;
+/** A module that exports all of the SDK's globals. */
+const ALL_GLOBALS = "shardloom-test:globals";
 /** Classes, not functions that ask the world: they are what they are. */
 const HTTP = "wasi:http/types@0.3.0";
 
 export async function resolve(specifier, context, next) {
   if (specifier === HTTP) return { url: new URL("./http.js", import.meta.url).href, shortCircuit: true };
   if (/^@shardloom\/guest(\/|$)/.test(specifier)) return next(specifier, { ...context, parentURL: import.meta.url });
-  if (Object.hasOwn(NAMES, specifier)) return { url: specifier, shortCircuit: true };
+  if (Object.hasOwn(NAMES, specifier) || specifier === ALL_GLOBALS) return { url: specifier, shortCircuit: true };
   return resolveAsBuilt(specifier, context, next);
 }
 
 export async function load(url, context, next) {
+  if (url === ALL_GLOBALS) {
+    const lines = GLOBALS.map(({ path, names }) => `export { ${names} } from "${new URL(`../src/${path}`, import.meta.url)}";`);
+    return { format: "module", source: lines.join("\n"), shortCircuit: true };
+  }
   if (!Object.hasOwn(NAMES, url)) return loadAsBuilt(url, context, next);
   const [part, functions] = NAMES[url];
   const lines = functions.map(
-    (name) => `const _${name} = (...args) => world.${part}.${name}(...args); export { _${name} as ${name} };`,
+    (name) => `const _${name} = (...args) => current.world.${part}.${name}(...args); export { _${name} as ${name} };`,
   );
-  const source = `import { world } from ${JSON.stringify(WORLD)};\n${lines.join("\n")}\n`;
+  const source = `import { current } from ${JSON.stringify(CURRENT)};\n${lines.join("\n")}\n`;
   return { format: "module", source, shortCircuit: true };
 }

@@ -15,14 +15,24 @@ export class Hosts {
   #answers = new Map();
   #unanswered;
 
-  answers(url, { status = 200, headers = {}, json, body = JSON.stringify(json) ?? "", error }) {
+  answers(url, { status = 200, headers = {}, json, body = JSON.stringify(json) ?? "", error, delay = 0 }) {
     const pairs = Array.isArray(headers) ? headers : Object.entries(headers);
     const type = json === undefined || pairs.some(([name]) => name.toLowerCase() === "content-type") ? [] : [["content-type", "application/json"]];
-    this.#answers.set(new URL(url).href, { status, headers: [...pairs, ...type], body: bytesOf(body), error });
+    const chunks = (Array.isArray(body) ? body : [body]).map(bytesOf).filter((chunk) => chunk.length > 0);
+    this.#answers.set(new URL(url).href, { status, headers: [...pairs, ...type], chunks, error, delay });
   }
 
   /** As the interface has it. Without `grants` those of the project count, and outside of a project all is granted. */
-  async send(request, grants = projectGrants()) {
+  send(request, clock, grants = projectGrants()) {
+    let cancel;
+    const promise = new Promise((resolve, reject) => {
+      cancel = () => reject(new Error("async import cancelled"));
+      this.#respond(request, clock, grants).then(resolve, reject);
+    });
+    return Object.assign(promise, { cancel });
+  }
+
+  async #respond(request, clock, grants) {
     const { method, scheme, authority, target } = request.asked;
     const url = new URL(`${scheme}://${authority}${target}`);
     if (grants !== undefined && !grants.some((grant) => allows(grant, url))) throw failing("HTTP-request-denied");
@@ -32,8 +42,16 @@ export class Hosts {
     if (answer === undefined) {
       throw (this.#unanswered = new Error(`no mock response for ${url.href}: add world.answers("${url.href}", { body: ... })`));
     }
-    if (answer.error !== undefined && answer.body.length === 0) throw failing(answer.error);
-    return Response.answered(answer);
+    const pause = () => answer.delay > 0 && clock.waitFor(BigInt(Math.round(answer.delay * 1e6)));
+    async function* chunks() {
+      for (const [index, chunk] of answer.chunks.entries()) {
+        if (index > 0) await pause();
+        yield chunk;
+      }
+    }
+    await pause();
+    if (answer.error !== undefined && answer.chunks.length === 0) throw failing(answer.error);
+    return Response.answered({ ...answer, chunks: chunks() });
   }
 
   /** Fails where a request had no answer, also if the handler has caught that. */

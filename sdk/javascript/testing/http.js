@@ -1,22 +1,13 @@
 // wasi:http 0.3 in memory: its classes as a guest on QuickJS sees them, and how a test makes and reads them.
 
 import { encode } from "../src/utf8.js";
+import { HOP_BY_HOP } from "../src/header-pairs.js";
+import { bodyOf } from "./channels.js";
 
-/** Headers that are the host's to set. */
-const FORBIDDEN = ["connection", "host", "http2-settings", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"];
 const NAME = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/;
 
-/** The part of `wit`, a global of QuickJS, that moves bodies. */
-class Held {
-  constructor(value) {
-    this.readable = { value, read: async () => value, drop() {}, [Symbol.asyncIterator]: () => value[Symbol.iterator]() };
-  }
-
-  static from(value) {
-    return new Held(value);
-  }
-}
-globalThis.wit ??= { Future: Held, Stream: Held };
+/** The future that reports how sending went. */
+const SENT = { drop() {} };
 
 export class Fields {
   constructor() {
@@ -25,7 +16,7 @@ export class Fields {
 
   append(name, value) {
     if (!NAME.test(name) || value.some((byte) => byte === 127 || (byte < 32 && byte !== 9))) throw failing("invalid-syntax");
-    if (FORBIDDEN.includes(name.toLowerCase())) throw failing("forbidden");
+    if (HOP_BY_HOP.includes(name.toLowerCase())) throw failing("forbidden");
     this.entries.push([name.toLowerCase(), value]);
   }
 
@@ -40,8 +31,8 @@ export class Request {
   }
 
   /** One that a guest sends. */
-  static new(headers, contents) {
-    return [Object.assign(new Request({}), { headers, contents }), new Held(null).readable];
+  static new(headers, contents, trailers) {
+    return [Object.assign(new Request({}), { headers, contents, trailers }), SENT];
   }
 
   setMethod({ tag, val }) {
@@ -89,15 +80,15 @@ export class Request {
     // Two parts, as a body that has some length comes in more than one.
     const half = Math.ceil(body.length / 2);
     const parts = [body.slice(0, half), body.slice(half)].filter((part) => part.length > 0);
-    return [new Held(parts).readable, new Held(null).readable];
+    return bodyOf(parts);
   }
 }
 
 export class Response {
-  static new(headers, contents) {
+  static new(headers, contents, trailers) {
     const response = new Response();
-    Object.assign(response, { headers, contents, status: 200 });
-    return [response, new Held(null).readable];
+    Object.assign(response, { headers, contents, trailers, status: 200 });
+    return [response, SENT];
   }
 
   setStatusCode(status) {
@@ -107,10 +98,10 @@ export class Response {
   }
 
   /** One that another host has answered; `error` is the cause for which its body breaks off. */
-  static answered({ status, headers, body, error }) {
+  static answered({ status, headers, chunks, error }) {
     const fields = new Fields();
     fields.entries = headers.map(([name, value]) => [name, encode(value)]);
-    return Object.assign(new Response(), { status, headers: fields, body, error });
+    return Object.assign(new Response(), { status, headers: fields, chunks, error });
   }
 
   getStatusCode() {
@@ -121,16 +112,9 @@ export class Response {
     return this.headers;
   }
 
-  static consumeBody({ body, error }) {
-    return [new Held([body]).readable, new Held(error ? { tag: "err", val: { tag: error } } : { tag: "ok", val: null }).readable];
+  static consumeBody({ chunks, error }) {
+    return bodyOf(chunks, error);
   }
-}
-
-/** Nothing takes time here. */
-export class RequestOptions {
-  setConnectTimeout() {}
-  setFirstByteTimeout() {}
-  setBetweenBytesTimeout() {}
 }
 
 /** A request as the host gives it. */
@@ -139,9 +123,10 @@ export function incoming(asked) {
 }
 
 /** A response, or the headers and the body of a request, as the host takes them. */
-export async function outgoing({ status, headers, contents }) {
+export async function outgoing({ status, headers, contents, trailers }) {
   const parts = [];
-  if (contents !== null) for await (const part of contents) parts.push(part);
+  for (let part; contents !== null && !(part = await contents.next()).done; ) parts.push(part.value);
+  if ((await trailers.read()).tag === "err") throw new Error("the body is incomplete: see world.logged for the reason");
   const text = headers.copyAll().map(([name, value]) => [name, Buffer.from(value).toString()]);
   return { status, headers: text, body: Uint8Array.from(Buffer.concat(parts)) };
 }

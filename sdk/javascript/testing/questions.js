@@ -55,7 +55,7 @@ function bounded(body) {
 }
 
 /**
- * The attempts at one request of a component of wasi:http. Its handler is asynchronous, and `ask` cannot wait for it. So an attempt ends at the
+ * The attempts at one call of an asynchronous handler. `ask` cannot wait for such a handler. So an attempt ends at the
  * first question to its own workload whose answer is not known. That is answered, and the request begins anew, with the same random numbers.
  */
 export class Attempts {
@@ -66,13 +66,13 @@ export class Attempts {
   #drawn = new Map();
   #console;
 
-  /** Makes one attempt. */
-  async make(work) {
+  /** Makes one attempt, as steps for `drive`. */
+  *make(steps) {
     const random = Math.random;
     [this.wanted, this.#drawn, this.#console] = [undefined, new Map(), console];
     Math.random = () => this.draw("number", random);
     try {
-      return await work();
+      return yield* steps;
     } finally {
       Math.random = random;
       globalThis.console = this.#console;
@@ -86,6 +86,10 @@ export class Attempts {
     const name = `${kind} ${at}`;
     if (!this.#draws.has(name)) this.#draws.set(name, fresh());
     return this.#draws.get(name);
+  }
+
+  knows(question) {
+    return this.#answers.has(nameOf(question));
   }
 
   answerTo(question) {

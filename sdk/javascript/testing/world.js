@@ -2,17 +2,21 @@
 // cluster and what the project's shardloom.toml says.
 
 import { randomFillSync } from "node:crypto";
+import { setImmediate as nextTask } from "node:timers/promises";
 
 import { bytesOf } from "../src/bytes.js";
+import { beginCall } from "../src/call.js";
+import { context } from "../src/context.js";
 import { decode, encode } from "../src/utf8.js";
-import { fetch } from "../src/fetching.js";
-import { fetch as noFetch } from "../src/web/no-fetch.js";
 import { Bucket } from "./buckets.js";
+import { Clock } from "./clock.js";
+import { current } from "./current.js";
 import { asGuest } from "./guest.js";
 import { Hosts } from "./hosts.js";
 import { incoming, outgoing } from "./http.js";
 import { Declined, ask, rows, text } from "./pipe.js";
 import { Attempts, Workloads, answerOf, failureOf } from "./questions.js";
+import { drive } from "./steps.js";
 
 /** Calls that one `deliver` makes: handlers may answer each other without end, and a test should not. */
 const CALLS_MAX = 100_000;
@@ -47,21 +51,23 @@ class World {
     this.expiring = { set: (bucket, key, value, after) => void this.write("set-for", bucket, key, value, BigInt(after)) };
     this.erasing = { erase: () => void change("erase") };
     this.asking = { ask: (workload, key, method, body) => this.answerTo(workload, key, method, body) };
-    this.telling = {
-      publish: (topic, data) => void change("publish", topic, data),
+    const publishing = (suffix) => ({
+      publish: (topic, data) => void change(`publish${suffix}`, topic, data),
       hint: (topic, data) => {
         if (this.underWay) this.underWay.heardBefore ??= this.hear().length;
-        change("hint", topic, data);
+        change(`hint${suffix}`, topic, data);
       },
-      recheck: (topic) => void change("recheck", topic),
-    };
+    });
+    this.telling = { ...publishing(""), recheck: (topic) => void change("recheck", topic) };
+    this.tellingBytes = publishing("-binary");
+    this.waiting = { waitFor: (nanoseconds) => this.underWay.clock.waitFor(nanoseconds) };
     this.info = { current: () => ({ ...this.place }) };
     this.logging = { log: (level, context, message) => this.logged.push({ level, context, message }) };
     this.keyvalue = {
       open: (name) => new Bucket(name, () => this.full),
       increment: (bucket, key, delta) => bucket.increment(key, delta),
     };
-    this.client = { send: (request) => this.hosts.send(request, this.underWay?.isAsked ? [] : this.grants) };
+    this.client = { send: (request) => this.hosts.send(request, this.underWay.clock, this.underWay.isAsked ? [] : this.grants) };
     // What follows is for the test to see.
     this.ending = { exit: () => {} };
     this.random = {
@@ -86,7 +92,7 @@ class World {
     /** The handlers that have set timers, by key and sender, and that have sent messages, by the key that they are for. */
     this.callers = new Map();
     this.underWay = undefined;
-    this.last = Promise.resolve();
+    this.queue = { last: Promise.resolve(), length: 0 };
     this.full = false;
     this.grants = undefined;
     this.unreadable = undefined;
@@ -120,14 +126,24 @@ class World {
 
   /** Makes one call as the host does: all of its writes are kept, or none. */
   call(handler, key, method = "", body = "", headers = []) {
-    this.begin("begin", key, method);
-    return this.handle(handler, { key, method, headers, body: typeof body === "string" ? encode(body) : body });
+    return this.start(handler, "begin", { key, method, headers, body: typeof body === "string" ? encode(body) : body });
   }
 
   /** Puts a question, as a client's GET does. */
   ask(handler, key, method = "", headers = []) {
-    this.begin("question", key, method);
-    return this.handle(handler, { key, method, headers, body: new Uint8Array() });
+    return this.start(handler, "question", { key, method, headers, body: new Uint8Array() });
+  }
+
+  /** Calls a shard handler. The result is a promise if the handler returns one, or if an earlier call is still running. */
+  start(handler, word, request) {
+    const work = () => {
+      const begin = () => this.begin(word, request.key, request.method);
+      begin();
+      return drive(this.handle(handler, { begin }, request));
+    };
+    if (this.queue.length > 0) return this.inTurn(work);
+    const reply = work();
+    return reply instanceof Promise ? this.inTurn(() => reply) : reply;
   }
 
   /** Has a component of wasi:http answer one request as the host does: a response of 5xx takes back what was written. */
@@ -136,7 +152,7 @@ class World {
     return this.inTurn(() => {
       const begin = () => this.begin(question ? "question" : "begin", key, method);
       begin();
-      return this.answer(handler, { key, keptBelow: 500, begin }, { method, target, headers: pairs, body, scheme });
+      return drive(this.answer(handler, { key, keptBelow: 500, begin }, { method, target, headers: pairs, body, scheme }));
     });
   }
 
@@ -222,85 +238,118 @@ class World {
     return key && { key: text(key), method: text(method), body, from: text(from), begin: () => this.begin(word, ...values) };
   }
 
-  /** Has a shard handler carry out a call that has begun. */
-  handle(handler, request) {
-    const carryOut = ({ key, method, body, from }) => this.handle(handler, { key, method, headers: headersOf(from), body });
-    const fire = (call) => {
+  /** Runs a call that has begun, in as many attempts as its queries need. `call.begin` begins it again. */
+  *repeat(call, attempt, query) {
+    for (const attempts = new Attempts(); ; call.begin()) {
+      const lists = [this.logged, this.hosts.fetched, this.workloads.asked].map((list) => [list, list.length]);
+      const underWay = { isAsked: call.isAsked, attempts, clock: new Clock() };
       try {
-        return carryOut(call);
+        const result = yield* attempts.make(attempt(underWay));
+        if (!attempts.wanted) return result;
+      } catch (error) {
+        if (!attempts.wanted) throw error;
+      }
+      // Abandoned code may still log.
+      yield nextTask();
+      for (const [list, length] of lists) list.length = length;
+      if (underWay.heardBefore !== undefined) this.hear().length = underWay.heardBefore;
+      const question = attempts.wanted;
+      const begin = () => this.begin("question", question.key, question.method);
+      begin();
+      let answer;
+      try {
+        answer = answerOf(yield* query({ begin, isAsked: true }, question));
+      } catch (error) {
+        answer = declined(error);
+      }
+      attempts.learn(question, answer);
+    }
+  }
+
+  /** Runs a call of a shard handler. */
+  handle(handler, call, request) {
+    const query = (inner, question) => this.handle(handler, inner, callOf(question));
+    return this.repeat(call, (underWay) => this.attemptCall(handler, request, underWay), query);
+  }
+
+  *attemptCall(handler, request, underWay) {
+    const fire = async (call) => {
+      try {
+        return await drive(this.handle(handler, call, callOf(call)));
       } catch (error) {
         if (!isRefusal(error)) throw error;
         return error;
       }
     };
-    const answer = (question) => {
-      try {
-        return answerOf(carryOut(question));
-      } catch (error) {
-        return isRefusal(error) ? { error: "declined", words: error.val } : failureOf(error);
-      }
-    };
-    const end = this.run({ key: request.key, fire, answer }, noFetch);
+    const answer = (question) => this.answerInline(handler, question, underWay);
+    const end = this.run(Object.assign(underWay, { key: request.key, fire, answer }));
+    const call = inContext(beginCall);
     let how = "raised";
     try {
-      const reply = handler.handle(request);
+      let reply = inContext(() => handler.handle(request), { call });
+      if (reply instanceof Promise) reply = yield Promise.race([call.until(reply), underWay.clock.expiry]);
+      this.hosts.expectAllAnswered();
       how = "done";
       return { ...reply, text: decode(reply.body) };
     } catch (error) {
       if (isRefusal(error)) how = "refused";
       throw error;
     } finally {
-      end(how);
+      call.end();
+      end(underWay.attempts.wanted ? "raised" : how);
     }
   }
 
-  /** The same for a component of wasi:http, by as many attempts as its questions need. `call.begin` begins it anew. */
-  async answer(handler, call, request) {
-    for (const attempts = new Attempts(); ; call.begin()) {
-      const response = await attempts.make(() => this.attempt(handler, call, request, attempts));
-      const question = attempts.wanted;
-      if (question === undefined) return response;
-      this.begin("question", question.key, question.method);
-      const asked = this.answer(handler, { key: question.key, keptBelow: 500, isAsked: true }, requestOf("GET", question));
-      attempts.learn(question, await asked.then(answerOf, failureOf));
-    }
-  }
-
-  /**
-   * What it has changed is kept if the status of the response is below `keptBelow`. Nothing remains of one that wants an answer. Where a handler
-   * asks, which `isAsked` says, no request goes to other hosts.
-   */
-  async attempt(handler, { key, keptBelow, isAsked }, { body, ...head }, attempts) {
-    const fire = (call) => this.answer(handler, { ...call, keptBelow: 400 }, requestOf("POST", call));
-    const answer = (question) => {
+  /** Answers a shard handler's query to its own workload. If the answer is asynchronous, the outermost call starts again. */
+  answerInline(handler, question, { attempts }) {
+    if (attempts.wanted || attempts.knows(question)) {
       ask("end", "raised");
       return attempts.answerTo(question);
+    }
+    const steps = this.attemptCall(handler, callOf(question), { isAsked: true, attempts, clock: new Clock() });
+    try {
+      const { done, value } = steps.next();
+      if (done && !attempts.wanted) return answerOf(value);
+      if (!done) value.catch(() => {});
+      steps.return();
+    } catch (error) {
+      if (!attempts.wanted) return declined(error);
+    }
+    return attempts.answerTo(question);
+  }
+
+  /** Runs a request of an HTTP component. Its writes are kept if the status is below `call.keptBelow`. */
+  answer(handler, call, request) {
+    const query = (inner, question) => this.answer(handler, { ...inner, key: question.key, keptBelow: 500 }, requestOf("GET", question));
+    return this.repeat(call, (underWay) => this.attemptRequest(handler, call, request, underWay), query);
+  }
+
+  *attemptRequest(handler, { key, keptBelow }, { body, ...head }, underWay) {
+    const fire = (call) => drive(this.answer(handler, { ...call, keptBelow: 400 }, requestOf("POST", call)));
+    const answer = (question) => {
+      ask("end", "raised");
+      return underWay.attempts.answerTo(question);
     };
-    const underWay = { key, fire, answer, isAsked, attempts };
-    const lists = [this.logged, this.hosts.fetched, this.workloads.asked].map((list) => [list, list.length]);
-    const end = this.run(underWay, fetch);
+    const end = this.run(Object.assign(underWay, { key, fire, answer }));
     let how = "raised";
     try {
-      const response = await outgoing(await handler.handle(incoming({ ...head, body: bytesOf(body), authority: "localhost" })));
+      const responding = inContext(() => handler.handle(incoming({ ...head, body: bytesOf(body), authority: "localhost" })));
+      const response = yield Promise.race([responding.then(outgoing), underWay.clock.expiry]);
+      // The host waits for the component's tasks.
+      yield nextTask();
       this.hosts.expectAllAnswered();
-      if (!attempts.wanted) how = response.status < keptBelow ? "done" : response.status < 500 ? "refused" : "failed";
+      how = response.status < keptBelow ? "done" : response.status < 500 ? "refused" : "failed";
       return { ...response, text: decode(response.body) };
-    } catch (error) {
-      if (!attempts.wanted) throw error;
     } finally {
-      end(how);
-      if (attempts.wanted) {
-        for (const [list, length] of lists) list.length = length;
-        if (underWay.heardBefore !== undefined) this.hear().length = underWay.heardBefore;
-      }
+      end(underWay.attempts.wanted ? "raised" : how);
     }
   }
 
   /** Has a handler run: `fire` carries out its timers and messages, and `answer` its questions. Gives what ends its call. */
-  run(underWay, itsFetch) {
+  run(underWay) {
     const asking = this.underWay;
     this.underWay = underWay;
-    const bringBack = asGuest(this.now(), itsFetch);
+    const bringBack = asGuest(this.now(), underWay.clock);
     return (how) => {
       bringBack();
       this.underWay = asking;
@@ -322,7 +371,9 @@ class World {
   /** Adds what followers were told meanwhile to `heard`, and gives that. */
   hear() {
     for (const [key, kind, topic, data] of rows(4, "told")) {
-      this.heard.push({ key: text(key), kind: text(kind), topic: text(topic), data: text(data ?? "") });
+      const isBinary = text(kind).startsWith("binary-");
+      const payload = isBinary ? (data ?? new Uint8Array()) : text(data ?? "");
+      this.heard.push({ key: text(key), kind: text(kind), topic: text(topic), data: payload });
     }
     return this.heard;
   }
@@ -346,8 +397,10 @@ class World {
 
   /** One after another, however many are asked for at once: timers and messages go by the key of the call under way. */
   inTurn(work) {
-    const done = this.last.then(work);
-    this.last = done.catch(() => {});
+    const { queue } = this;
+    queue.length++;
+    const done = queue.last.then(work).finally(() => queue.length--);
+    queue.last = done.catch(() => {});
     return done;
   }
 }
@@ -374,6 +427,23 @@ const isRefusal = (error) => !(error instanceof Declined) && REFUSALS.includes(e
 /** The headers of the call of a timer, a message or a handler's question. */
 const headersOf = (from) => [["shardloom-from", from]];
 
+/** The request that such a call is to a shard handler. */
+const callOf = ({ key, method, body, from }) => ({ key, method, headers: headersOf(from), body });
+
+/** The answer to a query whose handler has thrown. */
+const declined = (error) => (isRefusal(error) ? { error: "declined", words: error.val } : failureOf(error));
+
+/** Runs a function in a context, and keeps any call that it begins out of the test's own context. */
+function inContext(work, frame = context.current) {
+  const outer = context.current;
+  context.current = frame;
+  try {
+    return work();
+  } finally {
+    context.current = outer;
+  }
+}
+
 /** The request that such a call is to a component of wasi:http. */
 function requestOf(verb, { method, body, from }) {
   return { method: verb, target: method.startsWith("/") ? method : `/${method}`, headers: headersOf(from), body, scheme: "http" };
@@ -395,4 +465,4 @@ function failing(payload) {
 }
 
 /** The one world of this process. */
-export const world = new World();
+export const world = (current.world = new World());

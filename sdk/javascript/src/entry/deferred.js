@@ -1,7 +1,6 @@
 // The entry of a handler that reads settings outside of functions: its module runs at the first call of each instance.
 
 import "../web/locales.js";
-import "../web/performance.js";
 import "../web/random.js";
 
 import { endBy } from "../mistake.js";

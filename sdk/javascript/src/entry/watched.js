@@ -1,7 +1,6 @@
 // The entry of the first build. It ends with an error that tells what the handler does outside of functions, if there is anything to tell.
 
 import "../web/locales.js";
-import "../web/performance.js";
 import "../web/random.js";
 import { stopWatching } from "./watching.js";
 import * as exports from "shardloom-handler";

@@ -8,7 +8,9 @@ export const tables = { find: () => undefined };
 
 /** The table of a kind for the `locales` that the standard's functions take. */
 export function tableOf(kind, locales) {
-  const name = String((Array.isArray(locales) ? locales[0] : locales) ?? LOCALE_DEFAULT);
+  const given = String((Array.isArray(locales) ? locales[0] : locales) ?? LOCALE_DEFAULT);
+  // No engine has data for these two tags, so the standard resolves them to the default locale.
+  const name = given === "default" || given === "und" ? LOCALE_DEFAULT : given;
   const table = tables.find(kind, name.toLowerCase());
   if (table === undefined) {
     throw new RangeError(`the locale ${name} is not in this component. To bundle it, name it in a source file, for example: const LOCALES = ["de-DE", "fr"]`);

@@ -1,58 +1,104 @@
-// `AbortController` and `AbortSignal`. A guest has no timer that could abort: `fetch` hands the time of `timeout` to the host.
+// `AbortController` and `AbortSignal`.
 
-import { timeouts } from "../timeouts.js";
+import { Event, EventHandler, EventTarget, fire } from "./events.js";
+import { setTimeout } from "./timeouts.js";
+import { INTERNAL, defineInterface, expectInternal } from "./webidl.js";
 
-export class AbortSignal {
-  aborted = false;
-  reason = undefined;
-  onabort = null;
-  #listeners = new Set();
+/** The longest delay that `setTimeout` accepts, in milliseconds. */
+const DELAY_MAX = 2 ** 31 - 1;
 
-  static abort(reason) {
-    const signal = new AbortSignal();
-    signal.abortFor(reason);
+const aborted = () => new DOMException("This operation was aborted", "AbortError");
+
+/** @type {(signal: AbortSignal, reason: unknown) => void} */
+let abort;
+
+export class AbortSignal extends EventTarget {
+  /** @type {unknown} */
+  #reason;
+  /** @type {EventHandler | undefined} */
+  #onabort;
+  /** @type {Set<AbortSignal>} The signals that `any` has derived from this one. */
+  #dependents = new Set();
+  /** @type {AbortSignal[] | undefined} The signals that this one was derived from. None of them is derived. */
+  #sources;
+
+  /** @param {unknown} [key] */
+  constructor(key = undefined) {
+    expectInternal(key);
+    super();
+  }
+
+  static {
+    abort = (signal, reason) => {
+      const affected = [signal, ...signal.#dependents].filter((one) => one.#reason === undefined);
+      for (const one of affected) one.#reason = reason;
+      signal.#dependents.clear();
+      for (const one of affected) fire(one, new Event("abort"));
+    };
+  }
+
+  /** @param {unknown} [reason] */
+  static abort(reason = aborted()) {
+    const signal = new AbortSignal(INTERNAL);
+    signal.#reason = reason;
     return signal;
   }
 
+  /** @param {Iterable<AbortSignal>} signals */
   static any(signals) {
-    const any = new AbortSignal();
-    for (const signal of signals) {
-      if (signal.aborted) any.abortFor(signal.reason);
-      signal.addEventListener("abort", () => any.abortFor(signal.reason));
-      if (timeouts.has(signal)) timeouts.set(any, Math.min(timeouts.get(signal), timeouts.get(any) ?? Infinity));
-    }
-    return any;
+    const given = [...signals];
+    const first = given.find((signal) => signal.#reason !== undefined);
+    if (first) return AbortSignal.abort(first.#reason);
+    const derived = new AbortSignal(INTERNAL);
+    derived.#sources = given.flatMap((signal) => signal.#sources ?? [signal]);
+    for (const source of derived.#sources) source.#dependents.add(derived);
+    return derived;
   }
 
+  /** @param {number} milliseconds */
   static timeout(milliseconds) {
-    const signal = new AbortSignal();
-    timeouts.set(signal, milliseconds);
+    const delay = Math.trunc(Number(milliseconds));
+    if (!Number.isSafeInteger(delay) || delay < 0) throw new TypeError(`${milliseconds} is not a valid timeout`);
+    const signal = new AbortSignal(INTERNAL);
+    // Created here, so that its stack has the caller's line.
+    const reason = new DOMException("The operation timed out", "TimeoutError");
+    setTimeout(() => abort(signal, reason), Math.min(delay, DELAY_MAX));
     return signal;
+  }
+
+  get aborted() {
+    return this.#reason !== undefined;
+  }
+
+  get reason() {
+    return this.#reason;
+  }
+
+  get onabort() {
+    return this.#onabort?.callback ?? null;
+  }
+
+  set onabort(callback) {
+    (this.#onabort ??= new EventHandler(this, "abort")).set(callback);
   }
 
   throwIfAborted() {
-    if (this.aborted) throw this.reason;
-  }
-
-  addEventListener(type, listener) {
-    if (type === "abort") this.#listeners.add(listener);
-  }
-
-  removeEventListener(type, listener) {
-    if (type === "abort") this.#listeners.delete(listener);
-  }
-
-  abortFor(reason = new DOMException("This operation was aborted", "AbortError")) {
-    if (this.aborted) return;
-    Object.assign(this, { aborted: true, reason });
-    for (const listener of [this.onabort, ...this.#listeners]) listener?.call(this, { type: "abort", target: this });
+    if (this.#reason !== undefined) throw this.#reason;
   }
 }
 
 export class AbortController {
-  signal = new AbortSignal();
+  #signal = new AbortSignal(INTERNAL);
 
-  abort(reason) {
-    this.signal.abortFor(reason);
+  get signal() {
+    return this.#signal;
+  }
+
+  /** @param {unknown} [reason] */
+  abort(reason = aborted()) {
+    abort(this.#signal, reason);
   }
 }
+
+defineInterface(AbortSignal, "AbortSignal");
+defineInterface(AbortController, "AbortController");

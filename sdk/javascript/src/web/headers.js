@@ -1,79 +1,149 @@
-// `Headers`.
+// `Headers`. As on other servers, no names are forbidden.
 
-const NAME = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/;
+import { defineInterface, definePairIterable, expectArguments, isObject, toByteString } from "./webidl.js";
+
+/** @typedef {[string, string][]} Pairs */
+
+/** Matches a header name or a method. */
+export const TOKEN = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/;
+
+/**
+ * Returns the pairs in the order in which they were added, without copying them.
+ *
+ * @type {(headers: Headers) => Pairs}
+ */
+export let pairsOfHeaders;
+
+/**
+ * Wraps pairs that the host has validated. Their names are in lower case.
+ *
+ * @type {(pairs: Pairs, isImmutable?: boolean) => Headers}
+ */
+export let headersOfPairs;
+
+/** @type {(headers: Headers) => Headers} */
+export let cloneHeaders;
+
+/** @type {(headers: Headers) => Pairs} */
+let sortedPairs;
 
 export class Headers {
-  /** Pairs in the order in which they were given, names in lower case. */
+  /** @type {Pairs} */
   #pairs = [];
+  /** @type {Pairs | undefined} */
+  #sorted;
+  #isImmutable = false;
 
-  constructor(init = {}) {
-    const pairs = typeof init[Symbol.iterator] === "function" ? init : Object.entries(init);
-    for (const [name, value] of pairs) this.append(name, value);
+  static {
+    pairsOfHeaders = (headers) => headers.#pairs;
+    headersOfPairs = (pairs, isImmutable = false) => {
+      const headers = new Headers();
+      [headers.#pairs, headers.#isImmutable] = [pairs, isImmutable];
+      return headers;
+    };
+    cloneHeaders = (headers) => headersOfPairs([...headers.#pairs], headers.#isImmutable);
+    sortedPairs = (headers) => (headers.#sorted ??= headers.#sort());
   }
 
+  /** @param {unknown} [init] */
+  constructor(init = undefined) {
+    if (init === undefined) return;
+    if (!isObject(init)) throw new TypeError("headers must be an object or a list of pairs");
+    const iterate = Reflect.get(init, Symbol.iterator);
+    if (iterate === undefined || iterate === null) {
+      for (const key of Reflect.ownKeys(init)) {
+        if (Object.getOwnPropertyDescriptor(init, key)?.enumerable) this.#pairs.push([nameOf(key), valueOf(Reflect.get(init, key))]);
+      }
+    } else if (#pairs in init && iterate === Reflect.get(Headers.prototype, "entries")) {
+      this.#pairs = [...init.#pairs];
+    } else {
+      for (const pair of /** @type {Iterable<Iterable<unknown>>} */ (init)) {
+        const items = isObject(pair) ? [...pair] : [];
+        if (items.length !== 2) throw new TypeError("a header must be a pair of a name and a value");
+        this.#pairs.push([nameOf(items[0]), valueOf(items[1])]);
+      }
+    }
+  }
+
+  /**
+   * @param {string} name
+   * @param {string} value
+   */
   append(name, value) {
-    this.#pairs.push([lower(name), String(value).trim()]);
+    expectArguments(arguments.length, 2);
+    this.#modify().push([nameOf(name), valueOf(value)]);
   }
 
+  /** @param {string} name */
   delete(name) {
-    const key = lower(name);
-    this.#pairs = this.#pairs.filter(([other]) => other !== key);
+    const key = nameOf(name);
+    this.#pairs = this.#modify().filter(([other]) => other !== key);
   }
 
+  /** @param {string} name */
   get(name) {
-    const key = lower(name);
-    const values = this.#pairs.filter(([other]) => other === key).map(([, value]) => value);
+    const values = this.#values(nameOf(name));
     return values.length > 0 ? values.join(", ") : null;
   }
 
   getSetCookie() {
-    return this.#pairs.filter(([name]) => name === "set-cookie").map(([, value]) => value);
+    return this.#values("set-cookie");
   }
 
+  /** @param {string} name */
   has(name) {
-    const key = lower(name);
-    return this.#pairs.some(([other]) => other === key);
+    return this.#values(nameOf(name)).length > 0;
   }
 
+  /**
+   * @param {string} name
+   * @param {string} value
+   */
   set(name, value) {
-    const key = lower(name);
-    const first = this.#pairs.findIndex(([other]) => other === key);
-    this.#pairs = this.#pairs.filter(([other], at) => other !== key || at === first);
-    if (first < 0) this.append(name, value);
-    else this.#pairs[first] = [key, String(value).trim()];
+    expectArguments(arguments.length, 2);
+    const [key, text] = [nameOf(name), valueOf(value)];
+    const first = this.#modify().findIndex(([other]) => other === key);
+    if (first >= 0) this.#pairs = this.#pairs.filter(([other]) => other !== key);
+    this.#pairs.splice(first < 0 ? this.#pairs.length : first, 0, [key, text]);
   }
 
-  forEach(visit, self) {
-    for (const [name, value] of this) visit.call(self, value, name, this);
+  #modify() {
+    if (this.#isImmutable) throw new TypeError("these headers are immutable");
+    this.#sorted = undefined;
+    return this.#pairs;
   }
 
-  /** By name; all values of one are one, but for cookies. */
-  *entries() {
-    for (const name of [...new Set(this.#pairs.map(([name]) => name))].sort()) {
-      if (name !== "set-cookie") yield [name, this.get(name)];
-      else for (const cookie of this.getSetCookie()) yield [name, cookie];
-    }
+  /** @param {string} key */
+  #values(key) {
+    return this.#pairs.filter(([name]) => name === key).map(([, value]) => value);
   }
 
-  *keys() {
-    for (const [name] of this) yield name;
-  }
-
-  *values() {
-    for (const [, value] of this) yield value;
-  }
-
-  [Symbol.iterator]() {
-    return this.entries();
-  }
-
-  get [Symbol.toStringTag]() {
-    return "Headers";
+  /**
+   * Sorts by name, and combines the values of each name except for cookies.
+   *
+   * @returns {Pairs}
+   */
+  #sort() {
+    return [...new Set(this.#pairs.map(([name]) => name))].sort().flatMap((name) => {
+      const values = this.#values(name);
+      return (name === "set-cookie" ? values : [values.join(", ")]).map((value) => /** @type {[string, string]} */ ([name, value]));
+    });
   }
 }
 
-function lower(name) {
-  const text = String(name);
-  if (!NAME.test(text)) throw new TypeError(`${JSON.stringify(text)} is not a valid header name`);
+/** @param {unknown} name */
+function nameOf(name) {
+  const text = `${name}`;
+  if (!TOKEN.test(text)) throw new TypeError(`${JSON.stringify(text)} is not a valid header name`);
   return text.toLowerCase();
 }
+
+/** @param {unknown} value */
+function valueOf(value) {
+  const text = toByteString(value).replace(/^[\t\n\r ]+|[\t\n\r ]+$/g, "");
+  if (/[\0\r\n]/.test(text)) throw new TypeError("a header value must not contain a line break or a NUL");
+  return text;
+}
+
+defineInterface(Headers, "Headers");
+definePairIterable(Headers, "Headers", sortedPairs);

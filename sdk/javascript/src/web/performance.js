@@ -1,22 +1,29 @@
-// `performance` of each component. That of QuickJS counts from a time of the machine that has built it: on a node it may be below 0.
+// `performance`.
 
-import { isBuilding } from "../starting.js";
+import { elapsed, origin } from "../clock.js";
+import { EventTarget } from "./events.js";
+import { INTERNAL, defineInterface, expectInternal } from "./webidl.js";
 
-const own = globalThis.performance;
-let origin;
+export class Performance extends EventTarget {
+  /** @param {unknown} [key] */
+  constructor(key = undefined) {
+    expectInternal(key);
+    super();
+  }
 
-/** It counts from the first time that an instance asks. */
-function begun() {
-  if (isBuilding()) return { at: own.now(), time: 0 };
-  return (origin ??= { at: own.now(), time: Date.now() });
+  get timeOrigin() {
+    return origin().epoch;
+  }
+
+  now() {
+    return elapsed();
+  }
+
+  toJSON() {
+    return { timeOrigin: this.timeOrigin };
+  }
 }
 
-globalThis.performance = {
-  now() {
-    const { at } = begun();
-    return own.now() - at;
-  },
-  get timeOrigin() {
-    return begun().time;
-  },
-};
+defineInterface(Performance, "Performance");
+
+export const performance = new Performance(INTERNAL);

@@ -1,3 +1,3 @@
-// Streams, as bodies are.
+// The Streams standard.
 
-export { ReadableStream, TransformStream, WritableStream } from "web-streams-polyfill";
+export * from "web-streams-polyfill";

@@ -5,8 +5,9 @@ import { text } from "node:stream/consumers";
 
 const server = createServer(async (request, response) => {
   const { method, url, headers } = request;
-  const body = await text(request);
   if (url === "/silent") return;
+  const body = await text(request);
+  if (url === "/endless") return response.write("first");
   if (url === "/moved") return response.writeHead(303, { location: "/echo?from=moved" }).end();
   if (url === "/large") return response.end("x".repeat(300_000));
   if (url === "/broken") return response.writeHead(200, { "content-length": 100 }).write("half", () => setTimeout(() => response.destroy(), 100));

@@ -1,0 +1,32 @@
+// Adapts polyfills to QuickJS when they are bundled.
+
+import { readFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+
+/** The packages that implement globals. They mention globals and locale methods that they do not need. */
+export const POLYFILLS = /node_modules[\\/](core-js-pure|web-streams-polyfill|urlpattern-polyfill|pako|@exodus[\\/]bytes)[\\/]/;
+
+const ENCODINGS = /@exodus[\\/]bytes[\\/]/;
+
+/**
+ * The browser files of @exodus/bytes call a native `TextDecoder`. This plugin selects its code for Hermes instead,
+ * which is also an interpreter without one.
+ *
+ * @type {import("esbuild").Plugin}
+ */
+export const withoutNativeEncodings = {
+  name: "without-native-encodings",
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /\/(platform|utf16|utf8\.auto)\.js$/ }, ({ path, importer }) => {
+      if (!ENCODINGS.test(importer)) return undefined;
+      const root = importer.replace(/(@exodus[\\/]bytes).*/, "$1");
+      const file = path.startsWith(".") ? join(dirname(importer), path) : join(root, path.replace("@exodus/bytes", ""));
+      // The fallback directory has an unrelated `utf16.js`.
+      return /fallback[\\/]utf16/.test(file) ? undefined : { path: file.replace(/js$/, "native.js"), sideEffects: false };
+    });
+    onLoad({ filter: /@exodus[\\/]bytes[\\/]fallback[\\/]platform\.native\.js$/ }, async ({ path }) => {
+      const source = await readFile(path, "utf8");
+      return { contents: source.replace("globalThis.HermesInternal", "true").replace("{ Buffer } = globalThis", "Buffer = undefined") };
+    });
+  },
+};

@@ -1,0 +1,162 @@
+// The lifetime of an asynchronous call. It owns the timeouts, requests and bodies that its code starts, and
+// cancels them when it ends, so that they neither block the object nor resume in a later call.
+
+/// <reference path="./engine.d.ts" />
+
+import { waitFor } from "wasi:clocks/monotonic-clock@0.3.0";
+
+import { context } from "./context.js";
+import { endBy } from "./mistake.js";
+import { reportUnhandled, unhandled } from "./rejections.js";
+
+/** The duration of the wait that detects an empty microtask queue. The host completes it only after that. */
+export const PROBE_NS = 1n;
+
+/** Microtasks to let pass before starting that wait. Most calls finish or start an operation sooner. */
+const SPIN_TICKS = 64;
+
+const STALLED =
+  "the call can never finish: it awaits a promise, but no timeout or request is pending that could settle it. " +
+  "Look for an unhandled rejection above, or for a promise kept from an earlier call";
+
+const enqueue = globalThis.queueMicrotask;
+
+/** @type {Call | undefined} */
+let latest;
+
+/** Starts a call, and makes it the context of the running code. */
+export function beginCall() {
+  latest = new Call();
+  context.current = { call: latest };
+  return latest;
+}
+
+/** Returns the call that the running code belongs to. Continuations of top-level code belong to the latest call. */
+export function currentCall() {
+  return context.current.call ?? latest;
+}
+
+/**
+ * Starts a wait that completes in a later task, after the microtask queue is empty.
+ *
+ * @param {bigint} nanoseconds
+ */
+export function startWait(nanoseconds) {
+  let wait = waitFor(nanoseconds);
+  // An import that has completed immediately has no `cancel`.
+  while (wait.cancel === undefined) wait = waitFor(1_000_000n);
+  return wait;
+}
+
+export class Call {
+  hasEnded = false;
+  /** The number of host operations in flight. */
+  #pending = 0;
+  /** @type {Set<() => void>} */
+  #cleanups = new Set();
+  #isChecking = false;
+  /** @type {((error: Error) => void) | undefined} */
+  #onStall;
+  /** @type {(() => void) | undefined} */
+  #onIdle;
+
+  /**
+   * Awaits the handler's result. Fails as soon as nothing is left that could produce it.
+   *
+   * @template T
+   * @param {T | PromiseLike<T>} result
+   * @returns {Promise<T>}
+   */
+  until(result) {
+    return new Promise((resolve, reject) => {
+      this.#onStall = reject;
+      Promise.resolve(result).then(resolve, reject);
+      this.check();
+    });
+  }
+
+  /**
+   * Awaits a host operation. The result never settles if the call ends first.
+   *
+   * @template T
+   * @param {Promise<T>} operation
+   * @returns {Promise<T>}
+   */
+  wait(operation) {
+    this.#pending++;
+    return new Promise((resolve, reject) => {
+      operation.then(
+        (value) => this.#complete() && resolve(value),
+        (error) => this.#complete() && reject(error),
+      );
+    });
+  }
+
+  /** Returns whether the operation's result should be delivered. */
+  #complete() {
+    this.#pending--;
+    if (!this.hasEnded) this.check();
+    else if (this.#pending === 0) this.#onIdle?.();
+    return !this.hasEnded;
+  }
+
+  /**
+   * Registers a function that runs when the call ends. Returns a function that unregisters it.
+   *
+   * @param {() => void} cleanup
+   */
+  defer(cleanup) {
+    this.#cleanups.add(cleanup);
+    return () => void this.#cleanups.delete(cleanup);
+  }
+
+  /**
+   * Cancels everything that is in flight. Returns a promise if the host has yet to confirm that.
+   *
+   * @returns {Promise<void> | undefined}
+   */
+  end() {
+    this.hasEnded = true;
+    for (const cleanup of this.#cleanups) cleanup();
+    this.#cleanups.clear();
+    this.#isChecking = false;
+    this.check();
+    return this.#pending === 0 ? undefined : new Promise((resolve) => (this.#onIdle = resolve));
+  }
+
+  /** Schedules a check for unhandled rejections and for a stall, to run once the microtask queue is empty. */
+  check() {
+    if (this.#isChecking || !this.#needsCheck()) return;
+    this.#isChecking = true;
+    let ticks = 0;
+    const spin = () => {
+      if (!this.#needsCheck()) this.#isChecking = false;
+      else if (++ticks < SPIN_TICKS) enqueue(spin);
+      else if (this.hasEnded) this.#finishCheck();
+      else this.#probe();
+    };
+    enqueue(spin);
+  }
+
+  #needsCheck() {
+    return unhandled.size > 0 || (this.#pending === 0 && !this.hasEnded);
+  }
+
+  #probe() {
+    const probe = startWait(PROBE_NS);
+    const release = this.defer(() => probe.cancel?.());
+    this.wait(probe).then(() => {
+      release();
+      this.#finishCheck();
+    });
+  }
+
+  #finishCheck() {
+    this.#isChecking = false;
+    reportUnhandled();
+    if (this.hasEnded || this.#pending > 0) return;
+    const error = new Error(STALLED);
+    endBy(error);
+    this.#onStall?.(error);
+  }
+}

@@ -1,0 +1,14 @@
+// The asynchronous context: which call the running code belongs to.
+
+/**
+ * @typedef {object} Frame
+ * @property {import("./call.js").Call} [call] Undefined in top-level code, and in a synchronous component.
+ */
+
+/**
+ * Code that resumes after `await` or `then` gets the frame that was current when it was suspended. `promises.js`
+ * restores it in a component, and `testing/guest.js` in tests. Replace a frame instead of modifying it.
+ *
+ * @type {{ current: Frame }}
+ */
+export const context = { current: {} };

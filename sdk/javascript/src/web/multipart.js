@@ -1,0 +1,98 @@
+// The encoding `multipart/form-data` (RFC 7578).
+
+import { concatenated } from "../chunks.js";
+import { encode } from "../utf8.js";
+import { File, bytesOfBlob } from "./blob.js";
+import { decodeText } from "./decode-text.js";
+import { FormData, entriesOf } from "./form.js";
+
+const CRLF = /* @__PURE__ */ encode("\r\n");
+const BLANK_LINE = /* @__PURE__ */ encode("\r\n\r\n");
+const DASH = 0x2d;
+
+/** @param {string} text */
+const withCrlf = (text) => text.replace(/\r\n?|\n/g, "\r\n");
+
+/** @param {string} name */
+const escaped = (name) => name.replace(/["\r\n]/g, encodeURIComponent);
+
+/**
+ * Returns the encoded form and its content type.
+ *
+ * @param {FormData} form
+ */
+export function encodeMultipart(form) {
+  const boundary = `shardloom-${Math.random().toString(36).slice(2)}${Math.random().toString(36).slice(2)}`;
+  const parts = entriesOf(form).flatMap(([name, value]) => {
+    const head = `--${boundary}\r\nContent-Disposition: form-data; name="${escaped(withCrlf(name))}"`;
+    if (typeof value === "string") return [encode(`${head}\r\n\r\n${withCrlf(value)}\r\n`)];
+    const type = value.type || "application/octet-stream";
+    return [encode(`${head}; filename="${escaped(value.name)}"\r\nContent-Type: ${type}\r\n\r\n`), bytesOfBlob(value), CRLF];
+  });
+  return { bytes: concatenated([...parts, encode(`--${boundary}--\r\n`)]), type: `multipart/form-data; boundary=${boundary}` };
+}
+
+/**
+ * @param {Uint8Array} body
+ * @param {string} contentType
+ */
+export function decodeMultipart(body, contentType) {
+  const boundary = parametersOf(contentType).get("boundary");
+  if (!boundary) throw malformed("the content type has no boundary");
+  // A delimiter starts with a line break, except for one at the very start.
+  const [bytes, delimiter, form] = [concatenated([CRLF, body]), encode(`\r\n--${boundary}`), new FormData()];
+  for (let at = find(bytes, delimiter, 0); ; ) {
+    if (at < 0) throw malformed("the closing boundary is missing");
+    let start = at + delimiter.length;
+    if (bytes[start] === DASH && bytes[start + 1] === DASH) return form;
+    while (bytes[start] === 0x20 || bytes[start] === 0x09) start++;
+    if (bytes[start] !== CRLF[0] || bytes[start + 1] !== CRLF[1]) throw malformed("a boundary is followed by other text");
+    at = find(bytes, delimiter, start);
+    if (at >= 0) appendPart(form, bytes.subarray(start, at));
+  }
+}
+
+/**
+ * @param {FormData} form
+ * @param {Uint8Array} part
+ */
+function appendPart(form, part) {
+  const headEnd = find(part, BLANK_LINE, 0);
+  if (headEnd < 0) throw malformed("a part has no blank line after its headers");
+  const [head, content] = [decodeText(part.subarray(0, headEnd)), part.subarray(headEnd + BLANK_LINE.length)];
+  const parameters = parametersOf(/^content-disposition:[ \t]*form-data(.*)/im.exec(head)?.[1] ?? "");
+  const [name, filename] = ["name", "filename"].map((key) => parameters.get(key)?.replace(/%(0A|0D|22)/gi, decodeURIComponent));
+  if (name === undefined) throw malformed("a part has no name");
+  const type = /^content-type:(.*)/im.exec(head)?.[1]?.trim() ?? "text/plain";
+  form.append(name, filename === undefined ? decodeText(content) : new File([content], filename, { type }));
+}
+
+/**
+ * Parses the parameters of a header. Browsers percent-encode quotes in them, and do not escape backslashes.
+ *
+ * @param {string} header
+ */
+function parametersOf(header) {
+  const matches = header.matchAll(/;\s*([^\s=;]+)\s*=\s*(?:"([^"]*)"|([^\s;]*))/g);
+  return new Map(Array.from(matches, ([, name = "", quoted, plain]) => [name.toLowerCase(), quoted ?? plain]));
+}
+
+/**
+ * Returns the offset of the first occurrence of `needle` at or after `from`, or -1.
+ *
+ * @param {Uint8Array} bytes
+ * @param {Uint8Array} needle
+ * @param {number} from
+ */
+function find(bytes, needle, from) {
+  const [first = 0] = needle;
+  for (let at = bytes.indexOf(first, from); at >= 0; at = bytes.indexOf(first, at + 1)) {
+    let matched = 1;
+    while (matched < needle.length && bytes[at + matched] === needle[matched]) matched++;
+    if (matched === needle.length) return at;
+  }
+  return -1;
+}
+
+/** @param {string} reason */
+const malformed = (reason) => new TypeError(`the body is not valid multipart/form-data: ${reason}`);

@@ -1,0 +1,3 @@
+// `navigator`, which identifies the runtime.
+
+export const navigator = Object.freeze({ userAgent: "Shardloom" });

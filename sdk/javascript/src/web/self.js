@@ -1,0 +1,3 @@
+// `self`.
+
+export const self = globalThis;

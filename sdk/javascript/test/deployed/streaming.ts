@@ -1,0 +1,20 @@
+// An HTTP component that streams. The header `other` is the other host's origin.
+
+import { serveFetch } from "@shardloom/guest/fetch";
+
+const bytes = (text: string) => new TextEncoder().encode(text);
+
+export default serveFetch(async (request: Request) => {
+  setTimeout(() => {}, 600_000);
+  const path = new URL(request.url).pathname.replace("/key", "");
+  if (path === "/mirror") return new Response(request.body, { headers: { connection: "keep-alive" } });
+  if (path === "/unread") return new Response(String((await fetch(`${request.headers.get("other")}/endless`)).status));
+  if (path === "/failing") {
+    const start = (output: ReadableStreamDefaultController) => {
+      output.enqueue(bytes("half"));
+      setTimeout(() => output.error(new Error("the source failed")), 20);
+    };
+    return new Response(new ReadableStream({ start }));
+  }
+  return fetch(`${request.headers.get("other")}${path}`);
+});

@@ -1,0 +1,58 @@
+// The clock of one call under test. It jumps to the next timeout whenever the handler has nothing else to do.
+
+import { clearTimeout, setImmediate, setTimeout } from "node:timers";
+
+import { PROBE_NS } from "../src/call.js";
+
+/** The longest `timeout` that a workload can have, in milliseconds. It stops a call that sets timeouts forever. */
+const ELAPSED_MAX = 15 * 60_000;
+/** Real milliseconds before an idle call counts as stalled. Unlike on a node, `import()` takes real time here. */
+const STALL_MS = 2000;
+
+export class Clock {
+  /** Milliseconds since the start of the call. */
+  elapsed = 0;
+  /** @type {Set<{ due: number, complete(): void }>} */
+  #waits = new Set();
+  /** @type {(error: Error) => void} */
+  #expire = () => {};
+  /** @type {Promise<never> | undefined} */
+  #expiry;
+
+  /** Rejects when the call has waited for too long. */
+  get expiry() {
+    return (this.#expiry ??= new Promise((_, reject) => (this.#expire = reject)));
+  }
+
+  /**
+   * `wait-for` of wasi:clocks.
+   *
+   * @param {bigint} nanoseconds
+   */
+  waitFor(nanoseconds) {
+    let cancel = () => {};
+    /** @type {Promise<void>} */
+    const promise = new Promise((complete, reject) => {
+      const wait = { due: this.elapsed + Number(nanoseconds) / 1e6, complete };
+      const probe = nanoseconds === PROBE_NS ? setTimeout(complete, STALL_MS) : undefined;
+      cancel = () => {
+        clearTimeout(probe);
+        this.#waits.delete(wait);
+        reject(new Error("async import cancelled"));
+      };
+      if (probe) return;
+      this.#waits.add(wait);
+      setImmediate(() => this.#advance());
+    });
+    return Object.assign(promise, { cancel });
+  }
+
+  #advance() {
+    const [next] = [...this.#waits].sort((one, other) => one.due - other.due);
+    if (next === undefined) return;
+    if (next.due > ELAPSED_MAX) return this.#expire(new Error(`the call is still waiting after ${ELAPSED_MAX / 60_000} minutes`));
+    this.#waits.delete(next);
+    this.elapsed = next.due;
+    next.complete();
+  }
+}

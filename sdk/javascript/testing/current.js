@@ -1,0 +1,4 @@
+// The link from the host's interfaces to `world.js`. Importing it directly would be a cycle, because it imports the SDK.
+
+/** @type {{ world?: unknown }} */
+export const current = {};
