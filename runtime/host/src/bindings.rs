@@ -18,6 +18,15 @@ pub(crate) mod shard_handler {
     });
 }
 
+pub(crate) mod crypto {
+    wasmtime::component::bindgen!({
+        path: "../../wit",
+        interfaces: "import shardloom:shard/crypto@0.1.0;",
+        // A slow operation yields its thread, and traps when the call runs out of time.
+        imports: { default: async | trappable },
+    });
+}
+
 pub(crate) mod shard_function {
     wasmtime::component::bindgen!({ path: "../../wit", world: "shard-function" });
 }

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
-use wasmtime::UpdateDeadline;
+use wasmtime::{Trap, UpdateDeadline};
 
 use crate::scheduler::TimeSlice;
 use crate::stop::TimeoutKind;
@@ -90,6 +90,17 @@ impl TimeLimiter {
         let state = Arc::clone(&self.clock.0);
         state.cpu_bound.store(true, Ordering::Relaxed);
         Ok(UpdateDeadline::YieldCustom(1, Box::pin(async move { state.time_slice.yield_now().await })))
+    }
+
+    /// Acts like a tick in the middle of an import that is known to be CPU-bound. Fails if the call has run
+    /// out of time.
+    pub(crate) async fn yield_cpu_bound(&mut self) -> wasmtime::Result<()> {
+        if matches!(self.tick()?, UpdateDeadline::Interrupt) {
+            return Err(Trap::Interrupt.into());
+        }
+        self.clock.0.cpu_bound.store(true, Ordering::Relaxed);
+        self.clock.0.time_slice.yield_now().await;
+        Ok(())
     }
 
     fn expire(&mut self, kind: TimeoutKind) -> wasmtime::Result<UpdateDeadline> {

@@ -2,6 +2,7 @@
 
 use wasmtime::component::{HasSelf, Linker};
 
+use crate::bindings::crypto::shardloom::shard::crypto;
 use crate::bindings::shard_handler::shardloom::shard::{
     binary_feed, calendar, erasure, expiry, feed, messages, questions, shard_info, store, timers,
 };
@@ -34,6 +35,7 @@ pub(crate) fn link<'a>(
     feed::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     binary_feed::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     shard_info::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    crypto::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     logging::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     config::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     imports.filter(|import| !KNOWN_DRAFTS.contains(import)).try_for_each(|import| link_draft(linker, import))

@@ -20,6 +20,7 @@
 //! - State access, under the rules of [`shardloom_objects`]: `transaction_slot`, and the import adapters
 //!   `plain_store`, `buckets`, `keyvalue`, `timers` (with `clock`), `messages` (with `recipients`), `expiry`,
 //!   `erasure`, and `queries` and `feed` (with `gateway`).
+//! - Cryptography for guests: `crypto`, built on [`shardloom_crypto`].
 //! - Plug-ins: [`shard_function`] and [`weigher`], built on `pure`.
 
 pub mod call;
@@ -49,6 +50,7 @@ mod compile;
 mod compile_child;
 mod compile_once;
 mod cpu_time;
+mod crypto;
 mod engine;
 mod erasure;
 mod expiry;

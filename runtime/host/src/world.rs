@@ -20,7 +20,7 @@ pub enum World {
 
 /// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
 /// versions only add functions.
-const HANDLER_GRANTS: [&str; 18] = [
+const HANDLER_GRANTS: [&str; 19] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
@@ -31,6 +31,7 @@ const HANDLER_GRANTS: [&str; 18] = [
     FEED,
     BINARY_FEED,
     "shardloom:shard/shard-info@0.1.",
+    CRYPTO,
     "wasi:logging/logging@0.1.0-draft",
     "wasi:config/store@0.2.0-rc.1",
     "wasi:keyvalue/store@0.2.0-draft",
@@ -58,6 +59,7 @@ const MESSAGES: &str = "shardloom:shard/messages@0.1.";
 /// The import for values with a TTL.
 const EXPIRY: &str = "shardloom:shard/expiry@0.1.";
 const ERASURE: &str = "shardloom:shard/erasure@0.1.";
+const CRYPTO: &str = "shardloom:shard/crypto@0.1.";
 /// The import for querying other objects.
 const QUERIES: &str = "shardloom:shard/questions@0.1.";
 /// The import for publishing events to subscribers.
@@ -65,7 +67,7 @@ const FEED: &str = "shardloom:shard/feed@0.1.";
 const BINARY_FEED: &str = "shardloom:shard/binary-feed@0.1.";
 
 /// The imports that nodes have from format level 10.
-const LEVEL_10_IMPORTS: &[&str] = &[BINARY_FEED];
+const LEVEL_10_IMPORTS: &[&str] = &[BINARY_FEED, CRYPTO];
 
 /// The export of a shard handler.
 const HANDLER: &str = "shardloom:shard/handler@0.1.";

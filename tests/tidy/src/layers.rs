@@ -22,19 +22,20 @@ const LIBRARY_OWNERS: [(&str, &str); 12] = [
 ];
 
 /// Each runtime crate, and the runtime crates that it may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 15] = [
     ("runtime/sharding", &[]),
     ("runtime/protocol", &["sharding"]),
     ("runtime/objects", &["sharding", "protocol"]),
     ("runtime/control", &["sharding", "protocol"]),
     ("runtime/api", &["sharding", "protocol", "control"]),
+    ("runtime/crypto", &[]),
     ("runtime/page", &[]),
     ("runtime/store", &["sharding"]),
     ("runtime/threads", &[]),
     ("runtime/transport", &["sharding", "threads"]),
     ("runtime/discovery", &[]),
-    ("runtime/host", &["sharding", "protocol", "objects"]),
-    ("runtime/cli", &["sharding", "protocol", "objects", "control", "api", "transport", "host"]),
+    ("runtime/host", &["sharding", "protocol", "objects", "crypto"]),
+    ("runtime/cli", &["sharding", "protocol", "objects", "control", "api", "crypto", "transport", "host"]),
     ("runtime/cluster", &["sharding", "protocol", "control", "store", "transport", "discovery"]),
     (
         "runtime/node",

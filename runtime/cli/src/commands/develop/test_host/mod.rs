@@ -3,6 +3,7 @@
 //! protocol.
 
 mod codec;
+mod crypto;
 mod imports;
 mod session;
 

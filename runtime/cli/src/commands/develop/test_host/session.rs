@@ -13,6 +13,7 @@ use shardloom_sharding::timers::RunOutcome;
 
 use super::ProjectWorkload;
 use super::codec::{LineBuilder, LineReader};
+use super::crypto::execute_crypto;
 use super::imports::{execute_import, rejection_reply};
 
 /// The workload's name outside of a project.
@@ -79,6 +80,7 @@ impl TestSession {
                 let config = self.spec().into_iter().flat_map(|spec| &spec.config);
                 Ok(config.fold(reply.text(&self.name), |reply, (name, value)| reply.text(name).text(value)))
             }
+            "crypto" => execute_crypto(&mut args),
             "now" => Ok(reply.text(self.host.now())),
             "name" => args.next().map(|name| self.name = name).map(|()| reply),
             "bounds" => self.set_write_limits(args).map(|()| reply),
