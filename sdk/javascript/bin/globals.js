@@ -54,7 +54,8 @@ export const GLOBALS = [
   { path: "web/request.js", names: ["Request"] },
   { path: "web/response.js", names: ["Response"] },
   { path: "fetching.js", names: ["fetch"] },
-  { path: "web/crypto.js", names: ["crypto"] },
+  { path: "web/crypto.js", names: ["Crypto", "crypto"] },
+  { path: "web/subtle-crypto.js", names: ["CryptoKey", "SubtleCrypto"], needs: ["crypto"] },
 ];
 
 const NAMES = GLOBALS.flatMap(({ names }) => names);
@@ -92,6 +93,7 @@ export function globalsUsedBy(code) {
       }
     }
   }
+  if (used.has("crypto") && /\bsubtle\b/.test(code)) used.add("SubtleCrypto");
   return used;
 }
 

@@ -76,7 +76,6 @@ test("the standard library says what is so, on a cluster and in tests", async ()
       "undefined",
       "undefined",
       'the locale pl is not in this component. To bundle it, name it in a source file, for example: const LOCALES = ["de-DE", "fr"]',
-      "crypto.subtle is not available: use a pure JavaScript package, such as @noble/hashes",
     ],
   };
   world.config = SETTINGS;

@@ -1,34 +1,41 @@
-// `crypto`, as far as it is about random numbers.
+// `crypto` and its random values. `subtle-crypto.js` adds the rest if the handler mentions it.
 
-import { getRandomBytes } from "wasi:random/random@0.3.0";
+import { fillRandom } from "../crypto/random.js";
+import { defineInterface } from "./webidl.js";
 
-import { noteAtBuild } from "../starting.js";
+/** The standard's limit on one call of `getRandomValues`. */
+const RANDOM_BYTES_MAX = 65_536;
 
-const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+const TYPED_ARRAY_PROTOTYPE = Object.getPrototypeOf(Uint8Array.prototype);
 
-function getRandomValues(array) {
-  noteAtBuild("generates random numbers in top-level code: every instance will see the same values");
-  const bytes = new Uint8Array(array.buffer, array.byteOffset, array.byteLength);
-  for (let at = 0; at < bytes.length; ) {
-    const some = getRandomBytes(bytes.length - at);
-    bytes.set(some, at);
-    at += some.length;
+export class Crypto {
+  constructor() {
+    throw new TypeError("Illegal constructor");
   }
-  return array;
-}
 
-function randomUUID() {
-  const bytes = getRandomValues(new Uint8Array(16));
-  // Version 4 of the variant that RFC 9562 describes.
-  bytes[6] = (bytes[6] & 0x0f) | 0x40;
-  bytes[8] = (bytes[8] & 0x3f) | 0x80;
-  return [[0, 4], [4, 6], [6, 8], [8, 10], [10, 16]].map(([from, to]) => hex(bytes.subarray(from, to))).join("-");
-}
+  /**
+   * @template {ArrayBufferView} T
+   * @param {T} array
+   */
+  getRandomValues(array) {
+    if (!ArrayBuffer.isView(array)) throw new TypeError("getRandomValues expects a typed array");
+    const type = Reflect.get(TYPED_ARRAY_PROTOTYPE, Symbol.toStringTag, array);
+    if (type === undefined || type.startsWith("Float")) throw new DOMException("getRandomValues expects an array of integers", "TypeMismatchError");
+    if (array.byteLength > RANDOM_BYTES_MAX) throw new DOMException(`getRandomValues fills at most ${RANDOM_BYTES_MAX} bytes`, "QuotaExceededError");
+    fillRandom(new Uint8Array(array.buffer, array.byteOffset, array.byteLength));
+    return array;
+  }
 
-export const crypto = {
-  getRandomValues,
-  randomUUID,
-  get subtle() {
-    throw new Error("crypto.subtle is not available: use a pure JavaScript package, such as @noble/hashes");
-  },
-};
+  randomUUID() {
+    const bytes = fillRandom(new Uint8Array(16));
+    // The version and variant of RFC 9562.
+    bytes[6] = ((bytes[6] ?? 0) & 0x0f) | 0x40;
+    bytes[8] = ((bytes[8] ?? 0) & 0x3f) | 0x80;
+    const digits = Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+    return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+  }
+}
+defineInterface(Crypto, "Crypto");
+
+/** @type {Crypto} */
+export const crypto = Object.create(Crypto.prototype);

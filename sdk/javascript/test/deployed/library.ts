@@ -29,5 +29,5 @@ export const handler = methods({
     return json([berlin, date.toLocaleString(), date.getHours(), String(date), new Date(2031, 0, 1).toISOString()]);
   },
   clock: () => json(performance.now() >= 0 && Math.abs(performance.timeOrigin + performance.now() - machineNow()) < 1000),
-  absent: (request) => json([typeof Buffer, typeof Intl.Segmenter, refusal(() => (1).toLocaleString(request.text())), refusal(() => crypto.subtle)]),
+  absent: (request) => json([typeof Buffer, typeof Intl.Segmenter, refusal(() => (1).toLocaleString(request.text()))]),
 });
