@@ -32,7 +32,7 @@ const COMMON = [
   "wasi:random/random@0.3.0",
 ];
 /** Matches code that can create a promise. A shard handler without any keeps the synchronous export, which is smaller and faster. */
-const ASYNCHRONOUS = /\b(async|await|fromAsync|Promise|queueMicrotask)\b/;
+const ASYNCHRONOUS = /\b(async|fromAsync|Promise|queueMicrotask)\b/;
 /** What of `Intl` a guest has not. It is undefined there, which is how packages find out. */
 const INTL_ABSENT = /\bIntl\.(DisplayNames|DurationFormat|ListFormat|Locale|PluralRules|RelativeTimeFormat|Segmenter|getCanonicalLocales|supportedValuesOf)\b/g;
 

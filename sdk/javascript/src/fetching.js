@@ -8,6 +8,7 @@ import { HOP_BY_HOP } from "./header-pairs.js";
 import { expectCall } from "./starting.js";
 import { Body } from "./web/body.js";
 import { decompressor } from "./web/compression.js";
+import { responseOfDataUrl } from "./web/data-url.js";
 import { headersOfPairs, pairsOfHeaders } from "./web/headers.js";
 import { Request } from "./web/request.js";
 import { BODILESS, REDIRECTS, Response, asFetched } from "./web/response.js";
@@ -32,6 +33,8 @@ async function fetched(call, input, init, stack) {
   const request = new Request(input, init);
   const { headers, signal } = request;
   if (request.integrity !== "") throw new TypeError("fetch does not support the option `integrity`");
+  signal.throwIfAborted();
+  if (request.url.startsWith("data:")) return asFetched(responseOfDataUrl(request.url), request.url, false);
   for (const [name, value] of DEFAULT_HEADERS) if (!headers.has(name)) headers.set(name, value);
   for (const name of HOP_BY_HOP) headers.delete(name);
   let [method, url, content] = [request.method, addressOf(request.url), request[TAKE_CONTENT]()];

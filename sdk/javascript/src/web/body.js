@@ -4,7 +4,7 @@ import { TAKE_CONTENT, readAll, sourceOf } from "../chunks.js";
 import { encode } from "../utf8.js";
 import { Blob, bytesOfBlob } from "./blob.js";
 import { byteStream } from "./byte-stream.js";
-import { decodeText } from "./decode-text.js";
+import { decodeLossy, decodeText } from "./decode-text.js";
 import { FormData } from "./form.js";
 import { decodeMultipart, encodeMultipart } from "./multipart.js";
 import { ReadableStream } from "./streams.js";
@@ -168,6 +168,6 @@ function formOf(bytes, type) {
   if (essence !== URL_ENCODED) throw new TypeError(`formData() requires multipart/form-data or ${URL_ENCODED}, got ${type || "no content type"}`);
   const form = new FormData();
   // The ampersand keeps a leading question mark from being dropped.
-  for (const [name, value] of new URLSearchParams(`&${decodeText(bytes)}`)) form.append(name, value);
+  for (const [name, value] of new URLSearchParams(`&${decodeLossy(bytes)}`)) form.append(name, value);
   return form;
 }

@@ -4,11 +4,21 @@ import { decode } from "../utf8.js";
 import { TextDecoder } from "./text.js";
 
 /**
- * Decodes UTF-8 without a leading byte order mark. Invalid bytes become U+FFFD.
+ * Decodes UTF-8. Invalid bytes become U+FFFD.
+ *
+ * @param {Uint8Array} bytes
+ */
+export function decodeLossy(bytes) {
+  // `decode` is faster, but accepts only valid input.
+  return decode(bytes) ?? new TextDecoder("utf-8", { ignoreBOM: true }).decode(/** @type {Uint8Array<ArrayBuffer>} */ (bytes));
+}
+
+/**
+ * The same without a leading byte order mark.
  *
  * @param {Uint8Array} bytes
  */
 export function decodeText(bytes) {
-  // `decode` is faster, but accepts only valid input.
-  return decode(bytes)?.replace(/^\ufeff/, "") ?? new TextDecoder().decode(/** @type {Uint8Array<ArrayBuffer>} */ (bytes));
+  const text = decodeLossy(bytes);
+  return text.startsWith("\ufeff") ? text.slice(1) : text;
 }

@@ -3,7 +3,7 @@
 import { concatenated } from "../chunks.js";
 import { encode } from "../utf8.js";
 import { File, bytesOfBlob } from "./blob.js";
-import { decodeText } from "./decode-text.js";
+import { decodeLossy } from "./decode-text.js";
 import { FormData, entriesOf } from "./form.js";
 
 const CRLF = /* @__PURE__ */ encode("\r\n");
@@ -59,12 +59,12 @@ export function decodeMultipart(body, contentType) {
 function appendPart(form, part) {
   const headEnd = find(part, BLANK_LINE, 0);
   if (headEnd < 0) throw malformed("a part has no blank line after its headers");
-  const [head, content] = [decodeText(part.subarray(0, headEnd)), part.subarray(headEnd + BLANK_LINE.length)];
+  const [head, content] = [decodeLossy(part.subarray(0, headEnd)), part.subarray(headEnd + BLANK_LINE.length)];
   const parameters = parametersOf(/^content-disposition:[ \t]*form-data(.*)/im.exec(head)?.[1] ?? "");
   const [name, filename] = ["name", "filename"].map((key) => parameters.get(key)?.replace(/%(0A|0D|22)/gi, decodeURIComponent));
   if (name === undefined) throw malformed("a part has no name");
   const type = /^content-type:(.*)/im.exec(head)?.[1]?.trim() ?? "text/plain";
-  form.append(name, filename === undefined ? decodeText(content) : new File([content], filename, { type }));
+  form.append(name, filename === undefined ? decodeLossy(content) : new File([content], filename, { type }));
 }
 
 /**

@@ -115,7 +115,8 @@ export class Request {
 
 /** @param {unknown} input */
 function urlOf(input) {
-  const url = new URL(`${input}`);
+  const url = URL.parse(`${input}`);
+  if (url === null) throw new TypeError("a request needs a valid absolute URL, such as https://example.com/path");
   if (url.username !== "" || url.password !== "") throw new TypeError("the URL must not contain credentials: use the authorization header");
   return url.href;
 }

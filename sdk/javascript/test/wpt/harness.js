@@ -13,6 +13,22 @@ export const GLOBALS = [
   () => [crypto.subtle],
 ];
 
+const BASE = "http://web-platform.test/";
+
+/** As much as the tests of `Blob` need to read one. */
+class FileReader extends EventTarget {
+  async #finish(reading) {
+    this.result = await reading;
+    for (const type of ["load", "loadend"]) {
+      this[`on${type}`]?.({ target: this });
+      this.dispatchEvent(new Event(type));
+    }
+  }
+
+  readAsText = (blob) => void this.#finish(blob.text());
+  readAsArrayBuffer = (blob) => void this.#finish(blob.arrayBuffer());
+}
+
 /** Each call gets `{ harness, scripts, resources, title, timeout }`, and returns one result for each subtest. */
 export const handler = serve(async (request) => {
   const { harness, scripts, resources, title, timeout } = request.json();
@@ -20,7 +36,10 @@ export const handler = serve(async (request) => {
   Object.assign(globalThis, {
     GLOBAL: { isWindow: () => false, isWorker: () => false, isShadowRealm: () => false },
     META_TITLE: title,
-    location: new URL("http://web-platform.test/"),
+    location: new URL(BASE),
+    // The tests assume a base URL, and a server has none.
+    Request: new Proxy(Request, { construct: (Class, [input, ...rest]) => new Class(typeof input === "string" ? new URL(input, BASE) : input, ...rest) }),
+    FileReader,
     // Test data is fetched by a relative URL.
     fetch: async (input, init) => (Object.hasOwn(resources, input) ? new Response(resources[input]) : send(input, init)),
   });

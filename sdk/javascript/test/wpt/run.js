@@ -12,10 +12,10 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 const AREAS = ["url", "encoding", "streams", "fetch/api/headers", "fetch/api/request", "fetch/api/response", "fetch/api/body", "xhr/formdata", "FileAPI/blob", "FileAPI/file"];
-/** Files that test proposals, or that need the IDL parser or a browser's garbage collector. */
-const SKIPPED = /tentative|owning-type|idlharness|garbage-collection/;
+/** Files that test proposals, or that need the IDL parser or a browser's garbage collector or frames. */
+const SKIPPED = /tentative|owning-type|idlharness|garbage-collection|blob-realm/;
 /** Matches files that need the server of the web-platform-tests. */
-const NEEDS_SERVER = /\.py\b|\.asis\b|get_host_info|XMLHttpRequest|RESOURCES_DIR \+/;
+const NEEDS_SERVER = /\.py\b|\.asis\b|get_host_info|XMLHttpRequest|RESOURCES_DIR \+|request-cache\.js|send-file-formdata-helper|decoding-helpers|BLOCKED_PORTS/;
 /** Milliseconds after which the unfinished subtests of a file count as failed. */
 const FILE_TIMEOUT_MS = 60_000;
 const WORKLOAD = "wpt";
@@ -53,10 +53,11 @@ async function run(file) {
   const included = Array.from(source.matchAll(/^\/\/ META: script=(.*)/gm), ([, path]) => locate(path.trim()));
   const missing = included.find((path) => !existsSync(path));
   if (missing) return { results: [], error: `${missing} is missing` };
-  const data = Array.from(source.matchAll(/["']([\w./-]+\.(?:json|txt))["']/g), ([, path]) => path).filter((path) => existsSync(locate(path)));
+  const scripts = [...included.map(read), source];
+  const data = Array.from(scripts.join("").matchAll(/["']([\w./-]+\.(?:json|txt))["']/g), ([, path]) => path).filter((path) => existsSync(locate(path)));
   const body = JSON.stringify({
     harness: read(join(root, "resources/testharness.js")),
-    scripts: [...included.map(read), source],
+    scripts,
     resources: Object.fromEntries(data.map((path) => [path, read(locate(path))])),
     title: relative(root, file),
     timeout: FILE_TIMEOUT_MS,
