@@ -120,7 +120,7 @@ function generated({ entry, globals, isAsync, isHttp }) {
   const main = [
     isAsync ? 'import "./promises.js";' : "",
     ...globals.map((_, index) => `import "${GENERATED}:${index}";`),
-    `import { handler } from "./entry/${entry}.js";`,
+    `import { handler } from "./entry/${entry === "deferred" && isAsync ? "deferred-async" : entry}.js";`,
     isAsync && !isHttp ? 'import { asynchronous } from "./entry/asynchronous.js"; export const asyncHandler = asynchronous(handler);' : "export { handler };",
   ];
   const defining = ({ path, names }) => `import { ${names} } from "./${path}";

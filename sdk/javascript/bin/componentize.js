@@ -19,7 +19,7 @@ import { FOUND } from "../src/starting.js";
 import { SDK, survey } from "./bundle.js";
 
 const USAGE = "usage: shardloom-componentize HANDLER --out FILE [--wit DIR] [--minify]";
-const DEFERRED = "top-level code reads settings, so it will run each time an instance starts instead of once at build time";
+const DEFERRED = "top-level code reads settings or computes with crypto.subtle, so it will run each time an instance starts instead of once at build time";
 
 /** Writes the world of a component that has these imports into a directory, with the interfaces that it is made of; returns the directory. */
 async function world({ imports, exported }, wit, directory) {
@@ -105,7 +105,6 @@ async function main() {
 main().catch((error) => {
   // What QuickJS says before the error's own words tells nothing.
   const words = error.message.replace(/^.*Failed to finish JavaScript module evaluation: /, "");
-  const advice = words.includes("top-level await") ? "\nIf you use top-level `await`, read settings only inside functions." : "";
-  console.error(`shardloom-componentize: ${words}${advice}`);
+  console.error(`shardloom-componentize: ${words}`);
   process.exitCode = 1;
 });
