@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
+import { createCipheriv, pbkdf2Sync } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer } from "node:net";
@@ -116,4 +117,27 @@ test("a request without a whole response fails with its cause", async () => {
   assert.match(await sent(["/?secret"], {}, refused), new RegExp(`^502 the request to http://${refused} failed .*--grant http:${refused},`));
   assert.match(await sent(["/broken"]), /^502 the request to .* failed \(HTTP-/);
   assert.equal(await sent(["/silent"], { timeout: 200 }), "504 too late");
+});
+
+test("crypto.subtle works in top-level code and in calls, within the CPU limit", async () => {
+  await deploy("crypto", "--config", "PASSWORD=secret");
+  const call = (method, body) => fetch(`${node}/v1/call/crypto/key?method=${method}`, { method: "POST", body });
+
+  assert.match(await (await call("endless")).text(), /deadline_ms/);
+  assert.equal(await (await call("invalid")).text(), "OperationError: PBKDF2 needs at least one iteration");
+
+  const cipher = createCipheriv("aes-256-gcm", pbkdf2Sync("secret", "salt", 20_000, 32, "sha256"), Buffer.alloc(12));
+  assert.deepEqual(await (await call("encrypt", "text")).json(), [...cipher.update("text"), ...cipher.final(), ...cipher.getAuthTag()]);
+
+  const algorithms = [
+    { name: "RSA-PSS", hash: "SHA-256", modulusLength: 1024, saltLength: 32 },
+    { name: "ECDSA", hash: "SHA-384", namedCurve: "P-384" },
+    { name: "Ed25519" },
+  ];
+  for (const algorithm of algorithms) {
+    const { jwk, signature } = await (await call("sign", JSON.stringify(algorithm))).json();
+    // Versions of Node.js differ in the `alg` of Ed25519 keys.
+    const key = await crypto.subtle.importKey("jwk", { ...jwk, alg: undefined }, algorithm, false, ["verify"]);
+    assert.ok(await crypto.subtle.verify(algorithm, key, Uint8Array.from(signature), Buffer.from("text")), algorithm.name);
+  }
 });

@@ -140,3 +140,23 @@ test("what would be wrong on a cluster is said by the build, with its line", { s
     await rm(project, { recursive: true, force: true });
   }
 });
+
+test("only handlers that use crypto.subtle import it, and importing a key needs no host", { skip }, async () => {
+  const project = await mkdtemp(join(tmpdir(), "shardloom-"));
+  try {
+    const importing = 'const key = await crypto.subtle.importKey("raw", new Uint8Array(16), "AES-GCM", false, ["encrypt"]);';
+    const generating = 'const key = await crypto.subtle.generateKey({ name: "AES-GCM", length: 128 }, false, ["encrypt"]);';
+    const cases = [
+      ["const key = () => crypto.randomUUID();", false, /^$/],
+      [importing, true, /^$/],
+      [generating, true, /^note: top-level code .* will run each time an instance starts/],
+    ];
+    for (const [source, importsCrypto, notes] of cases) {
+      await put(join(project, "handler.js"), `import { serve } from "@shardloom/guest";\n${source}\nexport default serve(() => String(key));\n`);
+      assert.match(await build(project), notes, source);
+      assert.equal((await readFile(join(project, "out.wasm"))).includes("shardloom:shard/crypto@"), importsCrypto, source);
+    }
+  } finally {
+    await rm(project, { recursive: true, force: true });
+  }
+});
