@@ -1,0 +1,3 @@
+// `node:fs`. A component has no files. Packages often probe for an optional one when they load.
+
+export const existsSync = () => false;

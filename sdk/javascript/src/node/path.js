@@ -1,0 +1,5 @@
+// `node:path`, with POSIX rules.
+
+/// <reference path="./polyfills.d.ts" />
+
+export { default } from "path-browserify";

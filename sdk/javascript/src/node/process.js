@@ -1,0 +1,58 @@
+// `node:process` and the global `process`.
+
+import { "process.env" as env } from "../web/env.js";
+import EventEmitter from "./events.js";
+import { arch, platform } from "./os.js";
+
+/**
+ * Returns an output stream that writes to the workload's log.
+ *
+ * @param {number} fd
+ * @param {(line: string) => void} log
+ */
+function logStream(fd, log) {
+  return Object.assign(new EventEmitter(), {
+    fd,
+    isTTY: false,
+    writable: true,
+    /** @type {(chunk: string | Uint8Array, ...rest: unknown[]) => boolean} */
+    write(chunk, ...rest) {
+      log((typeof chunk === "string" ? chunk : new TextDecoder().decode(chunk)).replace(/\n$/, ""));
+      const callback = rest.at(-1);
+      if (typeof callback === "function") queueMicrotask(() => callback());
+      return true;
+    },
+  });
+}
+
+const nanoseconds = () => BigInt(Math.round(performance.now() * 1e6));
+
+/** @param {[number, number]} [since] */
+function hrtime([seconds, nanos] = [0, 0]) {
+  const elapsed = nanoseconds() - BigInt(seconds) * 1_000_000_000n - BigInt(nanos);
+  return [Number(elapsed / 1_000_000_000n), Number(elapsed % 1_000_000_000n)];
+}
+
+export default /* @__PURE__ */ (() =>
+  Object.assign(new EventEmitter(), {
+    env,
+    title: "shardloom",
+    arch: arch(),
+    platform: platform(),
+    pid: 1,
+    argv: [],
+    execArgv: [],
+    // Packages compare `version` to select API features. They test `versions.node` to find out whether they
+    // can use files, sockets and native add-ons, so it must be undefined.
+    version: "v22.0.0",
+    versions: {},
+    stdout: logStream(1, (line) => console.log(line)),
+    stderr: logStream(2, (line) => console.error(line)),
+    cwd: () => "/",
+    uptime: () => performance.now() / 1000,
+    hrtime: Object.assign(hrtime, { bigint: nanoseconds }),
+    /** @type {(callback: (...args: unknown[]) => void, ...args: unknown[]) => void} */
+    nextTick: (callback, ...args) => queueMicrotask(() => callback(...args)),
+    /** @type {(warning: string | Error) => void} */
+    emitWarning: (warning) => console.warn(String(warning)),
+  }))();

@@ -1,0 +1,3 @@
+// `node:tty`. A component has no terminal.
+
+export const isatty = () => false;

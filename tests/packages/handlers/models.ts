@@ -1,0 +1,36 @@
+// Streams a model's answer to the object's subscribers, with `openai` or with `ai`.
+
+import { createOpenAI } from "@ai-sdk/openai";
+import { config, json, methods, reply, state } from "@shardloom/guest";
+import * as feed from "@shardloom/guest/feed";
+import { streamText } from "ai";
+import OpenAI from "openai";
+
+const settings = () => ({ apiKey: "test-key", baseURL: `${config("MODEL_URL")}/v1` });
+
+export const handler = methods({
+  view: () => reply(state.getText("answer") ?? "", { "shardloom-feed": "*" }),
+
+  async openai(request) {
+    const messages = [{ role: "user" as const, content: String(request.json()) }];
+    let answer = "";
+    for await (const chunk of await new OpenAI(settings()).chat.completions.create({ model: "mock", messages, stream: true })) {
+      const token = chunk.choices[0]?.delta.content;
+      if (token) feed.hint("token", token);
+      answer += token ?? "";
+    }
+    return commit(answer);
+  },
+
+  async ai(request) {
+    const result = streamText({ model: createOpenAI(settings()).chat("mock"), prompt: String(request.json()) });
+    for await (const token of result.textStream) feed.hint("token", token);
+    return commit(await result.text);
+  },
+});
+
+function commit(answer: string) {
+  state.set("answer", answer);
+  feed.publish("done", answer);
+  return json(answer);
+}

@@ -1,0 +1,76 @@
+// Builds handlers with the SDK and deploys them to a real node.
+
+import { execFile } from "node:child_process";
+import { mkdtempSync, rmSync, statSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { promisify } from "node:util";
+
+import { Nodes } from "../page/nodes.js";
+
+export const SDK = resolve(import.meta.dirname, "../../sdk/javascript");
+
+export class TestNode {
+  #directory = mkdtempSync(join(tmpdir(), "shardloom-packages-"));
+
+  /** @param {Nodes} cluster */
+  constructor(cluster) {
+    this.cluster = cluster;
+  }
+
+  /** Starts a single node whose workloads may be granted access to loopback addresses. */
+  static async start() {
+    return new TestNode(await Nodes.start(1, ["--set", "http.loopback_grants=true"]));
+  }
+
+  /**
+   * Builds a handler. Returns the component's path and size, and the build's notes.
+   *
+   * @param {string} name
+   * @param {string} source relative to this directory
+   */
+  async build(name, source, sdk = SDK) {
+    const path = join(this.#directory, `${name}.wasm`);
+    const script = join(sdk, "bin/componentize.js");
+    const { stderr } = await promisify(execFile)(process.execPath, [script, source, "--out", path], { cwd: import.meta.dirname });
+    return { path, bytes: statSync(path).size, notes: stderr };
+  }
+
+  /**
+   * @param {string} name
+   * @param {string} source relative to this directory
+   * @param {string[]} flags of `shardloom deploy`
+   */
+  async deploy(name, source, ...flags) {
+    const component = await this.build(name, source);
+    await this.cluster.command("deploy", component.path, ...flags);
+    return component;
+  }
+
+  /** @param {string} path */
+  url(path) {
+    return this.cluster.url(0, path);
+  }
+
+  /**
+   * Calls a shard handler with a JSON body, and returns its JSON reply.
+   *
+   * @param {string} workload
+   * @param {string} key
+   * @param {string} method
+   * @param {unknown} [body]
+   */
+  async call(workload, key, method, body = null) {
+    const url = this.url(`/v1/call/${workload}/${key}?method=${method}`);
+    const response = await fetch(url, { method: "POST", body: JSON.stringify(body) });
+    const text = await response.text();
+    if (response.ok) return JSON.parse(text);
+    const logs = await this.cluster.command("logs", workload);
+    throw new Error(`${method}: ${response.status} ${text}\n${logs.slice(-2_000)}`);
+  }
+
+  async stop() {
+    await this.cluster.end();
+    rmSync(this.#directory, { recursive: true, force: true });
+  }
+}
