@@ -11,6 +11,7 @@ import { MARKS, globalsUsedBy, modulesFor } from "./globals.js";
 import { instrument } from "./instrument.js";
 import { interfaces } from "./interfaces.js";
 import { Named, namedBy, usedBy } from "./intl/named.js";
+import { NODE_POLYFILLS, PACKAGE_OPTIONS, nodeModules } from "./node-modules.js";
 import { GENERATED, placesOf } from "./places.js";
 import { POLYFILLS, withoutNativeEncodings } from "./polyfills.js";
 
@@ -75,7 +76,7 @@ export async function survey(handler, minify) {
   const isAsync = isHttp || plain.imports.includes(CLOCK) || ASYNCHRONOUS.test(code);
   const exported = isHttp ? "wasi:http/handler@0.3.0" : `shardloom:shard/${isAsync ? "async-handler" : "handler"}@0.1.0`;
   const [named, notes] = [new Named(), new Set()];
-  for (const path of plain.used.filter((path) => !path.startsWith(join(SDK, "src", sep)) && !POLYFILLS.test(path))) {
+  for (const path of plain.used.filter((path) => !path.startsWith(join(SDK, "src", sep)) && !POLYFILLS.test(path) && !NODE_POLYFILLS.test(path))) {
     const [text, isOwn] = [readFileSync(path, "utf8"), !path.includes(`${sep}node_modules${sep}`)];
     named.add(isOwn ? namedBy(text) : usedBy(text));
     for (const [name] of isOwn ? text.matchAll(INTL_ABSENT) : []) notes.add(`components do not support ${name}: install a polyfill, such as one from FormatJS`);
@@ -151,12 +152,9 @@ async function bundleWith({ project, minify = false, define, plugins }) {
     metafile: true,
     logLevel: "silent",
     inject: [join(SDK, "src/web/env.js")],
-    define: {
-      ...define,
-      // Packages choose by it which of their files are bundled.
-      "process.env.NODE_ENV": '"production"',
-    },
-    plugins: [...plugins, withoutNativeEncodings],
+    ...PACKAGE_OPTIONS,
+    define: { ...define, ...PACKAGE_OPTIONS.define },
+    plugins: [...plugins, nodeModules(), withoutNativeEncodings],
   });
   const outputs = Object.values(metafile.outputs);
   const used = outputs.flatMap((output) => Object.entries(output.inputs)).filter(([, { bytesInOutput }]) => bytesInOutput > 0);

@@ -5,6 +5,7 @@
  * @property {string} path Relative to `src`. The module exports each global under its name.
  * @property {string[]} names
  * @property {string[]} [needs] Globals that the module's polyfill looks up.
+ * @property {boolean} [ofNode] The test kit leaves Node.js's own on the global object, because it needs them itself.
  */
 
 /**
@@ -56,6 +57,10 @@ export const GLOBALS = [
   { path: "fetching.js", names: ["fetch"] },
   { path: "web/crypto.js", names: ["Crypto", "crypto"] },
   { path: "web/subtle-crypto.js", names: ["CryptoKey", "SubtleCrypto"], needs: ["crypto"] },
+  { path: "node/global.js", names: ["global"], ofNode: true },
+  { path: "node/buffer.js", names: ["Buffer"], ofNode: true },
+  { path: "node/process.js", names: ["process"], ofNode: true },
+  { path: "node/timers.js", names: ["clearImmediate", "setImmediate"], ofNode: true },
 ];
 
 const NAMES = GLOBALS.flatMap(({ names }) => names);

@@ -40,9 +40,10 @@ export const NODE_POLYFILLS =
  *
  * @satisfies {import("esbuild").BuildOptions}
  */
-export const PACKAGE_RESOLUTION = {
+export const PACKAGE_OPTIONS = {
   platform: "browser",
   conditions: ["worker", "module"],
+  define: { "process.env.NODE_ENV": '"production"', "process.env.NODE_DEBUG": "undefined" },
 };
 
 /**

@@ -3,6 +3,7 @@
 /**
  * @typedef {object} Frame
  * @property {import("./call.js").Call} [call] Undefined in top-level code, and in a synchronous component.
+ * @property {ReadonlyMap<object, unknown> | undefined} [stores] The store of each `AsyncLocalStorage`.
  */
 
 /**

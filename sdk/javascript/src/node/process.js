@@ -33,7 +33,7 @@ function hrtime([seconds, nanos] = [0, 0]) {
   return [Number(elapsed / 1_000_000_000n), Number(elapsed % 1_000_000_000n)];
 }
 
-export default /* @__PURE__ */ (() =>
+export const process = /* @__PURE__ */ (() =>
   Object.assign(new EventEmitter(), {
     env,
     title: "shardloom",
@@ -56,3 +56,5 @@ export default /* @__PURE__ */ (() =>
     /** @type {(warning: string | Error) => void} */
     emitWarning: (warning) => console.warn(String(warning)),
   }))();
+
+export default process;

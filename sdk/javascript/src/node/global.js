@@ -1,0 +1,3 @@
+// Node.js's name for the global object.
+
+export const global = globalThis;
