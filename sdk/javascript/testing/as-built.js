@@ -5,20 +5,25 @@
 import { existsSync, readFileSync } from "node:fs";
 import { builtinModules } from "node:module";
 import { relative, sep } from "node:path";
-import { fileURLToPath } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { GLOBALS } from "../bin/globals.js";
 import { namedBy, usedBy } from "../bin/intl/named.js";
 import { POLYFILLS } from "../bin/polyfills.js";
+import { MENTIONS_NODE_GLOBAL, NODE_GLOBALS, NODE_GLOBAL_NAMES, bundledSource, resolveBundled } from "./packages.js";
 
 const here = (path) => new URL(path, import.meta.url).href;
 const OF_SDK = ["../bin/", "../src/", "./"].map(here);
 /** Tests and what stands beside them, by their names. */
 const TEST_FILE = /(^|\/)(tests?\/[^/]*$|test[.-][^/]*$)|[._-](test|spec)\.[^/]*$/;
+const importing = (specifiers) => new RegExp(`(from|import)\\s*\\(?["'](${specifiers})["']`);
 /** What no module of a handler imports. */
-const TEST_IMPORT = new RegExp(`(from|import)\\s*\\(?["'](node:.*?|@shardloom/guest/testing|${builtinModules.join("|")})["']`);
+const TEST_IMPORT = importing("node:test|@shardloom/guest/testing");
+/** Both handlers and the helpers of tests import these. */
+const NODE_IMPORT = importing(`node:.*?|${builtinModules.join("|")}`);
 /** Globals of Node.js that a guest has not. */
-const OF_NODE = ["BroadcastChannel", "Buffer", "WebAssembly", "WebSocket", "global", "process"];
+const OF_NODE = ["BroadcastChannel", "WebAssembly", "WebSocket"];
+const NODE_DEFINED = Object.fromEntries(NODE_GLOBAL_NAMES.flatMap((name) => ["", "globalThis.", "global."].map((object) => [object + name, `__shardloomNode.${name}`])));
 const DEFINED = {
   // `typeof` finds them undefined, and any other use is an error that says why.
   ...Object.fromEntries(OF_NODE.map((name) => [name, `${name}_which_a_guest_has_not`])),
@@ -26,8 +31,8 @@ const DEFINED = {
   "process.env": "__shardloomEnv",
   "process.env.NODE_ENV": '"production"',
 };
-const MENTIONS = new RegExp(`\\b(Intl|${OF_NODE.join("|")})\\b`);
-const WEB = GLOBALS.flatMap(({ names }) => names).filter((name) => name !== "console" && name !== "self");
+const MENTIONS = new RegExp(`\\b(Intl|process|${OF_NODE.join("|")})\\b`);
+const WEB = GLOBALS.filter(({ ofNode }) => !ofNode).flatMap(({ names }) => names).filter((name) => name !== "console" && name !== "self");
 const WEB_DEFINED = Object.fromEntries(WEB.flatMap((name) => [name, `globalThis.${name}`].map((key) => [key, `__shardloomWeb.${name}`])));
 const MENTIONS_WEB = new RegExp(`\\b(${WEB.join("|")})\\b`);
 const IMPORTS_HOST = /["'](@shardloom\/guest|wasi:|shardloom:)/;
@@ -36,9 +41,20 @@ const IMPORTS_HOST = /["'](@shardloom\/guest|wasi:|shardloom:)/;
 const ofGuest = new Set();
 
 export async function resolveAsBuilt(specifier, context, next) {
-  const resolved = await resolveFile(specifier, context, next);
+  const parent = context.parentURL ?? "";
+  const isOfProject = parent.startsWith("file:") && !parent.includes("/node_modules/") && !OF_SDK.some((part) => parent.startsWith(part));
+  let url = isOfProject ? await resolveBundled(specifier, fileURLToPath(parent), isHandlerCode) : undefined;
+  if (bundledSource(parent) !== undefined && /^(\.|file:)/.test(specifier)) url = new URL(specifier, parent).href;
+  const resolved = url === undefined ? await resolveFile(specifier, context, next) : { url, shortCircuit: true };
   if (ofGuest.has(context.parentURL)) ofGuest.add(resolved.url);
   return resolved;
+}
+
+/** Whether a file of the project is part of the handler, and not a test or its helper. */
+function isHandlerCode(path, isImportedByHandler) {
+  const source = textOf(path);
+  if (TEST_FILE.test(relative(".", path).replaceAll(sep, "/")) || TEST_IMPORT.test(source)) return false;
+  return isImportedByHandler || ofGuest.has(pathToFileURL(path).href) || IMPORTS_HOST.test(source) || !NODE_IMPORT.test(source);
 }
 
 async function resolveFile(specifier, context, next) {
@@ -56,17 +72,20 @@ export async function loadAsBuilt(url, context, next) {
   const isPackage = url.includes("/node_modules/");
   if (path.endsWith(".json") && !isPackage) return made(`${naming(namedBy(textOf(path)))}export default JSON.parse(${JSON.stringify(textOf(path))});`);
   const isTyped = /\.m?ts$/.test(path);
-  const loaded = isTyped ? made(textOf(path)) : await next(url, context);
+  const bundled = bundledSource(url);
+  const loaded = bundled !== undefined || isTyped ? made(bundled ?? textOf(path)) : await next(url, context);
   if (loaded.format !== "module") return loaded;
   const source = Buffer.from(loaded.source).toString().replace(/^#!/, "//");
-  const isOwn = !isPackage && !TEST_FILE.test(relative(".", path).replaceAll(sep, "/")) && !TEST_IMPORT.test(source);
-  const isChanged = isOwn && MENTIONS.test(source);
-  if (isOwn) ofGuest.add(url);
+  const isOwn = !isPackage && isHandlerCode(path, false);
+  const usesNode = isOwn && MENTIONS_NODE_GLOBAL.test(textOf(path));
+  const isChanged = usesNode || (isOwn && MENTIONS.test(source));
+  if (isOwn || bundled !== undefined) ofGuest.add(url);
   const usesWeb = (isOwn || (isPackage && ofGuest.has(url))) && MENTIONS_WEB.test(source);
   let banner = naming(isOwn ? namedBy(source) : usedBy(source));
   // Top-level code may use the host before the test has imported it.
   if (isChanged || usesWeb || (ofGuest.has(url) && IMPORTS_HOST.test(source))) banner += `import "${here("./world.js")}";`;
   if (usesWeb) banner += `import { web as __shardloomWeb } from "${here("./guest.js")}";`;
+  if (usesNode) banner += `import * as __shardloomNode from "${NODE_GLOBALS}";`;
   if (isChanged) banner += `import { "process.env" as __shardloomEnv } from "${here("../src/web/env.js")}";`;
   if (!isTyped && !isChanged && !usesWeb) return made(banner + source);
   const { transform } = await import("esbuild");
@@ -78,7 +97,7 @@ export async function loadAsBuilt(url, context, next) {
     sourcefile: url,
     sourcemap: "inline",
     banner,
-    define: { ...(isChanged && DEFINED), ...(usesWeb && WEB_DEFINED) },
+    define: { ...(isChanged && DEFINED), ...(usesNode && NODE_DEFINED), ...(usesWeb && WEB_DEFINED) },
   });
   return made(code);
 }

@@ -32,6 +32,20 @@ promiseHooks.createHook({
   after: () => void (context.current = suspended.pop() ?? outside),
 });
 
+const enqueue = queueMicrotask;
+function queueInContext(callback) {
+  if (typeof callback !== "function") throw new TypeError("queueMicrotask expects a function");
+  const frame = context.current;
+  enqueue(() => {
+    context.current = frame;
+    try {
+      callback();
+    } finally {
+      context.current = outside;
+    }
+  });
+}
+
 /** A method of dates without the name of the zone behind its text, which QuickJS leaves out. */
 function withoutZone(name) {
   const own = Date.prototype[name];
@@ -50,7 +64,7 @@ function dateAt(now) {
 
 /** Installs the guest's globals, with clocks that start at `start` and follow `clock`. Returns a function that undoes it. */
 export function asGuest(start, clock) {
-  const values = { ...GUEST, Date: dateAt(() => start + Math.floor(clock.elapsed)) };
+  const values = { ...GUEST, queueMicrotask: queueInContext, Date: dateAt(() => start + Math.floor(clock.elapsed)) };
   const monotonicStart = machinePerformance.now();
   const shown = [
     ...Object.entries(values).map(([name, value]) => [globalThis, name, value]),

@@ -40,7 +40,7 @@ export async function resolve(specifier, context, next) {
 
 export async function load(url, context, next) {
   if (url === ALL_GLOBALS) {
-    const lines = GLOBALS.map(({ path, names }) => `export { ${names} } from "${new URL(`../src/${path}`, import.meta.url)}";`);
+    const lines = GLOBALS.filter(({ ofNode }) => !ofNode).map(({ path, names }) => `export { ${names} } from "${new URL(`../src/${path}`, import.meta.url)}";`);
     return { format: "module", source: lines.join("\n"), shortCircuit: true };
   }
   if (!Object.hasOwn(NAMES, url)) return loadAsBuilt(url, context, next);

@@ -22,7 +22,7 @@ const CURVES = [
   { name: "P-521", id: "p521", size: 66, alg: "ES512", oid: encode(Tag.OID, [0x2b, 0x81, 0x04, 0, 35]) },
 ];
 /** id-ecPublicKey (1.2.840.10045.2.1). */
-const KEY_OID = encode(Tag.OID, [0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1]);
+export const KEY_OID = encode(Tag.OID, [0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1]);
 /** The first byte of an uncompressed point. */
 const UNCOMPRESSED = 4;
 

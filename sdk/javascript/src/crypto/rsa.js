@@ -12,7 +12,7 @@ import { optional, required, toBytes, toUint32 } from "./idl.js";
 import { decodeMember, encodeMember, expectAlg, expectMember } from "./jwk.js";
 
 /** The `AlgorithmIdentifier` of rsaEncryption (1.2.840.113549.1.1.1). */
-const IDENTIFIER = concat(encode(Tag.OID, [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 1]), encode(Tag.NULL));
+export const IDENTIFIER = concat(encode(Tag.OID, [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 1]), encode(Tag.NULL));
 
 /** @type {JwkText[]} */
 const PRIVATE_FIELDS = ["n", "e", "d", "p", "q", "dp", "dq", "qi"];
