@@ -56,9 +56,23 @@ function toContainer(label, der) {
   }
 }
 
+/**
+ * A key in Node.js is not bound to an algorithm.
+ *
+ * @param {Jwk} jwk
+ */
+function withoutAlg(jwk) {
+  const copy = { ...jwk };
+  delete copy.alg;
+  return copy;
+}
+
+/** @param {Algorithm} algorithm One of `KEY_TYPES`, which can all import and export keys. */
+const operationsOf = (algorithm) => /** @type {Required<Algorithm>} */ (algorithm);
+
 /** @type {(input: KeyInput, wanted: "public" | "private") => KeyData} */
 function toKeyData({ key, format, type = "", encoding }, wanted) {
-  if (format === "jwk") return { format, jwk: /** @type {Jwk} */ ({ .../** @type {object} */ (key), alg: undefined }) };
+  if (format === "jwk") return { format, jwk: withoutAlg(/** @type {Jwk} */ (key)) };
   const bytes = toBuffer(/** @type {string} */ (key), encoding);
   const labels = { spki: "PUBLIC KEY", pkcs8: "PRIVATE KEY", pkcs1: `RSA ${wanted.toUpperCase()} KEY`, sec1: "EC PRIVATE KEY" };
   if (format === "der") return toContainer(Reflect.get(labels, type) ?? type, new Uint8Array(bytes));
@@ -77,7 +91,7 @@ export function decodeKey(input, wanted) {
   const data = toKeyData(input, wanted);
   for (const [algorithm, parameters] of KEY_TYPES) {
     try {
-      return { ...algorithm.importKey(parameters)(data), algorithm, extractable: true, usages: [] };
+      return { ...operationsOf(algorithm).importKey(parameters)(data), algorithm, extractable: true, usages: [] };
     } catch (error) {
       if (/** @type {Error} */ (error).name !== "DataError") throw error;
     }
@@ -86,11 +100,7 @@ export function decodeKey(input, wanted) {
 }
 
 /** @param {Key} key */
-export function toJwk(key) {
-  const jwk = /** @type {Jwk} */ (key.algorithm.exportKey?.("jwk", key));
-  delete jwk.alg;
-  return jwk;
-}
+export const toJwk = (key) => withoutAlg(/** @type {Jwk} */ (operationsOf(key.algorithm).exportKey("jwk", key)));
 
 /** @param {Key} key */
 export function publicHalf(key) {
@@ -102,7 +112,7 @@ export function publicHalf(key) {
 export function encodeKey(key, format, type) {
   const container = key.type === "public" ? "spki" : "pkcs8";
   if (type !== container) throw unsupportedKey(`a ${key.type} key can be exported only as ${container} or as a JWK`);
-  const der = toBuffer(/** @type {Uint8Array} */ (key.algorithm.exportKey?.(container, key)).slice());
+  const der = toBuffer(/** @type {Uint8Array} */ (operationsOf(key.algorithm).exportKey(container, key)).slice());
   const label = `${key.type.toUpperCase()} KEY`;
   return format === "der" ? der : `-----BEGIN ${label}-----\n${der.toString("base64").replace(/.{1,64}/g, "$&\n")}-----END ${label}-----\n`;
 }
