@@ -15,7 +15,7 @@ use crate::job::{end_step, end_step_if_large};
 use crate::{Error, HashAlgorithm, Job, Result};
 
 /// The supported sizes of a modulus, in bits. Smaller ones have been factored. A private-key operation cannot
-/// be interrupted, and takes about 100 ms at the maximum.
+/// be interrupted, and takes about 200 ms at the maximum.
 pub const MODULUS_BITS: RangeInclusive<u32> = 1024..=8192;
 
 /// The largest modulus whose private-key operations fit into a first step.
