@@ -1,4 +1,5 @@
-//! ECDSA and ECDH on the NIST curves. A private key is a big-endian scalar, and a public key is a SEC 1 point.
+//! ECDSA and ECDH on the NIST curves. A private key is a big-endian scalar, and a public key is a SEC 1
+//! point.
 
 use std::hint::black_box;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,8 +1,8 @@
 //! The cryptographic primitives of `wit/crypto.wit`, which nodes and the test host provide to guests.
 //!
-//! Every argument comes from a guest, so malformed input gives an [`Error`] and never a panic. The crate keeps
-//! no keys, and knows nothing about WebAssembly or an async runtime. Each function returns a [`Job`], which
-//! the caller runs in steps, so that it can schedule, meter and cancel slow operations.
+//! Every argument comes from a guest, so malformed input gives an [`Error`] and never a panic. The crate
+//! keeps no keys, and knows nothing about WebAssembly or an async runtime. Each function returns a [`Job`],
+//! which the caller runs in steps, so that it can schedule, meter and cancel slow operations.
 
 pub mod aes;
 pub mod curve25519;

@@ -1,8 +1,8 @@
 //! `shardloom:shard/crypto`: runs the operations of [`shardloom_crypto`] as part of the current call.
 //!
-//! An operation runs on the guest's own fiber, so its CPU time is charged to the call. Between its steps it is
-//! treated like a CPU-bound guest on a tick: it is checked against the time limits, waits for a time slice,
-//! and moves to the background threads. Cancelling the call drops the operation.
+//! An operation runs on the guest's own fiber, so its CPU time is charged to the call. Between its steps it
+//! is treated like a CPU-bound guest on a tick: it is checked against the time limits, waits for a time
+//! slice, and moves to the background threads. Cancelling the call drops the operation.
 
 use shardloom_crypto::aes::{self, AesMode};
 use shardloom_crypto::ec::{self, NamedCurve};
