@@ -22,7 +22,7 @@ export class Reply {
 
 /** A call without a reply. Its subclasses say what to do about it. */
 export abstract class CallError extends Error {
-  /** One of the API's codes, or `unreachable`, `no-answer` or `bad-answer`, which are of the client. */
+  /** One of the API's codes, or one of the client's own, which the README lists. */
   readonly code: string;
   readonly detail: string;
   readonly executed: Executed;
@@ -61,7 +61,26 @@ export interface CallOptions {
 
 export type AskOptions = Omit<CallOptions, "idempotencyKey">;
 
+/** A bearer token, or a function that returns a fresh one. The function is called before each attempt. */
+export type Token = string | (() => string | Promise<string>);
+
+/** URL parameters. For a shard handler, the names `method` and `key` are reserved. */
+export type Params = Record<string, string> | [string, string][] | URLSearchParams;
+
+/** The standard `WebSocket` constructor, or that of the `ws` package. */
+export type WebSocketConstructor = new (url: string, ...rest: any[]) => any;
+
+export interface ClientOptions {
+  /** Maximum number of attempts per call or query. Default: 8. */
+  triesMax?: number;
+  /** Sent with every request that has no `authorization` header. */
+  token?: Token | undefined;
+  /** Default: the global `WebSocket`, which Node.js has since version 22. */
+  WebSocket?: WebSocketConstructor | undefined;
+}
+
 export interface FollowOptions {
+  params?: Params;
   /** Goes on behind the event with this id, such as the `lastId` of an earlier feed. */
   after?: string | undefined;
   headers?: Record<string, string>;
@@ -73,30 +92,79 @@ export interface FollowOptions {
   onBreak?: (why: CallError) => void;
 }
 
-/** What a feed yields. */
-export type Update =
+/** What a feed yields. The data of a binary event is a `Uint8Array`: include that in `Data` if you publish any. */
+export type Update<Data extends string | Uint8Array = string> =
   /** The answer to the question. It can come at any time, and replaces all that is known. */
   | { readonly kind: "state"; readonly topic: "state"; readonly data: string; readonly id: string }
   /** What a call has published: once, and in order. */
-  | { readonly kind: "event"; readonly topic: string; readonly data: string; readonly id: string }
+  | { readonly kind: "event"; readonly topic: string; readonly data: Data; readonly id: string }
   /** What a call tells while it runs. It may be missing, or come twice. */
-  | { readonly kind: "hint"; readonly topic: string; readonly data: string; readonly id: undefined };
+  | { readonly kind: "hint"; readonly topic: string; readonly data: Data; readonly id: undefined };
 
 /** The state of an object, and what it publishes then. Reading it throws a CallError where it is refused. */
-export class Feed implements AsyncIterableIterator<Update> {
+export class Feed<Data extends string | Uint8Array = string> implements AsyncIterableIterator<Update<Data>> {
   private constructor();
   /** The place behind all that has been yielded. */
   readonly lastId: string | undefined;
   /** Ends the connection, and the loop that reads the feed. Leaving that loop does the same. */
   close(): void;
-  next(): Promise<IteratorResult<Update, undefined>>;
-  return(): Promise<IteratorResult<Update, undefined>>;
+  next(): Promise<IteratorResult<Update<Data>, undefined>>;
+  return(): Promise<IteratorResult<Update<Data>, undefined>>;
+  [Symbol.asyncIterator](): this;
+}
+
+export interface ConnectOptions {
+  params?: Params;
+  /** Requires `ws`. The standard `WebSocket` cannot send headers. */
+  headers?: Record<string, string>;
+  /** Ends the socket immediately. Reading and sending then throw the signal's reason. */
+  signal?: AbortSignal;
+  /** Milliseconds that `send` may wait for a connection or for buffer space, and `close` for the node. Default: 10,000. */
+  timeout?: number;
+  /** Milliseconds without data after which a handshake fails or, with `ws`, a connection is broken. Default: 45,000. */
+  silence?: number;
+  /** The size of the queue of unread messages, and of the queue of unsent messages. Default: 16 MiB each. */
+  bufferBytes?: number;
+  /** Called with the reason before each attempt to reconnect. */
+  onBreak?: (why: CallError) => void;
+}
+
+/** What a socket yields. `connection` numbers the socket's connections, starting at 1. */
+export type SocketUpdate =
+  /** A connection has opened. The opening reply follows, unless the handler omits it. Events may have been missed. */
+  | { readonly kind: "open"; readonly connection: number }
+  /** A text or binary message: the opening reply, the reply to a message, an error or an event. */
+  | { readonly kind: "message"; readonly connection: number; readonly data: string | Uint8Array }
+  /** A connection has ended. Of the `sent` messages that were sent on it, the last ones may not have been processed. */
+  | {
+      readonly kind: "close";
+      readonly connection: number;
+      readonly code: number;
+      readonly reason: string;
+      readonly sent: number;
+    };
+
+/** A WebSocket that reconnects. After a permanent failure, reading and sending throw a CallError. */
+export class Socket implements AsyncIterableIterator<SocketUpdate> {
+  private constructor();
+  /**
+   * Sends a text or binary message once, and resolves to the number of the connection that took it. Waits while
+   * there is no connection or its buffer is full. If the promise is rejected, the message was not sent.
+   */
+  send(data: string | ArrayBuffer | ArrayBufferView): Promise<number>;
+  /**
+   * Sends the waiting messages, closes the connection and ends the loop that reads the socket. Leaving that loop does
+   * the same. Rejects with InDoubt if messages may have been lost and the application has not read that `close` update.
+   */
+  close(): Promise<void>;
+  next(): Promise<IteratorResult<SocketUpdate, undefined>>;
+  return(): Promise<IteratorResult<SocketUpdate, undefined>>;
   [Symbol.asyncIterator](): this;
 }
 
 /** Calls through several nodes: it stays with one while that answers. */
 export class Client {
-  constructor(servers: string | readonly string[], options?: { triesMax?: number });
+  constructor(servers: string | readonly string[], options?: ClientOptions);
   /** Makes one call. Rejects with a CallError where there is no reply by the deadline. */
   call(
     workload: string,
@@ -108,5 +176,20 @@ export class Client {
   /** Asks a question. It writes nothing, so it is sent again where its answer is lost, and is never in doubt. */
   ask(workload: string, key: string, method?: string, options?: AskOptions): Promise<Reply>;
   /** Follows an object. The feed connects when it is first read, and comes back by itself after each break. */
-  follow(workload: string, key: string, method?: string, options?: FollowOptions): Feed;
+  follow<Data extends string | Uint8Array = string>(
+    workload: string,
+    key: string,
+    method?: string,
+    options?: FollowOptions,
+  ): Feed<Data>;
+  /** Subscribes to the feed of an HTTP component. `path` is the percent-encoded part of the URL after `/w/NAME`. */
+  followPath<Data extends string | Uint8Array = string>(
+    workload: string,
+    path?: string,
+    options?: FollowOptions,
+  ): Feed<Data>;
+  /** Opens a WebSocket to a method of a shard handler. It connects in the background. */
+  connect(workload: string, key: string, method?: string, options?: ConnectOptions): Socket;
+  /** Opens a WebSocket to an HTTP component. `path` is the percent-encoded part of the URL after `/w/NAME`. */
+  connectPath(workload: string, path?: string, options?: ConnectOptions): Socket;
 }

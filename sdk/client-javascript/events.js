@@ -23,9 +23,10 @@ export class Connection {
     stopped.addEventListener("abort", this.close);
   }
 
-  async open(url, headers) {
+  async open(url, headers, credentials = "same-origin") {
     const { signal } = this.#abort;
-    const response = await this.#hear(fetch(url, { headers, signal, redirect: "manual", cache: "no-store" }));
+    const options = { headers, credentials, signal, redirect: "manual", cache: "no-store" };
+    const response = await this.#hear(fetch(url, options));
     this.#reader = response.body?.getReader();
     return response;
   }
@@ -108,22 +109,35 @@ export class Parser {
     }
     const text = DECODER.decode(value);
     if (name === "id" && !ID.test(text)) throw new NoFeed("an event has an invalid ID");
-    if (name === "id" || name === "event") this.#fields[name] = text;
+    if (name === "id" || name === "event" || name === "encoding") this.#fields[name] = text;
     if (name === "retry" && /^[0-9]+$/.test(text)) this.retry = Number(text);
     if (name === "") this.comment = text;
   }
 
   *#block() {
-    const { id, event } = this.#fields;
+    const { id, event, encoding } = this.#fields;
     this.#fields = {};
     const hasUpdate = event !== undefined || this.#data.length > 0;
     if (!hasUpdate && id === undefined) return;
     // The `retry` that a working feed begins with is for `EventSource`, whose own pause is seconds.
     Object.assign(this, { retry: 0, comment: "", hasTold: true });
-    const data = DECODER.decode(this.#data.take().subarray(0, -1));
+    const text = DECODER.decode(this.#data.take().subarray(0, -1));
+    const data = encoding === "base64" ? decodeBase64(text) : text;
     const kind = event === "state" ? "state" : id === undefined ? "hint" : "event";
     yield { id, update: hasUpdate ? { kind, topic: event || "message", data, id } : undefined };
   }
+}
+
+function decodeBase64(text) {
+  let binary;
+  try {
+    binary = atob(text);
+  } catch {
+    throw new NoFeed("a binary event is not valid Base64");
+  }
+  const bytes = new Uint8Array(binary.length);
+  for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);
+  return bytes;
 }
 
 /** Bytes that come in parts. */

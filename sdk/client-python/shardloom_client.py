@@ -11,6 +11,7 @@ A question writes nothing, so it is always safe to send again.
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import json
 import random
@@ -20,11 +21,33 @@ import ssl
 import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Literal
-from urllib.parse import quote, urlencode, urlsplit
+from urllib.parse import quote, unquote, urlencode, urlsplit
 
-from shardloom_feed import Break, Feed, NoFeed, Source, Stop, Update
+from shardloom_errors import (
+    BadCall,
+    CallError,
+    Conflict,
+    Executed,
+    Failed,
+    GuestFault,
+    InDoubt,
+    Invalid,
+    NotFound,
+    Refused,
+    Unavailable,
+    for_query,
+    from_response,
+    media_type,
+    retry_after,
+    typed,
+)
+from shardloom_feed import Feed, NoFeed, Source, Stop, Update
+from shardloom_reconnect import TemporaryError, authorized, rejection
+from shardloom_socket import BUFFER_BYTES, Socket, SocketRequest
+from shardloom_socket_state import SocketUpdate
+from shardloom_token import Token, TokenSource, token_error
 
 __all__ = [
     "BadCall",
@@ -38,14 +61,18 @@ __all__ = [
     "InDoubt",
     "Invalid",
     "NotFound",
+    "Params",
     "Refused",
     "Reply",
+    "Socket",
+    "SocketUpdate",
+    "Token",
     "Unavailable",
     "Update",
 ]
 
-#: What became of a call: it did not run; it ran and nothing of it remains; nobody knows.
-Executed = Literal["no", "rolled-back", "unknown"]
+#: URL parameters. For a shard handler, the names `method` and `key` are reserved.
+Params = Mapping[str, str] | Iterable[tuple[str, str]]
 
 #: Seconds that a call may take, all tries together, where the caller names no other.
 TIMEOUT_S = 10.0
@@ -65,11 +92,6 @@ SILENCE_S = 45.0
 #: The most that is read of a feed at once, and of its refusal.
 READ_BYTES_MAX = 64 << 10
 REFUSAL_BYTES_MAX = 1 << 20
-
-#: What a proxy answers while the node behind it is away or busy.
-_PASSING = (429, 502, 503, 504)
-#: Faults of the workload that have one of those statuses, and do not pass.
-_LASTING = ("guest-timeout", "no-response")
 
 
 @dataclass(frozen=True)
@@ -107,79 +129,6 @@ class Reply:
         return _number(self.headers.get("shardloom-epoch"))
 
 
-class CallError(Exception):
-    """A call without a reply. Its subclasses say what to do about it."""
-
-    def __init__(
-        self,
-        code: str,
-        detail: str,
-        *,
-        executed: Executed,
-        status: int | None = None,
-        retryable: bool = False,
-        epoch: int | None = None,
-        tries: int = 1,
-    ) -> None:
-        super().__init__(f"{detail} ({code}, executed: {executed})")
-        #: One of the API's codes, or `unreachable`, `no-answer` or `bad-answer`, which are of the client.
-        self.code = code
-        self.detail = detail
-        self.executed = executed
-        #: The HTTP status; none where there was no answer.
-        self.status = status
-        self.retryable = retryable
-        self.epoch = epoch
-        self.tries = tries
-
-
-class Refused(CallError):
-    """The workload refused. Nothing of the call remains."""
-
-
-class Invalid(Refused):
-    """The workload calls the request invalid."""
-
-
-class NotFound(Refused):
-    """The workload has no such thing."""
-
-
-class Conflict(Refused):
-    """The request contradicts the workload's state."""
-
-
-class Failed(Refused):
-    """The workload failed in another way that it reported."""
-
-
-class GuestFault(CallError):
-    """The workload's guest trapped, went over a limit or ran too long. Nothing of the call remains."""
-
-
-class Unavailable(CallError):
-    """The cluster did not come to it in time. The call did not run and may be made again."""
-
-
-class InDoubt(CallError):
-    """Nobody knows whether the call ran."""
-
-
-class BadCall(CallError):
-    """The call cannot succeed as it is: unknown workload, too large, and the like. It did not run."""
-
-
-_BY_CODE = {
-    "invalid": Invalid,
-    "not-found": NotFound,
-    "conflict": Conflict,
-    "failed": Failed,
-    "guest-trap": GuestFault,
-    "guest-limit": GuestFault,
-    "guest-timeout": GuestFault,
-}
-
-
 class Client:
     """Calls through several nodes: it stays with one while that answers. Threads may share it."""
 
@@ -189,6 +138,7 @@ class Client:
         *,
         tries_max: int = 8,
         ssl_context: ssl.SSLContext | None = None,
+        token: Token | None = None,
     ) -> None:
         urls = [servers] if isinstance(servers, str) else list(servers)
         if not urls:
@@ -196,6 +146,7 @@ class Client:
         self._nodes = [_Node(url, ssl_context) for url in urls]
         self._current = 0
         self._tries_max = tries_max
+        self._token = token
 
     def call(
         self,
@@ -233,6 +184,7 @@ class Client:
         key: str,
         method: str = "",
         *,
+        params: Params = (),
         headers: Mapping[str, str] | None = None,
         after: str | None = None,
         silence: float = SILENCE_S,
@@ -242,16 +194,90 @@ class Client:
 
         The feed comes back by itself after each break, or `silence` seconds without a byte; `on_break` is told why.
         """
-        target, first = _target(workload, key, method), self._current
+        return self._follow(_target(workload, key, method, params), headers, after, silence, on_break)
+
+    def follow_path(
+        self,
+        workload: str,
+        path: str = "/",
+        *,
+        params: Params = (),
+        headers: Mapping[str, str] | None = None,
+        after: str | None = None,
+        silence: float = SILENCE_S,
+        on_break: Callable[[CallError], object] | None = None,
+    ) -> Feed:
+        """Subscribes to the feed of an HTTP component. `path` is the percent-encoded part of the URL after `/w/NAME`."""
+        return self._follow(_component_target(workload, path, params), headers, after, silence, on_break)
+
+    def connect(
+        self,
+        workload: str,
+        key: str,
+        method: str = "",
+        *,
+        params: Params = (),
+        headers: Mapping[str, str] | None = None,
+        timeout: float = TIMEOUT_S,
+        silence: float = SILENCE_S,
+        buffer_bytes: int = BUFFER_BYTES,
+        on_break: Callable[[CallError], object] | None = None,
+    ) -> Socket:
+        """Opens a WebSocket to a method of a shard handler. It connects in the background, and needs `websockets`."""
+        request = self._socket_request(_target(workload, key, method, params), headers, silence, on_break)
+        return Socket(request, buffer_bytes, timeout)
+
+    def connect_path(
+        self,
+        workload: str,
+        path: str = "/",
+        *,
+        params: Params = (),
+        headers: Mapping[str, str] | None = None,
+        timeout: float = TIMEOUT_S,
+        silence: float = SILENCE_S,
+        buffer_bytes: int = BUFFER_BYTES,
+        on_break: Callable[[CallError], object] | None = None,
+    ) -> Socket:
+        """Opens a WebSocket to an HTTP component. `path` is the percent-encoded part of the URL after `/w/NAME`."""
+        request = self._socket_request(_component_target(workload, path, params), headers, silence, on_break)
+        return Socket(request, buffer_bytes, timeout)
+
+    def _socket_request(
+        self,
+        target: str,
+        headers: Mapping[str, str] | None,
+        silence: float,
+        on_break: Callable[[CallError], object] | None,
+    ) -> SocketRequest:
+        first = self._current
+        nodes = [(node.origin, node.context) for node in self._nodes[first:] + self._nodes[:first]]
+        tokens = TokenSource(self._token, dict(headers or {}))
+        return SocketRequest(nodes, target, tokens, CONNECT_S_MAX, silence, on_break)
+
+    def _follow(
+        self,
+        target: str,
+        headers: Mapping[str, str] | None,
+        after: str | None,
+        silence: float,
+        on_break: Callable[[CallError], object] | None,
+    ) -> Feed:
+        first = self._current
         sent = {name.lower(): value for name, value in (headers or {}).items() if name.lower() != "last-event-id"}
         sent["accept"] = "text/event-stream"
+        tokens = TokenSource(self._token, sent)
 
         def node(tries: int) -> _Node:
             return self._nodes[(first + tries - 1) % len(self._nodes)]
 
         def read(tries: int, place: str | None, stop: Stop) -> Generator[bytes, None, None]:
-            request = _Request("GET", target, sent if place is None else {**sent, "last-event-id": place})
-            return node(tries).stream(request, silence, stop, tries)
+            with authorized(tokens, tries) as fields:
+                request = _Request("GET", target, fields if place is None else {**fields, "last-event-id": place})
+                with contextlib.closing(node(tries).stream(request, silence, stop, tries)) as parts:
+                    for content in parts:
+                        tokens.accepted()
+                        yield content
 
         def ended(tries: int, words: str) -> CallError:
             return Unavailable("no-answer", f"{node(tries).url}: {words}", executed="no", retryable=True, tries=tries)
@@ -265,16 +291,28 @@ class Client:
         deadline = time.monotonic() + timeout
         doubt = False
         refusals = 0
+        tokens, needs_token = TokenSource(self._token, request.headers), True
         for tries in range(1, self._tries_max + 1):
+            try:
+                if needs_token:
+                    request = replace(request, headers=tokens.headers())
+            except Exception as cause:
+                if doubt:
+                    raise typed(token_error(cause, tries), doubt, tries) from cause
+                raise
             at = self._current
             outcome = self._nodes[at].exchange(request, deadline, tries)
             if isinstance(outcome, Reply):
                 return outcome
             error, wait_min = outcome
             if request.verb == "GET":
-                error = _of_question(error, tries)
+                error = for_query(error, tries)
             doubt = doubt or error.executed == "unknown"
-            again = error.retryable or (error.executed == "unknown" and idempotency_key is not None)
+            # A node replays a stored reply only for the same credentials, so keep the token of an attempt in doubt.
+            needs_token = not doubt or error.status == 401
+            is_safe = error.executed != "unknown" or idempotency_key is not None
+            may_help = tokens.rejected() if error.status == 401 else error.executed == "unknown"
+            again = error.retryable or (is_safe and may_help)
             if not again:
                 break
             self._current = (at + 1) % len(self._nodes)
@@ -289,10 +327,10 @@ class Client:
             if tries == self._tries_max or wait >= left - TRY_S_MIN:
                 break
             time.sleep(wait)
-        raise _typed(error, doubt, tries)
+        raise typed(error, doubt, tries)
 
     def close(self) -> None:
-        """Closes idle connections. Feeds have their own."""
+        """Closes idle connections. Feeds and WebSockets have their own."""
         for node in self._nodes:
             node.close()
 
@@ -313,26 +351,30 @@ class _Request:
     body: bytes | None = None
 
 
-def _target(workload: str, key: str, method: str) -> str:
-    query = "?" + urlencode({"method": method}, quote_via=quote) if method else ""
-    return f"/v1/call/{quote(workload, safe='')}/{quote(key, safe='')}{query}"
+def _target(workload: str, key: str, method: str, params: Params = ()) -> str:
+    pairs = _pairs(params)
+    for name, _ in pairs:
+        if name in ("method", "key"):
+            raise ValueError(f"the URL parameter {name!r} is reserved")
+    path = f"/v1/call/{quote(workload, safe='')}/{quote(key, safe='')}"
+    return _with_query(path, [("method", method), *pairs] if method else pairs)
 
 
-def _of_question(error: CallError, tries: int) -> CallError:
-    """A question leaves nothing behind, so it is never in doubt. Sending it again helps unless the request is at fault."""
-    if error.executed == "unknown":
-        error.executed = "no"
-        error.retryable = error.status is None or error.status >= 500 or error.status == 429
-    return _typed(error, False, tries)
+def _component_target(workload: str, path: str, params: Params) -> str:
+    # A proxy may resolve `..`, which would send the token to another workload.
+    if not path.startswith("/") or "#" in path or ".." in unquote(path.partition("?")[0]).split("/"):
+        raise ValueError(f"{path!r} is not a valid path: expected /PATH or /PATH?QUERY")
+    encoded = quote(path, safe="%/?:@!$&'()*+,;=")
+    return _with_query(f"/w/{quote(workload, safe='')}{encoded}", _pairs(params))
 
 
-def _typed(error: CallError, doubt: bool, tries: int) -> CallError:
-    """The error for the caller. What an earlier try left in doubt stays so, whatever became of the last one."""
-    executed: Executed = "unknown" if doubt else error.executed
-    otherwise = InDoubt if doubt else Unavailable if error.retryable else BadCall
-    kind = _BY_CODE.get(error.code, otherwise)
-    told: dict[str, Any] = {"status": error.status, "retryable": error.retryable, "epoch": error.epoch, "tries": tries}
-    return kind(error.code, error.detail, executed=executed, **told)
+def _pairs(params: Params) -> list[tuple[str, str]]:
+    return list(params.items() if isinstance(params, Mapping) else params)
+
+
+def _with_query(target: str, pairs: list[tuple[str, str]]) -> str:
+    separator = "&" if "?" in target else "?"
+    return target + separator + urlencode(pairs, quote_via=quote) if pairs else target
 
 
 class _Node:
@@ -344,7 +386,8 @@ class _Node:
             raise ValueError(f"{url!r} is not a valid node URL: expected http://HOST:PORT")
         self.url = url
         self._parts = parts
-        self._context = ssl_context or (ssl.create_default_context() if parts.scheme == "https" else None)
+        self.origin = f"{parts.scheme}://{parts.netloc}"
+        self.context = (ssl_context or ssl.create_default_context()) if parts.scheme == "https" else None
         self._idle: deque[http.client.HTTPConnection] = deque()
 
     def exchange(self, request: _Request, deadline: float, tries: int) -> Reply | tuple[CallError, float]:
@@ -373,7 +416,7 @@ class _Node:
         received = {name.lower(): value for name, value in response.getheaders()}
         if response.status == 200:
             return Reply(content, received, tries)
-        return _problem(self.url, response.status, received, content), _retry_after(received)
+        return from_response(self.url, response.status, received, content), retry_after(received)
 
     def stream(self, request: _Request, silence: float, stop: Stop, tries: int) -> Generator[bytes, None, None]:
         """One connection of a feed, as `Source.read` describes it."""
@@ -386,17 +429,15 @@ class _Node:
             with connection.getresponse() as response:
                 received = {name.lower(): value for name, value in response.getheaders()}
                 if response.status != 200:
-                    error = _of_question(_problem(self.url, response.status, received, _refusal(response)), tries)
-                    passes = response.status in _PASSING and error.code not in _LASTING
-                    raise Break(error, _retry_after(received)) if passes else error
-                if _media_type(received) != "text/event-stream":
+                    raise rejection(self.url, response.status, received, _refusal(response), tries)
+                if media_type(received) != "text/event-stream":
                     raise NoFeed("the response is not an event stream")
                 yield b""
                 while content := response.read1(READ_BYTES_MAX):
                     yield content
         except (OSError, http.client.HTTPException) as cause:
             code = "unreachable" if connection is None else "no-answer"
-            raise Break(_typed(_unanswered(code, f"{self.url}: {cause}", "no"), False, tries)) from None
+            raise TemporaryError(typed(_unanswered(code, f"{self.url}: {cause}", "no"), False, tries)) from None
         finally:
             if connection is not None:
                 connection.close()
@@ -416,7 +457,7 @@ class _Node:
         host, port = str(self._parts.hostname), self._parts.port
         connection: http.client.HTTPConnection
         if self._parts.scheme == "https":
-            connection = http.client.HTTPSConnection(host, port, timeout=wait, context=self._context)
+            connection = http.client.HTTPSConnection(host, port, timeout=wait, context=self.context)
         else:
             connection = http.client.HTTPConnection(host, port, timeout=wait)
         connection.connect()
@@ -447,32 +488,6 @@ def _refusal(response: http.client.HTTPResponse) -> bytes:
         return response.read(REFUSAL_BYTES_MAX)
     except (OSError, http.client.HTTPException):
         return b""
-
-
-def _media_type(headers: Mapping[str, str]) -> str:
-    return headers.get("content-type", "").split(";")[0].strip()
-
-
-def _problem(url: str, status: int, headers: Mapping[str, str], body: bytes) -> CallError:
-    """Reads an error of the API; what is none, as of a proxy on the way, says nothing about the call."""
-    if _media_type(headers) == "application/problem+json":
-        try:
-            told = json.loads(body)
-            executed, retryable = told["executed"], told["retryable"]
-            if executed in ("no", "rolled-back", "unknown") and isinstance(retryable, bool):
-                epoch = told.get("epoch") or None
-                detail = str(told.get("detail", told.get("title", "")))
-                return CallError(
-                    str(told["code"]), detail, executed=executed, status=status, retryable=retryable, epoch=epoch
-                )
-        except (ValueError, KeyError, TypeError, AttributeError):
-            pass
-    return CallError("bad-answer", f"{url}: status {status} without a problem document", executed="unknown", status=status)
-
-
-def _retry_after(headers: Mapping[str, str]) -> float:
-    value = headers.get("retry-after", "")
-    return float(value) if value.isascii() and value.isdigit() else 0.0
 
 
 def _number(text: str | None) -> int | None:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import itertools
-import random
 import re
 import socket
 import threading
@@ -13,13 +13,8 @@ from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
 from typing import Any, Literal
 
-#: A feed that has been open for so many seconds has worked, even if it had nothing to tell.
-STEADY_S = 1.0
-#: The longest pause before a feed's first new try. It doubles with each try that fails, up to PAUSE_S_MAX.
-PAUSE_S = 0.2
-PAUSE_S_MAX = 5.0
-#: The longest wait that a node or a proxy can ask for: a day.
-RETRY_S_MAX = 86_400.0
+from shardloom_reconnect import HEALTHY_S, Backoff, TemporaryError
+
 #: The most that is held of one event. The state is a reply, which has at most 64 MiB.
 EVENT_BYTES_MAX = 65 << 20
 
@@ -36,7 +31,8 @@ class Update:
     kind: Literal["state", "event", "hint"]
     #: That of the state is `state`.
     topic: str
-    data: str
+    #: Bytes for a binary event.
+    data: str | bytes
     #: A hint has none.
     id: str | None
 
@@ -88,7 +84,7 @@ class Parser:
         text = value.decode(errors="replace")
         if name == b"id" and not _ID.fullmatch(text):
             raise NoFeed("an event has an invalid ID")
-        if name in (b"id", b"event"):
+        if name in (b"id", b"event", b"encoding"):
             self._fields[name] = text
         elif name == b"retry" and value.isdigit():
             self.retry_s = float(text) / 1000
@@ -100,7 +96,7 @@ class Parser:
         place, topic = fields.get(b"id"), fields.get(b"event")
         update = None
         if topic is not None or self._data:
-            data = self._data[:-1].decode(errors="replace")
+            data = _decode(self._data[:-1], fields.get(b"encoding"))
             self._data.clear()
             if topic == "state":
                 update = Update("state", topic, data, place)
@@ -110,6 +106,15 @@ class Parser:
             # The `retry` that a working feed begins with is for `EventSource`, whose own pause is seconds.
             self.retry_s, self.comment, self.has_told = 0.0, "", True
             yield place, update
+
+
+def _decode(data: bytearray, encoding: str | None) -> str | bytes:
+    if encoding != "base64":
+        return data.decode(errors="replace")
+    try:
+        return base64.b64decode(data.replace(b"\n", b""), validate=True)
+    except ValueError:
+        raise NoFeed("a binary event is not valid Base64") from None
 
 
 class Stop:
@@ -133,20 +138,11 @@ class Stop:
                 socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
 
 
-class Break(Exception):
-    """A connection has ended, and another may go on."""
-
-    def __init__(self, why: Exception, wait_min_s: float = 0.0) -> None:
-        super().__init__(why)
-        self.why = why
-        self.wait_min_s = wait_min_s
-
-
 @dataclass(frozen=True)
 class Source:
     """What a feed needs of its client. The first argument of each is the number of the try."""
 
-    #: Goes on behind an id. Yields no bytes once the feed is open, then all that come. Raises a Break, or what is final.
+    #: Goes on behind an id. Yields no bytes once the feed is open, then all that come. Raises a TemporaryError, or what is final.
     read: Callable[[int, str | None, Stop], Generator[bytes, None, None]]
     #: The error for a feed that its node has ended with these words.
     ended: Callable[[int, str], Exception]
@@ -206,7 +202,7 @@ class _Follower:
         self.stop = Stop()
 
     def run(self) -> Generator[Update, None, None]:
-        pause_s = PAUSE_S
+        backoff = Backoff()
         for tries in itertools.count(1):
             parser, opened = Parser(), None
             try:
@@ -215,20 +211,18 @@ class _Follower:
                         opened = opened or time.monotonic()
                         yield from self._take(parser, content)
                 why, wait_min_s = self.source.ended(tries, parser.comment or "the feed has ended"), 0.0
-            except Break as broken:
-                why, wait_min_s = broken.why, broken.wait_min_s
+            except TemporaryError as temporary:
+                why, wait_min_s = temporary.error, temporary.retry_after_s
             except NoFeed as wrong:
                 raise self.source.unfit(tries, str(wrong)) from None
             if self.stop.event.is_set():
                 return
-            if parser.has_told or (opened and time.monotonic() - opened >= STEADY_S):
-                pause_s = PAUSE_S
+            if parser.has_told or (opened and time.monotonic() - opened >= HEALTHY_S):
+                backoff.reset()
             if self.on_break:
                 self.on_break(why)
-            asked_s = min(max(wait_min_s, parser.retry_s), RETRY_S_MAX)
-            if self.stop.event.wait(max(pause_s / 2, asked_s) + random.uniform(0, pause_s / 2)):
+            if self.stop.event.wait(backoff.next(max(wait_min_s, parser.retry_s))):
                 return
-            pause_s = min(pause_s * 2, PAUSE_S_MAX)
 
     def _take(self, parser: Parser, content: bytes) -> Iterator[Update]:
         for place, update in parser.read(content):

@@ -1,0 +1,143 @@
+// The client's error types, and the conversion of failed attempts to them. `client.d.ts` documents each type.
+
+/**
+ * The description of one failed attempt.
+ * @typedef {object} Failure
+ * @property {string} code
+ * @property {string} detail
+ * @property {"no" | "rolled-back" | "unknown"} executed
+ * @property {boolean} retryable
+ * @property {number} [status]
+ * @property {number} [epoch]
+ * @property {unknown} [cause]
+ */
+
+/** Maximum bytes read of the response that rejects a feed or WebSocket. A problem document is far smaller. */
+export const REJECTION_BYTES_MAX = 1 << 20;
+/** Maximum bytes of a plain-text error response that are quoted in an error: about two lines. */
+const EXCERPT_BYTES_MAX = 200;
+/** Error codes of Node.js which show that no connection was established, so nothing was sent. */
+const UNREACHABLE = new Set([
+  "ECONNREFUSED",
+  "EHOSTUNREACH",
+  "ENETUNREACH",
+  "ENOTFOUND",
+  "EAI_AGAIN",
+  "UND_ERR_CONNECT_TIMEOUT",
+]);
+const DECODER = new TextDecoder();
+
+export class CallError extends Error {
+  /**
+   * @param {Failure} failure
+   * @param {number} tries
+   */
+  constructor({ code, detail, executed, retryable, status, epoch, cause }, tries) {
+    super(`${detail} (${code}, executed: ${executed})`, cause === undefined ? {} : { cause });
+    Object.assign(this, { name: new.target.name, code, detail, executed, retryable, status, epoch, tries });
+  }
+}
+export class Refused extends CallError {}
+export class Invalid extends Refused {}
+export class NotFound extends Refused {}
+export class Conflict extends Refused {}
+export class Failed extends Refused {}
+export class GuestFault extends CallError {}
+export class Unavailable extends CallError {}
+export class InDoubt extends CallError {}
+export class BadCall extends CallError {}
+
+const BY_CODE = new Map([
+  ["invalid", Invalid],
+  ["not-found", NotFound],
+  ["conflict", Conflict],
+  ["failed", Failed],
+  ["rejected", Failed],
+  ["guest-trap", GuestFault],
+  ["guest-limit", GuestFault],
+  ["guest-timeout", GuestFault],
+]);
+
+/**
+ * Returns the error for the application.
+ * @param {Failure} failure
+ * @param {boolean} inDoubt Whether this attempt or an earlier one may have executed.
+ * @param {number} tries
+ * @returns {CallError}
+ */
+export function toError(failure, inDoubt, tries) {
+  const Kind = BY_CODE.get(failure.code) ?? (inDoubt ? InDoubt : failure.retryable ? Unavailable : BadCall);
+  return new Kind({ ...failure, executed: inDoubt ? "unknown" : failure.executed }, tries);
+}
+
+/**
+ * A query cannot write, so its outcome is never unknown. It can be retried unless the request is at fault.
+ * @param {Failure} failure
+ * @returns {Failure}
+ */
+export function forQuery(failure) {
+  if (failure.executed !== "unknown") return failure;
+  const { status = 500 } = failure;
+  return { ...failure, executed: "no", retryable: status >= 500 || status === 429 };
+}
+
+/**
+ * Describes an error of `fetch` or of a WebSocket.
+ * @param {string} origin
+ * @param {unknown} error
+ * @param {boolean} wasConnected
+ * @returns {Failure}
+ */
+export function fromNetworkError(origin, error, wasConnected) {
+  /** @typedef {Error & { code?: string, errors?: { code?: string }[] }} SystemError */
+  const outer = /** @type {SystemError} */ (error);
+  const inner = /** @type {SystemError | undefined} */ (outer.cause) ?? outer;
+  const code = inner.code ?? inner.errors?.[0]?.code ?? "";
+  const detail = `${origin}: ${inner.message || outer.message || code}`;
+  return !wasConnected && UNREACHABLE.has(code)
+    ? { code: "unreachable", detail, executed: "no", retryable: true }
+    : { code: "no-answer", detail, executed: "unknown", retryable: false };
+}
+
+/**
+ * Describes an error response. One from a proxy or an HTTP component does not show whether the call ran.
+ * @param {string} origin
+ * @param {{ status: number, headers: Headers }} response
+ * @param {Uint8Array} body
+ * @returns {Failure}
+ */
+export function fromResponse(origin, { status, headers }, body) {
+  const type = mediaType(headers);
+  if (type === "application/problem+json") {
+    const { code, detail, title, executed, retryable, epoch } = parseJson(body) ?? {};
+    if (["no", "rolled-back", "unknown"].includes(executed) && typeof retryable === "boolean" && code) {
+      return { code, detail: detail ?? title ?? "", executed, retryable, status, epoch: epoch || undefined };
+    }
+  }
+  const excerpt = type === "text/plain" ? DECODER.decode(body.subarray(0, EXCERPT_BYTES_MAX)).trim() : "";
+  const detail = `${origin}: status ${status}${excerpt ? `: ${excerpt}` : " without a problem document"}`;
+  return { code: "bad-answer", detail, executed: "unknown", retryable: false, status };
+}
+
+/**
+ * Returns the delay that `retry-after` requests, in milliseconds.
+ * @param {Headers} headers
+ */
+export function retryAfter(headers) {
+  const seconds = headers.get("retry-after") ?? "";
+  return /^[0-9]+$/.test(seconds) ? Number(seconds) * 1000 : 0;
+}
+
+/** @param {Headers} headers */
+export function mediaType(headers) {
+  return headers.get("content-type")?.split(";")[0].trim();
+}
+
+/** @param {Uint8Array} body */
+function parseJson(body) {
+  try {
+    return JSON.parse(DECODER.decode(body));
+  } catch {
+    return undefined;
+  }
+}

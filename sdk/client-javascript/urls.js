@@ -1,0 +1,60 @@
+// Validates node URLs, and builds request targets (path and query).
+
+/** @typedef {import("./client.js").Params} Params */
+
+/** @param {string} server */
+export function nodeOrigin(server) {
+  const url = URL.canParse(server) ? new URL(server) : undefined;
+  if (!url || !/^https?:$/.test(url.protocol) || url.pathname !== "/" || url.search || url.hash) {
+    throw new TypeError(`${JSON.stringify(server)} is not a valid node URL: expected http://HOST:PORT`);
+  }
+  return url.origin;
+}
+
+/**
+ * Returns the target for a method of a shard handler.
+ * @param {string} workload
+ * @param {string} key
+ * @param {string} method
+ * @param {Params} [params]
+ */
+export function callTarget(workload, key, method, params) {
+  const pairs = [...new URLSearchParams(params)];
+  const reserved = pairs.find(([name]) => name === "method" || name === "key");
+  if (reserved) throw new TypeError(`the URL parameter "${reserved[0]}" is reserved`);
+  if (method !== "") pairs.unshift(["method", method]);
+  return withQuery(`/v1/call/${segment(workload)}/${segment(key)}`, pairs);
+}
+
+/**
+ * Returns the target for a path of an HTTP component.
+ * @param {string} workload
+ * @param {string} path
+ * @param {Params} [params]
+ */
+export function componentTarget(workload, path, params) {
+  const root = `/w/${segment(workload)}`;
+  const url = new URL(root + path, "http://node");
+  // The first test also catches `..`, which would send the token to another workload.
+  if (!url.pathname.startsWith(`${root}/`) || !path.startsWith("/") || path.includes("#")) {
+    throw new TypeError(`${JSON.stringify(path)} is not a valid path: expected /PATH or /PATH?QUERY`);
+  }
+  return withQuery(url.pathname + url.search, [...new URLSearchParams(params)]);
+}
+
+/**
+ * Encodes a space as `%20`, because not every decoder understands the `+` of `URLSearchParams`.
+ * @param {string} target
+ * @param {string[][]} pairs
+ */
+function withQuery(target, pairs) {
+  const query = pairs.map((pair) => pair.map(encodeURIComponent).join("=")).join("&");
+  return query === "" ? target : `${target}${target.includes("?") ? "&" : "?"}${query}`;
+}
+
+/** @param {string} text */
+function segment(text) {
+  // URLs treat these as relative segments, even if they are percent-encoded.
+  if (text === "." || text === "..") throw new TypeError(`fetch cannot send the key ${JSON.stringify(text)}`);
+  return encodeURIComponent(text);
+}

@@ -1,0 +1,143 @@
+"""The client's error types, and the conversion of failed attempts to them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Literal
+
+#: The outcome of a call: it did not run, it ran and its writes were discarded, or it may have run.
+Executed = Literal["no", "rolled-back", "unknown"]
+
+#: Maximum bytes of a plain-text error response that are quoted in an error: about two lines.
+EXCERPT_BYTES_MAX = 200
+
+
+class CallError(Exception):
+    """A request failed. The subclass shows whether it is safe to retry."""
+
+    def __init__(
+        self,
+        code: str,
+        detail: str,
+        *,
+        executed: Executed,
+        status: int | None = None,
+        retryable: bool = False,
+        epoch: int | None = None,
+        tries: int = 1,
+    ) -> None:
+        super().__init__(f"{detail} ({code}, executed: {executed})")
+        #: One of the API's codes, or one of the client's own, which the README lists.
+        self.code = code
+        self.detail = detail
+        self.executed = executed
+        #: The HTTP status, or None if there was no response.
+        self.status = status
+        self.retryable = retryable
+        self.epoch = epoch
+        self.tries = tries
+
+
+class Refused(CallError):
+    """The handler rejected the call. Its writes were rolled back."""
+
+
+class Invalid(Refused):
+    """The handler rejected the request as invalid."""
+
+
+class NotFound(Refused):
+    """The handler did not find the requested item."""
+
+
+class Conflict(Refused):
+    """The request conflicts with the workload's state."""
+
+
+class Failed(Refused):
+    """The handler rejected the request for another reason."""
+
+
+class GuestFault(CallError):
+    """The handler trapped, exceeded a limit or timed out. Its writes were rolled back."""
+
+
+class Unavailable(CallError):
+    """The call did not run. It is safe to retry."""
+
+
+class InDoubt(CallError):
+    """The call may or may not have run."""
+
+
+class BadCall(CallError):
+    """The call did not run. Retrying the same call will fail again."""
+
+
+_BY_CODE: dict[str, type[CallError]] = {
+    "invalid": Invalid,
+    "not-found": NotFound,
+    "conflict": Conflict,
+    "failed": Failed,
+    "rejected": Failed,
+    "guest-trap": GuestFault,
+    "guest-limit": GuestFault,
+    "guest-timeout": GuestFault,
+}
+
+
+def typed(error: CallError, in_doubt: bool, tries: int) -> CallError:
+    """Returns the error for the application. `in_doubt` is true if any attempt may have executed."""
+    fallback = InDoubt if in_doubt else Unavailable if error.retryable else BadCall
+    return _BY_CODE.get(error.code, fallback)(
+        error.code,
+        error.detail,
+        executed="unknown" if in_doubt else error.executed,
+        status=error.status,
+        retryable=error.retryable,
+        epoch=error.epoch,
+        tries=tries,
+    )
+
+
+def for_query(error: CallError, tries: int) -> CallError:
+    """A query cannot write, so it is never in doubt. It can be retried unless the request is at fault."""
+    if error.executed == "unknown":
+        error.executed = "no"
+        error.retryable = error.status is None or error.status >= 500 or error.status == 429
+    return typed(error, False, tries)
+
+
+def from_response(url: str, status: int, headers: Mapping[str, str], body: bytes) -> CallError:
+    """Parses an error response. One from a proxy or an HTTP component does not show whether the call ran."""
+    if media_type(headers) == "application/problem+json":
+        try:
+            problem = json.loads(body)
+            executed, retryable = problem["executed"], problem["retryable"]
+            if executed in ("no", "rolled-back", "unknown") and isinstance(retryable, bool):
+                return CallError(
+                    str(problem["code"]),
+                    str(problem.get("detail", problem.get("title", ""))),
+                    executed=executed,
+                    status=status,
+                    retryable=retryable,
+                    epoch=problem.get("epoch") or None,
+                )
+        except (ValueError, KeyError, TypeError, AttributeError):
+            pass
+    excerpt = body[:EXCERPT_BYTES_MAX].decode(errors="replace").strip()
+    ending = (
+        f": {excerpt}" if excerpt and media_type(headers) == "text/plain" else " without a problem document"
+    )
+    return CallError("bad-answer", f"{url}: status {status}{ending}", executed="unknown", status=status)
+
+
+def media_type(headers: Mapping[str, str]) -> str:
+    return headers.get("content-type", "").split(";")[0].strip()
+
+
+def retry_after(headers: Mapping[str, str]) -> float:
+    """Returns the delay that `retry-after` requests, in seconds."""
+    value = headers.get("retry-after", "")
+    return float(value) if value.isascii() and value.isdigit() else 0.0
