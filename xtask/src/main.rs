@@ -4,6 +4,7 @@ mod bench;
 mod c_guest;
 mod cargo_tool;
 mod check;
+mod client_packages;
 mod conformance;
 mod dashboard;
 mod debian;

@@ -10,8 +10,8 @@ use clap::Args;
 use shardloom_harness::artefacts;
 
 use crate::{
-    c_guest, conformance, dashboard, debian, go_guest, guests, javascript_guest, nextest, package_checks,
-    parallel, python_guest, step, wasm_target,
+    c_guest, client_packages, conformance, dashboard, debian, go_guest, guests, javascript_guest, nextest,
+    package_checks, parallel, python_guest, step, wasm_target,
 };
 
 /// The guest SDK and its conformance guest. They are outside the workspace, because guest authors copy them.
@@ -47,6 +47,7 @@ impl Test {
             return times.measure("Rust tests", || nextest::run("quick", &self.arguments));
         }
         install_tools(self.all);
+        client_packages::install()?;
         if !self.arguments.is_empty() {
             return times.measure("Rust tests", || nextest::run("all", &self.arguments));
         }
@@ -150,6 +151,7 @@ fn test_other_languages(include_all: bool) -> Result<()> {
         }
         let mut tests = test_command("python3");
         tests.current_dir(sdk.join("client-python")).args(["-m", "unittest", "discover", "--quiet", "tests"]);
+        tests.env("PYTHONPATH", client_packages::python_directory()?);
         wasm_target::run(tests.env("PYTHONDONTWRITEBYTECODE", "1"))?;
         let mut tests = test_command("python3");
         tests.current_dir(wasm_target::repository().join("examples/leaderboard"));

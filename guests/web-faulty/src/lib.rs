@@ -15,6 +15,7 @@
 //! | `/wait` | waits for an hour |
 //! | `/seen` | tells the request: method, path, host, headers |
 //! | `/shared` | lets pages of any origin send the header `x-user`, and tells it |
+//! | `/feed` | allows a feed or WebSocket, and returns the path, the query and the body |
 //! | `/world` | tells what it finds of environment, arguments, directories, clocks and random numbers |
 //! | `/socket` | tries to open a TCP connection to the address in the body |
 //! | `/print` | writes the body to stdout, and `stderr` to stderr |
@@ -110,6 +111,13 @@ impl wasip2::exports::http::incoming_handler::Guest for WebFaulty {
             "/shared" => {
                 let body = begin_with(outparam, &SHARED);
                 write(&body, &request.headers().get("x-user").concat());
+                let _ = OutgoingBody::finish(body, None);
+                return;
+            }
+            "/feed" => {
+                let text = format!("{path} {}", text(&request));
+                let body = begin_with(outparam, &[("shardloom-feed", "*")]);
+                write(&body, text.as_bytes());
                 let _ = OutgoingBody::finish(body, None);
                 return;
             }

@@ -3,9 +3,12 @@
 use std::mem;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, Bytes};
 
-/// Maximum bytes buffered for one event. The state is a reply, which is at most 64 MiB.
+/// Maximum bytes buffered for one event. The state is a reply, which is at most 64 MiB. Other events are at most
+/// 8 MiB, or 11 MiB in Base64.
 const EVENT_BYTES_MAX: usize = 65 << 20;
 
 /// An update received from a feed.
@@ -36,11 +39,45 @@ pub enum Update {
     },
 }
 
+/// An update from [`Feed::next_decoded`](crate::Feed::next_decoded), which distinguishes binary events.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DecodedUpdate {
+    /// The state, or an event whose payload is text.
+    Text(Update),
+    /// An event whose payload is bytes.
+    Binary {
+        /// The event's topic.
+        topic: String,
+        /// The event's payload.
+        data: Bytes,
+        /// The cursor after this event, or `None` for an ephemeral event.
+        id: Option<String>,
+    },
+}
+
+impl DecodedUpdate {
+    /// Converts the update to text. A binary payload is encoded in Base64, as it is in the stream.
+    pub(crate) fn into_text(self) -> Update {
+        match self {
+            DecodedUpdate::Text(update) => update,
+            DecodedUpdate::Binary { topic, data, id } => text_update(topic, STANDARD.encode(data), id),
+        }
+    }
+}
+
+fn text_update(topic: String, data: String, id: Option<String>) -> Update {
+    match id {
+        id if topic == "state" => Update::State { data, id: id.unwrap_or_default() },
+        Some(id) => Update::Event { topic, data, id },
+        None => Update::Hint { topic, data },
+    }
+}
+
 /// The lines up to a blank line. A block has an ID, an update, or both.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct EventBlock {
     pub(crate) id: Option<String>,
-    pub(crate) update: Option<Update>,
+    pub(crate) update: Option<DecodedUpdate>,
 }
 
 /// The stream is not a valid feed.
@@ -65,6 +102,7 @@ pub(crate) struct Parser {
 struct BlockFields {
     id: Option<String>,
     topic: Option<String>,
+    is_base64: bool,
     /// The data lines, each followed by LF.
     data: Vec<u8>,
 }
@@ -89,7 +127,7 @@ impl Parser {
             self.after_cr = bytes.get_u8() == b'\r';
             if !self.line.is_empty() {
                 self.parse_field()?;
-            } else if let Some(block) = self.finish_block() {
+            } else if let Some(block) = self.finish_block()? {
                 return Ok(Some(block));
             }
         }
@@ -107,6 +145,7 @@ impl Parser {
                 self.fields.data.push(b'\n');
             }
             b"event" => self.fields.topic = Some(text(value)),
+            b"encoding" => self.fields.is_base64 = value == b"base64",
             b"id" if is_id(value) => self.fields.id = Some(text(value)),
             b"id" => return Err(InvalidFeed("an event has an invalid ID")),
             b"retry" if !value.is_empty() && value.iter().all(u8::is_ascii_digit) => {
@@ -118,24 +157,26 @@ impl Parser {
         Ok(())
     }
 
-    fn finish_block(&mut self) -> Option<EventBlock> {
-        let BlockFields { id, topic, mut data } = mem::take(&mut self.fields);
+    fn finish_block(&mut self) -> Result<Option<EventBlock>, InvalidFeed> {
+        let BlockFields { id, topic, is_base64, mut data } = mem::take(&mut self.fields);
         let has_update = data.pop().is_some() || topic.is_some();
         if !has_update && id.is_none() {
-            return None;
+            return Ok(None);
         }
         // The `retry` at the start of a healthy feed is meant for `EventSource`, whose default delay is
         // several seconds.
         (self.retry, self.comment, self.has_parsed_block) = (Duration::ZERO, None, true);
-        let update = has_update.then(|| {
-            let (topic, data) = (topic.unwrap_or_else(|| "message".to_owned()), text(&data));
-            match id.clone() {
-                id if topic == "state" => Update::State { data, id: id.unwrap_or_default() },
-                Some(id) => Update::Event { topic, data, id },
-                None => Update::Hint { topic, data },
-            }
-        });
-        Some(EventBlock { id, update })
+        let topic = topic.unwrap_or_else(|| "message".to_owned());
+        let update = if !has_update {
+            None
+        } else if is_base64 {
+            let data =
+                STANDARD.decode(data).map_err(|_| InvalidFeed("a binary event is not valid Base64"))?;
+            Some(DecodedUpdate::Binary { topic, data: data.into(), id: id.clone() })
+        } else {
+            Some(DecodedUpdate::Text(text_update(topic, text(&data), id.clone())))
+        };
+        Ok(Some(EventBlock { id, update }))
     }
 }
 
@@ -169,10 +210,13 @@ mod tests {
             "event: t\nid:7\ndata: é: 蟹\ndata\ndata:  b\nother: x\n\nevent: empty\ndata:\n\nid: 8\n\n";
         let event = Update::Event { topic: "t".into(), data: "é: 蟹\n\n b".into(), id: "7".into() };
         let expected = [
-            EventBlock { id: Some("7".into()), update: Some(event) },
+            EventBlock { id: Some("7".into()), update: Some(DecodedUpdate::Text(event)) },
             EventBlock {
                 id: None,
-                update: Some(Update::Hint { topic: "empty".into(), data: String::new() }),
+                update: Some(DecodedUpdate::Text(Update::Hint {
+                    topic: "empty".into(),
+                    data: String::new(),
+                })),
             },
             EventBlock { id: Some("8".into()), update: None },
         ];

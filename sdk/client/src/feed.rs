@@ -13,7 +13,7 @@ use crate::attempt::{self, AttemptResult};
 use crate::call::Call;
 use crate::client::Client;
 use crate::error::{CallError, Executed, Reason};
-use crate::events::{EventBlock, InvalidFeed, Parser, Update};
+use crate::events::{DecodedUpdate, EventBlock, InvalidFeed, Parser, Update};
 use crate::pool::BodyStream;
 use crate::retry::{self, AttemptFailure};
 
@@ -112,7 +112,8 @@ impl Feed {
         self.last_id.as_deref()
     }
 
-    /// Waits for the next update, reconnecting as often as needed.
+    /// Waits for the next update, reconnecting as often as needed. The payload of a binary event is in Base64:
+    /// use [`next_decoded`](Feed::next_decoded) if the workload publishes any.
     ///
     /// # Errors
     /// Fails if the subscription is permanently rejected. Later calls return the same error.
@@ -120,6 +121,14 @@ impl Feed {
     /// # Cancel safety
     /// This method is cancel safe: no update is lost, and no timer restarts.
     pub async fn next(&mut self) -> Result<Update, CallError> {
+        self.next_decoded().await.map(DecodedUpdate::into_text)
+    }
+
+    /// Like [`next`](Feed::next), but returns the payload of a binary event as bytes. It is also cancel safe.
+    ///
+    /// # Errors
+    /// Fails if the subscription is permanently rejected. Later calls return the same error.
+    pub async fn next_decoded(&mut self) -> Result<DecodedUpdate, CallError> {
         loop {
             match &mut self.phase {
                 FeedPhase::Backoff { until, failed_node } => {

@@ -77,7 +77,7 @@ pub use builder::{BuildError, Builder};
 pub use call::{Call, Place, Reply};
 pub use client::Client;
 pub use error::{CallError, Executed, Failure, Problem, Reason};
-pub use events::Update;
+pub use events::{DecodedUpdate, Update};
 pub use feed::Feed;
 pub use map_fetcher::MapError;
 

@@ -7,10 +7,11 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::{config, diagnostics, is_test};
-use crate::python_guest;
 use crate::wasm_target::{repository, tools};
+use crate::{client_packages, python_guest};
 
-const PACKAGES: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
+/// The tools, and the packages whose types mypy needs.
+const PACKAGES: [&str; 3] = ["ruff==0.17.8", "mypy==2.5.0", client_packages::WEBSOCKETS];
 
 pub(super) fn check(root: &Path, files: &[&str]) -> Result<Vec<String>> {
     let install_directory = tools()?.join(PACKAGES.join("+"));

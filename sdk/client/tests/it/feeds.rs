@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use shardloom_client::{Call, Client, Executed, Failure, Feed, Reason, Update};
+use shardloom_client::{Call, Client, DecodedUpdate, Executed, Failure, Feed, Reason, Update};
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
@@ -71,6 +71,24 @@ async fn wait_until_closed(node: &MockNode) {
         }
     };
     timeout(WAIT_MAX, closed).await.expect("the connection is closed");
+}
+
+#[tokio::test]
+async fn binary_events_are_decoded() {
+    // "////" is three bytes of 0xFF, so this is about the largest event that a workload can publish.
+    let groups = (8 << 20) / 3;
+    let large = format!("event: a\nid: 1\nencoding: base64\ndata: {}\n\n", "////".repeat(groups));
+    let (hint, invalid) = ("event: b\nencoding: base64\ndata: AAE=\n\n", "encoding: base64\ndata: *\n\n");
+    let node = MockNode::always(events(&[&large, hint, hint, SECOND, invalid], FeedEnding::StayOpen)).await;
+    let mut feed = follow([node.url()]);
+    let mut next_decoded = async || timeout(WAIT_MAX, feed.next_decoded()).await.unwrap().unwrap();
+    let data = vec![0xFF; 3 * groups].into();
+    assert!(next_decoded().await == DecodedUpdate::Binary { topic: "a".into(), data, id: Some("1".into()) });
+    let data = vec![0, 1].into();
+    assert_eq!(next_decoded().await, DecodedUpdate::Binary { topic: "b".into(), data, id: None });
+    assert_eq!(take(&mut feed, 2).await, ["AAE=", "m2"]);
+    let error = timeout(WAIT_MAX, feed.next_decoded()).await.unwrap().unwrap_err();
+    assert!(matches!(error.reason, Reason::Strange { .. }), "{error}");
 }
 
 #[tokio::test]

@@ -3,6 +3,8 @@
 //! Each runs as a program that prints one JSON line per update: the Rust client's `follow` example, and its
 //! two equivalents in `libraries/`.
 
+mod sockets;
+
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::PathBuf;
@@ -120,20 +122,28 @@ fn wait_for(subscribers: &mut [Subscriber], count: u64) -> Result<()> {
 
 /// Starts a subscriber in each installed language. Each knows all nodes, and connects to `first` initially.
 fn start_subscribers(cluster: &Cluster, first: usize) -> Result<Vec<Subscriber>> {
-    let scripts = artefacts::workspace().join("tests/cluster/tests/it/libraries");
     let mut subscribers = vec![Subscriber::start(cluster, "rust", Command::new(example()?), first)?];
     for (program, script) in [("node", "follow.mjs"), ("python3", "follow.py")] {
-        if Command::new(program).arg("--version").output().is_err() {
-            // Write to stderr directly, because the test runner captures the output of passing tests.
-            let _ = writeln!(std::io::stderr(), "skipped: {program} is not here");
-            continue;
+        if let Some(command) = script_command(program, &[], script)? {
+            subscribers.push(Subscriber::start(cluster, program, command, first)?);
         }
-        let mut command = Command::new(program);
-        command.arg(scripts.join(script)).env("PYTHONDONTWRITEBYTECODE", "1");
-        command.env("PYTHONPATH", artefacts::workspace().join("sdk/client-python"));
-        subscribers.push(Subscriber::start(cluster, program, command, first)?);
     }
     Ok(subscribers)
+}
+
+/// Returns the command that runs a script in `libraries/`, or `None` if the program is not installed.
+fn script_command(program: &str, options: &[&str], script: &str) -> Result<Option<Command>> {
+    if Command::new(program).arg("--version").output().is_err() {
+        // Write to stderr directly, because the test runner captures the output of passing tests.
+        let _ = writeln!(std::io::stderr(), "skipped: {program} is not here");
+        return Ok(None);
+    }
+    let root = artefacts::workspace();
+    let modules = ["sdk/client-python", "target/tools/client-python"].map(|path| root.join(path));
+    let mut command = Command::new(program);
+    command.args(options).arg(root.join("tests/cluster/tests/it/libraries").join(script));
+    command.env("PYTHONDONTWRITEBYTECODE", "1").env("PYTHONPATH", std::env::join_paths(modules)?);
+    Ok(Some(command))
 }
 
 /// Returns the path of the Rust client's example, building it if needed. If `SHARDLOOM_BIN` is set, it was
