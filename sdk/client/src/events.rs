@@ -7,8 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, Bytes};
 
-/// Maximum bytes buffered for one event. The state is a reply, which is at most 64 MiB. Other events are at most
-/// 8 MiB, or 11 MiB in Base64.
+/// Maximum bytes buffered for one event. The state is a reply, which is at most 64 MiB. Other events are at
+/// most 8 MiB, or 11 MiB in Base64.
 const EVENT_BYTES_MAX: usize = 65 << 20;
 
 /// An update received from a feed.

@@ -112,8 +112,8 @@ impl Feed {
         self.last_id.as_deref()
     }
 
-    /// Waits for the next update, reconnecting as often as needed. The payload of a binary event is in Base64:
-    /// use [`next_decoded`](Feed::next_decoded) if the workload publishes any.
+    /// Waits for the next update, reconnecting as often as needed. The payload of a binary event is in
+    /// Base64: use [`next_decoded`](Feed::next_decoded) if the workload publishes any.
     ///
     /// # Errors
     /// Fails if the subscription is permanently rejected. Later calls return the same error.

@@ -1,6 +1,6 @@
 //! The JavaScript and Python clients use WebSockets, binary events, component feeds and expiring tokens.
 //!
-//! The assertions are in the scripts next to this file. `cargo xtask test` installs the packages that they need.
+//! The assertions are in the scripts next to this file. `cargo xtask test` installs their packages.
 
 use std::fs;
 use std::time::Duration;
