@@ -49,6 +49,8 @@ export class Request {
   readonly asker: { readonly workload?: string; readonly key?: string } | undefined;
   /** The id of the socket whose message this is, or whose end it tells; undefined for any other request. Trust it as `sender`. */
   readonly socket: string | undefined;
+  /** The frame type of the WebSocket message that this request delivers. Undefined for any other request. */
+  readonly frame: "text" | "binary" | undefined;
   /** The first parameter of the query that has this name; undefined where there is none. */
   query(name: string): string | undefined;
   /** The first header of a name; undefined where there is none. */
@@ -65,21 +67,28 @@ export class Request {
 export interface ResponseInit {
   /** 200, unless it is said. */
   status?: number;
-  headers?: Record<string, string> | [string, string][];
+  headers?: Record<string, string> | Iterable<readonly [string, string]>;
 }
 
 /** One response, as of fetch. From status 500 on, whatever the request wrote is gone. */
-export class Response {
-  constructor(body?: Bytes | null, init?: ResponseInit);
+export class Response<Body extends Bytes | null | AsyncIterable<Uint8Array> = Bytes | null> {
+  /** The body may be a `ReadableStream` or another async iterable. With `--stream`, its chunks are sent as they are produced. */
+  constructor(body?: Body, init?: ResponseInit);
   /** A response of JSON. */
   static json<T>(value: AsJson<T>, init?: ResponseInit): Response;
   readonly status: number;
   readonly headers: [string, string][];
-  readonly body: Uint8Array;
+  readonly body: Body extends AsyncIterable<Uint8Array> ? Body : Uint8Array;
+}
+
+/** The global `Response`, as `fetch` returns it. Not every project has the types of the web. */
+export interface FetchResponse {
+  readonly status: number;
+  readonly bodyUsed: boolean;
 }
 
 /** What a handler answers: text or bytes, of status 200, or nothing, of status 204, too. */
-export type Answer = Response | Bytes | void;
+export type Answer = Response<Bytes | null | AsyncIterable<Uint8Array>> | FetchResponse | Bytes | AsyncIterable<Uint8Array> | void;
 
 /**
  * Makes the component's export: `export const handler = serve(request => ...)`.

@@ -1,11 +1,12 @@
 /// <reference path="./world.d.ts" />
 
+import type { AsyncHandler } from "shardloom:shard/async-handler@0.1.0";
 import type { Handler } from "shardloom:shard/handler@0.1.0";
 import type { Expiry } from "./expiry.js";
 import type { AsJson, Json } from "./json.js";
 import { type Place, place } from "./place.js";
 
-export { type Handler, type Place, place };
+export { type AsyncHandler, type Handler, type Place, place };
 
 /** Text stands for its UTF-8. */
 export type Bytes = string | Uint8Array;
@@ -32,6 +33,13 @@ export class Request {
   readonly asker: { readonly workload?: string; readonly key?: string } | undefined;
   /** The id of the socket whose message this is, or whose end it tells; undefined for any other call. */
   readonly socket: string | undefined;
+  /** The frame type of the WebSocket message that this call delivers. Undefined for any other call. */
+  readonly frame: "text" | "binary" | undefined;
+  /**
+   * The first parameter with this name in the URL that opened the feed or WebSocket, except for `method` and `key`. Throws
+   * Invalid if the parameters are not percent-encoded UTF-8.
+   */
+  param(name: string): string | undefined;
   /** The first header of a name; undefined where there is none. */
   header(name: string): string | undefined;
   /** The body as text. Throws Invalid where it is not UTF-8. */
@@ -48,7 +56,7 @@ export class Reply {
 }
 
 /** A reply of text or bytes, with headers. */
-export function reply(body?: Bytes, headers?: [string, string][] | Record<string, string>): Reply;
+export function reply(body?: Bytes, headers?: Iterable<readonly [string, string]> | Record<string, string>): Reply;
 /** A reply of text. */
 export function text(body: string): Reply;
 /** A reply of JSON. */
@@ -63,8 +71,11 @@ export type Answer = Reply | Bytes | void;
  * A Failure that the function throws refuses the request; anything else that it throws is logged and traps.
  */
 export function serve(answer: (request: Request) => Answer): Handler;
+/** An async function is one transaction too. Timeouts and requests that are pending when it returns are cancelled. */
+export function serve(answer: (request: Request) => Answer | PromiseLike<Answer>): AsyncHandler;
 /** The same of a table of functions by the request's method; another method is invalid. */
 export function methods(table: Record<string, (request: Request) => Answer>): Handler;
+export function methods(table: Record<string, (request: Request) => Answer | PromiseLike<Answer>>): AsyncHandler;
 
 /** A refusal; throw one of its subclasses. Whatever the call wrote is gone then. */
 export abstract class Failure extends Error {

@@ -25,7 +25,8 @@ async function serveRequest(incoming, answer, respond) {
   try {
     const head = headOf(incoming);
     const errorOf = ({ tag }) => new HttpError(400, `the request body is incomplete (${tag})`);
-    const content = new IncomingBody(call, incoming, (outcome) => http.Request.consumeBody(incoming, outcome), errorOf);
+    const length = head.headers.find(([name]) => name === "content-length")?.[1] ?? (head.method === "GET" ? 0 : NaN);
+    const content = new IncomingBody(call, incoming, (outcome) => http.Request.consumeBody(incoming, outcome), errorOf, Number(length));
     const [response, body] = await call.until(responseTo(call, () => answer(head, content)));
     respond(response);
     await call.until(body.write().catch((error) => report("the response body failed", error)));

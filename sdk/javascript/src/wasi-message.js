@@ -45,6 +45,7 @@ export class IncomingBody {
   #consume;
   #errorOf;
   #release;
+  #remaining;
   /** @type {[WitStreamReader, WitFutureReader] | undefined} */
   #parts;
   /** @type {Promise<WitResult> | undefined} */
@@ -58,8 +59,10 @@ export class IncomingBody {
    * @param {Partial<Disposable>} message
    * @param {(outcome: WitFutureReader) => [WitStreamReader, WitFutureReader]} consume Calls `consumeBody` on the message.
    * @param {(code: WitErrorCode) => Error} errorOf Creates the error for a body that breaks off.
+   * @param {number} [length] The length at which the body is known to be complete, which saves reading the trailers.
    */
-  constructor(call, message, consume, errorOf) {
+  constructor(call, message, consume, errorOf, length = NaN) {
+    this.#remaining = length;
     this.#call = call;
     this.#message = message;
     this.#consume = consume;
@@ -73,9 +76,13 @@ export class IncomingBody {
       const [stream, trailers] = (this.#parts ??= this.#open());
       const { done, value } = await this.#call.wait(stream.next());
       if (this.#isClosed) break;
-      // The engine's chunk keeps its whole read buffer of 64 KiB alive.
-      if (!done && value.length > 0) return value.slice();
-      if (done) await this.#readTrailers(trailers);
+      if (!done && value.length > 0) {
+        this.#remaining -= value.length;
+        // The engine's chunk keeps its whole read buffer of 64 KiB alive.
+        return value.slice();
+      }
+      if (done && this.#remaining === 0) this.cancel();
+      else if (done) await this.#readTrailers(trailers);
     }
     if (this.#failure) throw this.#failure.reason;
     return null;

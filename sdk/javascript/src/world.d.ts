@@ -109,6 +109,12 @@ declare module "shardloom:shard/feed@0.1.0" {
   export function recheck(topic: string): void;
 }
 
+/** Publishes binary events. Both functions throw with the FeedError of `feed`. */
+declare module "shardloom:shard/binary-feed@0.1.0" {
+  export function publish(topic: string, data: Uint8Array): void;
+  export function hint(topic: string, data: Uint8Array): void;
+}
+
 /** Where and as what the guest runs. */
 declare module "shardloom:shard/shard-info@0.1.0" {
   export interface Place {
@@ -166,6 +172,15 @@ declare module "shardloom:shard/handler@0.1.0" {
 
   export interface Handler {
     handle(request: Request): Reply;
+  }
+}
+
+/** The export of a shard handler that may await. The build selects it when it is needed. */
+declare module "shardloom:shard/async-handler@0.1.0" {
+  import type { Reply, Request } from "shardloom:shard/handler@0.1.0";
+
+  export interface AsyncHandler {
+    handle(request: Request): Reply | Promise<Reply>;
   }
 }
 

@@ -10,6 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { after, before, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
@@ -55,6 +56,9 @@ before(async () => {
   other = `${HOST}:${await start(/\d/, process.execPath, here("deployed/other-host.js"), HOST)}`;
   await deploy("library", ...Object.entries(SETTINGS).flatMap((setting) => ["--config", setting.join("=")]));
   await deploy("sender", "--key-from", "path:1", "--grant", `http:${other}`);
+  await deploy("waiting", "--grant", `http:${other}`);
+  await deploy("streaming", "--key-from", "path:1", "--grant", `http:${other}`, "--stream");
+  await run(BINARY, "deploy", join(home, "streaming.wasm"), "--name", "buffered", "--key-from", "path:1", "--grant", `http:${other}`);
 });
 
 after(async () => {
@@ -140,4 +144,74 @@ test("crypto.subtle works in top-level code and in calls, within the CPU limit",
     const key = await crypto.subtle.importKey("jwk", { ...jwk, alg: undefined }, algorithm, false, ["verify"]);
     assert.ok(await crypto.subtle.verify(algorithm, key, Uint8Array.from(signature), Buffer.from("text")), algorithm.name);
   }
+});
+
+async function called(method) {
+  const response = await fetch(`${node}/v1/call/waiting/key?method=${method}`, { method: "POST", body: `http://${other}` });
+  return response.ok ? JSON.parse((await response.text()) || "null") : response.status;
+}
+
+/** Returns a workload's log, once it matches the pattern. */
+async function logOf(workload, pattern) {
+  for (const deadline = Date.now() + 30_000; ; await sleep(100)) {
+    const { stdout } = await run(BINARY, "logs", workload);
+    if (pattern.test(stdout)) return stdout;
+    assert.ok(Date.now() < deadline, `${pattern} is not in the log: ${stdout}`);
+  }
+}
+
+test("an async handler behaves the same on a cluster and in tests", async () => {
+  const ended = "state, timers and messages can be written only during a call, and the call that started this code has ended: await it before returning";
+  const expected = {
+    order: [["microtask", "a", "after a", "b", "after b", "c", "after c", "late"], 3, true],
+    rollBack: 409,
+    leave: null,
+    resume: [ended, ended],
+    stored: ["own"],
+    tokens: "first",
+    upload: ["ab", null],
+    abort: ["AbortError", "TimeoutError", "RangeError"],
+    web: [['é".bin', "a/b", [13, 10, 255]], "ééé", [[1, 2]], "7", ["Shardloom", "function", true, "undefined"], "é", "January"],
+  };
+  const { handler } = await import("./deployed/waiting.ts");
+  world.reset();
+  world.answers(`http://${other}/endless`, { body: ["first", "second"], delay: 60_000 });
+  world.answers(`http://${other}/silent`, { delay: 60_000 });
+  world.answers(`http://${other}/echo`, { json: { body: "ab" } });
+  for (const [method, value] of Object.entries(expected)) {
+    assert.deepEqual(await called(method), value, `${method} on the cluster`);
+    const calling = async () => JSON.parse((await world.call(handler, "key", method, `http://${other}`)).text || "null");
+    if (value === 409) await assert.rejects(calling, { tag: "conflict" });
+    else assert.deepEqual(await calling(), value, `${method} in tests`);
+  }
+  assert.equal(world.fetched().find(({ url }) => url.endsWith("/echo")).text, "ab");
+});
+
+test("pending timeouts and unread responses neither block the object nor cost it its instance", async () => {
+  const before = await called("count");
+  assert.deepEqual([await called("abandon"), await called("count")], [before + 1, before + 2]);
+});
+
+test("unhandled rejections are logged with their line, and a stalled call fails", async () => {
+  assert.deepEqual([await called("lose"), await called("stall")], [null, 500]);
+  const log = await logOf("waiting", /the call can never finish/);
+  const reported = Array.from(log.matchAll(/unhandled promise rejection: (.*)\n.*waiting\.ts:\d+/g), ([, error]) => error.replace("Error: lost ", ""));
+  assert.deepEqual(reported.sort(), ["after a return", "after then", "directly", "in all", "in an executor"]);
+});
+
+test("an HTTP component streams both bodies", async () => {
+  const requested = (path, init) => fetch(`${node}/w/streaming/key/${path}`, { headers: { other: `http://${other}` }, ...init });
+  // The other host never ends this body.
+  const reader = (await requested("endless")).body.getReader();
+  assert.equal(Buffer.from((await reader.read()).value).toString(), "first");
+  await reader.cancel();
+  const body = "é".repeat(200_000);
+  assert.equal(await (await requested("mirror", { method: "POST", body })).text(), body);
+  assert.equal(await (await requested("unread")).text(), "200");
+  await assert.rejects(requested("failing").then((response) => response.text()));
+  await logOf("streaming", /the response body failed: Error: the source failed/);
+});
+
+test("a buffered HTTP component does not wait for its pending timeouts", async () => {
+  assert.equal(await (await fetch(`${node}/w/buffered/key/unread`, { headers: { other: `http://${other}` } })).text(), "200");
 });

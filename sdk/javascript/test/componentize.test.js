@@ -127,8 +127,8 @@ test("what would be wrong on a cluster is said by the build, with its line", { s
       ['export const answer = serve(() => "");', /^failed: .*exports no handler/],
       ['const first = state.get("a"); export default serve(() => first);', /^failed: .*state can be read only during a call[^]*handler\.js:2/],
       [
-        "const id = Math.random();\nconst begun = new Date();\nexport default serve(() => `${id} ${begun} ${fetch('a')} ${new Intl.ListFormat()}`);",
-        /^note: components do not support Intl.ListFormat.*\nnote: fetch throws in a shard handler.*\nnote: handler.js:2 generates random.*\nnote: handler.js:3 reads the clock/,
+        "const id = Math.random();\nconst begun = new Date();\nexport default serve(() => `${id} ${begun} ${new Intl.ListFormat()}`);",
+        /^note: components do not support Intl.ListFormat.*\nnote: handler.js:2 generates random.*\nnote: handler.js:3 reads the clock/,
       ],
       ['const day = new Date(0), url = new URL("http://a");\nexport default serve(() => `${day} ${url} ${Date.now()} ${process.env.A}`);', /^$/],
     ];

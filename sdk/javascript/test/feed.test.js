@@ -38,7 +38,7 @@ test("of a call that is refused only the hints are told", () => {
 test("what is not told refuses the call", async () => {
   for (const telling of [publish, hint]) {
     assert.throws(() => world.call(serve(() => telling("a b", "")), "b7"), { tag: "failed", val: /topic/ });
-    assert.throws(() => world.call(serve(() => telling("moved", "x".repeat(50_000))), "b7"), { tag: "invalid" });
+    assert.throws(() => world.call(serve(() => telling("moved", "x".repeat(5 << 20))), "b7"), { tag: "invalid" });
     assert.throws(() => world.ask(serve(() => telling("moved", "")), "b7"), { tag: "failed", val: /in a query/ });
   }
   assert.throws(() => world.call(serve(() => recheck("a,b")), "b7"), { tag: "failed", val: /topic/ });
@@ -46,8 +46,23 @@ test("what is not told refuses the call", async () => {
   assert.deepEqual(told(), []);
 });
 
-test("what is no text is no data of an event", () => {
-  assert.throws(() => world.call(serve(() => publish("moved", { to: "e4" })), "b7"), /event data must be a string, got object/);
+test("bytes are published as binary events", () => {
+  const bytes = Uint8Array.of(0, 255);
+  world.call(serve(() => void [publish("moved", bytes), hint("thinking", new Uint8Array())]), "b7");
+  assert.deepEqual(told(), [["b7", "binary-hint", "thinking", new Uint8Array()], ["b7", "binary-event", "moved", bytes]]);
+});
+
+test("a request has the frame type and the URL parameters of its WebSocket", async () => {
+  const handler = serve((request) => `${request.frame} ${request.param("name")} ${request.param("other")}`);
+  const headers = [["shardloom-frame", "binary"], ["shardloom-params", "room=7&name=%C3%A9+a%3D=&name=2"]];
+  assert.equal(world.call(handler, "b7", "", "", headers).text, "binary é a== undefined");
+  assert.equal(world.call(handler, "b7").text, "undefined undefined undefined");
+  assert.throws(() => world.call(handler, "b7", "", "", [["shardloom-params", "name=%ff"]]), { tag: "invalid" });
+  assert.equal((await world.request(http.serve(({ frame }) => frame), "POST", "/b7", { headers })).text, "binary");
+});
+
+test("event data must be text or bytes", () => {
+  assert.throws(() => world.call(serve(() => publish("moved", { to: "e4" })), "b7"), /event data must be a string or Uint8Array, got object/);
 });
 
 test("a reset forgets what was told", () => {

@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, test } from "node:test";
+import { gzipSync } from "node:zlib";
 
 import { serve as serveHttp } from "../src/http.js";
 import { serve } from "../src/index.js";
@@ -76,9 +77,27 @@ test("what is no whole response is an error", async () => {
   world.answers(API, { body: "half", error: "HTTP-response-incomplete" });
   assert.match(await sent(API), /^502 .*\(HTTP-response-incomplete\)/);
   world.answers(API, { body: "packed", headers: { "content-encoding": "gzip" } });
-  assert.match(await sent(API), /cannot decompress gzip/);
+  assert.match(await sent(API), /^502 .*\(HTTP-response-content-coding\)/);
 });
 
-test("a shard handler is told where requests are sent", () => {
-  assert.throws(() => world.call(serve(() => void fetch(API)), "key"), /a shard handler cannot use fetch.*HTTP component/);
+test("a compressed response is decompressed", async () => {
+  const packed = gzipSync("tea".repeat(100));
+  world.answers(API, { body: [packed.subarray(0, 12), packed.subarray(12)], headers: { "content-encoding": "gzip" } });
+  assert.equal((await sent(API)).text, "tea".repeat(100));
+});
+
+test("a data URL needs no host", async () => {
+  assert.equal((await sent("data:text/plain;base64,w6k=")).text, "é");
+});
+
+test("a shard handler reads chunks as they arrive on the call's clock", async () => {
+  world.answers(API, { body: ["a", "b"], delay: 500 });
+  const handler = serve(async (request) => {
+    const [start, times] = [Date.now(), []];
+    const response = await fetch(API, { signal: AbortSignal.timeout(request.json()) });
+    for await (const chunk of response.body) times.push(`${String.fromCharCode(...chunk)} ${Date.now() - start}`);
+    return times.join();
+  });
+  assert.equal((await world.call(handler, "key", "", "2000")).text, "a 500,b 1000");
+  await assert.rejects(world.call(handler, "key", "", "700"), { name: "TimeoutError" });
 });

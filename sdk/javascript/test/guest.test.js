@@ -57,7 +57,7 @@ test("another exception is logged and goes on to trap", () => {
 });
 
 test("what is no reply is a mistake of the guest", () => {
-  for (const answer of [{}, null, 1, Promise.resolve("x")]) {
+  for (const answer of [{}, null, 1]) {
     assert.throws(() => world.call(serve(() => answer), "key"), TypeError);
   }
   assert.throws(() => json(undefined), TypeError);

@@ -17,8 +17,12 @@ export const rows: string[] = [...state.scan({ start: "a", end: "b", limit: 3 })
 export const called: string | undefined = world.call(handler, "key").text;
 log.warn("text", "context");
 
-// @ts-expect-error A handler cannot be asynchronous.
-serve(async () => "text");
+const waiting = methods({ one: async ({ frame }) => frame, two: (request) => request.param("name") });
+export const awaited = async () => (await world.call(waiting, "key")).text;
+// @ts-expect-error The reply of an async handler must be awaited.
+world.call(waiting, "key").text;
+// @ts-expect-error An async handler returns the same kinds of reply.
+serve(async () => 1);
 // @ts-expect-error A prefix excludes a start.
 state.scan({ prefix: "a", start: "b" });
 // @ts-expect-error A function has no form in JSON.
@@ -28,6 +32,9 @@ serve((request) => json({ item: request.json().item }));
 
 export const web = http(async (request) => Response.json({ path: request.path, id: request.cookie("id") ?? null }));
 export const plain = http(() => new Response(null, { status: 204, headers: [["x-a", "1"]] }));
+declare const chunks: AsyncIterable<Uint8Array>;
+export const streamed = http(() => new Response(chunks, { headers: new Map([["x-a", "1"]]) }));
+export const whole: Uint8Array = new Response("text").body;
 export const counted: number = bucket("visits").increment("key");
 export const answered: Promise<number> = world.request(web, "GET", "/").then((response) => response.status);
 
@@ -51,8 +58,9 @@ world.answersOf("workload", "key", "method", { error: "declined" });
 export const answer: string | undefined = world.ask(asking, "key").text;
 export const topics: string[] = world.told().map((told) => told.topic);
 
-// @ts-expect-error The data of an event is text.
 feed.publish("topic", new Uint8Array());
+// @ts-expect-error The data of an event is text or bytes.
+feed.publish("topic", {});
 // @ts-expect-error A question has a method.
 questions.askOf("workload", "key");
 // @ts-expect-error A time alone does not say what it is.

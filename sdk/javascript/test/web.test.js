@@ -7,9 +7,11 @@ import { serveFetch } from "../src/fetch.js";
 import { console as ownConsole } from "../src/web/console.js";
 import { crypto as ownCrypto } from "../src/web/crypto.js";
 import { Headers as OwnHeaders } from "../src/web/headers.js";
-import { Request as OwnRequest, Response as OwnResponse } from "../src/web/messages.js";
+import { Request as OwnRequest } from "../src/web/request.js";
+import { Response as OwnResponse } from "../src/web/response.js";
 import { TextDecoder as OwnDecoder, TextEncoder as OwnEncoder } from "../src/web/text.js";
-import { URL as OwnURL } from "../src/web/url.js";
+import { URL as OwnURL, URLSearchParams as OwnParams } from "../src/web/url.js";
+import * as http from "../src/http.js";
 import { serve } from "../src/index.js";
 import { world } from "../testing/world.js";
 
@@ -45,7 +47,7 @@ test("headers are read as Node.js reads them", () => {
 });
 
 test("requests and responses do what those of Node.js do", async () => {
-  const seen = async (AnyRequest, AnyResponse, AnyURL) => {
+  const seen = async (AnyRequest, AnyResponse, AnyURL, AnyParams) => {
     const request = new AnyRequest(new AnyURL("/a b?c=ü", "https://x.example"), { method: "post", body: "é" });
     const copy = request.clone();
     const once = new AnyResponse(new AnyResponse("streamed").body, { status: 201, headers: [["x-a", "1"]] });
@@ -54,10 +56,10 @@ test("requests and responses do what those of Node.js do", async () => {
       [once.status, once.ok, [...once.headers], await once.text()],
       [await AnyResponse.json({ a: 1 }).json(), AnyResponse.json(1).headers.get("content-type")],
       await request.text().catch((error) => error.constructor.name),
-      [...(await new AnyResponse(new URLSearchParams("a=1&b=%C3%BC")).formData())].length,
+      [...(await new AnyResponse(new AnyParams("a=1&b=%C3%BC")).formData())].length,
     ];
   };
-  assert.deepEqual(await seen(OwnRequest, OwnResponse, OwnURL), await seen(Request, Response, URL));
+  assert.deepEqual(await seen(OwnRequest, OwnResponse, OwnURL, OwnParams), await seen(Request, Response, URL, URLSearchParams));
 });
 
 test("a random UUID is one, and the console writes into the log", () => {
@@ -69,8 +71,9 @@ test("a random UUID is one, and the console writes into the log", () => {
 
 test("what a guest has not is missing in its tests, too, and is there again after them", () => {
   world.reset();
-  const later = serve(() => String(setTimeout(() => {}, 1)));
-  assert.throws(() => world.call(later, "key"), /components do not support setTimeout/);
+  const identical = serve(() => String([Request === OwnRequest, URL === OwnURL, typeof setTimeout(() => {}, 1)]));
+  assert.equal(world.call(identical, "key").text, "true,true,number");
+  assert.deepEqual([Request === OwnRequest, URL === OwnURL], [false, false]);
   const zoned = serve(() => new Date(0).toLocaleString("en", { timeZone: "Europe/Berlin" }));
   assert.throws(() => world.call(zoned, "key"), /time zone Europe\/Berlin is not in this component/);
   clearTimeout(setTimeout(() => {}, 1));
@@ -84,4 +87,23 @@ test("a framework over fetch answers", async () => {
   world.reset();
   const answered = await world.request(serveFetch(app.fetch), "GET", "/ada?q=1");
   assert.deepEqual([answered.status, answered.text], [201, '{"name":"ada","q":"1"}']);
+});
+
+test("forms are exchanged with Node.js as multipart", async () => {
+  const entries = (form) => Promise.all([...form].map(async ([name, value]) => [name, value.name, value.type, (await value.text?.()) ?? value]));
+  const sent = new FormData();
+  sent.append('a"\r\nb', "é\r\n--");
+  sent.append("file", new Blob(["\r\n\r\n"], { type: "a/b" }), "é.bin");
+  const convert = async (from, To) => new To(await from.arrayBuffer(), { headers: [...from.headers] });
+  const own = await (await convert(new Response(sent), OwnResponse)).formData();
+  assert.deepEqual(await entries(own), await entries(sent));
+  assert.deepEqual(await entries(await (await convert(new OwnResponse(own), Response)).formData()), await entries(sent));
+  const cut = new OwnResponse("--b\r\n\r\n", { headers: { "content-type": "multipart/form-data; boundary=b" } });
+  await assert.rejects(cut.formData(), /the closing boundary is missing/);
+});
+
+test("the SDK's Response accepts Headers and streams", async () => {
+  const handler = http.serve(() => new http.Response(new Blob(["a", "b"]).stream(), { headers: new Headers({ "x-a": "1" }) }));
+  const { headers, text } = await world.request(handler, "GET", "/key");
+  assert.deepEqual([headers, text], [[["x-a", "1"]], "ab"]);
 });

@@ -1,5 +1,5 @@
 import type { Bytes, Handler as HttpHandler } from "../src/http.js";
-import type { Handler } from "../src/index.js";
+import type { AsyncHandler, Handler } from "../src/index.js";
 import type { AskError } from "../src/questions.js";
 import type { Timer } from "../src/timers.js";
 
@@ -37,7 +37,10 @@ export interface Answer {
   /** 200, unless it is said. */
   status?: number;
   headers?: Record<string, string> | [string, string][];
-  body?: Bytes;
+  /** An array is a body that arrives in these chunks. */
+  body?: Bytes | Bytes[];
+  /** Milliseconds on the call's clock before the response head, and between chunks. */
+  delay?: number;
   /** A value that is the body, as JSON. */
   json?: unknown;
   /** A cause of wasi:http, as `connection-refused`: there is no response, or with a body one that breaks off behind it. */
@@ -60,13 +63,10 @@ export interface Asked {
 }
 
 /** What the followers of an object were told. */
-export interface Told {
-  key: string;
-  kind: "event" | "hint" | "recheck";
-  topic: string;
-  /** Empty for `recheck`. */
-  data: string;
-}
+export type Told = { key: string; topic: string } & (
+  | { kind: "event" | "hint" | "recheck"; data: string }
+  | { kind: "binary-event" | "binary-hint"; data: Uint8Array }
+);
 
 /** The host of a handler under test: `shardloom world` keeps its state, by the rules of a cluster and the project's shardloom.toml. */
 export const world: {
@@ -94,8 +94,11 @@ export const world: {
     body?: string | Uint8Array,
     headers?: [string, string][],
   ): Reply;
+  /** Returns a promise if the method is async. Its timeouts take no real time. */
+  call(handler: AsyncHandler, key: string, method?: string, body?: Bytes, headers?: [string, string][]): Reply | Promise<Reply>;
   /** Puts a question, as a client's GET does. A Refusal is thrown, and an Error where the handler has written. */
   ask(handler: Handler, key: string, method?: string, headers?: [string, string][]): Reply;
+  ask(handler: AsyncHandler, key: string, method?: string, headers?: [string, string][]): Reply | Promise<Reply>;
   /**
    * Has a component of wasi:http answer one request as the host does: a response of 5xx takes back what was written. What a
    * handler throws and does not answer, a trap on a cluster, is thrown here, too. Its timers and messages are those of the key: the first
