@@ -39,6 +39,7 @@ class Instrumenter {
   /**
    * @param {Node} node
    * @param {AsyncFunction | undefined} within The enclosing function, if it is async.
+   * @returns {void}
    */
   visit(node, within) {
     if ("params" in node) return this.visitFunction(node);
@@ -53,6 +54,7 @@ class Instrumenter {
     }
     if (node.type === "ReturnStatement" && node.argument) return this.visitResult(node.argument, within);
     if (node.type === "TryStatement") return this.visitTry(node, within);
+    /** @type {Node} */
     let loop = node;
     while (loop.type === "LabeledStatement") loop = loop.body;
     if (loop.type === "ForOfStatement" && loop.await) return this.visitLoop(node, loop, within);
@@ -82,7 +84,10 @@ class Instrumenter {
     this.insert(node.end, after);
   }
 
-  /** @param {import("acorn").Function} node */
+  /**
+   * @param {import("acorn").Function} node
+   * @returns {void}
+   */
   visitFunction({ async, params, body }) {
     for (const parameter of params) this.visit(parameter, undefined);
     if (!async) return this.visit(body, undefined);

@@ -115,6 +115,7 @@ for (const name of ["all", "any", "race", "reject", "try", "withResolvers"]) {
   Reflect.set(Promise, name, new Proxy(Reflect.get(Promise, name), { apply }));
 }
 
+/** @param {() => void} callback */
 globalThis.queueMicrotask = function queueMicrotask(callback) {
   if (typeof callback !== "function") throw new TypeError("queueMicrotask expects a function");
   const frame = context.current;

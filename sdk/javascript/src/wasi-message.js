@@ -1,6 +1,7 @@
 // The headers and bodies of wasi:http 0.3, in both directions.
 
 /// <reference path="./engine.d.ts" />
+/* global wit */
 
 import { Fields } from "wasi:http/types@0.3.0";
 

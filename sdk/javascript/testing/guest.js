@@ -17,8 +17,25 @@ const GUEST = Object.fromEntries(Object.entries(globals).filter(([name]) => name
 /** Functions that need a call. Outside of one, as in a unit test of a helper, they are those of Node.js. */
 const PER_CALL = ["clearInterval", "clearTimeout", "fetch", "setInterval", "setTimeout"];
 
+/** The number of calls that are running. A query runs within another call. */
+let running = 0;
+
+const perCall = (name) => (...values) => (running > 0 ? GUEST : globalThis)[name](...values);
+
 /** The globals that `as-built.js` binds the handler's modules to. Their top-level code runs outside of any call. */
-export const web = { ...GUEST, ...Object.fromEntries(PER_CALL.map((name) => [name, (...values) => globalThis[name](...values)])) };
+export const web = { ...GUEST, ...Object.fromEntries(PER_CALL.map((name) => [name, perCall(name)])) };
+
+/** Unlike that of Node.js, it passes on the context. */
+const queueMicrotask = (callback) => void Promise.resolve().then(() => callback()).catch(GUEST.reportError);
+
+/** A global that has the guest's value only for code of a call. Node.js's own code runs while a call awaits, and needs the original. */
+function whileInCall(name, value) {
+  const { get, value: original } = Object.getOwnPropertyDescriptor(globalThis, name) ?? {};
+  return { get: () => (context.current.call ? value : (get?.call(globalThis) ?? original)), set: (other) => void (value = other) };
+}
+
+// Node.js defines some globals when they are first read, which must not happen during a call.
+for (const name of Object.keys(GUEST)) void globalThis[name];
 
 // What `src/promises.js` does in a component.
 const [frames, suspended] = [new WeakMap(), []];
@@ -49,7 +66,7 @@ function queueInContext(callback) {
 /** A method of dates without the name of the zone behind its text, which QuickJS leaves out. */
 function withoutZone(name) {
   const own = Date.prototype[name];
-  return [Date.prototype, name, function () { return own.call(this).replace(/ \(.*\)$/, ""); }];
+  return [Date.prototype, name, { value() { return own.call(this).replace(/ \(.*\)$/, ""); }, writable: true }];
 }
 
 /** `Date` with a clock that shows `now()`, unless the test has put one of its own in place. */
@@ -64,18 +81,20 @@ function dateAt(now) {
 
 /** Installs the guest's globals, with clocks that start at `start` and follow `clock`. Returns a function that undoes it. */
 export function asGuest(start, clock) {
-  const values = { ...GUEST, queueMicrotask: queueInContext, Date: dateAt(() => start + Math.floor(clock.elapsed)) };
   const monotonicStart = machinePerformance.now();
   const shown = [
-    ...Object.entries(values).map(([name, value]) => [globalThis, name, value]),
-    [machinePerformance, "now", () => monotonicStart + clock.elapsed],
+    ...Object.entries({ ...GUEST, queueMicrotask }).map(([name, value]) => [globalThis, name, whileInCall(name, value)]),
+    [globalThis, "Date", { value: dateAt(() => start + Math.floor(clock.elapsed)), writable: true }],
+    [machinePerformance, "now", { value: () => monotonicStart + clock.elapsed, writable: true }],
     withoutZone("toString"),
     withoutZone("toTimeString"),
   ];
   const before = shown.map(([object, name]) => [object, name, Object.getOwnPropertyDescriptor(object, name)]);
   const uninstall = install(PARTS);
-  for (const [object, name, value] of shown) Object.defineProperty(object, name, { value, configurable: true, writable: true });
+  for (const [object, name, descriptor] of shown) Object.defineProperty(object, name, { ...descriptor, configurable: true });
+  running++;
   return () => {
+    running--;
     uninstall();
     for (const [object, name, descriptor] of before) {
       if (descriptor) Object.defineProperty(object, name, descriptor);

@@ -35,7 +35,8 @@ export class Blob {
     const { endings = "transparent" } = toDictionary(options);
     const isNative = toEnum("endings", endings, ["transparent", "native"]) === "native";
     const { type = "" } = toDictionary(options);
-    this.#type = /[^ -~]/.test(`${type}`) ? "" : `${type}`.toLowerCase();
+    const text = `${type}`;
+    this.#type = /[^ -~]/.test(text) ? "" : text.toLowerCase();
     this.#bytes = concatenated(converted.map((part) => (typeof part !== "string" ? part : encode(isNative ? part.replace(/\r\n?/g, "\n") : part))));
   }
 

@@ -81,6 +81,7 @@ export class Request {
     this.#url = other ? other.#url : urlOf(input);
     this.#options = optionsOf(init, other ? other.#options : DEFAULTS);
     this.#method = init.method === undefined ? (other ? other.#method : "GET") : methodOf(init.method);
+    if (this.#options.mode === "no-cors" && !/^(GET|HEAD|POST)$/.test(this.#method)) throw new TypeError(`no-cors does not allow ${this.#method}`);
     this.#headers = new Headers(init.headers === undefined && other ? other.#headers : init.headers);
     const signal = init.signal === undefined && other ? other.#signal : init.signal;
     if (signal !== undefined && signal !== null) {

@@ -8,9 +8,6 @@ const euros = new Intl.NumberFormat("de-DE", { style: "currency", currency: "EUR
 const NAMES = ["Zoe", "Ärzte", "adam", "Øre", "Straße", "Strasse", "file10", "file9", "李"];
 const SUMMER = Date.UTC(2031, 6, 1, 22, 30);
 
-/** Not the clock that a test moves: `performance` goes on meanwhile. */
-const machineNow = Date.now;
-
 function refusal(work: () => unknown): string {
   try {
     return `it says ${work()}`;
@@ -28,6 +25,6 @@ export const handler = methods({
     const berlin = date.toLocaleString("de-DE", { dateStyle: "full", timeStyle: "long", timeZone: "Europe/Berlin" });
     return json([berlin, date.toLocaleString(), date.getHours(), String(date), new Date(2031, 0, 1).toISOString()]);
   },
-  clock: () => json(performance.now() >= 0 && Math.abs(performance.timeOrigin + performance.now() - machineNow()) < 1000),
+  clock: () => json(performance.now() >= 0 && Math.abs(performance.timeOrigin + performance.now() - Date.now()) < 1000),
   absent: (request) => json([typeof Buffer, typeof Intl.Segmenter, refusal(() => (1).toLocaleString(request.text()))]),
 });
