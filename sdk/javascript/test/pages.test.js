@@ -11,7 +11,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { world } from "../testing/world.js";
 
 const SDK = fileURLToPath(new URL("..", import.meta.url));
-const DOCS = ["feeds", "handlers", "http", "messages", "queries", "websockets", "state", "timers"].map((name) => [name, `../../docs/guides/${name}.md`]);
+const DOCS = ["feeds", "handlers", "http", "messages", "queries", "requests", "websockets", "state", "timers"].map((name) => [name, `../../docs/guides/${name}.md`]);
 const project = mkdtempSync(join(tmpdir(), "shardloom-"));
 
 for (const [name, page] of [["front", "../../README.md"], ["sdk", "README.md"], ...DOCS]) {
@@ -60,13 +60,16 @@ test("the manual's payment arrives, and its nightly timer is set", async () => {
   assert.equal(new Date(world.timers("ada")[0].dueAt).toISOString(), "2030-01-01T02:00:00.000Z");
 });
 
-test("the manual's components of wasi:http keep a value, and send a mail", async () => {
-  const [values, mail] = await Promise.all(["http-0", "http-1"].map(sample));
+test("the manual's HTTP component keeps a value", async () => {
+  const values = await sample("http-0");
   await world.request(values, "PUT", "/tea", { body: "two cups" });
   assert.equal((await world.request(values, "GET", "/tea")).text, "two cups");
-  world.answers("https://api.example.com/mail");
-  assert.equal((await world.request(mail, "POST", "/ada", { body: "Hello" })).status, 204);
-  assert.equal(world.fetched()[0].text, "Hello");
+});
+
+test("the manual's assistant forwards each token, and stores the answer", async () => {
+  world.answers("https://model.example.com/complete", { body: ["Good ", "morning"], delay: 100 });
+  assert.equal((await world.call(await sample("requests-0"), "ada", "", "Hello")).text, "Good morning");
+  assert.deepEqual(world.told().map(({ data }) => data), ["Good ", "morning"]);
 });
 
 test("the manual's quote is asked of the catalog, and its board tells each move", async () => {

@@ -26,5 +26,5 @@ export const handler = methods({
     return json([berlin, date.toLocaleString(), date.getHours(), String(date), new Date(2031, 0, 1).toISOString()]);
   },
   clock: () => json(performance.now() >= 0 && Math.abs(performance.timeOrigin + performance.now() - Date.now()) < 1000),
-  absent: (request) => json([typeof Buffer, typeof Intl.Segmenter, refusal(() => (1).toLocaleString(request.text()))]),
+  absent: (request) => json([typeof WebAssembly, typeof Intl.Segmenter, refusal(() => (1).toLocaleString(request.text()))]),
 });
