@@ -5,6 +5,7 @@ import { TAKE_CONTENT } from "./chunks.js";
 import { exchange } from "./exchange.js";
 import { FetchError } from "./fetch-error.js";
 import { HOP_BY_HOP } from "./header-pairs.js";
+import { withReadAhead } from "./read-ahead.js";
 import { expectCall } from "./starting.js";
 import { Body } from "./web/body.js";
 import { decompressor } from "./web/compression.js";
@@ -53,7 +54,7 @@ async function fetched(call, input, init, stack) {
     const answer = await exchange(call, { method, url, headers: pairsOfHeaders(headers), content, signal }, errorOf);
     const location = answer.headers.find(([name]) => name === "location")?.[1];
     if (!REDIRECTS.includes(answer.status) || location === undefined || request.redirect === "manual") {
-      return asFetched(responseOf(answer, method, errorOf), url.href, redirects > 0);
+      return asFetched(responseOf(answer, method, signal, errorOf), url.href, redirects > 0);
     }
     answer.body.cancel();
     if (request.redirect === "error") throw errorOf("HTTP-protocol-error", 'received a redirect, but `redirect` is "error"');
@@ -77,16 +78,18 @@ function addressOf(...text) {
   return url;
 }
 
-function responseOf({ status, headers: pairs, body }, method, errorOf) {
+function responseOf({ status, headers: pairs, body }, method, signal, errorOf) {
   const isValid = status >= 200 && status <= 599;
   const hasBody = isValid && method !== "HEAD" && !BODILESS.includes(status);
   if (!hasBody) body.cancel();
   if (!isValid) throw errorOf("HTTP-protocol-error", `${status} is not a valid response status`);
   const headers = headersOfPairs(pairs);
-  const format = hasBody && CONTENT_CODINGS.get(headers.get("content-encoding")?.toLowerCase());
+  if (!hasBody) return new Response(null, { status, headers });
+  const format = CONTENT_CODINGS.get(headers.get("content-encoding")?.toLowerCase());
   // They would be wrong in a response that the handler passes on.
   if (format) for (const name of ["content-encoding", "content-length"]) headers.delete(name);
-  return new Response(hasBody ? new Body(format ? decompressed(body, format, errorOf) : body) : null, { status, headers });
+  const source = withReadAhead(body, signal);
+  return new Response(new Body(format ? decompressed(source, format, errorOf) : source), { status, headers });
 }
 
 function decompressed(source, format, errorOf) {

@@ -12,6 +12,7 @@ export { type AsyncHandler, type Handler, type Place, place };
 export type Bytes = string | Uint8Array;
 
 export type { AsJson, Json };
+export { FetchError } from "./http.js";
 
 /** One call, as the guest gets it. */
 export class Request {

@@ -12,6 +12,7 @@ import { setting } from "./setting.js";
 import { state } from "./state.js";
 import { decode, encode } from "./utf8.js";
 
+export { FetchError } from "./fetch-error.js";
 export { Conflict, decode, encode, Failed, Failure, Invalid, log, NotFound, place, state };
 
 /** One call, as the guest gets it. */

@@ -170,6 +170,7 @@ test("an async handler behaves the same on a cluster and in tests", async () => 
     stored: ["own"],
     tokens: "first",
     upload: ["ab", null],
+    notify: 40,
     abort: ["AbortError", "TimeoutError", "RangeError"],
     web: [['é".bin', "a/b", [13, 10, 255]], "ééé", [[1, 2]], "7", ["Shardloom", "function", true, "undefined"], "é", "January"],
   };

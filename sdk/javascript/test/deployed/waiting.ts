@@ -54,6 +54,11 @@ export const handler = methods({
     void reader.read();
     return json(++calls);
   },
+  notify: async (request) => {
+    let accepted = 0;
+    for (let sent = 0; sent < 40; sent++) accepted += Number((await fetch(`${request.text()}/echo`)).ok);
+    return json(accepted);
+  },
   leave: () => {
     const gate = new Promise((resolve) => (resumeLeftover = resolve));
     const writes = [writeAfter(gate), gate.then(() => state.set("stolen", "yes"))];
