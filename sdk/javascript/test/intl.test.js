@@ -15,7 +15,7 @@ const MORE = "en-GB de-AT de-CH fr pt-BR pt-PT it nl pl da nb fi hu ro hr tr ru 
 const LOCALES = ["en-US", "de-DE", "fr-CA", "es", "sv", "cs", "en-IN", "ar-EG", ...(process.env.LOCALES === "all" ? MORE.split(" ") : [])];
 const ZONES = ["UTC", "Europe/Berlin", "America/Sao_Paulo", "Australia/Lord_Howe"];
 const named = new Named();
-named.add({ locales: [...LOCALES, "gd", "ja", "th"], zones: ZONES, options: ["hour12", "hourCycle", "timeZoneName", "weekday"] });
+named.add({ locales: [...LOCALES, "gd", "ja", "th"], zones: ZONES, options: ["era", "hour12", "hourCycle", "timeZoneName", "weekday"] });
 tables.find = (kind, name) => named.find(kind, name);
 
 let seed = 1;
@@ -82,6 +82,7 @@ test("dates are written as Node.js writes them, in zones and around their change
   compare(600, (locale) => {
     const date = new Date(draw(4) === 0 ? oneOf(changes) - draw(2) : (draw(2e9) * 3 - 2.5e9) * 1000);
     const fields = draw(4) === 0 ? someOf(OF_STYLE, 2) : { ...someOf(OF_DATE, oneOf([1, 2, 9])), ...someOf(OF_TIME, oneOf([1, 2, 9])) };
+    if (fields.year === undefined) delete fields.era;
     const options = { timeZone: oneOf(ZONES), ...fields, ...someOf({ hour12: [true, false], hourCycle: ["h11", "h12", "h23", "h24"] }, 5) };
     // The methods of dates in Node.js 22 take h11 for h12, and h24 for h23. Its `Intl` does not.
     const isRare = ["h11", "h24"].includes(options.hourCycle);

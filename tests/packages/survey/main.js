@@ -2,7 +2,7 @@
 //
 //     node survey/main.js [PACKAGE...]
 //
-// A case is named after its package, with `+` for `/`. It exports a description (`work`), `run(mockUrl)`, the
+// A case is named after its package, with `+` for `/`. It exports a description (`work`), `run(mock)`, the
 // `expected` result, and any `limits` that it needs to raise.
 
 import assert from "node:assert/strict";
@@ -27,11 +27,14 @@ async function survey(node, services, name) {
     export const handler = serve(async (request) => json({ actual: await run(request.json()), expected }));`,
   );
   // The case is not imported here, because its package may need a newer Node.js.
-  const exported = (constant) => new RegExp(`^export const ${constant} = "(.*)";$`, "m").exec(readFileSync(file, "utf8"))?.[1];
+  const source = readFileSync(file, "utf8");
+  const exported = (constant) => new RegExp(`^export const ${constant} = "(.*)";$`, "m").exec(source)?.[1];
   const limits = exported("limits");
+  // A node rejects a grant that the component cannot use.
+  const flags = [...(source.includes("(mock)") ? services.grant : []), ...(limits ? ["--limit", limits] : [])];
   let [size, result] = ["", limits ? `Works with \`--limit ${limits}\`` : "Works"];
   try {
-    const { bytes, notes } = await node.deploy(workload, entry, ...services.grant, ...(limits ? ["--limit", limits] : []));
+    const { bytes, notes } = await node.deploy(workload, entry, ...flags);
     size = `${(bytes / 1e6).toFixed(1)} MB`;
     if (notes) console.error(`${name}: ${notes.trim()}`);
     const { actual, expected } = await node.call(workload, "key", "run", services.url);

@@ -42,7 +42,9 @@ export function datesOf(name, options) {
   const minutes = { hour: "numeric", minute: "2-digit" };
   const alone = pattern(minutes);
   const ofTime = { ...OF_TIME, timeZoneName: options.includes("timeZoneName") ? OF_TIME.timeZoneName : [] };
-  for (const date of choices({ ...OF_DATE, weekday: options.includes("weekday") ? OF_DATE.weekday : [] })) {
+  const ifUsed = (name) => (options.includes(name) ? OF_DATE[name] : []);
+  for (const date of choices({ ...OF_DATE, weekday: ifUsed("weekday"), era: ifUsed("era") })) {
+    if (date.era !== undefined && date.year === undefined) continue;
     const key = keyOf(OF_DATE, date);
     table.dates[key] = pattern(date);
     if (isWeekdayAlone(date)) {

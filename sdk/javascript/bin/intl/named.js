@@ -10,13 +10,13 @@ import { zoneNamesOf, zoneOf } from "./zones.js";
 /** The modules of `src/intl`, and what a file has that needs one. */
 const PARTS = { numbers: /\.toLocaleString\b|NumberFormat/, dates: /\.toLocale(Date|Time)?String\b|DateTimeFormat/, order: /localeCompare|Collator/ };
 /** Options of dates that multiply the patterns. */
-const COSTLY = ["hour12", "hourCycle", "timeZoneName", "weekday"];
+const COSTLY = ["era", "hour12", "hourCycle", "timeZoneName", "weekday"];
 const QUOTED = /(["'`])([A-Za-z][\w/+-]+)\1/g;
 
 /** The parts and the options of dates that a file uses, be it the project's or a package's. */
 export function usedBy(source) {
   const parts = Object.keys(PARTS).filter((part) => PARTS[part].test(source));
-  return { parts, options: COSTLY.filter((option) => source.includes(option)) };
+  return { parts, options: COSTLY.filter((option) => new RegExp(`\\b${option}\\b`).test(source)) };
 }
 
 /** The same, with the locales and the zones that a file of the project names. */

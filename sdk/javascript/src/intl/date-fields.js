@@ -4,7 +4,7 @@ const NUMBERS = ["numeric", "2-digit"];
 const WORDS = ["narrow", "short", "long"];
 const STYLES = ["short", "medium", "long", "full"];
 
-export const OF_DATE = { weekday: WORDS, year: NUMBERS, month: [...NUMBERS, ...WORDS], day: NUMBERS };
+export const OF_DATE = { weekday: WORDS, era: WORDS, year: NUMBERS, month: [...NUMBERS, ...WORDS], day: NUMBERS };
 export const OF_TIME = { hour: NUMBERS, minute: NUMBERS, second: NUMBERS, timeZoneName: ["short", "long", "shortOffset", "longOffset"] };
 export const OF_STYLE = { dateStyle: STYLES, timeStyle: STYLES };
 

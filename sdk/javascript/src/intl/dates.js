@@ -27,7 +27,8 @@ class Format {
   constructor(locales, options = {}) {
     const table = (this.#table = tableOf("dates", locales));
     const { locale, numberingSystem } = table;
-    refuseOptions(options, { calendar: "gregory", numberingSystem, era: undefined, dayPeriod: undefined, fractionalSecondDigits: undefined });
+    refuseOptions(options, { calendar: "gregory", numberingSystem, dayPeriod: undefined, fractionalSecondDigits: undefined });
+    if (options.era !== undefined && options.year === undefined) throw lacking("the option era without year", "add the option year");
     if (/Generic$/.test(options.timeZoneName)) throw lacking(`the option timeZoneName: "${options.timeZoneName}"`, 'use "short" or "long"');
     this.#zone = zoneOf(options.timeZone);
     const chosen = (fields) => defined(Object.fromEntries(Object.entries(fields).map(([name, words]) => [name, choice(options, name, words)])));

@@ -1,10 +1,16 @@
-// `process.env`: the settings of the deployment. Of `process` a guest has nothing else.
+// `process.env`: the settings of the deployment.
 
 import { setting, settings } from "../setting.js";
 
 /** What the handler has set or deleted itself. */
 const changed = /* @__PURE__ */ new Map();
-const read = (name) => (typeof name !== "string" ? undefined : changed.has(name) ? changed.get(name) : setting(name, Error));
+
+function read(name) {
+  if (typeof name !== "string") return undefined;
+  if (changed.has(name)) return changed.get(name);
+  // The build replaces `process.env.NODE_ENV`. Packages also read it in ways that the build does not recognize.
+  return name === "NODE_ENV" ? "production" : setting(name, Error);
+}
 
 const env = /* @__PURE__ */ new Proxy({}, {
   get: (plain, name) => read(name) ?? plain[name],
