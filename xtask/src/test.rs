@@ -59,7 +59,11 @@ impl Test {
                 || rust_sdk_and_docs().and_then(|()| test_other_languages(self.all)),
             )
         })?;
-        times.measure("dashboard", test_dashboard)
+        times.measure("dashboard", test_dashboard)?;
+        if self.all {
+            times.measure("npm packages", test_npm_packages)?;
+        }
+        Ok(())
     }
 }
 
@@ -125,6 +129,19 @@ fn test_dashboard() -> Result<()> {
         return Ok(());
     }
     dashboard::test(&artefacts::binary()?)
+}
+
+/// Runs npm packages in handlers on a node. The tests use the browser that the dashboard tests install.
+fn test_npm_packages() -> Result<()> {
+    if !wasm_target::succeeds(Command::new("npm").arg("--version")) {
+        eprintln!("the tests of npm packages are skipped: npm is not installed");
+        return Ok(());
+    }
+    for package in ["sdk/javascript", "tests/packages"] {
+        javascript_guest::install_packages(&wasm_target::repository().join(package))?;
+    }
+    let npm = step::program("npm", ["--prefix", "tests/packages", "test", "--silent"]);
+    npm.env("SHARDLOOM_BIN", artefacts::binary()?).run()
 }
 
 /// Runs the tests in other languages. Prints a notice for each language that is not installed.

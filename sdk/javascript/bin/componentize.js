@@ -15,6 +15,7 @@ import { parseArgs } from "node:util";
 
 import { componentize } from "componentize-qjs";
 
+import { WIDTH } from "../src/stack.js";
 import { FOUND } from "../src/starting.js";
 import { SDK, survey } from "./bundle.js";
 
@@ -40,9 +41,11 @@ async function componentOf(bundled, wit) {
   const work = await mkdtemp(join(tmpdir(), "shardloom-"));
   try {
     const { files, ranges } = bundled.places;
+    // As an array literal, the table would be a fifth of a large component.
+    const differences = ranges.map((number, at) => `${number - (ranges[at - WIDTH] ?? 0)},`).join("");
     const sources = {
       "stack.js": readFileSync(join(SDK, "src/stack.js"), "utf8"),
-      "places.js": `import { tellPlaces } from "./stack.js";\ntellPlaces(${JSON.stringify(files)}, ${JSON.stringify(ranges)});\n`,
+      "places.js": `import { tellPlaces } from "./stack.js";\ntellPlaces(${JSON.stringify(files)}, "${differences}");\n`,
       "bundle.js": bundled.script,
       // In this order, so that the handler's places are known when it begins.
       "component.js": 'import "./places.js";\nexport * from "./bundle.js";\n',

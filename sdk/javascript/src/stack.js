@@ -1,17 +1,25 @@
 // Where errors were made, in the files that people write: QuickJS tells places in the bundle. The build puts it beside that.
 
 /** Numbers of one range: its first line and column in the bundle, then its file and line. */
-const WIDTH = 4;
+export const WIDTH = 4;
 
 /** More than a line has. */
 const COLUMNS = 2 ** 24;
 
 /**
  * Has stacks tell files and lines. `ranges` has `WIDTH` numbers for each part of the bundle that is of one line, in order;
- * a file is a place in `files`, and null there has its calls left out.
+ * a file is a place in `files`, and null there has its calls left out. Each number is written as its difference from the
+ * same number of the previous range, followed by a comma.
  */
 export function tellPlaces(files, ranges) {
-  const table = Uint32Array.from(ranges);
+  let count = 0;
+  for (let end = 0; (end = ranges.indexOf(",", end) + 1) > 0; ) count++;
+  const table = new Uint32Array(count);
+  for (let at = 0, start = 0; at < count; at++) {
+    const end = ranges.indexOf(",", start);
+    table[at] = (table[at - WIDTH] ?? 0) + Number(ranges.slice(start, end));
+    start = end + 1;
+  }
   Error.prepareStackTrace = (_, calls) => {
     let stack = "";
     for (const call of calls) {
