@@ -49,7 +49,10 @@ test("what is not told refuses the call", async () => {
 test("bytes are published as binary events", () => {
   const bytes = Uint8Array.of(0, 255);
   world.call(serve(() => void [publish("moved", bytes), hint("thinking", new Uint8Array())]), "b7");
-  assert.deepEqual(told(), [["b7", "binary-hint", "thinking", new Uint8Array()], ["b7", "binary-event", "moved", bytes]]);
+  assert.deepEqual(world.told(), [
+    { key: "b7", kind: "binary-hint", topic: "thinking", data: "", bytes: new Uint8Array() },
+    { key: "b7", kind: "binary-event", topic: "moved", data: "AP8=", bytes },
+  ]);
 });
 
 test("a request has the frame type and the URL parameters of its WebSocket", async () => {

@@ -63,10 +63,15 @@ export interface Asked {
 }
 
 /** What the followers of an object were told. */
-export type Told = { key: string; topic: string } & (
-  | { kind: "event" | "hint" | "recheck"; data: string }
-  | { kind: "binary-event" | "binary-hint"; data: Uint8Array }
-);
+export interface Told {
+  key: string;
+  kind: "event" | "hint" | "recheck" | "binary-event" | "binary-hint";
+  topic: string;
+  /** Empty for `recheck`. Base64 for the binary kinds, as in a feed. */
+  data: string;
+  /** The data of the binary kinds. */
+  bytes?: Uint8Array;
+}
 
 /** The host of a handler under test: `shardloom world` keeps its state, by the rules of a cluster and the project's shardloom.toml. */
 export const world: {

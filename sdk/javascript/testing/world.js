@@ -371,9 +371,9 @@ class World {
   /** Adds what followers were told meanwhile to `heard`, and gives that. */
   hear() {
     for (const [key, kind, topic, data] of rows(4, "told")) {
-      const isBinary = text(kind).startsWith("binary-");
-      const payload = isBinary ? (data ?? new Uint8Array()) : text(data ?? "");
-      this.heard.push({ key: text(key), kind: text(kind), topic: text(topic), data: payload });
+      const bytes = data ?? new Uint8Array();
+      const payload = text(kind).startsWith("binary-") ? { data: Buffer.from(bytes).toString("base64"), bytes } : { data: text(bytes) };
+      this.heard.push({ key: text(key), kind: text(kind), topic: text(topic), ...payload });
     }
     return this.heard;
   }
