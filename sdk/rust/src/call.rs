@@ -2,12 +2,15 @@
 
 use std::fmt;
 use std::rc::Rc;
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
 use crate::failure::Failure;
 use crate::host::{Host, Level, Place};
+use crate::http::{self, FetchError};
 use crate::sender::{HEADER, Origin, Sender};
+use crate::socket::{FRAME_HEADER, Frame, PARAMS_HEADER, find_param};
 
 /// The input of a call.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -63,6 +66,16 @@ impl Call {
         self.header(HEADER).map_or(Origin::Client, Origin::parse)
     }
 
+    /// Returns the frame type if this call delivers a WebSocket message.
+    pub fn frame(&self) -> Option<Frame> {
+        self.header(FRAME_HEADER).and_then(Frame::parse)
+    }
+
+    /// Returns a decoded URL parameter of the request that opened the feed or WebSocket.
+    pub fn param(&self, name: &str) -> Option<String> {
+        find_param(self.header(PARAMS_HEADER)?, name)
+    }
+
     /// Returns the request body.
     pub fn body(&self) -> &[u8] {
         &self.request.body
@@ -100,6 +113,26 @@ impl Call {
     /// Returns a setting from the deploy, or `None` if it is not set.
     pub fn config(&self, key: &str) -> Option<String> {
         self.host.config(key)
+    }
+
+    /// Sends an HTTP request, and waits for the response headers. The call remains one transaction.
+    ///
+    /// # Errors
+    /// Fails if the request is invalid, the host has no grant, or no response arrives.
+    pub fn fetch(&self, request: http::Request) -> Result<http::Response, FetchError> {
+        #[cfg(target_arch = "wasm32")]
+        return crate::imports::http::send(request.prepare()?);
+        #[cfg(not(target_arch = "wasm32"))]
+        self.host.fetch(request.prepare()?)
+    }
+
+    /// Waits within the call, while the object's other calls queue. For a long delay, use a
+    /// [timer](crate::Timers). In tests, it returns immediately.
+    pub fn sleep(&self, duration: Duration) {
+        #[cfg(target_arch = "wasm32")]
+        crate::imports::sleep(duration);
+        #[cfg(not(target_arch = "wasm32"))]
+        self.host.sleep(duration);
     }
 
     /// Writes a line to the node's log. `context` is free text for grouping lines. Lines over the workload's

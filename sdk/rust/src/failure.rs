@@ -2,12 +2,14 @@
 
 use std::fmt;
 
+use crate::http::FetchError;
 use crate::query_error::AskError;
 use crate::state_error::StateError;
 
 /// The error that a handler returns instead of a reply. The call's writes are rolled back.
 ///
-/// The message is sent to the caller. `?` converts a [`StateError`] or an [`AskError`] to a `Failure`.
+/// The message is sent to the caller. `?` converts a [`StateError`], an [`AskError`] or a [`FetchError`] to a
+/// `Failure`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
     /// The request is invalid (HTTP 400).
@@ -78,6 +80,12 @@ impl From<StateError> for Failure {
 
 impl From<AskError> for Failure {
     fn from(error: AskError) -> Failure {
+        Failure::Failed(error.to_string())
+    }
+}
+
+impl From<FetchError> for Failure {
+    fn from(error: FetchError) -> Failure {
         Failure::Failed(error.to_string())
     }
 }

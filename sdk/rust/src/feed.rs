@@ -66,6 +66,28 @@ impl<'a> Feed<'a> {
         self.host.hint(topic, data)
     }
 
+    /// Like [`Feed::publish`], but sends any bytes. A WebSocket receives them as a binary message.
+    ///
+    /// # Errors
+    /// Same as [`Feed::publish`].
+    pub fn publish_binary(&mut self, topic: &str, data: &[u8]) -> Result<(), StateError> {
+        #[cfg(target_arch = "wasm32")]
+        return crate::imports::publish_binary(topic, data);
+        #[cfg(not(target_arch = "wasm32"))]
+        self.host.publish_binary(topic, data)
+    }
+
+    /// Like [`Feed::hint`], but sends any bytes.
+    ///
+    /// # Errors
+    /// Same as [`Feed::publish`].
+    pub fn hint_binary(&mut self, topic: &str, data: &[u8]) -> Result<(), StateError> {
+        #[cfg(target_arch = "wasm32")]
+        return crate::imports::hint_binary(topic, data);
+        #[cfg(not(target_arch = "wasm32"))]
+        self.host.hint_binary(topic, data)
+    }
+
     /// Reruns the query of each subscriber to `topic` after the call commits. `*` selects all subscribers.
     /// They receive no more events until the new reply allows it.
     ///

@@ -104,7 +104,7 @@ pub(crate) trait Host {
     fn send(&self, workload: Option<&str>, key: &str, method: &str, body: &[u8]) -> Result<(), StateError>;
 
     /// Queries an object of `workload`, which defaults to the current one. In a component, this method and
-    /// the next three are functions in `imports`, like `repeat_timer`.
+    /// those up to `sleep` are functions in `imports`, like `repeat_timer`.
     #[cfg(not(target_arch = "wasm32"))]
     fn query(
         self: std::rc::Rc<Self>,
@@ -125,6 +125,25 @@ pub(crate) trait Host {
     /// Rechecks subscribers after the call commits.
     #[cfg(not(target_arch = "wasm32"))]
     fn recheck(&self, topic: &str) -> Result<(), StateError>;
+
+    /// Publishes a binary event after the call commits.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn publish_binary(&self, topic: &str, data: &[u8]) -> Result<(), StateError>;
+
+    /// Sends a binary ephemeral event immediately.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn hint_binary(&self, topic: &str, data: &[u8]) -> Result<(), StateError>;
+
+    /// Sends an HTTP request.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn fetch(
+        &self,
+        request: crate::http::PreparedRequest,
+    ) -> Result<crate::http::Response, crate::http::FetchError>;
+
+    /// Waits within the call.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn sleep(&self, duration: Duration);
 
     /// Returns where the handler is running.
     fn place(&self) -> Place;

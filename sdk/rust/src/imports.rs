@@ -1,5 +1,7 @@
 //! The component's imports and exports, as defined in `wit/`. This module exists only on WebAssembly.
 
+pub(crate) mod http;
+
 use std::rc::Rc;
 use std::sync::Once;
 use std::time::Duration;
@@ -14,7 +16,7 @@ use crate::{AskError, Call, Dates, Due, Failure, Handler, State, Timer};
 pub mod bindings {
     wit_bindgen::generate!({
         path: "wit",
-        world: "shard-handler-timed",
+        world: "shard-handler-timed-sending",
         generate_all,
         pub_export_macro: true,
         default_bindings_module: "shardloom_guest::imports::bindings",
@@ -23,7 +25,7 @@ pub mod bindings {
 
 use bindings::exports::shardloom::shard::handler;
 use bindings::shardloom::shard::{
-    calendar, erasure, expiry, feed, messages, questions, shard_info, store, timers,
+    binary_feed, calendar, erasure, expiry, feed, messages, questions, shard_info, store, timers,
 };
 use bindings::wasi::{config, logging::logging};
 
@@ -182,6 +184,24 @@ pub(crate) fn publish(topic: &str, data: &str) -> Result<(), StateError> {
 /// Sends an ephemeral event immediately.
 pub(crate) fn hint(topic: &str, data: &str) -> Result<(), StateError> {
     feed::hint(topic, data).map_err(from_feed_error)
+}
+
+/// Publishes a binary event after the call commits.
+pub(crate) fn publish_binary(topic: &str, data: &[u8]) -> Result<(), StateError> {
+    binary_feed::publish(topic, data).map_err(from_feed_error)
+}
+
+/// Sends a binary ephemeral event immediately.
+pub(crate) fn hint_binary(topic: &str, data: &[u8]) -> Result<(), StateError> {
+    binary_feed::hint(topic, data).map_err(from_feed_error)
+}
+
+pub(crate) fn sleep(duration: Duration) {
+    bindings::wasi::clocks0_2_0::monotonic_clock::subscribe_duration(nanoseconds(duration)).block();
+}
+
+fn nanoseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Rechecks subscribers after the call commits.

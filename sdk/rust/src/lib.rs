@@ -36,6 +36,7 @@
 //! - [`State`] and [`Map`] store data.
 //! - [`Timers`] schedules calls, [`Messages`] sends one-way calls, and [`Questions`] sends queries.
 //! - [`Feed`] publishes events to subscribers.
+//! - [`http`] sends requests to other servers.
 //! - [`testing`] runs a handler in unit tests.
 //! - `host` abstracts over a node and the test host, and `imports` implements it for a node.
 
@@ -43,6 +44,7 @@ mod call;
 mod failure;
 mod feed;
 mod host;
+pub mod http;
 #[cfg(target_arch = "wasm32")]
 #[doc(hidden)]
 pub mod imports;
@@ -52,6 +54,7 @@ mod queries;
 mod query_error;
 mod reply;
 mod sender;
+mod socket;
 mod state;
 mod state_error;
 #[cfg(not(target_arch = "wasm32"))]
@@ -69,6 +72,7 @@ pub use queries::Questions;
 pub use query_error::AskError;
 pub use reply::Reply;
 pub use sender::{Origin, Sender};
+pub use socket::Frame;
 pub use state::{Rows, State};
 pub use state_error::StateError;
 pub use timer::{Dates, Due, Timer};

@@ -7,8 +7,8 @@ use crate::failure::Failure;
 /// The headers and body that are returned to the caller.
 ///
 /// `content-type` defaults to `application/octet-stream`. Hop-by-hop and `shardloom-*` headers are not sent
-/// to the caller. The node itself reads `shardloom-feed` (see [`Feed`](crate::Feed)) and
-/// `shardloom-when-closed`.
+/// to the caller. The node itself reads `shardloom-feed` (see [`Feed`](crate::Feed)),
+/// `shardloom-frame` and `shardloom-when-closed`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reply {
     /// The response headers, in order.

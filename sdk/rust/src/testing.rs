@@ -3,9 +3,10 @@
 //!
 //! In reading order: [`Shard`] is the test API, [`Bounds`] holds a call's limits, and [`Told`] is a
 //! notification to subscribers. `host` forwards the handler's imports to the test host process, `pipe` is the
-//! connection to that process, and `query_mocks` mocks queries to other workloads.
+//! connection to that process, `query_mocks` mocks queries to other workloads, and `http_mocks` mocks servers.
 
 mod host;
+mod http_mocks;
 mod limits;
 mod notification;
 mod pipe;
@@ -15,6 +16,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;
 use std::time::Duration;
 
+pub use http_mocks::{MockResponse, SentRequest};
 pub use limits::Bounds;
 pub use notification::{Told, ToldKind};
 
@@ -122,6 +124,13 @@ impl Shard {
         mock: impl FnMut(&str, &str, &[u8]) -> Result<Vec<u8>, AskError> + 'static,
     ) -> Shard {
         self.host.query_mocks.borrow_mut().insert(workload, Box::new(mock));
+        self
+    }
+
+    /// Mocks the response to the requests for a URL, including its query. A request without a mock panics.
+    #[must_use]
+    pub fn with_response(self, url: &str, response: MockResponse) -> Shard {
+        self.host.http_mocks.borrow_mut().responses.insert(url.to_owned(), response);
         self
     }
 
@@ -273,6 +282,16 @@ impl Shard {
     /// call contributes only its ephemeral events.
     pub fn told(&mut self) -> Vec<Told> {
         self.host.command("told", &[]).chunks(4).map(Told::from_row).collect()
+    }
+
+    /// Returns the HTTP requests that the handler has sent, in order, including those of failed calls.
+    pub fn fetched(&self) -> Vec<SentRequest> {
+        self.host.http_mocks.borrow().sent.clone()
+    }
+
+    /// Returns the total time that the handler has passed to [`Call::sleep`](crate::Call::sleep).
+    pub fn slept(&self) -> Duration {
+        self.host.slept.get()
     }
 
     /// Returns the test clock, in milliseconds since the Unix epoch. Only [`Shard::advance`] moves it.

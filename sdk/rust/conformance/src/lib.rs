@@ -1,33 +1,6 @@
 //! The conformance guest that every SDK is tested with. It has one method for each handler capability.
 //!
-//! | method | body | reply |
-//! |---|---|---|
-//! | `echo` | any bytes | the request's headers and body |
-//! | `put` | the value | empty; stores the value under the request's key |
-//! | `get` | none | the value, or `not-found` "nothing is kept under this key" |
-//! | `delete` | none | empty, whether or not the value existed |
-//! | `scan` | a key prefix, as text | the shard's matching keys, in order, as a JSON list |
-//! | `rollback` | the value | `failed` "rolled back", after writing the value under the request's key |
-//! | `invalid`, `not-found`, `conflict`, `failed` | a message | that failure with that message |
-//! | `large` | a decimal | that many bytes of `x` |
-//! | `place` | none | where the handler runs, as JSON: the fields of `shard-info.place`, with `_` for `-` |
-//! | `config` | the name of a setting | its value, or `not-found` "there is no such setting" |
-//! | `later` | a decimal | empty; sets the timer `later` to call `put` with `fired` after that many milliseconds |
-//! | `repeat` | a time zone | empty; sets the calendar timer `later` in that zone to call `put` with `fired` every second |
-//! | `timers` | none | the names of the key's timers, in order, as a JSON list |
-//! | `cancel` | none | `true` if the timer `later` was cancelled, `false` if it did not exist |
-//! | `erase` | none | empty; erases the call's object |
-//! | `send` | any | empty; sends the body as a `put` message to the key `KEY-sent` |
-//! | `ask` | a key | that key's reply to the query `get`, or `failed` with the error's kind and message |
-//! | `view` | none | the value or an empty body, with the header `shardloom-feed: *` |
-//! | `publish` | text | empty; sends the text as the ephemeral event `soon`, stores it under the request's key, publishes it as `put`, and rechecks all subscribers |
-//! | `log` | a line | empty; logs the line at level info |
-//! | `trap` | none | none: panics |
-//! | `spin` | none | none: loops forever |
-//! | `alloc` | a decimal | none: allocates chunks of that many bytes until the host denies more memory, then traps |
-//!
-//! An unknown method or a malformed body fails with `invalid`. A decimal is one to nine digits and nothing
-//! else. The conformance guests of the other SDKs have the same behavior and the same messages.
+//! `sdk/CONFORMANCE.md` specifies the methods.
 
 #[cfg(test)]
 mod tests;
@@ -35,11 +8,12 @@ mod tests;
 use std::hint::black_box;
 use std::time::Duration;
 
-use shardloom_guest::{Call, Dates, Due, Failure, Level, Reply, State};
+use shardloom_guest::http::Request;
+use shardloom_guest::{Call, Dates, Due, Failure, Frame, Level, Reply, State};
 
 shardloom_guest::handler!(handle);
 
-const METHODS: [&str; 26] = [
+const METHODS: [&str; 30] = [
     "echo",
     "put",
     "get",
@@ -62,6 +36,10 @@ const METHODS: [&str; 26] = [
     "ask",
     "view",
     "publish",
+    "publish-binary",
+    "socket",
+    "fetch",
+    "sleep",
     "log",
     "trap",
     "spin",
@@ -132,6 +110,17 @@ fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
         "ask" => Ok(Reply::bytes(state.questions().ask(call.text()?, "get", "")?)),
         "view" => Ok(Reply::bytes(state.get(call.key()).unwrap_or_default()).header("shardloom-feed", "*")),
         "publish" => publish(call, state),
+        "publish-binary" => {
+            state.feed().hint_binary("soon", call.body())?;
+            state.feed().publish_binary("put", call.body())?;
+            Ok(Reply::empty())
+        }
+        "socket" => Ok(describe_socket(call)),
+        "fetch" => fetch(call, state),
+        "sleep" => {
+            call.sleep(Duration::from_millis(parse_decimal(call)? as u64));
+            Ok(Reply::empty())
+        }
         "log" => {
             call.log(Level::Info, "conformance", call.text()?);
             Ok(Reply::empty())
@@ -152,6 +141,31 @@ fn publish(call: &Call, state: &mut State) -> Result<Reply, Failure> {
     state.feed().publish("put", text)?;
     state.feed().recheck("*")?;
     Ok(Reply::empty())
+}
+
+fn describe_socket(call: &Call) -> Reply {
+    let frame = match call.frame() {
+        Some(Frame::Text) => "text",
+        Some(Frame::Binary) => "binary",
+        None => "none",
+    };
+    Reply::bytes(format!("{frame} {}", call.param("name").unwrap_or_default())).header("shardloom-feed", "*")
+}
+
+fn fetch(call: &Call, state: &mut State) -> Result<Reply, Failure> {
+    state.set(call.key(), "before")?;
+    let mut response = call.fetch(Request::post(call.text()?).header("x-mine", "sent").body("ping"))?;
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk()? {
+        state.feed().hint_binary("chunk", &chunk)?;
+        body.extend(chunk);
+    }
+    state.set(format!("{}/after", call.key()), &body)?;
+    let header = response.header("x-theirs").unwrap_or_default();
+    match response.status() {
+        200 => Ok(Reply::bytes([header.as_bytes(), b" ", &body].concat())),
+        status => Err(Failure::failed(format!("status {status}"))),
+    }
 }
 
 fn allocate_forever(chunk_bytes: usize) -> ! {

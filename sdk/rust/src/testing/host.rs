@@ -1,16 +1,18 @@
 //! The host implementation for tests. Each import sends one line to `shardloom world`.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::time::Duration;
 
 use super::Line;
+use super::http_mocks::HttpMocks;
 use super::pipe::{Argument, Pipe, ResponseValues, text};
 use super::query_mocks::{QueryMocks, to_query_result};
 use crate::call::Request;
 use crate::host::{Host, Level, Place, Row};
+use crate::http::{FetchError, PreparedRequest, Response};
 use crate::sender::HEADER;
 use crate::state_error::StateError;
 use crate::timer::{Dates, Due, Timer};
@@ -22,6 +24,8 @@ pub(super) struct TestHost {
     pipe: RefCell<Pipe>,
     handler: Handler,
     pub(super) query_mocks: RefCell<QueryMocks>,
+    pub(super) http_mocks: RefCell<HttpMocks>,
+    pub(super) slept: Cell<Duration>,
     pub(super) config: RefCell<BTreeMap<String, String>>,
     pub(super) place: RefCell<Place>,
     pub(super) log_lines: RefCell<Vec<Line>>,
@@ -30,9 +34,9 @@ pub(super) struct TestHost {
 impl TestHost {
     /// Starts the test host, and loads the project's name and settings.
     pub(super) fn start(handler: Handler) -> TestHost {
-        let (query_mocks, config, place, log_lines) = Default::default();
-        let host =
-            TestHost { pipe: RefCell::new(Pipe::open()), handler, query_mocks, config, place, log_lines };
+        let (query_mocks, http_mocks, slept, config, place, log_lines) = Default::default();
+        let pipe = RefCell::new(Pipe::open());
+        let host = TestHost { pipe, handler, query_mocks, http_mocks, slept, config, place, log_lines };
         let project = host.command("reset", &[]);
         host.place.borrow_mut().workload = text(&project[0]);
         host.config.borrow_mut().extend(project[1..].chunks(2).map(|pair| (text(&pair[0]), text(&pair[1]))));
@@ -188,7 +192,9 @@ impl Host for TestHost {
         let headers = vec![(HEADER.to_owned(), text(origin))];
         let request =
             Request { key: key.to_owned(), method: method.to_owned(), headers, body: body.to_vec() };
+        self.http_mocks.borrow_mut().is_denied = true;
         let outcome = catch_unwind(AssertUnwindSafe(|| self.handle(request)));
+        self.http_mocks.borrow_mut().is_denied = false;
         self.finish(&outcome)?;
         to_query_result(outcome)
     }
@@ -203,6 +209,22 @@ impl Host for TestHost {
 
     fn recheck(&self, topic: &str) -> Result<(), StateError> {
         self.try_command("recheck", &[text_arg(topic)]).map(drop)
+    }
+
+    fn publish_binary(&self, topic: &str, data: &[u8]) -> Result<(), StateError> {
+        self.try_command("publish-binary", &[text_arg(topic), Some(data)]).map(drop)
+    }
+
+    fn hint_binary(&self, topic: &str, data: &[u8]) -> Result<(), StateError> {
+        self.try_command("hint-binary", &[text_arg(topic), Some(data)]).map(drop)
+    }
+
+    fn fetch(&self, request: PreparedRequest) -> Result<Response, FetchError> {
+        self.http_mocks.borrow_mut().send(request)
+    }
+
+    fn sleep(&self, duration: Duration) {
+        self.slept.set(self.slept.get().saturating_add(duration));
     }
 
     fn place(&self) -> Place {

@@ -1,4 +1,5 @@
 //! Tests of the SDK's public API, on `shardloom world`.
 
 mod feed;
+mod http;
 mod queries;
