@@ -1,5 +1,8 @@
 // The conformance guest in TypeScript; ../../CONFORMANCE.md says what each method does.
 
+/// <reference lib="dom" />
+/// <reference lib="dom.asynciterable" />
+
 import {
   Conflict,
   config,
@@ -78,6 +81,21 @@ export const handler = methods({
     feed.publish("put", data);
     feed.recheck("*");
   },
+  "publish-binary": ({ body }) => {
+    feed.hint("soon", body);
+    feed.publish("put", body);
+  },
+  socket: (request) => reply(`${request.frame ?? "none"} ${request.param("name") ?? ""}`, { "shardloom-feed": "*" }),
+  fetch: async (request) => {
+    state.set(request.key, "before");
+    const { response, body } = await relay(request.text()).catch((error: unknown) => {
+      throw error instanceof TypeError ? new Failed(error.message) : error;
+    });
+    state.set(`${request.key}/after`, body);
+    if (response.status !== 200) throw new Failed(`status ${response.status}`);
+    return reply(`${response.headers.get("x-theirs")} ${body}`);
+  },
+  sleep: (request) => new Promise<void>((resolve) => setTimeout(resolve, decimal(request))),
   log: (request) => log.info(request.text(), "conformance"),
   trap: () => {
     throw new Error("as asked");
@@ -92,6 +110,18 @@ export const handler = methods({
     for (const kept = []; ; ) kept.push(new Uint8Array(bytes).fill(1));
   },
 });
+
+/** Posts to the URL, and sends each chunk of the response as an ephemeral event. */
+async function relay(url: string) {
+  const response = await fetch(url, { method: "POST", headers: { "x-mine": "sent" }, body: "ping" });
+  const decoder = new TextDecoder();
+  let body = "";
+  for await (const chunk of response.body ?? []) {
+    feed.hint("chunk", chunk);
+    body += decoder.decode(chunk, { stream: true });
+  }
+  return { response, body };
+}
 
 function decimal(request: Request): number {
   const body = request.text();

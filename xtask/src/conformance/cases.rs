@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::client::HandlerClient;
 use super::style::Rejection;
-use super::{LOG_TIMEOUT, live};
+use super::{LOG_TIMEOUT, live, socket, waiting};
 
 /// A conformance test.
 pub(super) struct ConformanceCase {
@@ -19,7 +19,7 @@ pub(super) struct ConformanceCase {
 /// The time that a due timer may take to fire on a busy machine.
 const FIRES_WITHIN: Duration = Duration::from_secs(30);
 
-/// All cases, in the order in which they run.
+/// The cases for both styles, in the order in which they run.
 pub(super) const CASES: [ConformanceCase; 24] = [
     ConformanceCase { name: "echo", check: echo },
     ConformanceCase { name: "state", check: state },
@@ -45,6 +45,17 @@ pub(super) const CASES: [ConformanceCase; 24] = [
     ConformanceCase { name: "trap", check: trap },
     ConformanceCase { name: "deadline", check: deadline },
     ConformanceCase { name: "memory", check: memory },
+];
+
+/// The cases that only shard handlers run.
+pub(super) const HANDLER_CASES: [ConformanceCase; 7] = [
+    ConformanceCase { name: "socket messages", check: socket::messages },
+    ConformanceCase { name: "binary events", check: socket::binary_events },
+    ConformanceCase { name: "streamed fetch", check: waiting::streamed_fetch },
+    ConformanceCase { name: "fetch rollback", check: waiting::rollback_after_fetch },
+    ConformanceCase { name: "interrupted fetch", check: waiting::interrupted_fetch },
+    ConformanceCase { name: "denied fetch", check: waiting::denied_fetch },
+    ConformanceCase { name: "sleep", check: waiting::sleep },
 ];
 
 fn echo(client: &HandlerClient<'_>) -> Result<()> {

@@ -8,8 +8,11 @@ mod cases;
 mod client;
 mod languages;
 mod live;
+mod socket;
 mod style;
 mod subscriber;
+mod upstream;
+mod waiting;
 
 use std::path::PathBuf;
 
@@ -18,7 +21,7 @@ use clap::Args;
 use shardloom_harness::cluster::{Cluster, ClusterOptions};
 use shardloom_harness::{artefacts, cluster};
 
-use self::cases::CASES;
+use self::cases::{CASES, ConformanceCase, HANDLER_CASES};
 use self::client::HandlerClient;
 use self::languages::{GuestBuild, LANGUAGES};
 use self::style::WorkloadStyle;
@@ -95,7 +98,9 @@ fn build(toolchain: &Toolchain, is_selected: impl Fn(&str) -> bool) -> Result<Bu
 
 fn run_suite(guests: &[ConformanceGuest]) -> Result<()> {
     // Use one shard, so that a scan returns everything that the suite has written.
-    let cluster = Cluster::start_with(ClusterOptions { shards: 1, ..ClusterOptions::new(3)? })?;
+    let mut options = ClusterOptions { shards: 1, ..ClusterOptions::new(3)? };
+    options.flags.extend(["--set", "http.loopback_grants=true"].map(str::to_owned));
+    let cluster = Cluster::start_with(options)?;
     let mut columns = Vec::new();
     for ConformanceGuest { language, style, component } in guests {
         let workload = style.workload(language);
@@ -106,34 +111,44 @@ fn run_suite(guests: &[ConformanceGuest]) -> Result<()> {
             deploy.extend(["--state-scope", scope]);
             deploy.extend(style.deploy_flags());
             if scope == "object" {
-                deploy.extend(style.read_only_flags());
+                deploy.extend(style.object_scope_flags());
             }
             cluster.cli(&deploy).with_context(|| format!("{name}: deploy"))?;
         }
         let client = HandlerClient { cluster: &cluster, workload, object_workload: objects, style: *style };
-        columns.push(CASES.map(|case| (case.check)(&client)));
+        columns.push(cases_of(*style).map(|case| (case.check)(&client)).collect::<Vec<_>>());
     }
     print_results(guests, &columns);
     let failure_count = columns.iter().flatten().filter(|result| result.is_err()).count();
     if failure_count > 0 {
         eprintln!("{}", cluster.logs());
-        bail!("{failure_count} of {} failed", columns.len() * CASES.len());
+        bail!("{failure_count} of {} failed", columns.iter().flatten().count());
     }
     Ok(())
 }
 
+/// Returns the cases of a style. Those of a shard handler extend those of an HTTP component.
+fn cases_of(style: WorkloadStyle) -> impl Iterator<Item = ConformanceCase> {
+    CASES.into_iter().chain(HANDLER_CASES.into_iter().filter(move |_| style == WorkloadStyle::ShardHandler))
+}
+
 /// Prints the results as a table with one column per guest.
-fn print_results(guests: &[ConformanceGuest], columns: &[[Result<()>; CASES.len()]]) {
-    let width = CASES.iter().map(|case| case.name.len()).max().unwrap_or_default();
+fn print_results(guests: &[ConformanceGuest], columns: &[Vec<Result<()>>]) {
+    let all_cases = || cases_of(WorkloadStyle::ShardHandler);
+    let width = all_cases().map(|case| case.name.len()).max().unwrap_or_default();
     let format_row = |cells: Vec<&str>| cells.iter().map(|cell| format!("  {cell:10}")).collect::<String>();
     println!("{:width$}{}", "", format_row(guests.iter().map(|guest| guest.language).collect()));
     println!("{:width$}{}", "", format_row(guests.iter().map(|guest| guest.style.name()).collect()));
-    for (row, case) in CASES.iter().enumerate() {
-        let cells = columns.iter().map(|column| if column[row].is_ok() { "ok" } else { "FAILED" });
+    for (row, case) in all_cases().enumerate() {
+        let cells = columns.iter().map(|column| match column.get(row) {
+            Some(Ok(())) => "ok",
+            Some(Err(_)) => "FAILED",
+            None => "-",
+        });
         println!("{:width$}{}", case.name, format_row(cells.collect()));
     }
     for (guest, column) in guests.iter().zip(columns) {
-        for (case, result) in CASES.iter().zip(column) {
+        for (case, result) in all_cases().zip(column) {
             if let Err(error) = result {
                 println!("{} ({}), {}: {error:#}", guest.language, guest.style.name(), case.name);
             }

@@ -41,10 +41,11 @@ impl WorkloadStyle {
         }
     }
 
-    /// Returns the deploy flags that make a client's `GET` a query. They require object scope.
-    pub(super) fn read_only_flags(self) -> &'static [&'static str] {
+    /// Returns the additional deploy flags of the object-scoped workload: a grant for the mock server, or
+    /// the flag that makes a client's `GET` a query.
+    pub(super) fn object_scope_flags(self) -> &'static [&'static str] {
         match self {
-            WorkloadStyle::ShardHandler => &[],
+            WorkloadStyle::ShardHandler => &["--grant", super::upstream::GRANT],
             WorkloadStyle::Http => &["--read-only", "GET"],
         }
     }

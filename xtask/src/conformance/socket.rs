@@ -1,0 +1,60 @@
+//! The conformance cases for WebSockets and binary events.
+
+use std::net::TcpStream;
+
+use anyhow::{Result, anyhow, ensure};
+use shardloom_harness::http::REPLY_TIMEOUT;
+use tokio_tungstenite::tungstenite::{self, Message, WebSocket};
+
+use super::client::HandlerClient;
+
+/// A WebSocket to the method `socket`, which subscribes to all topics.
+pub(super) struct SocketClient(WebSocket<TcpStream>);
+
+impl SocketClient {
+    /// Connects, and checks that the opening query received the URL parameter.
+    pub(super) fn open(client: &HandlerClient<'_>, key: &str) -> Result<Self> {
+        let node = client.cluster.node(1).addresses.http;
+        let path = client.style.path(&client.workload, key, "socket");
+        let stream = TcpStream::connect_timeout(&node, REPLY_TIMEOUT)?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+        let url = format!("ws://{node}{path}&other=1&name=gr%C3%BCn+%26");
+        let mut socket =
+            SocketClient(tungstenite::client(url, stream).map_err(|error| anyhow!("{error}"))?.0);
+        socket.expect(&Message::text("none grün &"))?;
+        Ok(socket)
+    }
+
+    /// Waits for the next message, and checks its frame type and data.
+    pub(super) fn expect(&mut self, expected: &Message) -> Result<()> {
+        loop {
+            let message = self.0.read()?;
+            if !message.is_ping() {
+                ensure!(message == *expected, "received {message:?} instead of {expected:?}");
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// The handler sees each message's frame type, and the URL parameters.
+pub(super) fn messages(client: &HandlerClient<'_>) -> Result<()> {
+    let mut socket = SocketClient::open(client, "socket")?;
+    socket.0.send(Message::text("a"))?;
+    socket.expect(&Message::text("text grün &"))?;
+    socket.0.send(Message::binary("a"))?;
+    socket.expect(&Message::binary("binary grün &"))
+}
+
+/// A binary event arrives unchanged in a binary frame, even if it is valid UTF-8.
+pub(super) fn binary_events(client: &HandlerClient<'_>) -> Result<()> {
+    let mut socket = SocketClient::open(client, "binary")?;
+    for data in [(0..=255).collect(), b"text".to_vec()] {
+        client.call("binary", "publish-binary", &data)?.ensure_ok()?;
+        let expected = Message::binary(data);
+        // The ephemeral event, then the event.
+        socket.expect(&expected)?;
+        socket.expect(&expected)?;
+    }
+    Ok(())
+}
