@@ -4,6 +4,7 @@
 //! notifications or as replies to polls, in any order, and may be duplicated or lost. Each [`Subscriber`]
 //! follows the links independently. If a link is missing, the node polls the owner for it.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -114,9 +115,8 @@ impl FeedCache {
     }
 
     fn insert_link(&mut self, cursor: EventId, link: Option<Arc<PublishedEntries>>) {
-        if !self.links.contains_key(&cursor) {
-            let bytes = link.as_ref().map_or(0, |link| link.bytes());
-            self.links.insert(cursor, link);
+        if let Entry::Vacant(entry) = self.links.entry(cursor) {
+            let bytes = entry.insert(link).as_ref().map_or(0, |link| link.bytes());
             self.link_order.add(bytes, cursor, |evicted| drop(self.links.remove(&evicted)));
         }
     }
