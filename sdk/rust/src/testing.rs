@@ -3,7 +3,7 @@
 //!
 //! In reading order: [`Shard`] is the test API, [`Bounds`] holds a call's limits, and [`Told`] is a
 //! notification to subscribers. `host` forwards the handler's imports to the test host process, `pipe` is the
-//! connection to that process, `query_mocks` mocks queries to other workloads, and `http_mocks` mocks servers.
+//! connection to that process, `query_mocks` mocks other workloads, and `http_mocks` mocks servers.
 
 mod host;
 mod http_mocks;
