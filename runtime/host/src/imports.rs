@@ -13,7 +13,8 @@ use crate::keyvalue;
 use crate::spans;
 use crate::world::{CONFIG_RUNTIME, CONFIG_STORE, LOGGING, TRACING};
 
-/// Links exactly the imports that a workload is granted. `imports` lists the names that the component imports.
+/// Links exactly the imports that a workload is granted. `imports` lists the names that the component
+/// imports.
 pub(crate) fn link<'a>(
     linker: &mut Linker<Guest>,
     imports: impl Iterator<Item = &'a str>,

@@ -97,8 +97,8 @@ impl CallTarget {
         self.http.as_ref().map_or(&self.method, |http| &http.path_and_query)
     }
 
-    /// Parses a path of the form `{prefix}WORKLOAD/KEY`. Rejects unknown URL parameters, which are more likely
-    /// a typo than meant for the handler.
+    /// Parses a path of the form `{prefix}WORKLOAD/KEY`. Rejects unknown URL parameters, which are more
+    /// likely a typo than meant for the handler.
     pub(super) fn parse(request: &Request, prefix: &str, limits: &Limits) -> Result<CallTarget, Problem> {
         let target = CallTarget::parse_with_params(request, prefix, limits)?;
         if !target.forwarded_headers.is_empty() {
@@ -108,8 +108,8 @@ impl CallTarget {
         Ok(target)
     }
 
-    /// Like [`CallTarget::parse`], but passes other URL parameters to the handler in a header. Browsers cannot
-    /// set headers on a feed or a WebSocket.
+    /// Like [`CallTarget::parse`], but passes other URL parameters to the handler in a header. Browsers
+    /// cannot set headers on a feed or a WebSocket.
     pub(super) fn parse_with_params(
         request: &Request,
         prefix: &str,

@@ -20,8 +20,8 @@ use super::request::request_large;
 use crate::calls::follow_up::subscriptions::{NOTIFICATION_OVERHEAD_BYTES, PendingNotification};
 use crate::server::NodeServer;
 
-/// Maximum size of the notifications queued for one node, and of one response, unless a single item is larger.
-/// Either fits into one peer message. A node that misses some fetches them.
+/// Maximum size of the notifications queued for one node, and of one response, unless a single item is
+/// larger. Either fits into one peer message. A node that misses some fetches them.
 const BYTES_MAX: usize = 4 << 20;
 /// Maximum number of objects for which a node is told that it missed notifications. It finds the others with
 /// its next periodic poll.

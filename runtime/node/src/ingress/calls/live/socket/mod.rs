@@ -5,8 +5,8 @@
 //! faster than its messages run is slowed by TCP.
 //!
 //! The framing is done here, with tungstenite's header codec. Its connection type cannot wait for memory
-//! before it buffers a message, retains buffers as large as the largest message, and sends nothing once it has
-//! read a close frame, not even the replies to earlier messages.
+//! before it buffers a message, retains buffers as large as the largest message, and sends nothing once it
+//! has read a close frame, not even the replies to earlier messages.
 
 mod calls;
 mod message;
