@@ -14,6 +14,7 @@ import { Named, namedBy, usedBy } from "./intl/named.js";
 import { NODE_POLYFILLS, PACKAGE_OPTIONS, nodeModules } from "./node-modules.js";
 import { GENERATED, placesOf } from "./places.js";
 import { POLYFILLS, withoutNativeEncodings } from "./polyfills.js";
+import { withoutDom } from "./without-dom.js";
 
 const HTTP = "wasi:http/types@0.3.0";
 /** This package, whose own packages are those of each handler. */
@@ -154,7 +155,7 @@ async function bundleWith({ project, minify = false, define, plugins }) {
     inject: [join(SDK, "src/web/env.js")],
     ...PACKAGE_OPTIONS,
     define: { ...define, ...PACKAGE_OPTIONS.define },
-    plugins: [...plugins, nodeModules(), withoutNativeEncodings],
+    plugins: [...plugins, nodeModules(), withoutDom, withoutNativeEncodings],
   });
   const outputs = Object.values(metafile.outputs);
   const used = outputs.flatMap((output) => Object.entries(output.inputs)).filter(([, { bytesInOutput }]) => bytesInOutput > 0);

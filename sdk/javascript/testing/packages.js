@@ -9,6 +9,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { GLOBALS } from "../bin/globals.js";
 import { PACKAGE_OPTIONS, builtinName, nodeModules } from "../bin/node-modules.js";
+import { withoutDom } from "../bin/without-dom.js";
 
 /** @typedef {(path: string, isImportedByHandler: boolean) => boolean} IsHandlerCode */
 
@@ -132,7 +133,7 @@ async function bundle(targets) {
     inject: [NODE_GLOBALS],
     // Top-level code may use the host before the test has imported it.
     banner: { js: `import ${JSON.stringify(new URL("world.js", import.meta.url))};` },
-    plugins: [sdkModules, nodeModules()],
+    plugins: [sdkModules, nodeModules(), withoutDom],
   });
   for (const { path, text } of outputFiles) sources.set(pathToFileURL(path).href, text);
   const formats = new Map(Object.entries(metafile.inputs).map(([path, { format }]) => [resolve(path), format]));

@@ -2,8 +2,9 @@
 //
 //     node survey/main.js [PACKAGE...]
 //
-// A case is named after its package, with `+` for `/`. It exports a description (`work`), `run(mock)`, the
-// `expected` result, and any `limits` that it needs to raise.
+// A case is named after its package, with `+` for `/`. It exports a description (`work`), `run(mock)` and the `expected`
+// result. It can also export the deploy `flags` or the `workaround` that it needs, or the error with which it `fails`.
+// The exit status is 1 if a case has any other outcome.
 
 import assert from "node:assert/strict";
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -29,20 +30,24 @@ async function survey(node, services, name) {
   // The case is not imported here, because its package may need a newer Node.js.
   const source = readFileSync(file, "utf8");
   const exported = (constant) => new RegExp(`^export const ${constant} = "(.*)";$`, "m").exec(source)?.[1];
-  const limits = exported("limits");
+  const [flags, workaround, fails] = ["flags", "workaround", "fails"].map(exported);
   // A node rejects a grant that the component cannot use.
-  const flags = [...(source.includes("(mock)") ? services.grant : []), ...(limits ? ["--limit", limits] : [])];
-  let [size, result] = ["", limits ? `Works with \`--limit ${limits}\`` : "Works"];
+  const grant = source.includes("(mock)") && !fails ? services.grant : [];
+  let [size, result] = ["", (flags ?? workaround) ? `Works with \`${flags ?? workaround}\`` : "Works"];
   try {
-    const { bytes, notes } = await node.deploy(workload, entry, ...flags);
+    const { bytes, notes } = await node.deploy(workload, entry, ...grant, ...(flags?.split(" ") ?? []));
     size = `${(bytes / 1e6).toFixed(1)} MB`;
     if (notes) console.error(`${name}: ${notes.trim()}`);
     const { actual, expected } = await node.call(workload, "key", "run", services.url);
     assert.deepEqual(actual, expected);
+    if (fails) process.exitCode = 1;
   } catch (error) {
-    console.error(`${name}: ${error.message}`);
-    result = "Fails";
-    process.exitCode = 1;
+    const isKnown = fails !== undefined && error.message.includes(fails);
+    result = isKnown ? `Fails: ${fails}` : "Fails unexpectedly";
+    if (!isKnown) {
+      console.error(`${name}: ${error.message}`);
+      process.exitCode = 1;
+    }
   }
   console.log(`| \`${name}\` | ${dependencies[name]} | ${exported("work")} | ${size} | ${result} |`);
 }

@@ -41,7 +41,7 @@ describe("hono", { timeout: 600_000 }, () => {
 
   it("sets and checks signed cookies", async () => {
     const cookies = (await send("/session", { method: "POST", body: "ada" })).headers.getSetCookie().map((line) => line.split(";")[0]);
-    assert.equal(decodeURIComponent(cookies[0]), `user=ada.${mac("ada", "base64")}`);
+    assert.equal(decodeURIComponent(cookies[0]), `user=ada.${mac(Buffer.from("\xffuser=ada", "latin1"), "base64")}`);
     const read = async (cookie) => (await send("/session", { headers: { cookie } })).json();
     assert.deepEqual(await read(cookies.join("; ")), { user: "ada", theme: "dark" });
     assert.deepEqual(await read(cookies[0].replace("ada", "eve")), { user: false });
