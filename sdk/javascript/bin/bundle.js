@@ -163,7 +163,8 @@ async function bundleWith({ project, minify = false, define, plugins }) {
   return {
     script,
     map,
-    imports: [...new Set(outputs.flatMap((output) => output.imports).map((one) => one.path))],
+    // esbuild also lists an optional package that is not installed. Loading it throws, as in Node.js.
+    imports: [...new Set(outputs.flatMap((output) => output.imports).map((one) => one.path))].filter((path) => /^(wasi|shardloom):/.test(path)),
     inputs: Object.keys(metafile.inputs),
     // What is imported as text is no code.
     used: used.filter(([path]) => metafile.inputs[path].with?.type !== "text").map(([path]) => resolve(path)).filter((path) => existsSync(path)),

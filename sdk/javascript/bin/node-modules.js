@@ -43,7 +43,14 @@ export const NODE_POLYFILLS =
 export const PACKAGE_OPTIONS = {
   platform: "browser",
   conditions: ["worker", "module"],
-  define: { "process.env.NODE_ENV": '"production"', "process.env.NODE_DEBUG": "undefined" },
+  define: {
+    "process.env.NODE_ENV": '"production"',
+    "process.env.NODE_DEBUG": "undefined",
+    // Packages compute paths from these when they load.
+    __dirname: '"/"',
+    __filename: '"/bundle.js"',
+    "import.meta.url": '"file:///bundle.js"',
+  },
 };
 
 /**

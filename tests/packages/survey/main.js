@@ -56,7 +56,7 @@ const all = readdirSync(CASES).map((file) => file.replace(/\.js$/, "").replace("
 const [node, services] = [await TestNode.start(), await startServices()];
 try {
   mkdirSync(GENERATED, { recursive: true });
-  console.log("| Package | Version | Exercised | Component | Result |\n|---|---|---|---|---|");
+  console.log("| Package | Version | Exercised | Size | Result |\n|---|---|---|---|---|");
   for (const name of process.argv.length > 2 ? process.argv.slice(2) : all) await survey(node, services, name);
 } finally {
   services.stop();

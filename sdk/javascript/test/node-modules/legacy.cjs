@@ -15,8 +15,16 @@ inherits(Counter, EventEmitter);
 class Connection extends Socket {}
 const agent = new https.Agent({ keepAlive: true });
 
+let optional;
+try {
+  optional = require("an-optional-package-that-is-not-installed");
+} catch {
+  optional = "absent";
+}
+
 module.exports = () => [
   new Counter().on("tick", () => {}).emit("tick"),
+  [optional, typeof __dirname],
   new Stream.PassThrough() instanceof Stream,
   new Stream() instanceof EventEmitter,
   require("buffer").Buffer === Buffer,
