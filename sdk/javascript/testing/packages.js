@@ -78,7 +78,13 @@ async function scan(start, isHandlerCode) {
     },
   };
   const { build } = await import("esbuild");
-  const { metafile } = await build({ ...PACKAGE_OPTIONS, ...COMMON, entryPoints: [start], plugins: [recorder] });
+  const result = await build({ ...PACKAGE_OPTIONS, ...COMMON, entryPoints: [start], plugins: [recorder] }).catch((error) => {
+    // Only Node.js has to understand a test. The handler's files are then scanned when they load.
+    if (isHandlerCode(start, false)) throw error;
+    imports.set(start, new Map());
+  });
+  if (result === undefined) return [];
+  const { metafile } = result;
   const files = new Map(Object.entries(metafile.inputs).map(([path, input]) => [resolve(path), input.imports.filter((one) => !one.external)]));
   const handlerFiles = new Set([...files.keys()].filter((path) => isHandlerCode(path, false)));
   for (const path of handlerFiles) {
