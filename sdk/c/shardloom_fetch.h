@@ -114,7 +114,8 @@ static inline bool sl_fetch_failed(const sl_fetch_response *response, sl_refusal
   } else if (!strcmp(response->error, "destination-IP-prohibited")) {
     sl_append_c(&message, ": components cannot connect to the local machine or to cluster nodes");
   } else if (!strcmp(response->error, "connection-limit-reached")) {
-    sl_append_c(&message, ": too many requests in flight: call sl_fetch_end for each response");
+    sl_append_c(&message, ": timed out waiting for a request slot: call sl_fetch_end for each response, "
+                          "or raise the node's limits.outgoing_requests_max");
   } else if (!strcmp(response->error, "invalid-request")) {
     sl_append_c(&message, ": the method, URL or a header contains an invalid character, or a header is reserved");
   }

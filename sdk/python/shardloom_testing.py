@@ -114,16 +114,16 @@ class World(Host):
         key: str,
         method: str = "",
         body: str | bytes = b"",
-        headers: list[tuple[str, str]] | None = None,
+        headers: dict[str, str] | list[tuple[str, str]] | None = None,
     ) -> Reply:
         """Makes one call as the host does: all of its writes are kept, or none. A refusal is raised as Refused."""
         self._ask_by_name("begin", key, method)
-        return self._handle(handler, Request(key, method, headers or [], body.encode() if isinstance(body, str) else body))
+        return self._handle(handler, Request(key, method, _pairs(headers), body.encode() if isinstance(body, str) else body))
 
-    def ask(self, handler: type, key: str, method: str = "", headers: list[tuple[str, str]] | None = None) -> Reply:
+    def ask(self, handler: type, key: str, method: str = "", headers: dict[str, str] | list[tuple[str, str]] | None = None) -> Reply:
         """Puts a question, as a client's GET does. A refusal is raised as Refused, and a handler that writes fails the test."""
         self._ask_by_name("question", key, method)
-        return self._handle(handler, Request(key, method, headers or [], b""))
+        return self._handle(handler, Request(key, method, _pairs(headers), b""))
 
     def _handle(self, handler: type, request: Request) -> Reply:
         def carry_out(key: str, method: str, body: bytes, sender: str) -> Reply | Refused:
@@ -161,7 +161,7 @@ class World(Host):
         handler: type,
         method: str,
         target: str,
-        body: str | bytes | Iterable[bytes] = b"",
+        body: str | bytes | Iterable[str | bytes] = b"",
         headers: dict[str, str] | list[tuple[str, str]] | None = None,
         tls: bool = False,
         key: str | None = None,
@@ -272,7 +272,7 @@ class World(Host):
     def answers(
         self,
         url: str,
-        body: str | bytes | Iterable[bytes] = b"",
+        body: str | bytes | Iterable[str | bytes] = b"",
         status: int = 200,
         headers: dict[str, str] | list[tuple[str, str]] | None = None,
         error: str | None = None,
@@ -357,9 +357,9 @@ def _pairs(headers: dict[str, str] | list[tuple[str, str]] | None) -> list[tuple
     return list(headers.items()) if isinstance(headers, dict) else headers or []
 
 
-def _parts(body: str | bytes | Iterable[bytes]) -> Iterable[bytes]:
-    whole = body.encode() if isinstance(body, str) else body
-    return [whole] if isinstance(whole, bytes) else whole
+def _parts(body: str | bytes | Iterable[str | bytes]) -> Iterable[bytes]:
+    chunks = [body] if isinstance(body, (str, bytes)) else body
+    return (chunk.encode() if isinstance(chunk, str) else chunk for chunk in chunks)
 
 
 #: The one world of this process.

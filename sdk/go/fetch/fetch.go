@@ -50,7 +50,7 @@ func (err *Error) Error() string {
 	case "destination-IP-prohibited":
 		words = "components cannot connect to the local machine or to cluster nodes"
 	case "connection-limit-reached":
-		words = "too many requests in flight: close the body of each response"
+		words = "timed out waiting for a request slot: read or close each response body, or raise the node's limits.outgoing_requests_max"
 	}
 	return strings.TrimSuffix(err.Host+": "+err.Code+": "+words, ": ")
 }

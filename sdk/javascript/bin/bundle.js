@@ -122,7 +122,8 @@ function generated({ entry, globals, isAsync, isHttp }) {
   const main = [
     isAsync ? 'import "./promises.js";' : "",
     ...globals.map((_, index) => `import "${GENERATED}:${index}";`),
-    `import { handler } from "./entry/${entry === "deferred" && isAsync ? "deferred-async" : entry}.js";`,
+    `import { handler as unwrapped } from "./entry/${entry === "deferred" && isAsync ? "deferred-async" : entry}.js";`,
+    `import { wrapHandler } from "./well-formed.js"; const handler = ${isHttp ? "unwrapped" : "wrapHandler(unwrapped)"};`,
     isAsync && !isHttp ? 'import { asynchronous } from "./entry/asynchronous.js"; export const asyncHandler = asynchronous(handler);' : "export { handler };",
   ];
   const defining = ({ path, names }) => `import { ${names} } from "./${path}";

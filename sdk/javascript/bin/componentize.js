@@ -20,7 +20,7 @@ import { FOUND } from "../src/starting.js";
 import { SDK, survey } from "./bundle.js";
 
 const USAGE = "usage: shardloom-componentize HANDLER --out FILE [--wit DIR] [--minify]";
-const DEFERRED = "top-level code reads settings or computes with crypto.subtle, so it will run each time an instance starts instead of once at build time";
+const DEFERRED = "in top-level code, so all top-level code will run each time an instance starts instead of once at build time";
 
 /** Writes the world of a component that has these imports into a directory, with the interfaces that it is made of; returns the directory. */
 async function world({ imports, exported }, wit, directory) {
@@ -75,8 +75,8 @@ async function built(source, { wit, minify }) {
     const [, told] = new RegExp(`${FOUND}(.*})`).exec(error.message) ?? [];
     if (told === undefined) throw error;
     const found = JSON.parse(told);
-    (found.readsSettings ? [DEFERRED] : found.notes).forEach(note);
-    return componentOf(await bundle(found.readsSettings ? "deferred" : "built"), resolve(wit));
+    (found.deferral ? [`${found.deferral} ${DEFERRED}`] : found.notes).forEach(note);
+    return componentOf(await bundle(found.deferral ? "deferred" : "built"), resolve(wit));
   }
 }
 

@@ -1,4 +1,36 @@
-/** What was thrown, as logs say it. */
+// Formats a thrown value for the log.
+
+/** Maximum causes to log for one error. It also ends a cycle. */
+const CAUSES_MAX = 8;
+
+const MEMORY_ADVICE = "the instance needs more memory than the workload's limit `memory_bytes` allows";
+
+/**
+ * Returns the message and stack of an error, followed by those of its causes.
+ *
+ * @param {unknown} error
+ */
 export function described(error) {
-  return error instanceof Error ? `${error}\n${error.stack}`.trimEnd() : `thrown: ${String(error)}`;
+  if (!(error instanceof Error)) return `thrown: ${String(error)}`;
+  const chain = [/** @type {unknown} */ (error)];
+  for (const link of chain) {
+    if (!(link instanceof Error)) continue;
+    for (const cause of link instanceof AggregateError ? [link.cause, ...link.errors] : [link.cause]) {
+      if (cause !== undefined && chain.length <= CAUSES_MAX && !chain.includes(cause)) chain.push(cause);
+    }
+  }
+  return chain.map(formatLink).join("\ncaused by: ");
+}
+
+/** @param {unknown} link */
+function formatLink(link) {
+  if (link instanceof Error) {
+    const isOutOfMemory = link.name === "InternalError" && link.message === "out of memory";
+    return `${link}${isOutOfMemory ? `: ${MEMORY_ADVICE}` : ""}\n${link.stack}`.trimEnd();
+  }
+  try {
+    return typeof link === "object" ? JSON.stringify(link) : String(link);
+  } catch {
+    return "an object that cannot be serialized";
+  }
 }

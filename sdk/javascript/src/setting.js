@@ -6,7 +6,7 @@ import { expectDeployment } from "./starting.js";
 
 /** A setting; undefined where it is not set. What is thrown where it cannot be read is for the caller to say. */
 export function setting(key, Unreadable) {
-  expectDeployment();
+  expectDeployment(`reads the configuration value ${key}`);
   try {
     return get(key) ?? undefined;
   } catch (error) {
@@ -17,6 +17,6 @@ export function setting(key, Unreadable) {
 
 /** All of them, as pairs of name and value. */
 export function settings() {
-  expectDeployment();
+  expectDeployment("lists the configuration values");
   return getAll();
 }

@@ -3,12 +3,13 @@
 
 import { context } from "./context.js";
 
-/** What the build looks for in an error: behind it stands JSON, with `readsSettings` and `notes`. */
+/** What the build looks for in an error: behind it stands JSON, with `deferral` and `notes`. */
 export const FOUND = "shardloom-found:";
 
 /** "build" or "instance" while such code runs. */
 let starting;
-let readsSettings = false;
+/** The first reason why top-level code cannot run during the build. */
+let deferral;
 const notes = new Set();
 
 /** Says that such code runs from here on, in the "build" or in an "instance"; or with nothing, that it has ended. */
@@ -32,21 +33,31 @@ export function expectCall(what) {
   if (context.current.call?.hasEnded) throw new Error(`${what} only during a call, and the call that started this code has ended: await it before returning`);
 }
 
-/** Ends a build that is asked for a setting. */
-export function expectDeployment() {
+/** Ends the first build, because top-level code needs a node. `action` says for what, as in "computes with crypto.subtle". */
+export function expectDeployment(action) {
   if (starting !== "build") return;
-  readsSettings = true;
+  deferral ??= `${callerPlace() ?? "the handler or a package"} ${action}`;
   tellFound();
+}
+
+/** Returns the file and line of the innermost caller outside the SDK. */
+function callerPlace() {
+  const limit = Error.stackTraceLimit;
+  // The SDK's own frames are hidden, but count towards the limit.
+  Error.stackTraceLimit = 64;
+  const { stack } = new Error();
+  Error.stackTraceLimit = limit;
+  return /\(([^()]+:\d+)\)/.exec(stack)?.[1];
 }
 
 /** Notes that the handler's own code takes something from the build that looks as if it were the instance's. */
 export function noteAtBuild(words) {
   if (starting !== "build") return;
-  const place = /\(([^()]+:\d+)\)/.exec(new Error().stack)?.[1];
+  const place = callerPlace();
   if (place !== undefined && !place.includes("node_modules")) notes.add(`${place} ${words}`);
 }
 
 /** Ends a build that has something to hear, also where the handler has caught the first error. */
 export function tellFound() {
-  if (readsSettings || notes.size > 0) throw new Error(`${FOUND}${JSON.stringify({ readsSettings, notes: [...notes] })}`);
+  if (deferral !== undefined || notes.size > 0) throw new Error(`${FOUND}${JSON.stringify({ deferral, notes: [...notes] })}`);
 }

@@ -13,8 +13,8 @@ import { endBy, report } from "./mistake.js";
 import { IncomingBody, OutgoingBody, fieldsOf, pairsOf } from "./wasi-message.js";
 
 /**
- * Creates the component's export. `answer` takes the request's head and its `IncomingBody`. The call lasts until the
- * response body has been written.
+ * Creates the component's export. `answer` takes the request's head, its `IncomingBody` and `waitUntil`. The call lasts
+ * until the response body has been written, and the promises passed to `waitUntil` have settled.
  */
 export function handlerOf(answer) {
   return { handle: (incoming) => new Promise((respond, fail) => serveRequest(incoming, answer, respond).catch(fail)) };
@@ -27,9 +27,11 @@ async function serveRequest(incoming, answer, respond) {
     const errorOf = ({ tag }) => new HttpError(400, `the request body is incomplete (${tag})`);
     const length = head.headers.find(([name]) => name === "content-length")?.[1] ?? (head.method === "GET" ? 0 : NaN);
     const content = new IncomingBody(call, incoming, (outcome) => http.Request.consumeBody(incoming, outcome), errorOf, Number(length));
-    const [response, body] = await call.until(responseTo(call, () => answer(head, content)));
+    const tasks = [];
+    const waitUntil = (task) => void tasks.push(Promise.resolve(task).catch((error) => report("a waitUntil task failed", error)));
+    const [response, body] = await call.until(responseTo(call, () => answer(head, content, waitUntil)));
     respond(response);
-    await call.until(body.write().catch((error) => report("the response body failed", error)));
+    await call.until(body.write(tasks).catch((error) => report("the response body failed", error)));
   } finally {
     call.end();
   }

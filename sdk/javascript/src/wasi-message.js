@@ -9,6 +9,9 @@ import { decode, encode } from "./utf8.js";
 
 /** @typedef {import("./call.js").Call} Call */
 
+/** Maximum bytes per write. The engine copies them, so this bounds the extra memory for a large body. */
+const WRITE_BYTES_MAX = 1024 * 1024;
+
 /** @type {WitResult} */
 const INCOMPLETE = { tag: "err", val: { tag: "internal-error", val: "the body was not completed" } };
 
@@ -152,13 +155,18 @@ export class OutgoingBody {
     return [this.#stream?.readable ?? null, this.#trailers.readable];
   }
 
-  /** Writes the content as the host accepts it. Rejects if the content fails. */
-  async write() {
+  /**
+   * Writes the content as the host accepts it. Rejects if the content fails.
+   *
+   * @param {Promise<unknown>[]} [tasks] The body ends only after these, including any that are added meanwhile.
+   */
+  async write(tasks = []) {
     const content = this.#content;
     const release = this.#call.defer(() => this.abort());
     try {
       if (content instanceof Uint8Array) await this.#writeChunk(content);
       else await this.#writeSource(content);
+      for (const task of tasks) await task;
       this.#finish({ tag: "ok", val: null });
     } finally {
       release();
@@ -182,7 +190,7 @@ export class OutgoingBody {
     for (let offset = 0; this.#stream && offset < chunk.length; ) {
       if (this.#isFinished) return false;
       try {
-        this.#writing = this.#stream.writable.write(chunk.subarray(offset));
+        this.#writing = this.#stream.writable.write(chunk.subarray(offset, offset + WRITE_BYTES_MAX));
       } catch {
         // The engine closes the stream as soon as the host has dropped its end.
         return false;

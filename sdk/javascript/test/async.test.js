@@ -49,3 +49,16 @@ test("a call that never finishes fails", async () => {
   await assert.rejects(world.call(serve(() => new Promise(() => {})), "key"), /the call can never finish/);
   await assert.rejects(world.call(serve(() => new Promise(() => setInterval(() => {}, 60_000))), "key"), /still waiting after 15 minutes/);
 });
+
+test("headers given as an object make a call a WebSocket message", () => {
+  const handler = serve((request) => `${request.socket} ${request.frame} ${request.param("name")}`);
+  const headers = { "shardloom-from": "socket 1", "Shardloom-Frame": "text", "shardloom-params": "name=ada" };
+  assert.equal(world.call(handler, "key", "room", "hello", headers).text, "1 text ada");
+});
+
+test("a cycle of causes is logged once", async () => {
+  const error = new AggregateError([new Error("inner")], "outer");
+  error.errors[0].cause = error;
+  await assert.rejects(world.call(serve(() => Promise.reject(error)), "key"), /outer/);
+  assert.deepEqual(world.logged[0].message.match(/^caused by: .*/gm), ["caused by: Error: inner"]);
+});

@@ -1,7 +1,7 @@
 // What the build decides before it compiles: the export, the globals, and the instrumentation of async functions.
 
 import assert from "node:assert/strict";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -9,6 +9,7 @@ import { runInNewContext } from "node:vm";
 
 import { survey } from "../bin/bundle.js";
 import { instrument } from "../bin/instrument.js";
+import { STRING_IMPORTS } from "../bin/string-imports.js";
 
 async function bundled(body) {
   const project = await mkdtemp(join(tmpdir(), "shardloom-"));
@@ -65,4 +66,16 @@ test("instrumented code computes the same, and keeps its lines", async () => {
   assert.equal(await runInNewContext(instrumented, { __shardloomHooks }), await runInNewContext(script));
   const [before, after] = [script, instrumented].map((text) => text.split("\n")[5]);
   assert.equal(columnOf(5, before.indexOf("seen.push(5)")), after.indexOf("seen.push(5)"));
+});
+
+test("every Shardloom interface with a string parameter has a complete wrapper", async () => {
+  const wit = new URL("../../../wit/", import.meta.url);
+  const found = {};
+  for (const file of (await readdir(wit)).filter((name) => name.endsWith(".wit"))) {
+    const source = (await readFile(new URL(file, wit), "utf8")).replace(/\/\/.*/g, "");
+    for (const [, name, body] of source.matchAll(/^interface (\S+) \{([^]*?)^\}/gm)) {
+      if (/func\([^)]*\bstring\b/.test(body)) found[`shardloom:shard/${name}@0.1.0`] = body.match(/[\w-]+(?=: func)/g);
+    }
+  }
+  assert.deepEqual(found, Object.fromEntries(Object.entries(STRING_IMPORTS).filter(([name]) => name.startsWith("shardloom:"))));
 });

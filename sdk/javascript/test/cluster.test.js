@@ -58,7 +58,7 @@ before(async () => {
   await deploy("sender", "--key-from", "path:1", "--grant", `http:${other}`);
   await deploy("waiting", "--grant", `http:${other}`);
   await deploy("streaming", "--key-from", "path:1", "--grant", `http:${other}`, "--stream");
-  await run(BINARY, "deploy", join(home, "streaming.wasm"), "--name", "buffered", "--key-from", "path:1", "--grant", `http:${other}`);
+  await run(BINARY, "deploy", join(home, "streaming.wasm"), "--name", "buffered", "--config", "TONE=calm", "--key-from", "path:1", "--grant", `http:${other}`);
 });
 
 after(async () => {
@@ -171,6 +171,7 @@ test("an async handler behaves the same on a cluster and in tests", async () => 
     tokens: "first",
     upload: ["ab", null],
     notify: 40,
+    codecs: [[4e6, 4e6, 4e6], ["+/8=", "-_8", "fbff"], ["fbff", "fbff", "fbff", "fbff", "fbff", "fbff", "", "", "fb", 2]],
     abort: ["AbortError", "TimeoutError", "RangeError"],
     web: [['é".bin', "a/b", [13, 10, 255]], "ééé", [[1, 2]], "7", ["Shardloom", "function", true, "undefined"], "é", "January"],
   };
@@ -215,4 +216,36 @@ test("an HTTP component streams both bodies", async () => {
 
 test("a buffered HTTP component does not wait for its pending timeouts", async () => {
   assert.equal(await (await fetch(`${node}/w/buffered/key/unread`, { headers: { other: `http://${other}` } })).text(), "200");
+});
+
+test("lone surrogates become U+FFFD in imports and exports, on a cluster and in tests", async () => {
+  const repaired = "hi \ufffd";
+  const imported = [[[repaired, repaired]], true, null];
+  for (const workload of ["library", "waiting"]) {
+    const call = (method) => fetch(`${node}/v1/call/${workload}/half?method=${method}`, { method: "POST" });
+    assert.deepEqual(await (await call("halfImports")).json(), imported);
+    assert.match(await (await call("halfInvalid")).text(), /hi \ufffd/);
+    assert.equal((await call("halfError")).status, 500);
+    await logOf(workload, /Error: hi \ufffd\n[^]*caused by: RangeError: inner\n[^]*caused by: \{"code":7\}/);
+
+    const { handler } = await import(`./deployed/${workload}.ts`);
+    world.reset();
+    const { text, headers } = world.call(handler, "half", "halfImports");
+    assert.deepEqual([JSON.parse(text), headers], [imported, [["x-half", repaired]]]);
+    assert.throws(() => world.call(handler, "half", "halfInvalid"), { val: repaired });
+    assert.equal((await world.deliver())[0].text, "");
+    assert.equal(world.logged.at(-1).message, repaired);
+  }
+  await fetch(`${node}/w/buffered/key/header`);
+  await logOf("buffered", /the header \ufffd was rejected/);
+});
+
+test("a 20 MB response fits in the default memory, and running out of it names the limit", async () => {
+  assert.deepEqual([await called("large"), await called("exhaust")], [20_000_000, 500]);
+  await logOf("waiting", /out of memory: .*memory_bytes/);
+});
+
+test("serveFetch passes the configuration, and commits the writes of waitUntil", async () => {
+  assert.equal((await fetch(`${node}/w/buffered/key/later`, { method: "POST" })).status, 204);
+  assert.equal(await (await fetch(`${node}/w/buffered/key/stored`)).text(), "calm \ufffd");
 });

@@ -141,6 +141,17 @@ test("what would be wrong on a cluster is said by the build, with its line", { s
   }
 });
 
+test("the note about deferred top-level code names the package and the configuration value", { skip }, async () => {
+  const project = await mkdtemp(join(tmpdir(), "shardloom-"));
+  try {
+    await put(join(project, "node_modules/word/index.js"), "export let word;\ntry { word = process.env.WORD; } catch {}\n");
+    await put(join(project, "handler.js"), 'import { word } from "word";\nimport { serve } from "@shardloom/guest";\nexport default serve(() => word);\n');
+    assert.match(await build(project), /^note: node_modules\/word\/index.js:2 reads the configuration value WORD in top-level code/);
+  } finally {
+    await rm(project, { recursive: true, force: true });
+  }
+});
+
 test("only handlers that use crypto.subtle import it, and importing a key needs no host", { skip }, async () => {
   const project = await mkdtemp(join(tmpdir(), "shardloom-"));
   try {
@@ -149,7 +160,7 @@ test("only handlers that use crypto.subtle import it, and importing a key needs 
     const cases = [
       ["const key = () => crypto.randomUUID();", false, /^$/],
       [importing, true, /^$/],
-      [generating, true, /^note: top-level code .* will run each time an instance starts/],
+      [generating, true, /^note: .* generates a key in top-level code, .* will run each time an instance starts/],
     ];
     for (const [source, importsCrypto, notes] of cases) {
       await put(join(project, "handler.js"), `import { serve } from "@shardloom/guest";\n${source}\nexport default serve(() => String(key));\n`);

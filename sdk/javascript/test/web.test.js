@@ -107,3 +107,23 @@ test("the SDK's Response accepts Headers and streams", async () => {
   const { headers, text } = await world.request(handler, "GET", "/key");
   assert.deepEqual([headers, text], [[["x-a", "1"]], "ab"]);
 });
+
+test("waitUntil can feed the response body, and its failures are logged", async () => {
+  world.reset();
+  world.config = { WORD: "tea" };
+  const handler = serveFetch((_, env, { waitUntil }) => {
+    const { readable, writable } = new TransformStream();
+    waitUntil(new Blob([env.WORD]).stream().pipeTo(writable));
+    waitUntil(new Promise((_, reject) => setTimeout(reject, 1000, new Error("late"))));
+    return new Response(readable);
+  });
+  assert.equal((await world.request(handler, "GET", "/key")).text, "tea");
+  assert.match(world.logged[0].message, /^a waitUntil task failed: Error: late/);
+});
+
+test("the bytes of a response are not shared with its clone", async () => {
+  const response = new OwnResponse("a");
+  const clone = response.clone();
+  (await response.bytes()).fill(0);
+  assert.equal(await clone.text(), "a");
+});

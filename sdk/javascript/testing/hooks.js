@@ -25,6 +25,7 @@ const NAMES = {
   "wasi:random/random@0.3.0": ["random", ["getRandomBytes"]],
 };
 const CURRENT = new URL("./current.js", import.meta.url).href;
+const WELL_FORMED = new URL("../src/well-formed.js", import.meta.url).href;
 /** A module that exports all of the SDK's globals. */
 const ALL_GLOBALS = "shardloom-test:globals";
 /** Classes, not functions that ask the world: they are what they are. */
@@ -46,8 +47,8 @@ export async function load(url, context, next) {
   if (!Object.hasOwn(NAMES, url)) return loadAsBuilt(url, context, next);
   const [part, functions] = NAMES[url];
   const lines = functions.map(
-    (name) => `const _${name} = (...args) => current.world.${part}.${name}(...args); export { _${name} as ${name} };`,
+    (name) => `const _${name} = wrapFunction((...args) => current.world.${part}.${name}(...args)); export { _${name} as ${name} };`,
   );
-  const source = `import { current } from ${JSON.stringify(CURRENT)};\n${lines.join("\n")}\n`;
+  const source = `import { current } from ${JSON.stringify(CURRENT)};\nimport { wrapFunction } from ${JSON.stringify(WELL_FORMED)};\n${lines.join("\n")}\n`;
   return { format: "module", source, shortCircuit: true };
 }

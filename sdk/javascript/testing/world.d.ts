@@ -3,6 +3,8 @@ import type { AsyncHandler, Handler } from "../src/index.js";
 import type { AskError } from "../src/questions.js";
 import type { Timer } from "../src/timers.js";
 
+type HeaderList = Record<string, string> | [string, string][];
+
 /** What a shard handler has replied. */
 export interface Reply {
   headers: [string, string][];
@@ -36,7 +38,7 @@ export interface Message {
 export interface Answer {
   /** 200, unless it is said. */
   status?: number;
-  headers?: Record<string, string> | [string, string][];
+  headers?: HeaderList;
   /** An array is a body that arrives in these chunks. */
   body?: Bytes | Bytes[];
   /** Milliseconds on the call's clock before the response head, and between chunks. */
@@ -97,13 +99,13 @@ export const world: {
     key: string,
     method?: string,
     body?: string | Uint8Array,
-    headers?: [string, string][],
+    headers?: HeaderList,
   ): Reply;
   /** Returns a promise if the method is async. Its timeouts take no real time. */
-  call(handler: AsyncHandler, key: string, method?: string, body?: Bytes, headers?: [string, string][]): Reply | Promise<Reply>;
+  call(handler: AsyncHandler, key: string, method?: string, body?: Bytes, headers?: HeaderList): Reply | Promise<Reply>;
   /** Puts a question, as a client's GET does. A Refusal is thrown, and an Error where the handler has written. */
-  ask(handler: Handler, key: string, method?: string, headers?: [string, string][]): Reply;
-  ask(handler: AsyncHandler, key: string, method?: string, headers?: [string, string][]): Reply | Promise<Reply>;
+  ask(handler: Handler, key: string, method?: string, headers?: HeaderList): Reply;
+  ask(handler: AsyncHandler, key: string, method?: string, headers?: HeaderList): Reply | Promise<Reply>;
   /**
    * Has a component of wasi:http answer one request as the host does: a response of 5xx takes back what was written. What a
    * handler throws and does not answer, a trap on a cluster, is thrown here, too. Its timers and messages are those of the key: the first
@@ -118,7 +120,7 @@ export const world: {
     target: string,
     rest?: {
       body?: Bytes;
-      headers?: Record<string, string> | [string, string][];
+      headers?: HeaderList;
       scheme?: "http" | "https";
       key?: string;
       /** Whether it is a question: an Error is thrown where the handler has written. */

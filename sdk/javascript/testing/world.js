@@ -7,13 +7,15 @@ import { setImmediate as nextTask } from "node:timers/promises";
 import { bytesOf } from "../src/bytes.js";
 import { beginCall } from "../src/call.js";
 import { context } from "../src/context.js";
+import { headerPairs } from "../src/header-pairs.js";
 import { decode, encode } from "../src/utf8.js";
+import { wellFormed, wrapHandler, wrapResource } from "../src/well-formed.js";
 import { Bucket } from "./buckets.js";
 import { Clock } from "./clock.js";
 import { current } from "./current.js";
 import { asGuest } from "./guest.js";
 import { Hosts } from "./hosts.js";
-import { incoming, outgoing } from "./http.js";
+import { Fields, Request, incoming, outgoing } from "./http.js";
 import { Declined, ask, rows, text } from "./pipe.js";
 import { Attempts, Workloads, answerOf, failureOf } from "./questions.js";
 import { drive } from "./steps.js";
@@ -24,6 +26,8 @@ const CALLS_MAX = 100_000;
 const PAGE_TIMERS = 1000;
 /** What a handler throws to refuse a call has one of these tags. */
 const REFUSALS = ["invalid", "not-found", "conflict", "failed"];
+
+for (const resource of [Bucket, Fields, Request]) wrapResource(resource);
 
 class World {
   constructor() {
@@ -62,7 +66,7 @@ class World {
     this.tellingBytes = publishing("-binary");
     this.waiting = { waitFor: (nanoseconds) => this.underWay.clock.waitFor(nanoseconds) };
     this.info = { current: () => ({ ...this.place }) };
-    this.logging = { log: (level, context, message) => this.logged.push({ level, context, message }) };
+    this.logging = { log: (level, context, message) => void this.logged.push({ level, context, message }) };
     this.keyvalue = {
       open: (name) => new Bucket(name, () => this.full),
       increment: (bucket, key, delta) => bucket.increment(key, delta),
@@ -135,7 +139,8 @@ class World {
   }
 
   /** Calls a shard handler. The result is a promise if the handler returns one, or if an earlier call is still running. */
-  start(handler, word, request) {
+  start(handler, word, { headers, ...rest }) {
+    const request = wellFormed({ ...rest, headers: headerPairs(headers).map(([name, value]) => [name.toLowerCase(), value]) });
     const work = () => {
       const begin = () => this.begin(word, request.key, request.method);
       begin();
@@ -148,7 +153,7 @@ class World {
 
   /** Has a component of wasi:http answer one request as the host does: a response of 5xx takes back what was written. */
   request(handler, method, target, { body = "", headers = [], scheme = "http", key = keyOf(target), question = false } = {}) {
-    const pairs = Array.isArray(headers) ? headers : Object.entries(headers);
+    const pairs = headerPairs(headers);
     return this.inTurn(() => {
       const begin = () => this.begin(question ? "question" : "begin", key, method);
       begin();
@@ -286,7 +291,7 @@ class World {
     const call = inContext(beginCall);
     let how = "raised";
     try {
-      let reply = inContext(() => handler.handle(request), { call });
+      let reply = inContext(() => wrapHandler(handler).handle(request), { call });
       if (reply instanceof Promise) reply = yield Promise.race([call.until(reply), underWay.clock.expiry]);
       this.hosts.expectAllAnswered();
       how = "done";

@@ -28,7 +28,10 @@ QUERY_SAFE = f"{PATH_SAFE}?"
 ADVICE = {
     "HTTP-request-denied": "the workload has no grant for this host: deploy with `--grant http:{host}`",
     "destination-IP-prohibited": "components cannot connect to the local machine or to cluster nodes",
-    "connection-limit-reached": "too many requests in flight: read or close each streamed response",
+    "connection-limit-reached": (
+        "timed out waiting for a request slot: read or close each streamed response, "
+        "or raise the node's limits.outgoing_requests_max"
+    ),
 }
 
 #: Creates the exception for a failed request, from the host and the wasi:http error code.
@@ -96,6 +99,12 @@ class Reply(Message):
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Reply:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
         self.close()
 
 

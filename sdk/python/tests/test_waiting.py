@@ -28,6 +28,11 @@ class Blocking(unittest.TestCase):
             world.call(serve(handle), "k")
         self.assertEqual(world.rows, {})
 
+    def test_call_accepts_headers_as_a_dict(self) -> None:
+        headers = {"shardloom-from": "socket 1", "shardloom-frame": "text"}
+        handler = serve(lambda request: f"{request.socket} {request.frame}")
+        self.assertEqual(world.call(handler, "k", headers=headers).body, b"1 text")
+
     def test_urlopen_streams(self) -> None:
         def handle(_: Request) -> bytes:
             with urllib.request.urlopen(URL) as response:
@@ -84,6 +89,17 @@ class Async(unittest.TestCase):
         world.answers(URL, [b"one", b"two"])
         self.assertEqual(world.call(serve(handle), "k").body, b"one|two")
         self.assertEqual(world.fetched()[0].body, b"ab")
+
+    def test_async_with_closes_a_stream_of_text_chunks(self) -> None:
+        async def handle(_: Request) -> bytes:
+            async with await aiofetch.get(URL, stream=True) as response:
+                first = await anext(aiter(response))
+            with self.assertRaisesRegex(ValueError, "closed"):
+                await anext(aiter(response))
+            return first
+
+        world.answers(URL, ["é", "two"])
+        self.assertEqual(world.call(serve(handle), "k").body, "é".encode())
 
     def test_failure_after_await_rolls_back(self) -> None:
         async def handle(_: Request) -> None:

@@ -15,7 +15,7 @@ import { fillRandom } from "./random.js";
  * @param {(message: string) => Error} toError
  */
 export function callHost(operation, toError = operationError) {
-  expectDeployment();
+  expectDeployment("computes with crypto.subtle");
   try {
     return operation(primitives);
   } catch (error) {
@@ -30,6 +30,6 @@ export function callHost(operation, toError = operationError) {
  * @param {number} length
  */
 export function randomKey(length) {
-  expectDeployment();
+  expectDeployment("generates a key");
   return fillRandom(new Uint8Array(length));
 }

@@ -1,5 +1,6 @@
-// `node:buffer`: the `buffer` package, with the `base64url` encoding and faster UTF-8.
+// `node:buffer`: the `buffer` package, with the `base64url` encoding, and faster UTF-8, Base64 and hex.
 
+/// <reference lib="esnext.typedarrays" />
 /// <reference path="./polyfills.d.ts" />
 
 import polyfill from "buffer/index.js";
@@ -25,17 +26,46 @@ const isUtf8Name = (encoding) => encoding === undefined || encoding === "utf8" |
  */
 const forDecoding = (encoding) => (isBase64Url(encoding) ? "base64" : encoding);
 
+/** QuickJS has native Base64 and hex. Handler tests may run on a version of Node.js that does not. */
+const HAS_NATIVE_CODECS = "fromBase64" in Uint8Array;
+
+/**
+ * Returns undefined for other encodings, and for malformed input, which Node.js and the polyfill decode leniently.
+ *
+ * @param {unknown} text
+ * @param {unknown} encoding
+ */
+function decodeNatively(text, encoding) {
+  if (!HAS_NATIVE_CODECS || typeof text !== "string") return undefined;
+  try {
+    if (encoding === "hex") return Uint8Array.fromHex(text);
+    if (forDecoding(encoding) !== "base64") return undefined;
+    return Uint8Array.fromBase64(text, { alphabet: text.includes("-") || text.includes("_") ? "base64url" : "base64" });
+  } catch (error) {
+    if (error instanceof SyntaxError) return undefined;
+    throw error;
+  }
+}
+
+/** @type {Map<unknown, (bytes: Uint8Array) => string>} */
+const NATIVE_ENCODERS = new Map([
+  ["base64", (bytes) => bytes.toBase64()],
+  ["base64url", (bytes) => bytes.toBase64({ alphabet: "base64url", omitPadding: true })],
+  ["hex", (bytes) => bytes.toHex()],
+]);
+
 const { from, byteLength, isEncoding } = Buffer;
 const { toString, write } = Buffer.prototype;
 
 Object.assign(Buffer, {
   /** @type {(value: unknown, encoding?: unknown, length?: number) => Buffer} */
   from(value, encoding, length) {
-    if (typeof value === "string" && isUtf8Name(encoding)) return Object.setPrototypeOf(encode(value), Buffer.prototype);
+    const bytes = typeof value === "string" && isUtf8Name(encoding) ? encode(value) : decodeNatively(value, encoding);
+    if (bytes !== undefined) return Object.setPrototypeOf(bytes, Buffer.prototype);
     return Reflect.apply(from, Buffer, [value, forDecoding(encoding), length]);
   },
   /** @type {(value: unknown, encoding?: unknown) => number} */
-  byteLength: (value, encoding) => Reflect.apply(byteLength, Buffer, [value, forDecoding(encoding)]),
+  byteLength: (value, encoding) => decodeNatively(value, encoding)?.length ?? Reflect.apply(byteLength, Buffer, [value, forDecoding(encoding)]),
   /** @type {(encoding: string) => boolean} */
   isEncoding: (encoding) => isBase64Url(encoding) || isEncoding(encoding),
 });
@@ -43,6 +73,8 @@ Object.assign(Buffer, {
 Object.assign(Buffer.prototype, {
   /** @type {(this: Buffer, encoding?: string, start?: number, end?: number) => string} */
   toString(encoding, start, end) {
+    const encoder = HAS_NATIVE_CODECS ? NATIVE_ENCODERS.get(encoding) : undefined;
+    if (encoder) return encoder(bytesOf(this).subarray(Math.max(start ?? 0, 0), Math.max(end ?? this.length, 0)));
     if (isBase64Url(encoding)) {
       return toString.call(this, "base64", start, end).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
     }

@@ -128,12 +128,16 @@ export function includeBody(Class, bodyOf) {
   /** @param {T} message */
   const take = (message) => bodyOf(message)?.take() ?? new Uint8Array();
 
-  /** @param {(bytes: Uint8Array, type: string) => unknown} convert */
-  const reading = (convert) =>
+  /**
+   * @param {(bytes: Uint8Array, type: string) => unknown} convert
+   * @param {boolean} [exposesBytes] Whether the caller gets the bytes. Those that clones may share are then copied.
+   */
+  const reading = (convert, exposesBytes = false) =>
     /** @this {T} */
     async function () {
       const content = take(this);
-      return convert(content instanceof Uint8Array ? content : await readAll(content), this.headers.get("content-type") ?? "");
+      const bytes = content instanceof Uint8Array ? content : await readAll(content);
+      return convert(exposesBytes && bytes === content ? bytes.slice() : bytes, this.headers.get("content-type") ?? "");
     };
 
   /** @type {ThisType<T>} */
@@ -147,9 +151,8 @@ export function includeBody(Class, bodyOf) {
     [TAKE_CONTENT]() {
       return take(this);
     },
-    // Clones share their bytes, so the caller gets a copy.
-    arrayBuffer: reading((bytes) => bytes.slice().buffer),
-    bytes: reading((bytes) => bytes.slice()),
+    arrayBuffer: reading((bytes) => bytes.buffer, true),
+    bytes: reading((bytes) => bytes, true),
     blob: reading((bytes, type) => new Blob([bytes], { type: type.replace(/\s*;\s*/g, ";") })),
     formData: reading(formOf),
     json: reading((bytes) => JSON.parse(decodeText(bytes))),

@@ -2,6 +2,8 @@
 
 import { config, json, methods } from "@shardloom/guest";
 
+import { surrogates } from "./surrogates.ts";
+
 const TONE = process.env.TONE;
 const COLOUR = config("COLOUR");
 const euros = new Intl.NumberFormat("de-DE", { style: "currency", currency: "EUR" });
@@ -25,6 +27,7 @@ export const handler = methods({
     const berlin = date.toLocaleString("de-DE", { dateStyle: "full", timeStyle: "long", timeZone: "Europe/Berlin" });
     return json([berlin, date.toLocaleString(), date.getHours(), String(date), new Date(2031, 0, 1).toISOString()]);
   },
+  ...surrogates,
   clock: () => json(performance.now() >= 0 && Math.abs(performance.timeOrigin + performance.now() - Date.now()) < 1000),
   absent: (request) => json([typeof WebAssembly, typeof Intl.Segmenter, refusal(() => (1).toLocaleString(request.text()))]),
 });

@@ -3,6 +3,8 @@
 import { Conflict, json, methods, state } from "@shardloom/guest";
 import * as feed from "@shardloom/guest/feed";
 
+import { surrogates } from "./surrogates.ts";
+
 const sleep = (milliseconds: number) => new Promise((resolve) => setTimeout(resolve, milliseconds));
 const failureOf = (work: Promise<unknown>) => work.then(() => "no failure", (error) => error.name);
 
@@ -87,6 +89,20 @@ export const handler = methods({
       await sleep(1);
     }
   },
+  large: async (request) => json((await (await fetch(`${request.text()}/huge`)).arrayBuffer()).byteLength),
+  exhaust: () => new Uint8Array(2 ** 30),
+  codecs: () => {
+    const bytes = Buffer.alloc(4_000_000);
+    bytes.set([251, 255], 3);
+    const encodings = ["base64", "base64url", "hex"] as const;
+    const lenient = ["+/8", "-_8=", "+_8", " +/\n8 ", "+/8=AA", "+/!8", "A", ""].map((text) => Buffer.from(text, "base64").toString("hex"));
+    return json([
+      encodings.map((encoding) => Buffer.from(bytes.toString(encoding), encoding).length),
+      encodings.map((encoding) => bytes.subarray(3).toString(encoding, -1, 2)),
+      [...lenient, Buffer.from("fBf", "hex").toString("hex"), Buffer.byteLength("-_8", "base64url")],
+    ]);
+  },
+  ...surrogates,
   stall: () => new Promise(() => {}),
   tokens: async (request) => {
     const response = await fetch(`${request.text()}/endless`);

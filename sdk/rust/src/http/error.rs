@@ -27,7 +27,10 @@ impl FetchError {
             "destination-IP-prohibited" => {
                 ": components cannot connect to the local machine or to cluster nodes".to_owned()
             }
-            "connection-limit-reached" => ": too many requests in flight: drop each response".to_owned(),
+            "connection-limit-reached" => {
+                let advice = "read or drop each response, or raise the node's limits.outgoing_requests_max";
+                format!(": timed out waiting for a request slot: {advice}")
+            }
             _ => detail.map(|detail| format!(": {detail}")).unwrap_or_default(),
         };
         FetchError { code: code.to_owned(), message: format!("{authority}: {code}{detail}") }
