@@ -25,6 +25,7 @@ const UNREACHABLE = new Set([
   "EAI_AGAIN",
   "UND_ERR_CONNECT_TIMEOUT",
 ]);
+const IN_FLIGHT = "the deadline passed while the call was in flight, and it may still commit";
 const DECODER = new TextDecoder();
 
 export class CallError extends Error {
@@ -67,7 +68,12 @@ const BY_CODE = new Map([
  */
 export function toError(failure, inDoubt, tries) {
   const Kind = BY_CODE.get(failure.code) ?? (inDoubt ? InDoubt : failure.retryable ? Unavailable : BadCall);
-  return new Kind({ ...failure, executed: inDoubt ? "unknown" : failure.executed }, tries);
+  let { detail } = failure;
+  if (inDoubt && failure.code === "deadline-exceeded") {
+    // A retry that never started says nothing about the attempt that did.
+    detail = `${failure.executed === "unknown" ? detail : IN_FLIGHT}; to wait longer, raise the client's \`timeout\` option`;
+  }
+  return new Kind({ ...failure, detail, executed: inDoubt ? "unknown" : failure.executed }, tries);
 }
 
 /**

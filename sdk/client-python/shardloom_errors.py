@@ -12,6 +12,8 @@ Executed = Literal["no", "rolled-back", "unknown"]
 #: Maximum bytes of a plain-text error response that are quoted in an error: about two lines.
 EXCERPT_BYTES_MAX = 200
 
+_IN_FLIGHT = "the deadline passed while the call was in flight, and it may still commit"
+
 
 class CallError(Exception):
     """A request failed. The subclass shows whether it is safe to retry."""
@@ -90,9 +92,14 @@ _BY_CODE: dict[str, type[CallError]] = {
 def typed(error: CallError, in_doubt: bool, tries: int) -> CallError:
     """Returns the error for the application. `in_doubt` is true if any attempt may have executed."""
     fallback = InDoubt if in_doubt else Unavailable if error.retryable else BadCall
+    detail = error.detail
+    if in_doubt and error.code == "deadline-exceeded":
+        # A retry that never started says nothing about the attempt that did.
+        cause = detail if error.executed == "unknown" else _IN_FLIGHT
+        detail = f"{cause}; to wait longer, raise the client's `timeout` argument"
     return _BY_CODE.get(error.code, fallback)(
         error.code,
-        error.detail,
+        detail,
         executed="unknown" if in_doubt else error.executed,
         status=error.status,
         retryable=error.retryable,

@@ -37,6 +37,7 @@ from shardloom_testing_fetch import Answer, Fetched
 from shardloom_testing_http import Err, Response, Values
 from shardloom_testing_imports import Host, Level, Place, Reply, Request, UnderWay
 from shardloom_testing_pipe import Declined, Value, pipe, text
+from shardloom_testing_project import project_streams
 from shardloom_testing_questions import CODES, Asked, NoAnswer, answer_of
 from shardloom_text import bytes_of
 from shardloom_top import unwatched
@@ -165,7 +166,7 @@ class World(Host):
         headers: dict[str, str] | list[tuple[str, str]] | None = None,
         tls: bool = False,
         key: str | None = None,
-        stream: bool = False,
+        stream: bool | None = None,
         parts_max: int | None = None,
         question: bool = False,
     ) -> Response:
@@ -174,13 +175,13 @@ class World(Host):
         Its timers are those of the key, and its messages come from there: the first part of the path, unless another is named.
         With `stream` it is as after `deploy --stream`: the state is closed once the response begins. A body may come in parts, and
         `parts` of the response has those that were sent; after `parts_max` of them the caller hangs up. In a `question` a handler
-        that writes fails the test.
+        that writes fails the test. The default for `stream` comes from shardloom.toml.
         """
         if key is None:
             key = unquote([*target.partition("?")[0].split("/"), ""][1])
         incoming = http.IncomingRequest(_pairs(headers), iter(_parts(body)), method, target, tls)
         self._ask_by_name("question" if question else "begin", key, method)
-        return self._answer(handler, key, incoming, 500, stream, parts_max)
+        return self._answer(handler, key, incoming, 500, project_streams() if stream is None else stream, parts_max)
 
     def _answer(
         self,

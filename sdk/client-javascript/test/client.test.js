@@ -206,3 +206,10 @@ test("what cannot be sent is refused at once", async () => {
   await assert.rejects(client(server).call("w", ".."), TypeError);
   assert.equal(server.got.length, 0);
 });
+
+test("a timeout after an attempt in doubt reports the call as in flight", async () => {
+  const server = await serve(problem(504, "deadline-exceeded", "unknown"), problem(504, "deadline-exceeded", "no"));
+  const error = await failing(client(server).call("w", "k", "m", "", { idempotencyKey: "a" }));
+  assert.ok(error instanceof InDoubt);
+  assert.match(error.message, /^the deadline passed while the call was in flight.*`timeout` option/);
+});

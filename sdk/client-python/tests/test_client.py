@@ -199,6 +199,11 @@ class Calls(unittest.TestCase):
                 self.assertEqual((error.status, error.executed, error.detail), (status, "rolled-back", "why"))
                 self.assertEqual(len(server.got), 1)
 
+    def test_timeout_after_an_attempt_in_doubt_reports_the_call_as_in_flight(self):
+        server = self.serve(problem(504, "deadline-exceeded", "unknown"), problem(504, "deadline-exceeded", "no"))
+        with self.assertRaisesRegex(InDoubt, "^the deadline passed while the call was in flight.*`timeout`"):
+            self.client(server).call("w", "k", idempotency_key="k")
+
     def test_tries_are_bounded(self):
         server = self.serve(OVERLOADED)
         with self.assertRaises(Unavailable) as raised:

@@ -1,6 +1,9 @@
 // The helper for components of wasi:http, against a world in memory: `npm test`.
 
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { beforeEach, test } from "node:test";
 
 import * as expiry from "../src/expiry.js";
@@ -270,4 +273,27 @@ test("settings and random numbers are the host's", async () => {
   assert.equal(randomBytes(100).length, 100);
   assert.match(randomHex(16), /^[0-9a-f]{32}$/);
   assert.notEqual(randomHex(16), randomHex(16));
+});
+
+test("with stream = true, the transaction ends when the response starts", async (context) => {
+  async function* body() {
+    await new Promise((resolve) => setTimeout(resolve, 1));
+    assert.throws(() => messages.send("other", "/"), /after the reply has started/);
+    bucket("").set("late", "");
+    yield bytes(1);
+  }
+  const answer = () => {
+    bucket("").set("early", "");
+    return new Response(body());
+  };
+  const [before, project] = [process.cwd(), mkdtempSync(join(tmpdir(), "shardloom-"))];
+  context.after(() => {
+    process.chdir(before);
+    rmSync(project, { recursive: true });
+  });
+  writeFileSync(join(project, "shardloom.toml"), "[deploy]\nstream = true\n");
+  process.chdir(project);
+  await assert.rejects(ask(answer), /the body is incomplete/);
+  assert.match(world.logged[0].message, /transaction ended when the response headers were sent/);
+  assert.deepEqual(world.values().map(({ key }) => key), ["early"]);
 });

@@ -2,12 +2,16 @@
 
 import { Declined, ask, text } from "./pipe.js";
 
+/** The node's error for state access after a streamed response has started. */
+export const CLOSED = "the call's transaction ended when the response headers were sent: access state before starting the response";
+
 /** One of them, by its name. */
 export class Bucket {
-  /** `full` tells whether writes are refused for want of room. */
-  constructor(name, full) {
+  /** `full` tells whether writes are refused for want of room, and `isClosed` whether a streamed response has started. */
+  constructor(name, full, isClosed) {
     this.name = name;
     this.full = full;
+    this.isClosed = isClosed;
     this.#ask("open");
   }
 
@@ -42,6 +46,7 @@ export class Bucket {
   }
 
   #ask(word, ...values) {
+    if (this.isClosed()) throw other(CLOSED);
     try {
       return ask(word, this.name, ...values);
     } catch (error) {

@@ -125,6 +125,8 @@ export const world: {
       key?: string;
       /** Whether it is a question: an Error is thrown where the handler has written. */
       question?: boolean;
+      /** Whether the transaction ends when the response starts. The default is `stream` in shardloom.toml. */
+      stream?: boolean;
     },
   ): Promise<Response>;
   /**

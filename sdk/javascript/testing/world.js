@@ -10,13 +10,14 @@ import { context } from "../src/context.js";
 import { headerPairs } from "../src/header-pairs.js";
 import { decode, encode } from "../src/utf8.js";
 import { wellFormed, wrapHandler, wrapResource } from "../src/well-formed.js";
-import { Bucket } from "./buckets.js";
+import { Bucket, CLOSED } from "./buckets.js";
 import { Clock } from "./clock.js";
 import { current } from "./current.js";
 import { asGuest } from "./guest.js";
 import { Hosts } from "./hosts.js";
 import { Fields, Request, incoming, outgoing } from "./http.js";
 import { Declined, ask, rows, text } from "./pipe.js";
+import { projectStreams } from "./project.js";
 import { Attempts, Workloads, answerOf, failureOf } from "./questions.js";
 import { drive } from "./steps.js";
 
@@ -68,7 +69,7 @@ class World {
     this.info = { current: () => ({ ...this.place }) };
     this.logging = { log: (level, context, message) => void this.logged.push({ level, context, message }) };
     this.keyvalue = {
-      open: (name) => new Bucket(name, () => this.full),
+      open: (name) => new Bucket(name, () => this.full, () => this.underWay?.isClosed),
       increment: (bucket, key, delta) => bucket.increment(key, delta),
     };
     this.client = { send: (request) => this.hosts.send(request, this.underWay.clock, this.underWay.isAsked ? [] : this.grants) };
@@ -152,12 +153,12 @@ class World {
   }
 
   /** Has a component of wasi:http answer one request as the host does: a response of 5xx takes back what was written. */
-  request(handler, method, target, { body = "", headers = [], scheme = "http", key = keyOf(target), question = false } = {}) {
+  request(handler, method, target, { body = "", headers = [], scheme = "http", key = keyOf(target), question = false, stream = projectStreams(".") } = {}) {
     const pairs = headerPairs(headers);
     return this.inTurn(() => {
       const begin = () => this.begin(question ? "question" : "begin", key, method);
       begin();
-      return drive(this.answer(handler, { key, keptBelow: 500, begin }, { method, target, headers: pairs, body, scheme }));
+      return drive(this.answer(handler, { key, keptBelow: 500, begin, stream }, { method, target, headers: pairs, body, scheme }));
     });
   }
 
@@ -329,7 +330,7 @@ class World {
     return this.repeat(call, (underWay) => this.attemptRequest(handler, call, request, underWay), query);
   }
 
-  *attemptRequest(handler, { key, keptBelow }, { body, ...head }, underWay) {
+  *attemptRequest(handler, { key, keptBelow, stream }, { body, ...head }, underWay) {
     const fire = (call) => drive(this.answer(handler, { ...call, keptBelow: 400 }, requestOf("POST", call)));
     const answer = (question) => {
       ask("end", "raised");
@@ -339,11 +340,17 @@ class World {
     let how = "raised";
     try {
       const responding = inContext(() => handler.handle(incoming({ ...head, body: bytesOf(body), authority: "localhost" })));
-      const response = yield Promise.race([responding.then(outgoing), underWay.clock.expiry]);
+      const endOf = ({ status }) => (status < keptBelow ? "done" : status < 500 ? "refused" : "failed");
+      const receive = (started) => {
+        // The transaction of a streamed response ends here, whatever becomes of the body.
+        if (stream) [underWay.isClosed, how] = [true, endOf(started)];
+        return outgoing(started);
+      };
+      const response = yield Promise.race([responding.then(receive), underWay.clock.expiry]);
       // The host waits for the component's tasks.
       yield nextTask();
       this.hosts.expectAllAnswered();
-      how = response.status < keptBelow ? "done" : response.status < 500 ? "refused" : "failed";
+      how = endOf(response);
       return { ...response, text: decode(response.body) };
     } finally {
       end(underWay.attempts.wanted ? "raised" : how);
@@ -412,6 +419,9 @@ class World {
 
 /** Asks for a change, which the host may refuse. */
 function change(word, ...values) {
+  if (current.world.underWay?.isClosed && word !== "ask") {
+    throw failing(/^(publish|hint|recheck)/.test(word) ? { tag: "refused", val: CLOSED } : { tag: "closed" });
+  }
   try {
     return ask(word, ...values);
   } catch (error) {

@@ -1,9 +1,12 @@
 """Bodies that come and go in parts, against a world in memory."""
 
+import os
+import tempfile
 import unittest
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import count
+from pathlib import Path
 
 from shardloom_testing import world
 
@@ -13,6 +16,20 @@ from shardloom_http import Bucket, HttpError, Request, Response, serve
 class Streams(unittest.TestCase):
     def setUp(self) -> None:
         world.reset()
+
+    def test_project_setting_ends_the_transaction_at_the_response(self) -> None:
+        def body(_: Request) -> Iterator[bytes]:
+            yield b"first"
+            Bucket("").set("late", "")
+
+        project = tempfile.TemporaryDirectory()
+        self.addCleanup(project.cleanup)
+        self.addCleanup(os.chdir, Path.cwd())
+        os.chdir(project.name)
+        self.assertEqual(world.request(serve(body), "GET", "/k").body, b"first")
+        Path("shardloom.toml").write_text("[deploy]\nstream = true\n")
+        with self.assertRaisesRegex(HttpError, "response"):
+            world.request(serve(body), "GET", "/k")
 
     def test_a_body_passes_through_as_it_comes(self) -> None:
         steps: list[str] = []
