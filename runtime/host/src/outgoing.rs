@@ -10,11 +10,14 @@ use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use shardloom_objects::queries::InvocationKind;
 use tokio::sync::{Semaphore, watch};
+use tokio::time::timeout;
 use wasmtime_wasi_http::{Error as WasiError, RequestOptions, WasiBody, WasiHttpHooks};
 
-/// Maximum in-flight requests per instance. This is enough to contact several services, but too few to flood
-/// one.
-const REQUESTS_MAX: usize = 16;
+/// Maximum in-flight requests per instance. This is enough for a fan-out, but too few to flood a service.
+/// Further requests wait, and the instance's `handles` limit bounds their number.
+const REQUESTS_MAX: usize = 64;
+/// How long a request waits for another to finish. The guest may never read or close the earlier responses.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The body of a request or a response.
 pub type OutgoingBody = UnsyncBoxBody<Bytes, OutgoingError>;
@@ -56,7 +59,7 @@ pub enum OutgoingError {
     /// The hostname resolves to an address that guests may not contact.
     #[error("{0} resolves to an address that workloads are not allowed to reach")]
     Forbidden(String),
-    /// The instance has too many requests in flight.
+    /// The request waited too long for others to finish.
     #[error("too many concurrent requests")]
     TooMany,
     /// The URL is incomplete.
@@ -169,9 +172,7 @@ impl WasiHttpHooks for HttpHooks {
         else {
             return Box::new(async { Err(WasiError::HttpRequestDenied) });
         };
-        let Ok(permit) = Arc::clone(&self.in_flight).try_acquire_owned() else {
-            return Box::new(async { Err(OutgoingError::TooMany.into()) });
-        };
+        let permit = timeout(QUEUE_TIMEOUT, Arc::clone(&self.in_flight).acquire_owned());
         let timeouts = options.map_or_else(OutgoingTimeouts::default, |options| OutgoingTimeouts {
             connect: options.connect_timeout,
             first_byte: options.first_byte_timeout,
@@ -181,8 +182,12 @@ impl WasiHttpHooks for HttpHooks {
         Box::new(async move {
             let request = request
                 .map(|body| body.map_err(|error| OutgoingError::Body(error.to_string())).boxed_unsync());
-            let (response, driver) = tokio::select! {
-                response = outgoing.send(request, timeouts) => response?,
+            let send = async {
+                let permit = permit.await.map_err(|_| OutgoingError::TooMany)?;
+                outgoing.send(request, timeouts).await.map(|response| (response, permit))
+            };
+            let ((response, driver), permit) = tokio::select! {
+                response = send => response?,
                 _ = owner.changed() => return Err(WasiError::ConnectionTerminated),
             };
             let response = response.map(|body| body.map_err(WasiError::from).boxed_unsync());

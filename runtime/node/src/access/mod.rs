@@ -162,7 +162,7 @@ pub enum AccessError {
     /// The credentials are missing or of the wrong kind.
     #[error("this request requires a token issued by {0}: send it as `authorization: Bearer TOKEN`")]
     MissingCredentials(String),
-    #[error("the token was not issued by this cluster, or was revoked")]
+    #[error("the token was not issued by this cluster, has expired, or was revoked")]
     UnknownToken,
     #[error("the token {name} has the role {role}, but this request requires {needs}")]
     InsufficientRole { name: String, role: TokenRole, needs: TokenRole },

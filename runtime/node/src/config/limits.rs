@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rustix::process::{Resource, getrlimit};
 use serde::{Deserialize, Serialize};
 use shardloom_cluster::ControlLimits;
 use shardloom_cluster::control_log::limits::STATE_BYTES_CEILING;
@@ -54,6 +55,9 @@ pub struct Limits {
     /// Maximum number of concurrently busy objects per workload in object scope. Set above the number that
     /// would be slow for a legitimate reason. Each occupies an instance until its call finishes.
     pub busy_objects_max: u64,
+    /// Maximum number of open outgoing requests of all guests. Each uses a file descriptor. One workload can
+    /// use half, which by default is two for each of its busy objects.
+    pub outgoing_requests_max: u64,
     /// Maximum total linear memory of all guests. Defaults to half the memory of the machine or the process's
     /// cgroup. Least recently used instances are evicted before the limit is reached. At the limit, guests
     /// cannot grow their memory.
@@ -97,6 +101,7 @@ impl Default for Limits {
             calls_in_flight_bytes_max: 512 * MIB,
             instances_max: 5_000,
             busy_objects_max: 256,
+            outgoing_requests_max: 1024,
             guests_memory_bytes_max: machine::memory_bytes() / 2,
             call_threads: cpus,
             cluster_threads: cpus.div_ceil(CPUS_PER_CLUSTER_THREAD),
@@ -121,6 +126,11 @@ impl Limits {
         }
     }
 
+    /// Returns `outgoing_requests_max`, but no more than a quarter of the process's file descriptors.
+    pub fn outgoing_requests(&self) -> u64 {
+        self.outgoing_requests_max.min(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 4)
+    }
+
     /// Returns the options for shard state.
     pub fn state(&self) -> StateOptions {
         StateOptions { unflushed_bytes_max: self.unflushed_bytes_max, ..StateOptions::default() }
@@ -138,6 +148,7 @@ impl Limits {
         check_range("limits.calls_in_flight_bytes_max", self.calls_in_flight_bytes_max, MIB, u64::MAX)?;
         check_range("limits.instances_max", self.instances_max, 1, 10_000_000)?;
         check_range("limits.busy_objects_max", self.busy_objects_max, 1, 10_000_000)?;
+        check_range("limits.outgoing_requests_max", self.outgoing_requests_max, 2, 1_000_000)?;
         check_range("limits.guests_memory_bytes_max", self.guests_memory_bytes_max, MIB, u64::MAX)?;
         check_range("limits.call_threads", self.call_threads, 1, THREADS_MAX)?;
         check_range("limits.cluster_threads", self.cluster_threads, 1, THREADS_MAX)?;

@@ -89,7 +89,7 @@ pub struct GuestRuntime {
 
 impl GuestRuntime {
     /// Missing components are fetched from the peers of `cluster`.
-    pub fn new(host: Host, cluster: Arc<ClusterClient>) -> GuestRuntime {
+    pub fn new(host: Host, cluster: Arc<ClusterClient>, outgoing_requests_max: usize) -> GuestRuntime {
         GuestRuntime {
             host,
             secrets: Secrets::new(Arc::clone(&cluster)),
@@ -97,7 +97,7 @@ impl GuestRuntime {
             handlers: ComponentCache(Mutex::default()),
             shard_functions: ComponentCache(Mutex::default()),
             lines: Arc::default(),
-            outgoing: Arc::default(),
+            outgoing: Arc::new(OutgoingLimiter::new(outgoing_requests_max)),
             load_locks: KeyedMutex::default(),
         }
     }

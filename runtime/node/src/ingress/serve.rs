@@ -32,8 +32,8 @@ const SHUTDOWN_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of connections on the admin address. Each browser opens six, plus some for event streams.
 const ADMIN_CONNECTIONS_MAX: usize = 512;
 /// Descriptors that are reserved for the node, which must exit if it cannot open its own files. They cover
-/// the log and databases, peer connections, compilations, and up to 256 outgoing guest requests.
-const RESERVED_DESCRIPTORS: u64 = 512;
+/// the log and databases, peer connections and compilations. The outgoing requests of guests add to them.
+const RESERVED_DESCRIPTORS: u64 = 256;
 
 impl NodeServer {
     /// Serves clients until [`NodeServer::shut_down`] is called and the last connection has closed.
@@ -70,7 +70,7 @@ pub(super) fn connection_limits(
     tls_mode: TlsMode,
 ) -> connection::ConnectionLimits {
     let head_bytes = limits.header_bytes_max.saturating_add(limits.key_bytes_max.saturating_mul(3));
-    let connections = limits.connections_max.min(descriptors_for_clients());
+    let connections = limits.connections_max.min(descriptors_for_clients(limits));
     if connections < limits.connections_max {
         let configured_max = limits.connections_max;
         tracing::warn!(target: LOG_TARGET,
@@ -78,7 +78,7 @@ pub(super) fn connection_limits(
              (ulimit -n, LimitNOFILE)"
         );
     }
-    let spare_descriptors = descriptors_for_clients() - connections;
+    let spare_descriptors = descriptors_for_clients(limits) - connections;
     let open_max = usize::try_from(connections).unwrap_or(Semaphore::MAX_PERMITS);
     let ms = Duration::from_millis;
     connection::ConnectionLimits {
@@ -104,12 +104,12 @@ pub(super) fn connection_limits(
 }
 
 /// Returns the number of file descriptors available for client connections.
-fn descriptors_for_clients() -> u64 {
-    subtract_reserved(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
+fn descriptors_for_clients(limits: &Limits) -> u64 {
+    subtract_reserved(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX), limits.outgoing_requests())
 }
 
-fn subtract_reserved(limit: u64) -> u64 {
-    (limit - RESERVED_DESCRIPTORS.min(limit / 2)).max(1)
+fn subtract_reserved(limit: u64, outgoing_requests: u64) -> u64 {
+    (limit - (RESERVED_DESCRIPTORS + outgoing_requests).min(limit / 2)).max(1)
 }
 
 #[cfg(test)]
@@ -119,8 +119,8 @@ mod tests {
     #[test]
     fn reserves_descriptors_for_node() {
         assert_eq!(
-            [0, 1, 256, 1024, u64::MAX].map(subtract_reserved),
-            [1, 1, 128, 512, u64::MAX - RESERVED_DESCRIPTORS]
+            [0, 1, 256, 1024, u64::MAX].map(|limit| subtract_reserved(limit, 256)),
+            [1, 1, 128, 512, u64::MAX - 512]
         );
     }
 }

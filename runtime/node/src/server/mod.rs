@@ -105,7 +105,8 @@ impl NodeServer {
         limits: Limits,
         timings: Timings,
     ) -> Arc<NodeServer> {
-        let guests = Arc::new(GuestRuntime::new(host, Arc::clone(&cluster)));
+        let guests =
+            Arc::new(GuestRuntime::new(host, Arc::clone(&cluster), limits.outgoing_requests() as usize));
         let router = CallRouter::new(
             Arc::clone(&cluster),
             Arc::clone(&guests),

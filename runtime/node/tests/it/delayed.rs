@@ -131,3 +131,41 @@ async fn http_request_waits_for_commit() {
         assert_eq!(reply.text(), "200: ok");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn http_requests_wait_for_a_free_connection() {
+    const CALLS: usize = 4;
+    let limits = shardloom::config::limits::Limits { outgoing_requests_max: 2, ..Default::default() };
+    let cluster = TestCluster::start_with(1, limits, crate::test_cluster::long_timeouts()).await;
+    let (client, host) = (cluster.client(0), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let address = host.local_addr().unwrap();
+    cluster.server(0).guests.outgoing().allow_loopback(true);
+    let manifest = json!({
+        "component": client.upload(&guest("web-faulty")).await,
+        "http": { "key_from": "query:key" },
+        "state_scope": "object",
+        "grants": [format!("http:{address}")],
+    });
+    assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await.status, 200);
+    let (url, instances) = (format!("http://{address}/"), cluster.server(0).metrics.instances_created.get());
+    let fetch = async |key| client.send("POST", &format!("/w/w/fetch?key={key}"), &[], url.as_bytes()).await;
+    let (replies, ()) = tokio::join!(futures::future::join_all((0..CALLS).map(fetch)), async {
+        let all_run = || cluster.server(0).metrics.instances_created.get() >= instances + CALLS as u64;
+        until("all guests run", all_run).await;
+        for _ in 0..CALLS {
+            let (mut connection, _) = timeout(Duration::from_secs(60), host.accept()).await.unwrap().unwrap();
+            let mut head = Vec::new();
+            while !head.ends_with(b"\r\n\r\n") {
+                head.push(connection.read_u8().await.unwrap());
+            }
+            assert!(
+                futures::FutureExt::now_or_never(host.accept()).is_none(),
+                "the workload has two connections"
+            );
+            connection.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await.unwrap();
+            connection.shutdown().await.unwrap();
+            let _ = connection.read_to_end(&mut head).await;
+        }
+    });
+    assert!(replies.iter().all(|reply| reply.text() == "200: ok"), "{replies:?}");
+}

@@ -10,6 +10,7 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 
 use crate::live::{Subscriber, WAIT_TIMEOUT, call, deploy, start_live_cluster};
 use crate::test_cluster::{ADMIN_TOKEN, TestCluster, long_timeouts};
+use crate::wait::until;
 
 pub(crate) struct Socket(WebSocketStream<TcpStream>);
 
@@ -239,4 +240,30 @@ async fn messages_wait_while_the_queue_is_full() {
     }
     counts.sort_unstable();
     assert_eq!(counts, Vec::from_iter(1..=40));
+}
+
+/// The replies on a connection that the node closes account for every message that ever runs.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_message_runs_after_the_node_closes_its_socket() {
+    let (cluster, key, shard) = start_live_cluster().await;
+    let mut socket = Socket::open(&cluster, &key, Some(("x-topics", "none"))).await.unwrap();
+    socket.next().await;
+    let state = cluster.state(shard);
+    let writes = state.writes();
+    state.hold();
+    for _ in 0..100 {
+        socket.send_text("hello").await;
+    }
+    // The pong shows that the node has queued all of the messages.
+    socket.0.send(Message::Ping("behind".into())).await.unwrap();
+    assert_eq!(socket.next_message().await, Message::Pong("behind".into()));
+    until("the first message has run", || state.writes() > writes).await;
+    cluster.server(1).begin_shutdown();
+    state.commit();
+    let mut replies = 0;
+    while socket.next().await != "1001" {
+        replies += 1;
+    }
+    until("the socket is released", || cluster.server(1).subscriptions.sockets().is_empty()).await;
+    assert_eq!(call(&cluster.client(0), &key, "get", "").await, replies.to_string());
 }

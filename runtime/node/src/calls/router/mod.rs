@@ -494,7 +494,7 @@ impl RouteState {
                 Problem::new(Code::Resharding, message).executed(Executed::RolledBack)
             }
             Attempt::Repeated => {
-                let message = "the shard moved just before the response started: the call's writes may have been committed";
+                let message = "the shard moved before the response started, and a streamed call is not repeated: its writes may have been committed";
                 Problem::new(Code::OwnerLost, message)
             }
         })
@@ -626,7 +626,8 @@ impl Drop for CancelOnDrop<'_> {
 /// Returns the error for a call whose deadline has passed.
 fn deadline_exceeded(executed: Executed) -> Problem {
     let detail = match executed {
-        Executed::No => "the deadline passed before the call started".to_owned(),
+        Executed::No => "the deadline passed before the call started. An earlier call to the object may still be running, \
+            or the workload may have `limits.busy_objects_max` busy objects on the owner".to_owned(),
         Executed::RolledBack | Executed::Unknown => {
             format!("the deadline passed while the call was in flight. {}", super::outcome::TIMEOUT_ADVICE)
         }

@@ -37,25 +37,22 @@ use crate::cluster::ClusterClient;
 
 /// Default connect timeout, including DNS resolution and the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of connections for all guests on a node. Each uses a file descriptor, which the node's own
-/// files and clients also need.
-const CONNECTIONS_MAX: usize = 256;
-/// Maximum number of connections per workload, so that one slow host cannot starve other workloads.
-const WORKLOAD_CONNECTIONS_MAX: usize = 64;
 /// Maximum number of concurrent DNS lookups. Each occupies a thread until the resolver responds, even if its
 /// caller has stopped waiting.
 const LOOKUPS_MAX: usize = 16;
 /// Maximum number of concurrent DNS lookups per workload, so that one unresponsive name server cannot starve
 /// other workloads.
 const WORKLOAD_LOOKUPS_MAX: usize = 4;
-/// Default timeout for the response head, and between frames of the response body. A longer timeout of the
-/// workload replaces it.
+/// Default timeout for a free connection, for the response head, and between frames of the response body. A
+/// longer timeout of the workload replaces it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Concurrency limits on the outgoing requests of all guests on a node.
 #[derive(Debug)]
 pub struct OutgoingLimiter {
     connections: Arc<Semaphore>,
+    /// Half of the node's connections, so that one slow host cannot starve other workloads.
+    workload_connections_max: usize,
     /// The quota of each workload that has guests on this node.
     quotas: Mutex<HashMap<String, Arc<WorkloadQuota>>>,
     lookups: Arc<Semaphore>,
@@ -70,17 +67,18 @@ struct WorkloadQuota {
     lookups: Arc<Semaphore>,
 }
 
-impl Default for WorkloadQuota {
-    fn default() -> WorkloadQuota {
-        let semaphore = |limit| Arc::new(Semaphore::new(limit));
-        WorkloadQuota {
-            connections: semaphore(WORKLOAD_CONNECTIONS_MAX),
-            lookups: semaphore(WORKLOAD_LOOKUPS_MAX),
+impl OutgoingLimiter {
+    pub fn new(connections_max: usize) -> OutgoingLimiter {
+        OutgoingLimiter {
+            connections: Arc::new(Semaphore::new(connections_max)),
+            workload_connections_max: connections_max / 2,
+            quotas: Mutex::default(),
+            lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
+            cluster_addresses: ClusterAddresses::default(),
+            allows_loopback: AtomicBool::new(false),
         }
     }
-}
 
-impl OutgoingLimiter {
     /// Sets whether grants may reach loopback addresses.
     pub fn allow_loopback(&self, is_allowed: bool) {
         self.allows_loopback.store(is_allowed, Ordering::Relaxed);
@@ -90,19 +88,12 @@ impl OutgoingLimiter {
         let mut quotas = self.quotas.lock();
         // An unused quota is only referenced by this map.
         quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
-        Arc::clone(quotas.entry(workload.to_owned()).or_default())
-    }
-}
-
-impl Default for OutgoingLimiter {
-    fn default() -> OutgoingLimiter {
-        OutgoingLimiter {
-            connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-            quotas: Mutex::default(),
-            lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
-            cluster_addresses: ClusterAddresses::default(),
-            allows_loopback: AtomicBool::new(false),
-        }
+        let semaphore = |limit| Arc::new(Semaphore::new(limit));
+        let create = || WorkloadQuota {
+            connections: semaphore(self.workload_connections_max),
+            lookups: semaphore(WORKLOAD_LOOKUPS_MAX),
+        };
+        Arc::clone(quotas.entry(workload.to_owned()).or_insert_with(|| Arc::new(create())))
     }
 }
 
@@ -188,14 +179,15 @@ impl OutgoingHttp for GrantedHosts {
         timeouts.first_byte.get_or_insert(self.response_timeout);
         timeouts.between_bytes.get_or_insert(self.response_timeout);
         let target = self.target(&request);
-        let cluster = self.cluster_hosts();
+        let (cluster, wait_max) = (self.cluster_hosts(), self.response_timeout);
         let (limiter, quota) = (Arc::clone(&self.limiter), Arc::clone(&self.quota));
         async move {
             let target = target?;
-            let permit = |semaphore: &Arc<Semaphore>| {
-                Arc::clone(semaphore).try_acquire_owned().map_err(|_| OutgoingError::TooMany)
-            };
-            let permit = [permit(&quota.connections)?, permit(&limiter.connections)?];
+            // The queue is bounded, because each instance has a limit of its own.
+            let acquire = async |semaphore: &Arc<Semaphore>| Arc::clone(semaphore).acquire_owned().await.ok();
+            let permits =
+                async { Some([acquire(&quota.connections).await?, acquire(&limiter.connections).await?]) };
+            let permit = timeout(wait_max, permits).await.ok().flatten().ok_or(OutgoingError::TooMany)?;
             let deadline = Instant::now() + timeouts.connect.unwrap_or(CONNECT_TIMEOUT);
             let connect_future = timeout_at(deadline, connect(&target, &cluster, &limiter, &quota));
             let stream = connect_future.await.map_err(|_| OutgoingError::Timeout)??;
@@ -401,20 +393,15 @@ mod tests {
 
     #[test]
     fn one_workload_cannot_exhaust_limits() {
-        let limiter = OutgoingLimiter::default();
+        let limiter = OutgoingLimiter::new(100);
         let (quota, same_quota) = (limiter.quota("slow"), limiter.quota("slow"));
         for (own, same_permits, other_permits, limit) in [
-            (
-                &quota.connections,
-                &same_quota.connections,
-                &limiter.quota("other").connections,
-                CONNECTIONS_MAX,
-            ),
+            (&quota.connections, &same_quota.connections, &limiter.quota("other").connections, 100),
             (&quota.lookups, &same_quota.lookups, &limiter.quota("other").lookups, LOOKUPS_MAX),
         ] {
             let permits: Vec<_> = std::iter::from_fn(|| own.try_acquire().ok()).collect();
             assert!(same_permits.try_acquire().is_err() && other_permits.try_acquire().is_ok());
-            assert!(permits.len() < limit / 2);
+            assert!(permits.len() <= limit / 2);
         }
     }
 }

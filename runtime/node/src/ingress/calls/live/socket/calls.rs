@@ -9,6 +9,7 @@ use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::live::{EventId, SocketContext, SocketId};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use super::message::{CloseReason, Message, error_reply};
 use crate::calls::outcome::failure_problem;
@@ -37,10 +38,16 @@ pub(super) struct MessageExecutor {
     feed: Arc<Feed>,
     cursor: watch::Receiver<EventId>,
     context: SocketContext,
+    /// Cancelled when the node closes the socket. No call starts after that.
+    stop: CancellationToken,
 }
 
 impl MessageExecutor {
-    pub(super) fn new(subscription: &Subscription, socket: SocketId) -> MessageExecutor {
+    pub(super) fn new(
+        subscription: &Subscription,
+        socket: SocketId,
+        stop: CancellationToken,
+    ) -> MessageExecutor {
         let request = Arc::clone(&subscription.request);
         let context =
             SocketContext { socket, node: request.server.cluster.view().this_node, is_watched: false };
@@ -49,19 +56,23 @@ impl MessageExecutor {
             feed: Arc::clone(&subscription.feed),
             cursor: subscription.progress(),
             context,
+            stop,
         }
     }
 
-    /// Executes messages, including any still queued when the socket closes. Returns whether the object may
-    /// need to be notified of the close.
+    /// Executes messages, including any still queued when the client closes the socket. Returns whether the
+    /// object may need to be notified of the close.
     pub(super) async fn run(
         mut self,
         mut messages: mpsc::Receiver<QueuedMessage>,
         replies: mpsc::Sender<Result<Message, CloseReason>>,
     ) -> bool {
-        while let Some(QueuedMessage { message, memory }) = messages.recv().await {
+        while let Some(Some(QueuedMessage { message, memory })) =
+            self.stop.run_until_cancelled(messages.recv()).await
+        {
             // Boxed, or every idle socket would hold the memory for this future.
-            let reply = match Box::pin(self.execute(&message)).await {
+            let Some(result) = Box::pin(self.execute(&message)).await else { break };
+            let reply = match result {
                 Ok(reply) => {
                     self.context.is_watched |= when_closed(&reply).is_some();
                     let in_flight = &self.request.server.router.in_flight;
@@ -84,20 +95,22 @@ impl MessageExecutor {
     }
 
     /// Runs a message. A WebSocket client has no way to retry it in order, so the node does that while the
-    /// cluster is busy.
-    async fn execute(&mut self, message: &Message) -> Result<GuestReply, Problem> {
+    /// cluster is busy. Returns `None` if the node closes the socket first.
+    async fn execute(&mut self, message: &Message) -> Option<Result<GuestReply, Problem>> {
         let (server, started, mut backoff) = (&self.request.server, Instant::now(), BACKOFF.0);
         loop {
-            let permit = self.feed.admit_message(message.data.len(), &mut self.cursor).await;
+            let admission = self.feed.admit_message(message.data.len(), &mut self.cursor);
+            let permit =
+                self.stop.run_until_cancelled(admission).await.filter(|_| !self.stop.is_cancelled())?;
             let kind = CallKind::Socket(Arc::new(self.context));
             let result = self.request.call(kind, Some((message.frame_type(), message.data.clone()))).await;
             drop(permit);
             let may_retry = started.elapsed() < RETRY_TIMEOUT && !server.is_shutting_down();
             if !may_retry || !result.as_ref().is_err_and(is_cluster_busy) {
                 record_metrics(server, &self.request.target.workload, &result, started);
-                return result?.result.map_err(failure_problem);
+                return Some(result.and_then(|response| response.result.map_err(failure_problem)));
             }
-            sleep(backoff.mul_f64(rand::random_range(0.5..1.0))).await;
+            self.stop.run_until_cancelled(sleep(backoff.mul_f64(rand::random_range(0.5..1.0)))).await?;
             backoff = (2 * backoff).min(BACKOFF.1);
         }
     }

@@ -25,6 +25,7 @@ use shardloom_protocol::live::SocketId;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use self::calls::{MessageExecutor, QueuedMessage};
 pub(crate) use self::message::opening_message;
@@ -36,14 +37,18 @@ use crate::ingress::connection::takeover::Duplex;
 use crate::objects::live::closed_sockets::notify_closed;
 use crate::server::NodeServer;
 
-/// Maximum number of queued messages. The node stops reading while the queue is full.
-const QUEUED_MAX: usize = 16;
-/// Maximum total size of the queued messages. A larger message is queued alone.
-const QUEUED_BYTES_MAX: usize = 32 << 10;
+/// Maximum total size of the queued messages. A larger message is queued alone. While the queue is full, the
+/// node reads nothing, not even pings, so the queue must hold the small updates of a client whose object is
+/// busy.
+const QUEUED_BYTES_MAX: usize = 64 << 10;
+/// The size that a queued message counts for at least.
+const MESSAGE_BYTES_MIN: usize = 128;
 /// Interval between pings. Proxies close idle connections after a minute or less.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// Time that a client's close frame waits for the replies to its earlier messages.
 const REPLY_GRACE: Duration = Duration::from_secs(1);
+/// Time that the node's own close frame waits for the running message. It must not delay a shutdown much.
+const CALL_GRACE: Duration = Duration::from_secs(5);
 /// Time allowed for the closing handshake, in which the client may still be sending a large message.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -62,6 +67,17 @@ struct Outbox {
     /// The payloads of the client's pings.
     pings: mpsc::Receiver<Bytes>,
     read_end: oneshot::Receiver<ReadEnd>,
+    /// Discards the messages that have not started.
+    stop_calls: CancellationToken,
+}
+
+impl Outbox {
+    /// Starts a close that the client did not ask for. The client will reconnect and read the state, and no
+    /// message of this connection should run after that. Returns the time to wait for the running one.
+    fn close_by_node(&self, reason: CloseReason) -> (CloseReason, Duration) {
+        self.stop_calls.cancel();
+        (reason, CALL_GRACE)
+    }
 }
 
 /// Serves a WebSocket until it closes. `buffered_bytes` holds the bytes read after the upgrade request, and
@@ -81,15 +97,17 @@ pub(crate) async fn serve(
     drop(buffered_bytes);
     let mut reader = FrameReader::new(input, subscription.message_budget());
     let mut writer = FrameWriter::new(write_half);
-    let ((queue, messages), (reply_sender, replies)) = (mpsc::channel(QUEUED_MAX), mpsc::channel(1));
-    let executor = MessageExecutor::new(&subscription, socket);
+    let ((queue, messages), (reply_sender, replies)) =
+        (mpsc::channel(QUEUED_BYTES_MAX / MESSAGE_BYTES_MIN), mpsc::channel(1));
+    let stop_calls = CancellationToken::new();
+    let executor = MessageExecutor::new(&subscription, socket, stop_calls.clone());
     let relay = async {
         let ((ping_sender, pings), (end_sender, read_end)) = (mpsc::channel(1), oneshot::channel());
         let read = async {
             let _ = end_sender.send(read_messages(&mut reader, &request, queue, ping_sender).await);
             sleep(CLOSE_TIMEOUT).await;
         };
-        let outbox = Outbox { replies, pings, read_end };
+        let outbox = Outbox { replies, pings, read_end, stop_calls };
         let reason = tokio::select! {
             reason = write_messages(&mut writer, subscription, socket, first, outbox) => reason.ok().flatten(),
             // The writer is stuck, because the client does not read.
@@ -124,7 +142,7 @@ async fn read_messages(
         match reader.next(|| message_bytes_max(request)).await {
             Ok(Incoming::Ping(payload)) => drop(pings.send(payload).await),
             Ok(Incoming::Message(message, reservation)) => {
-                let bytes = message.data.len().min(QUEUED_BYTES_MAX);
+                let bytes = message.data.len().clamp(MESSAGE_BYTES_MIN, QUEUED_BYTES_MAX);
                 let permit = Arc::clone(&queued_bytes).acquire_many_owned(bytes as u32).await.ok();
                 drop(queue.send(QueuedMessage { message, memory: (permit, reservation) }).await);
                 if bytes == QUEUED_BYTES_MAX {
@@ -158,7 +176,7 @@ async fn write_messages(
     let mut ping_ticks = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
     ping_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     writer.send(first).await?;
-    let reason = loop {
+    let (reason, grace) = loop {
         tokio::select! {
             Some(payload) = outbox.pings.recv() => writer.pong(payload).await?,
             Some(reply) = outbox.replies.recv() => match reply {
@@ -169,12 +187,12 @@ async fn write_messages(
                 SubscriptionUpdate::Events(events) => writer.send(events.into_iter().map(|(_, event)| event.into())).await?,
                 SubscriptionUpdate::Closed(other) if other != socket => {}
                 SubscriptionUpdate::Heartbeat(_) => {}
-                SubscriptionUpdate::State(..) | SubscriptionUpdate::Closed(_) => return Ok(Some(CloseReason::reload())),
-                SubscriptionUpdate::End(end) => return Ok(Some(end.into())),
+                SubscriptionUpdate::State(..) | SubscriptionUpdate::Closed(_) => break outbox.close_by_node(CloseReason::reload()),
+                SubscriptionUpdate::End(end) => break outbox.close_by_node(end.into()),
             },
             _ = ping_ticks.tick() => writer.ping().await?,
             end = &mut outbox.read_end => match end {
-                Ok(ReadEnd::Close(reason)) => break reason,
+                Ok(ReadEnd::Close(reason)) => break (reason, REPLY_GRACE),
                 Ok(ReadEnd::Disconnected) | Err(_) => return Ok(None),
             },
         }
@@ -182,7 +200,7 @@ async fn write_messages(
     while let Ok(payload) = outbox.pings.try_recv() {
         writer.pong(payload).await?;
     }
-    let deadline = Instant::now() + REPLY_GRACE;
+    let deadline = Instant::now() + grace;
     while let Ok(Some(Ok(reply))) = tokio::time::timeout_at(deadline, outbox.replies.recv()).await {
         writer.send([reply]).await?;
     }
