@@ -96,7 +96,7 @@ class Relay:
         finally:
             for task in tasks:
                 task.cancel()
-            self._connection.transport.abort()
+            self._drop_transport()
             code = int(self._connection.close_code or ABNORMAL_CLOSURE)
             reason = self._connection.close_reason or self._abort_reason
             self._state.disconnected(code, reason)
@@ -144,7 +144,12 @@ class Relay:
 
     def _abort(self, reason: str) -> None:
         self._abort_reason = reason
-        self._connection.transport.abort()
+        self._drop_transport()
+
+    def _drop_transport(self) -> None:
+        # asyncio raises if a transport is aborted after it has flushed its buffer and closed.
+        if not self._connection.connection_lost_waiter.done():
+            self._connection.transport.abort()
 
     async def _until(self, condition: Callable[[], bool]) -> None:
         while not condition():

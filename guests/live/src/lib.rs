@@ -32,7 +32,10 @@ export!(Live);
 
 impl Guest for Live {
     fn handle(request: Request) -> Result<Reply, Failure> {
-        let body = String::from_utf8_lossy(&request.body).into_owned();
+        // The lossy form of a large binary message would not fit in memory.
+        let is_binary = header(&request, "shardloom-frame") == Some("binary") && request.method != "talk";
+        let body =
+            if is_binary { String::new() } else { String::from_utf8_lossy(&request.body).into_owned() };
         let from = header(&request, "shardloom-from");
         let answer = match (request.method.as_str(), from) {
             ("view", _) | ("talk", None) => return view(&request),

@@ -19,7 +19,10 @@ enum TransactionState {
     /// A call is running, and its transaction is open.
     Open(Transaction),
     /// A call is running, and its transaction has ended.
-    Closed,
+    Closed {
+        /// Whether the guest has tried to use it since.
+        was_used: bool,
+    },
 }
 
 /// The error for state access outside a call.
@@ -47,12 +50,20 @@ impl TransactionSlot {
 
     /// Ends the transaction while the call continues.
     pub(crate) fn close(&self) -> Option<Transaction> {
-        Self::into_transaction(std::mem::replace(&mut *self.lock(), TransactionState::Closed))
+        Self::into_transaction(std::mem::replace(
+            &mut *self.lock(),
+            TransactionState::Closed { was_used: false },
+        ))
     }
 
     /// Returns whether the current call's transaction has ended.
     pub(crate) fn is_closed(&self) -> bool {
-        matches!(*self.lock(), TransactionState::Closed)
+        matches!(*self.lock(), TransactionState::Closed { .. })
+    }
+
+    /// Returns whether the guest has tried to use the current call's transaction after its end.
+    pub(crate) fn was_used_after_close(&self) -> bool {
+        matches!(*self.lock(), TransactionState::Closed { was_used: true })
     }
 
     /// Ends the call, and returns its transaction if that is still open.
@@ -63,7 +74,7 @@ impl TransactionSlot {
     fn into_transaction(state: TransactionState) -> Option<Transaction> {
         match state {
             TransactionState::Open(transaction) => Some(transaction),
-            TransactionState::NoCall | TransactionState::Closed => None,
+            TransactionState::NoCall | TransactionState::Closed { .. } => None,
         }
     }
 
@@ -77,7 +88,10 @@ impl TransactionSlot {
     ) -> wasmtime::Result<Result<T, TransactionClosed>> {
         match &mut *self.lock() {
             TransactionState::Open(transaction) => Ok(Ok(operation(transaction)?)),
-            TransactionState::Closed => Ok(Err(TransactionClosed)),
+            TransactionState::Closed { was_used } => {
+                *was_used = true;
+                Ok(Err(TransactionClosed))
+            }
             TransactionState::NoCall => Err(NoActiveCall.into()),
         }
     }

@@ -2,13 +2,11 @@
 
 use std::fmt;
 use std::rc::Rc;
-use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
 use crate::failure::Failure;
 use crate::host::{Host, Level, Place};
-use crate::http::{self, FetchError};
 use crate::sender::{HEADER, Origin, Sender};
 use crate::socket::{FRAME_HEADER, Frame, PARAMS_HEADER, find_param};
 
@@ -24,7 +22,7 @@ pub(crate) struct Request {
 /// An incoming call, with access to its shard information, settings and log.
 pub struct Call {
     request: Request,
-    host: Rc<dyn Host>,
+    pub(crate) host: Rc<dyn Host>,
 }
 
 impl Call {
@@ -113,26 +111,6 @@ impl Call {
     /// Returns a setting from the deploy, or `None` if it is not set.
     pub fn config(&self, key: &str) -> Option<String> {
         self.host.config(key)
-    }
-
-    /// Sends an HTTP request, and waits for the response headers. The call remains one transaction.
-    ///
-    /// # Errors
-    /// Fails if the request is invalid, the host has no grant, or no response arrives.
-    pub fn fetch(&self, request: http::Request) -> Result<http::Response, FetchError> {
-        #[cfg(target_arch = "wasm32")]
-        return crate::imports::http::send(request.prepare()?);
-        #[cfg(not(target_arch = "wasm32"))]
-        self.host.fetch(request.prepare()?)
-    }
-
-    /// Waits within the call, while the object's other calls queue. For a long delay, use a
-    /// [timer](crate::Timers). In tests, it returns immediately.
-    pub fn sleep(&self, duration: Duration) {
-        #[cfg(target_arch = "wasm32")]
-        crate::imports::sleep(duration);
-        #[cfg(not(target_arch = "wasm32"))]
-        self.host.sleep(duration);
     }
 
     /// Writes a line to the node's log. `context` is free text for grouping lines. Lines over the workload's

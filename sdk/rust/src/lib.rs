@@ -61,6 +61,7 @@ mod state_error;
 pub mod testing;
 mod timer;
 mod timers;
+mod waiting;
 
 pub use call::Call;
 pub use failure::Failure;

@@ -12,8 +12,10 @@ use tokio::time::sleep_until;
 use super::{HandlerExports, HandlerInstance};
 use crate::call::{CallError, CallOutput, Request};
 use crate::http::ResponseSink;
+use crate::logs::LogLevel;
 use crate::stop::TimeoutKind;
 use crate::streams::{BodyStreams, ResponseStreamError};
+use crate::transaction_slot::TransactionClosed;
 
 impl HandlerInstance {
     /// Runs one call of an HTTP component with streamed bodies. `request.body` is ignored. The instance
@@ -36,7 +38,13 @@ impl HandlerInstance {
     ) -> Result<(), ResponseStreamError> {
         let mut head = Some(head);
         let result = self.run_streamed(request, streams, deadline, state, &mut head).await;
-        self.store.data().transaction.end();
+        let guest = self.store.data_mut();
+        if guest.transaction.was_used_after_close() {
+            // Libraries swallow the errors of their callbacks, and the write would be lost without a trace.
+            let message = format!("a read or write was rejected, because {TransactionClosed}");
+            guest.log.write(Instant::now(), LogLevel::Warn, "", &message);
+        }
+        guest.transaction.end();
         if let Some(head) = head {
             let error = match &result {
                 Err(ResponseStreamError::Call(error)) => error.clone(),

@@ -127,6 +127,9 @@ async fn writes_after_head_are_rejected() {
         "{}",
         message.trim()
     );
+    assert!(
+        fixture.lines.lock().unwrap().iter().any(|(line, _)| line.contains("a read or write was rejected"))
+    );
     let stored_response = fetch(&state, &fixture, "web-stream", "/kept").await;
     assert_eq!(String::from_utf8(stored_response.body).unwrap(), "early=kept\n");
 

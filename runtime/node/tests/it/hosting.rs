@@ -280,3 +280,21 @@ async fn rollback_and_promotion_check_hosts() {
     assert_eq!(post_action("new/promote").await.status, 200);
     assert_eq!(post_action("old/rollback").await.status, 200, "the host is free again");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_the_state_stops_a_waiting_call() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
+    deploy(&client, "site", "web-faulty", json!({ "http": { "key_from": "path:1" }, "timeout_ms": 900_000 }))
+        .await;
+    let instances = cluster.server(0).metrics.instances_created.get();
+    let call = tokio::time::timeout(crate::live::WAIT_TIMEOUT, client.send("GET", "/w/site/wait", &[], b""));
+    let (reply, ()) = tokio::join!(call, async {
+        crate::wait::until("the guest runs", || {
+            cluster.server(0).metrics.instances_created.get() > instances
+        })
+        .await;
+        assert_eq!(client.admin("DELETE", "/v1/workloads/site?delete_state=true", b"").await.status, 200);
+    });
+    reply.expect("the call is stopped").problem(404, "unknown-workload", "rolled-back");
+}

@@ -139,7 +139,10 @@ impl ShardTask {
         }
         let is_preflight = guest_request.purpose != InvocationKind::Call;
         let Some(GuestRun { warm, answer, writes }) = self.invoke(cx, warm, guest_request, view).await else {
-            return CallCompletion::without_writes(CallOutcome::NotRun, Position(0));
+            return match cx.check_not_deleted(Ok(LogEffect::Unchanged)) {
+                Ok(_) => CallCompletion::without_writes(CallOutcome::NotRun, Position(0)),
+                deleted => cx.complete(deleted, Ok(Ok(empty_reply()))),
+            };
         };
         let _ = cx.call.guest_finished_at.set(Instant::now());
         let is_discarded = is_preflight && !writes.is_empty();

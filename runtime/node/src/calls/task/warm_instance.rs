@@ -117,8 +117,8 @@ pub(super) struct GuestRun {
 }
 
 impl ShardTask {
-    /// Runs a request on an instance. Returns `None` if the epoch ends first. The guest is then stopped,
-    /// because it could not write, and its caller is better served by the next owner.
+    /// Runs a request on an instance. Returns `None` if the epoch ends or the workload's state is deleted
+    /// first. The guest is then stopped, because it could not write, and would only block its object.
     pub(super) async fn invoke(
         &mut self,
         cx: &AuthorizedCall<'_>,
@@ -149,6 +149,8 @@ impl ShardTask {
             biased;
             call_result = warm.call(request, deadline, view) => Some(call_result),
             () = cx.handle.epoch_ended() => None,
+            // Boxed on first use, because most calls finish without waiting.
+            () = async { Box::pin(state_deleted(cx)).await } => None,
         };
         let (warm, CallOutput { result, writes }) = call_result?;
         let has_timed_out = matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
@@ -300,6 +302,17 @@ impl ShardTask {
             committed: handle.state.committed(),
         };
         self.context.instances.put(&workload.name, warm.revision, warm, observed_state);
+    }
+}
+
+/// Completes once the state that a call runs on is deleted or replaced.
+async fn state_deleted(cx: &AuthorizedCall<'_>) {
+    let (cluster, mut view_changes) = (&cx.services.cluster, cx.services.cluster.changed());
+    view_changes.mark_unchanged();
+    while !cx.call.is_deleted(&cluster.view()) {
+        if view_changes.changed().await.is_err() {
+            return std::future::pending().await;
+        }
     }
 }
 
