@@ -191,7 +191,7 @@ export class Socket {
       const outcome = known ?? { failure: fromNetworkError(origin, new Error(reason || "the handshake failed"), false) };
       return this.#connections > 0 && mayBeBadDeploy(outcome.failure) ? { ...outcome, isPermanent: false } : outcome;
     }
-    // The node answers the client's close frame only after it has received all earlier messages.
+    // The node answers the client's close frame only after all earlier messages have run.
     if (!(this.#stop.signal.aborted && code === NORMAL_CLOSURE)) this.#unreported += connection.sent;
     this.#deliver({ kind: "close", connection: number, code, reason, sent: connection.sent });
     const errorCode = PERMANENT_CLOSES.get(code);
@@ -216,5 +216,5 @@ export class Socket {
  * @param {import("./errors.js").Failure} failure
  */
 function mayBeBadDeploy({ code, status = 0 }) {
-  return status >= 500 || status === 426 || code === "bad-request";
+  return status >= 500 || ([400, 404, 405, 426].includes(status) && code !== "unknown-workload");
 }

@@ -143,7 +143,7 @@ class _Reconnector:
         except CallError as error:
             # If the handler now fails or accepts no subscriptions, a rollback may fix that.
             may_be_bad_deploy = error.status is not None and (
-                error.status >= 500 or error.code == "bad-request"
+                error.status >= 500 or (error.status in (400, 404, 405) and error.code != "unknown-workload")
             )
             if self._state.connections and may_be_bad_deploy:
                 raise TemporaryError(error) from None

@@ -147,7 +147,7 @@ class SocketState:
     def disconnected(self, code: int, reason: str) -> None:
         with self._changed:
             self._wake, self._is_writable = None, False
-            # The node answers the client's close frame only after it has received all earlier messages.
+            # The node answers the client's close frame only after all earlier messages have run.
             if not (self.is_closing and code == NORMAL_CLOSURE and not self._outbox):
                 self._unreported += self._sent
             self._outbox.clear()

@@ -146,6 +146,8 @@ async function bundleWith({ project, minify = false, define, plugins }) {
     bundle: true,
     format: "esm",
     target: "es2022",
+    // QuickJS would trap on `import()` of a module that is not bundled. As a `require`, it rejects.
+    supported: { "dynamic-import": false },
     minify,
     write: false,
     // Nothing is written there: the map names sources from it.

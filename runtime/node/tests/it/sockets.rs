@@ -267,3 +267,22 @@ async fn no_message_runs_after_the_node_closes_its_socket() {
     until("the socket is released", || cluster.server(1).subscriptions.sockets().is_empty()).await;
     assert_eq!(call(&cluster.client(0), &key, "get", "").await, replies.to_string());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn close_is_answered_after_all_earlier_messages() {
+    let (cluster, key, shard) = start_live_cluster().await;
+    let mut socket = Socket::open(&cluster, &key, Some(("x-topics", "none"))).await.unwrap();
+    socket.next().await;
+    cluster.state(shard).hold();
+    for _ in 0..200 {
+        socket.send_text("hello").await;
+    }
+    socket.0.close(None).await.unwrap();
+    let early = timeout(std::time::Duration::from_secs(2), socket.0.next()).await;
+    assert!(early.is_err(), "the node answered before any message had committed: {early:?}");
+    cluster.state(shard).commit();
+    for count in 1..=200 {
+        assert_eq!(socket.next().await, count.to_string());
+    }
+    assert_eq!(socket.next_message().await, Message::Close(None));
+}

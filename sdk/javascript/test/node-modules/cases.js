@@ -221,4 +221,10 @@ export const cases = {
   constants: () => STATUS_CODES[404],
 
   require: legacy,
+
+  async "import()"() {
+    const load = (name) => import(name).catch(() => "absent");
+    const literal = await import("an-optional-package-that-is-not-installed").catch(() => "absent");
+    return [literal, await load("another-missing-package"), (await import("node:path")).join("a", "b")];
+  },
 };

@@ -629,7 +629,7 @@ fn deadline_exceeded(executed: Executed) -> Problem {
         Executed::No => "the deadline passed before the call started. An earlier call to the object may still be running, \
             or the workload may have `limits.busy_objects_max` busy objects on the owner".to_owned(),
         Executed::RolledBack | Executed::Unknown => {
-            format!("the deadline passed while the call was in flight. {}", super::outcome::TIMEOUT_ADVICE)
+            format!("the deadline passed while the call was in flight. {}. A query has 10 s at most", super::outcome::TIMEOUT_ADVICE)
         }
     };
     Problem::new(Code::DeadlineExceeded, detail).executed(executed)

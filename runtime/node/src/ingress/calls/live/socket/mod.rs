@@ -13,6 +13,7 @@ mod message;
 mod reader;
 mod writer;
 
+use std::future::pending;
 use std::io::Cursor;
 use std::pin::pin;
 use std::sync::Arc;
@@ -45,8 +46,6 @@ const QUEUED_BYTES_MAX: usize = 64 << 10;
 const MESSAGE_BYTES_MIN: usize = 128;
 /// Interval between pings. Proxies close idle connections after a minute or less.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
-/// Time that a client's close frame waits for the replies to its earlier messages.
-const REPLY_GRACE: Duration = Duration::from_secs(1);
 /// Time that the node's own close frame waits for the running message. It must not delay a shutdown much.
 const CALL_GRACE: Duration = Duration::from_secs(5);
 /// Time allowed for the closing handshake, in which the client may still be sending a large message.
@@ -69,15 +68,6 @@ struct Outbox {
     read_end: oneshot::Receiver<ReadEnd>,
     /// Discards the messages that have not started.
     stop_calls: CancellationToken,
-}
-
-impl Outbox {
-    /// Starts a close that the client did not ask for. The client will reconnect and read the state, and no
-    /// message of this connection should run after that. Returns the time to wait for the running one.
-    fn close_by_node(&self, reason: CloseReason) -> (CloseReason, Duration) {
-        self.stop_calls.cancel();
-        (reason, CALL_GRACE)
-    }
 }
 
 /// Serves a WebSocket until it closes. `buffered_bytes` holds the bytes read after the upgrade request, and
@@ -104,8 +94,11 @@ pub(crate) async fn serve(
     let relay = async {
         let ((ping_sender, pings), (end_sender, read_end)) = (mpsc::channel(1), oneshot::channel());
         let read = async {
-            let _ = end_sender.send(read_messages(&mut reader, &request, queue, ping_sender).await);
-            sleep(CLOSE_TIMEOUT).await;
+            let end = read_messages(&mut reader, &request, queue, ping_sender).await;
+            let is_disconnected = end == ReadEnd::Disconnected;
+            let _ = end_sender.send(end);
+            // After a close frame, the connection's write timeout ends a writer that is stuck.
+            if is_disconnected { sleep(CLOSE_TIMEOUT).await } else { pending().await }
         };
         let outbox = Outbox { replies, pings, read_end, stop_calls };
         let reason = tokio::select! {
@@ -176,31 +169,41 @@ async fn write_messages(
     let mut ping_ticks = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
     ping_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     writer.send(first).await?;
-    let (reason, grace) = loop {
+    // A client takes the answer to its close frame as proof that its messages ran, so the answer waits for
+    // them.
+    let mut close_answer = None;
+    let reason = loop {
         tokio::select! {
             Some(payload) = outbox.pings.recv() => writer.pong(payload).await?,
-            Some(reply) = outbox.replies.recv() => match reply {
-                Ok(reply) => writer.send([reply]).await?,
-                Err(reason) => return Ok(Some(reason)),
+            reply = outbox.replies.recv() => match (reply, &mut close_answer) {
+                (Some(Ok(reply)), _) => writer.send([reply]).await?,
+                (Some(Err(reason)), _) => return Ok(Some(reason)),
+                // The reader has ended, and all of its messages have run.
+                (None, answer) => match answer.take().or_else(|| outbox.read_end.try_recv().ok()) {
+                    Some(ReadEnd::Close(reason)) => break reason,
+                    Some(ReadEnd::Disconnected) | None => return Ok(None),
+                },
             },
             Some(update) = updates.next() => match update {
                 SubscriptionUpdate::Events(events) => writer.send(events.into_iter().map(|(_, event)| event.into())).await?,
                 SubscriptionUpdate::Closed(other) if other != socket => {}
                 SubscriptionUpdate::Heartbeat(_) => {}
-                SubscriptionUpdate::State(..) | SubscriptionUpdate::Closed(_) => break outbox.close_by_node(CloseReason::reload()),
-                SubscriptionUpdate::End(end) => break outbox.close_by_node(end.into()),
+                SubscriptionUpdate::State(..) | SubscriptionUpdate::Closed(_) => break CloseReason::reload(),
+                SubscriptionUpdate::End(end) => break end.into(),
             },
             _ = ping_ticks.tick() => writer.ping().await?,
-            end = &mut outbox.read_end => match end {
-                Ok(ReadEnd::Close(reason)) => break (reason, REPLY_GRACE),
+            end = &mut outbox.read_end, if close_answer.is_none() => match end {
+                Ok(close @ ReadEnd::Close(_)) => close_answer = Some(close),
                 Ok(ReadEnd::Disconnected) | Err(_) => return Ok(None),
             },
         }
     };
+    // The client may reconnect and read the state, and no message of this connection should run after that.
+    outbox.stop_calls.cancel();
     while let Ok(payload) = outbox.pings.try_recv() {
         writer.pong(payload).await?;
     }
-    let deadline = Instant::now() + grace;
+    let deadline = Instant::now() + CALL_GRACE;
     while let Ok(Some(Ok(reply))) = tokio::time::timeout_at(deadline, outbox.replies.recv()).await {
         writer.send([reply]).await?;
     }
