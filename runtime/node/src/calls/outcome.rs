@@ -96,7 +96,7 @@ pub enum Waiter {
 }
 
 /// The advice for a call that ran out of time.
-pub const TIMEOUT_ADVICE: &str =
+const TIMEOUT_ADVICE: &str =
     "To allow more time, deploy with --timeout (`timeout` in shardloom.toml), up to 15m";
 
 /// Names the limit in the error of a guest that was stopped after `duration`.

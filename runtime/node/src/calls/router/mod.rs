@@ -626,10 +626,13 @@ impl Drop for CancelOnDrop<'_> {
 /// Returns the error for a call whose deadline has passed.
 fn deadline_exceeded(executed: Executed) -> Problem {
     let detail = match executed {
-        Executed::No => "the deadline passed before the call started. An earlier call to the object may still be running, \
-            or the workload may have `limits.busy_objects_max` busy objects on the owner".to_owned(),
+        Executed::No => {
+            "the deadline passed before the call started. An earlier call to the object may still be running, \
+             or the workload may have `limits.busy_objects_max` busy objects on the owner"
+        }
         Executed::RolledBack | Executed::Unknown => {
-            format!("the deadline passed while the call was in flight. {}. A query has 10 s at most", super::outcome::TIMEOUT_ADVICE)
+            "the deadline passed while the call was in flight. The deadline is the caller's timeout, or else \
+             the workload's (`deploy --timeout`, up to 15m)"
         }
     };
     Problem::new(Code::DeadlineExceeded, detail).executed(executed)
