@@ -41,8 +41,10 @@ pub(super) struct Retention {
     pub(super) bytes: u64,
     /// Calls up to this one belong to a removed feed.
     pub(super) purge_through: u64,
-    /// The time until which those calls can still be read, or 0.
+    /// The time until which those calls are retained.
     pub(super) purge_at: u64,
+    /// Calls up to this one can no longer be read, and are deleted at once.
+    pub(super) hidden_through: u64,
     /// Whether the feed was removed and has had no subscriber since. The head then exists only to find the
     /// remaining rows.
     pub(super) is_removed: bool,
@@ -70,6 +72,7 @@ impl FeedHead {
             bytes: 0,
             purge_through: 0,
             purge_at: 0,
+            hidden_through: 0,
             is_removed: false,
             has_ring: last.call > 0,
         };
@@ -96,8 +99,8 @@ impl FeedHead {
         key: &str,
         call: u64,
     ) -> Result<Option<PublishedEntries>, StateError> {
-        let Retention { purge_through, purge_at, has_ring, .. } = self.retention;
-        if call <= purge_through && purge_at == 0 {
+        let Retention { hidden_through, has_ring, .. } = self.retention;
+        if call <= hidden_through {
             return Ok(None);
         }
         let Some(row) = view.get(&call_row(key, call))? else {

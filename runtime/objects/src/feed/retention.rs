@@ -112,7 +112,9 @@ impl FeedHead {
     /// Returns the time at which the oldest call expires, or `None` if it stays until more calls follow.
     fn expiry(&self, oldest: &StoredCall) -> Option<u64> {
         let by_age = oldest.stored_at + RETENTION_MS;
-        if self.is_purging() {
+        if oldest.last.call <= self.retention.hidden_through {
+            Some(0)
+        } else if self.is_purging() {
             Some(by_age.min(self.retention.purge_at))
         } else {
             self.is_oversized().then_some(by_age)
@@ -122,7 +124,8 @@ impl FeedHead {
 
 /// Whether rows of a removed feed remain that no subscriber may read.
 pub fn has_rows_to_purge(view: &dyn StateView, key: &str) -> Result<bool, StateError> {
-    Ok(FeedHead::read(view, key)?.is_some_and(|head| head.is_purging() && head.retention.purge_at == 0))
+    Ok(FeedHead::read(view, key)?
+        .is_some_and(|head| head.retention.first_call <= head.retention.hidden_through))
 }
 
 /// The state of a feed's checks for subscribers, which is stored in its timer.

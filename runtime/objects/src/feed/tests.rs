@@ -140,6 +140,17 @@ fn ring_of_level_9_continues_at_level_10() {
 }
 
 #[test]
+fn last_event_is_readable_while_older_rows_are_purged() {
+    let mut feed = TestFeed::new(10);
+    let old = feed.subscribe();
+    (0..3).for_each(|_| feed.publish(&[event("a", "x".repeat(2 << 20))]).unwrap());
+    feed.change(FeedChange::Remove).unwrap();
+    let (new, last) = (feed.subscribe(), vec![event("last", "")]);
+    feed.change(FeedChange::PublishAndRemove(encoded(&last))).unwrap();
+    assert_eq!([feed.read(old), feed.read(new)], [(Vec::new(), true), (last, true)]);
+}
+
+#[test]
 fn full_feed_rejects_events_until_they_expire() {
     let (mut feed, entries) = (TestFeed::new(10), [event("a", "x".repeat(8 << 20))]);
     feed.subscribe();

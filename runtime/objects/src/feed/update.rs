@@ -159,7 +159,7 @@ impl FeedWriter<'_> {
         Ok(())
     }
 
-    /// Removes the feed. Its subscribers can still read the stored calls until `purge_at`.
+    /// Removes the feed. Its subscribers can still read the stored calls until `purge_at`, unless that is 0.
     fn remove(&mut self, purge_at: u64) {
         if self.uses_ring() {
             // A notification is all that the subscribers get of a last call.
@@ -174,9 +174,10 @@ impl FeedWriter<'_> {
             self.end_call = call + 1;
         }
         let retention = &mut self.head.retention;
-        // Rows that were already unreadable must stay so.
-        let is_hidden = retention.purge_at == 0 && retention.first_call <= retention.purge_through;
-        retention.purge_at = if is_hidden { 0 } else { purge_at };
+        retention.purge_at = purge_at;
+        if purge_at == 0 {
+            retention.hidden_through = call;
+        }
         (retention.purge_through, retention.is_removed, retention.has_ring) = (call, true, false);
         self.timer = Some(IdleCheck::new(self.context.now, false));
         self.update.notifications.push(FeedNotification::Removed);
