@@ -42,6 +42,9 @@ export class Socket {
   #connections = 0;
   /** The number of messages in doubt whose `close` update the application has not read. */
   #unreported = 0;
+  /** @type {import("./errors.js").Failure | undefined} The first error reply that `close` discarded. */
+  #discardedError;
+  #discardedErrors = 0;
   #running;
   /** @type {Promise<void> | undefined} */
   #closing;
@@ -97,7 +100,7 @@ export class Socket {
     if (this.#closing) return this.#closing;
     this.#closing = this.#close();
     // Discard incoming messages from here on. Otherwise they could block the closing handshake.
-    this.#inbox.clear();
+    for (let update; (update = this.#inbox.shift()); ) this.#discard(update);
     this.#connection?.resume();
     return this.#closing;
   }
@@ -139,7 +142,11 @@ export class Socket {
     const timer = setTimeout(() => connection?.abort("the closing handshake timed out"), this.#timeout);
     await this.#running;
     clearTimeout(timer);
-    if (this.#unreported === 0 || this.#failure?.wasRead) return;
+    if (this.#unreported === 0 || this.#failure?.wasRead) {
+      if (!this.#discardedError) return;
+      const detail = `${this.#discardedErrors} message(s) failed, and their errors were not read. The first: ${this.#discardedError.detail}`;
+      throw toError({ ...this.#discardedError, detail, retryable: false }, false, 1);
+    }
     const detail = `${this.#unreported} message(s) were sent on a connection that did not close cleanly`;
     const cause = this.#failure?.error;
     throw toError({ code: "no-answer", detail, executed: "unknown", retryable: false, cause }, true, 1);
@@ -206,7 +213,34 @@ export class Socket {
 
   /** @param {SocketUpdate} update */
   #deliver(update) {
-    if (!this.#closing && !this.#failure) this.#inbox.push(update);
+    if (this.#closing) this.#discard(update);
+    else if (!this.#failure) this.#inbox.push(update);
+  }
+
+  /**
+   * Drops an update that the application will not read. `close` reports the errors among them.
+   * @param {SocketUpdate} update
+   */
+  #discard(update) {
+    const error = update.kind === "message" ? parseErrorReply(update.data) : undefined;
+    this.#discardedError ??= error;
+    if (error) this.#discardedErrors++;
+  }
+}
+
+/**
+ * Returns the error if a message is a node's report that an earlier message failed.
+ * @param {string | Uint8Array} data
+ * @returns {import("./errors.js").Failure | undefined}
+ */
+function parseErrorReply(data) {
+  if (typeof data !== "string" || !data.includes('"executed"')) return undefined;
+  try {
+    const { status, code, detail, executed, retryable } = JSON.parse(data);
+    const isError = status >= 400 && [code, detail, executed].every((field) => typeof field === "string");
+    return isError ? { status, code, detail, executed, retryable } : undefined;
+  } catch {
+    return undefined;
   }
 }
 

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
-from shardloom_errors import CallError, InDoubt, Unavailable, typed
+from shardloom_errors import CallError, Unavailable, typed
 from shardloom_reconnect import HEALTHY_S, Backoff, TemporaryError, authorized
 from shardloom_socket_state import SocketState, SocketUpdate
 from shardloom_token import TokenSource
@@ -82,6 +82,7 @@ class Socket:
         """Writes the queued messages, closes the connection and ends the loop that reads the socket.
 
         Raises InDoubt if messages may have been lost and the application has not read that `close` update.
+        Raises the error of a failed message if the application has not read it.
         """
         self._state.close()
 
@@ -99,7 +100,7 @@ class Socket:
     def __exit__(self, exception_type: object, *_: object) -> None:
         try:
             self.close()
-        except InDoubt:
+        except CallError:
             # Do not replace the exception that ended the block.
             if exception_type is None:
                 raise

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import threading
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal
 
-from shardloom_errors import BadCall, InDoubt, Unavailable
+from shardloom_errors import BadCall, CallError, InDoubt, Unavailable, typed
 
 #: Bytes charged for each queued item in addition to its data, so that empty messages are bounded too.
 ITEM_BYTES = 128
@@ -33,6 +34,18 @@ class SocketUpdate:
     sent: int = 0
 
 
+def _parse_error_reply(data: str | bytes) -> CallError | None:
+    """Returns the error if a message is a node's report that an earlier message failed."""
+    if not isinstance(data, str) or '"executed"' not in data:
+        return None
+    try:
+        body = json.loads(data)
+        error = CallError(body["code"], body["detail"], executed=body["executed"], status=body["status"])
+        return error if body["status"] >= 400 else None
+    except (ValueError, LookupError, TypeError):
+        return None
+
+
 class SocketState:
     def __init__(self, buffer_bytes: int, timeout: float) -> None:
         self.timeout = timeout
@@ -51,6 +64,9 @@ class SocketState:
         self._sent = 0
         #: The number of messages in doubt whose `close` update the application has not read.
         self._unreported = 0
+        #: The first error reply that was discarded while closing, and the number of them.
+        self._discarded_error: CallError | None = None
+        self._discarded_errors = 0
         self._failure: BaseException | None = None
         self._was_failure_read = False
 
@@ -100,7 +116,8 @@ class SocketState:
         with self._changed:
             self.is_closing = True
             # Discard incoming messages from here on. Otherwise they could block the closing handshake.
-            self._inbox.clear()
+            while self._inbox:
+                self._discard(self._inbox.popleft())
             self._inbox_bytes = 0
             self._notify()
 
@@ -110,9 +127,14 @@ class SocketState:
             # The connection limits its closing handshake to `timeout`.
             self._changed.wait_for(lambda: self._wake is None)
             unreported, self._unreported = self._unreported, 0
+            error, self._discarded_error = self._discarded_error, None
         if unreported:
             detail = f"{unreported} message(s) were sent on a connection that did not close cleanly"
             raise InDoubt("no-answer", detail, executed="unknown") from self._failure
+        if error:
+            summary = f"{self._discarded_errors} message(s) failed, and their errors were not read"
+            error.detail = f"{summary}. The first: {error.detail}"
+            raise typed(error, False, 1)
 
     # The side of the socket's thread.
 
@@ -124,7 +146,9 @@ class SocketState:
 
     def deliver(self, update: SocketUpdate) -> None:
         with self._changed:
-            if not self.is_closing:
+            if self.is_closing:
+                self._discard(update)
+            else:
                 self._inbox.append(update)
                 self._inbox_bytes += ITEM_BYTES + len(update.data)
             self._changed.notify_all()
@@ -164,6 +188,11 @@ class SocketState:
         with self._changed:
             self._failure = error
             self._changed.notify_all()
+
+    def _discard(self, update: SocketUpdate) -> None:
+        if error := _parse_error_reply(update.data):
+            self._discarded_error = self._discarded_error or error
+            self._discarded_errors += 1
 
     def _notify(self) -> None:
         self._changed.notify_all()

@@ -221,3 +221,11 @@ test("a program exits once its sockets are closed, and needs a constructor", asy
   const options = { cwd: new URL("..", import.meta.url), timeout: 50_000 };
   await promisify(execFile)(process.execPath, ["--input-type=module", "-e", program], options);
 });
+
+test("ws: close reports error replies that were not read", async () => {
+  const error = JSON.stringify({ status: 429, code: "too-many-calls", detail: "slow down", executed: "no", retryable: false });
+  const server = await serve(echo);
+  const socket = new Client(server.url, { WebSocket: Ws }).connect("w", "k", "talk");
+  for (const reply of ['{"executed": true}', error, '"executed"', error]) await socket.send(reply);
+  await assert.rejects(socket.close(), { code: "too-many-calls", detail: /^2 message.*slow down$/ });
+});

@@ -207,6 +207,21 @@ class Sockets(unittest.TestCase):
         self.assertEqual(run_program(f"{connect}; socket.send(bytes(8 << 20))").stderr, "")
         self.assertEqual([totals.get(timeout=WAIT_S_MAX) for _ in range(2)], [8 << 20] * 2)
 
+    def test_close_reports_unread_errors(self):
+        error = '{"status": 429, "code": "too-many-calls", "detail": "slow down", "executed": "no"}'
+
+        async def reject(peer):
+            # One write, so that the errors precede the answer to the close frame.
+            for reply in ['{"executed": true}', error, '"executed"', error]:
+                peer.protocol.send_text(reply.encode())
+            peer.transport.write(b"".join(peer.protocol.data_to_send()))
+            await peer.wait_closed()
+
+        socket = self.connect(self.serve(reject))
+        self.assertEqual(kinds(socket, 2), ["open", "message"])
+        with self.assertRaisesRegex(BadCall, r"^\d message.*slow down \(too-many-calls"):
+            socket.close()
+
     def test_close_reports_unread_loss(self):
         breaks = queue.Queue()
         socket = self.connect(self.serve(break_on_message, echo), on_break=breaks.put)
