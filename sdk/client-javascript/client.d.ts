@@ -92,7 +92,7 @@ export interface FollowOptions {
   onBreak?: (why: CallError) => void;
 }
 
-/** What a feed yields. The data of a binary event is a `Uint8Array`: include that in `Data` if you publish any. */
+/** An update from a feed. The data of a binary event is a `Uint8Array`: include that in `Data` if you publish any. */
 export type Update<Data extends string | Uint8Array = string> =
   /** The answer to the question. It can come at any time, and replaces all that is known. */
   | { readonly kind: "state"; readonly topic: "state"; readonly data: string; readonly id: string }
@@ -129,7 +129,7 @@ export interface ConnectOptions {
   onBreak?: (why: CallError) => void;
 }
 
-/** What a socket yields. `connection` numbers the socket's connections, starting at 1. */
+/** An update from a socket. `connection` numbers the socket's connections, starting at 1. */
 export type SocketUpdate =
   /** A connection has opened. The opening reply follows, unless the handler omits it. Events may have been missed. */
   | { readonly kind: "open"; readonly connection: number }

@@ -245,7 +245,7 @@ function parseErrorReply(data) {
 }
 
 /**
- * Returns true if a handshake that used to succeed may succeed again after a rollback: the handler failed, or
+ * Returns true if a rejected reconnect may succeed after a rollback: the handler failed, or
  * accepts no subscriptions. Status 426 is a component's reply to `diagnoseHandshake`, not to the handshake.
  * @param {import("./errors.js").Failure} failure
  */

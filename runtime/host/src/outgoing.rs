@@ -16,7 +16,7 @@ use wasmtime_wasi_http::{Error as WasiError, RequestOptions, WasiBody, WasiHttpH
 /// Maximum in-flight requests per instance. This is enough for a fan-out, but too few to flood a service.
 /// Further requests wait, and the instance's `handles` limit bounds their number.
 const REQUESTS_MAX: usize = 64;
-/// How long a request waits for another to finish. The guest may never read or close the earlier responses.
+/// Maximum wait for another request to finish. The guest may never read or close the earlier responses.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The body of a request or a response.

@@ -35,7 +35,7 @@ const (
 var awaited struct {
 	sync.Mutex
 	pollables []wire.Pollable
-	// When a wait last started or ended.
+	// The time at which a wait last started or ended.
 	lastActivity time.Time
 }
 

@@ -106,7 +106,7 @@ export class HttpError extends Error {
   readonly status: number;
 }
 
-/** What `fetch` throws where it gets no response. If it is not caught, an HTTP component responds with 502, and a shard handler traps. */
+/** The error of a `fetch` without a response. If it is not caught, an HTTP component responds with 502, and a shard handler traps. */
 export class FetchError extends TypeError {
   private constructor();
   /** The cause as wasi:http names it: `HTTP-request-denied`, `connection-refused` and so on. */

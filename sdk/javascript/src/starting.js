@@ -3,7 +3,7 @@
 
 import { context } from "./context.js";
 
-/** What the build looks for in an error: behind it stands JSON, with `deferral` and `notes`. */
+/** The marker that the build looks for in an error. JSON with `deferral` and `notes` follows it. */
 export const FOUND = "shardloom-found:";
 
 /** "build" or "instance" while such code runs. */

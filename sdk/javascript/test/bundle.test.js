@@ -1,4 +1,4 @@
-// What the build decides before it compiles: the export, the globals, and the instrumentation of async functions.
+// The build's decisions before it compiles: the export, the globals, and the instrumentation of async functions.
 
 import assert from "node:assert/strict";
 import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";

@@ -37,7 +37,7 @@ function whileInCall(name, value) {
 // Node.js defines some globals when they are first read, which must not happen during a call.
 for (const name of Object.keys(GUEST)) void globalThis[name];
 
-// What `src/promises.js` does in a component.
+// The equivalent of `src/promises.js` in a component.
 const [frames, suspended] = [new WeakMap(), []];
 const outside = context.current;
 promiseHooks.createHook({

@@ -92,7 +92,7 @@ impl WarmInstance {
 /// time.
 const REPLY_MARGIN: Duration = Duration::from_millis(100);
 
-/// How long a call may wait for a thread or for remote hosts, in addition to its compute time. A longer
+/// Maximum time that a call waits for a thread or for remote hosts, in addition to its compute time. A longer
 /// timeout of the workload extends it.
 const CALL_WAIT_TIME_MAX: Duration = Duration::from_secs(59);
 

@@ -22,7 +22,7 @@ use crate::server::subscriptions::Feed;
 
 /// The first and the longest delay before a message is retried.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
-/// How long a message is retried. A full feed has free capacity again within half of that time.
+/// Total time for retrying a message. A full feed has free capacity again within half of that time.
 const RETRY_TIMEOUT: Duration = Duration::from_millis(2 * RETENTION_MS);
 
 /// A message that waits for its call.
