@@ -25,7 +25,7 @@ _LINE_END = re.compile(b"\r\n?|\n")
 
 @dataclass(frozen=True)
 class Update:
-    """An update from a feed."""
+    """What a feed yields."""
 
     #: The state replaces all that is known. An event comes once, and in order. A hint may be missing, or come twice.
     kind: Literal["state", "event", "hint"]
