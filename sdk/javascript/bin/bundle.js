@@ -7,6 +7,8 @@ import { fileURLToPath } from "node:url";
 
 import { build } from "esbuild";
 
+import { featuresFor } from "./class-features.js";
+import { tolerant } from "./class-settings.js";
 import { MARKS, globalsUsedBy, modulesFor } from "./globals.js";
 import { instrument } from "./instrument.js";
 import { interfaces } from "./interfaces.js";
@@ -56,6 +58,9 @@ const standIns = (texts) => ({
   },
 });
 
+/** Keeps the modules that `Durable` may need out of the code that decides whether it needs them. */
+const withoutFeatures = standIns({ "src/class/features.js": featuresFor("") });
+
 /** Has the SDK do with `COMMON`: it needs no more of wasi:keyvalue than its first draft has. */
 const WITHIN_COMMON = [
   interfaces((name, importer) => (importer.startsWith(join(SDK, "src", sep)) ? name.replace("-draft2", "-draft") : name)),
@@ -83,20 +88,21 @@ export async function survey(handler, minify) {
     for (const [name] of isOwn ? text.matchAll(INTL_ABSENT) : []) notes.add(`components do not support ${name}: install a polyfill, such as one from FormatJS`);
   }
   async function bundle(entry) {
-    const shared = [generated({ entry, globals, isAsync, isHttp }), standIns({ "src/web/locales.js": named.module() }), own(source)];
+    const shared = [generated({ entry, globals, isAsync, isHttp }), standIns({ "src/web/locales.js": named.module(), "src/class/features.js": featuresFor(code) }), own(source)];
+    const isDescription = entry === "described";
     const common = isHttp && (await bundleWith({ project, minify, plugins: [...WITHIN_COMMON, ...shared] }));
     const isCommon = common && common.imports.every((one) => COMMON.includes(one));
-    const built = isCommon ? common : await bundleWith({ project, minify, plugins: [interfaces(), ...shared] });
+    const built = isCommon ? common : await bundleWith({ project, minify: minify && !isDescription, plugins: [interfaces(), ...shared] });
     const { script, columnOf } = isAsync ? instrument(built.script) : built;
-    return { script, places: placesOf(JSON.parse(built.map), project, SDK, columnOf), imports: built.imports, exported, isAsync };
+    return { script: isDescription ? tolerant(script) : script, places: placesOf(JSON.parse(built.map), project, SDK, columnOf), imports: built.imports, exported, isAsync };
   }
-  return { notes: [...notes], bundle };
+  return { notes: [...notes], bundle, code, hasClass: uses("src/class/durable.js") };
 }
 
 /** Bundles a handler with the globals that it uses, and with those that their modules use in turn. */
 async function withGlobals(source, project) {
   for (let globals = [], names = new Set(); ; ) {
-    const plain = await bundleWith({ project, define: MARKS, plugins: [generated({ entry: "built", globals }), interfaces(), own(source)] });
+    const plain = await bundleWith({ project, define: MARKS, plugins: [generated({ entry: "built", globals }), withoutFeatures, interfaces(), own(source)] });
     const code = codeToScan(plain);
     for (const name of globalsUsedBy(code)) names.add(name);
     if (plain.used.some((path) => path.includes(`${sep}web-streams-polyfill${sep}`))) names.add("ReadableStream");
@@ -106,12 +112,12 @@ async function withGlobals(source, project) {
   }
 }
 
-/** Returns a bundle without the polyfills, and without `serve`, which merely accepts promises. esbuild starts each module with its path. */
+/** Returns a bundle without the polyfills, and without `serve` and the class runtime, which merely accept promises. esbuild starts each module with its path. */
 function codeToScan({ script, inputs }) {
   const headings = new Set(inputs.map((input) => `// ${input}`));
   let isSkipped = false;
   const lines = script.split("\n").filter((line) => {
-    if (headings.has(line)) isSkipped = POLYFILLS.test(line) || resolve(line.slice(3)) === join(SDK, "src/index.js");
+    if (headings.has(line)) isSkipped = POLYFILLS.test(line) || resolve(line.slice(3)) === join(SDK, "src/index.js") || resolve(line.slice(3)).startsWith(join(SDK, "src/class", sep));
     return !isSkipped && !line.startsWith("//");
   });
   return lines.join("\n");

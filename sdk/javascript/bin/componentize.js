@@ -18,6 +18,7 @@ import { componentize } from "componentize-qjs";
 import { WIDTH } from "../src/stack.js";
 import { FOUND } from "../src/starting.js";
 import { SDK, survey } from "./bundle.js";
+import { descriptionIn, unusedMethods, withSettings } from "./class-settings.js";
 
 const USAGE = "usage: shardloom-componentize HANDLER --out FILE [--wit DIR] [--minify]";
 const DEFERRED = "in top-level code, so all top-level code will run each time an instance starts instead of once at build time";
@@ -64,19 +65,31 @@ async function componentOf(bundled, wit) {
   }
 }
 
-/** Builds a handler; a second time where the first build has found something outside of its functions. */
+const note = (words) => console.error(`note: ${words}`);
+
+/** Builds a handler. If it is a class, adds the settings that it declares. */
 async function built(source, { wit, minify }) {
-  const note = (words) => console.error(`note: ${words}`);
-  const { notes, bundle } = await survey(source, minify);
+  const { notes, bundle, code, hasClass } = await survey(source, minify);
   notes.forEach(note);
+  const { component, isDeferred } = await evaluated(bundle, wit);
+  if (!hasClass) return component;
+  const description = descriptionIn(isDeferred ? await componentOf(await bundle("described"), resolve(wit)) : component);
+  // A module can import a class and still export another handler.
+  if (description === undefined) return component;
+  unusedMethods(description, code).forEach(note);
+  return withSettings(component, description.settings);
+}
+
+/** Builds a handler; a second time where the first build has found something outside of its functions. */
+async function evaluated(bundle, wit) {
   try {
-    return await componentOf(await bundle("watched"), resolve(wit));
+    return { component: await componentOf(await bundle("watched"), resolve(wit)) };
   } catch (error) {
     const [, told] = new RegExp(`${FOUND}(.*})`).exec(error.message) ?? [];
     if (told === undefined) throw error;
     const found = JSON.parse(told);
     (found.deferral ? [`${found.deferral} ${DEFERRED}`] : found.notes).forEach(note);
-    return componentOf(await bundle(found.deferral ? "deferred" : "built"), resolve(wit));
+    return { component: await componentOf(await bundle(found.deferral ? "deferred" : "built"), resolve(wit)), isDeferred: Boolean(found.deferral) };
   }
 }
 

@@ -12,6 +12,9 @@ export { type AsyncHandler, type Handler, type Place, place };
 export type Bytes = string | Uint8Array;
 
 export type { AsJson, Json };
+export { call, Durable, internal, query } from "./class/types.js";
+export type { AnyDurable, AuthorizeRequest, CallOptions, Duration, EventsOf, Frame, KeyRange, MessageStub, MethodName, QueryOptions, QueryStub } from "./class/types.js";
+export type { Settings, Socket, Sockets, StandardSchema, State, TimerInfo, Timers, When, WriteOptions } from "./class/types.js";
 export { FetchError } from "./http.js";
 
 /** One call, as the guest gets it. */

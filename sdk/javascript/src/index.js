@@ -1,10 +1,10 @@
 // Shard handlers in JavaScript: what a guest exports, and what it works with. README.md shows it at work.
 
 import { bytesOf, isBytes } from "./bytes.js";
+import { fail } from "./fail.js";
 import { Conflict, Failed, Failure, Invalid, NotFound } from "./failure.js";
 import { headerPairs } from "./header-pairs.js";
 import { log } from "./log.js";
-import { endBy } from "./mistake.js";
 import { parameterOf } from "./parameters.js";
 import { place } from "./place.js";
 import { askerOf, frameOf, senderOf, socketOf } from "./sender.js";
@@ -12,6 +12,8 @@ import { setting } from "./setting.js";
 import { state } from "./state.js";
 import { decode, encode } from "./utf8.js";
 
+export { call, internal, query } from "./class/decorators.js";
+export { Durable } from "./class/durable.js";
 export { FetchError } from "./fetch-error.js";
 export { Conflict, decode, encode, Failed, Failure, Invalid, log, NotFound, place, state };
 
@@ -121,12 +123,6 @@ export function serve(answer) {
 function lowered(result) {
   const { headers, body } = replied(result);
   return { headers, body };
-}
-
-function fail(error) {
-  if (error instanceof Failure) throw { tag: error.tag, val: error.message };
-  endBy(error);
-  throw error;
 }
 
 /** The same of a table of functions by the request's method; another method is invalid. */

@@ -19,7 +19,12 @@ export function setStarting(where) {
 
 /** Whether the component is being built. */
 export function isBuilding() {
-  return starting === "build";
+  return starting === "build" || starting === "description";
+}
+
+/** Whether top-level code is running only to describe a class. */
+export function isDescribing() {
+  return starting === "description";
 }
 
 /** Whether top-level code is running. */
@@ -35,6 +40,7 @@ export function expectCall(what) {
 
 /** Ends the first build, because top-level code needs a node. `action` says for what, as in "computes with crypto.subtle". */
 export function expectDeployment(action) {
+  if (starting === "description") throw new Error(`the top-level code ${action}`);
   if (starting !== "build") return;
   deferral ??= `${callerPlace() ?? "the handler or a package"} ${action}`;
   tellFound();

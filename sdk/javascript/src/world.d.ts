@@ -115,6 +115,31 @@ declare module "shardloom:shard/binary-feed@0.1.0" {
   export function hint(topic: string, data: Uint8Array): void;
 }
 
+/** Sends frames to the current object's WebSockets. Functions without a result throw with the FeedError of `feed`. */
+declare module "shardloom:shard/sockets@0.1.0" {
+  export type Frame = { tag: "text"; val: string } | { tag: "binary"; val: Uint8Array };
+
+  export interface Socket {
+    id: string;
+    attachment: Uint8Array;
+  }
+
+  export function send(id: string, frame: Frame): void;
+  export function broadcast(frame: Frame, except: string[]): void;
+  export function close(id: string, code: number, reason: string): void;
+  export function attach(id: string, data: Uint8Array): void;
+  /** Returns null if the socket is not open. */
+  export function attachment(id: string): Uint8Array | null;
+  /** Lists at most `limit` sockets, up to 1,000, in ID order. */
+  export function list(after: string | null, limit: number): Socket[];
+}
+
+/** Controls the current call's transaction. */
+declare module "shardloom:shard/transaction@0.1.0" {
+  /** Drops everything that the call has changed so far. */
+  export function discard(): void;
+}
+
 /** Where and as what the guest runs. */
 declare module "shardloom:shard/shard-info@0.1.0" {
   export interface Place {

@@ -35,6 +35,8 @@ const MENTIONS = new RegExp(`\\b(Intl|process|${OF_NODE.join("|")})\\b`);
 const WEB = GLOBALS.filter(({ ofNode }) => !ofNode).flatMap(({ names }) => names).filter((name) => name !== "console" && name !== "self");
 const WEB_DEFINED = Object.fromEntries(WEB.flatMap((name) => [name, `globalThis.${name}`].map((key) => [key, `__shardloomWeb.${name}`])));
 const MENTIONS_WEB = new RegExp(`\\b(${WEB.join("|")})\\b`);
+/** Node.js cannot parse decorators. */
+const DECORATOR = /(^|[;{}]|\*\/|\bexport|\bdefault)\s*@[\w$(]/m;
 const IMPORTS_HOST = /["'](@shardloom\/guest|wasi:|shardloom:)/;
 
 /** The handler's own modules, and the modules that they import directly or indirectly. */
@@ -87,7 +89,7 @@ export async function loadAsBuilt(url, context, next) {
   if (usesWeb) banner += `import { web as __shardloomWeb } from "${here("./guest.js")}";`;
   if (usesNode) banner += `import * as __shardloomNode from "${NODE_GLOBALS}";`;
   if (isChanged) banner += `import { "process.env" as __shardloomEnv } from "${here("../src/web/env.js")}";`;
-  if (!isTyped && !isChanged && !usesWeb) return made(banner + source);
+  if (!isTyped && !isChanged && !usesWeb && (isPackage || !DECORATOR.test(source))) return made(banner + source);
   const { transform } = await import("esbuild");
   const { code } = await transform(source, {
     loader: isTyped ? "ts" : "js",

@@ -1,0 +1,77 @@
+// Derives the declared settings of a class, and writes them into its component.
+
+/// <reference types="node" />
+
+import { parse } from "acorn";
+
+import { marker } from "../src/entry/description.js";
+
+const SECTION = "shardloom-settings";
+/** The global in which `tolerant` collects the errors that it skips. */
+const SKIPPED = "globalThis.__shardloomSkipped";
+
+/**
+ * Returns the description that `leaveDescription` left in a component, if there is one.
+ *
+ * @param {Uint8Array} component
+ * @returns {{ name: string, settings: object, helpers: string[] } | undefined}
+ */
+export function descriptionIn(component) {
+  const bytes = Buffer.from(component.buffer, component.byteOffset, component.length);
+  const opening = Buffer.from([0xfd, ...marker()]);
+  const start = bytes.indexOf(Buffer.concat([opening, Buffer.from('{"name":')]));
+  return start === -1 ? undefined : JSON.parse(bytes.toString("utf8", start + opening.length, bytes.indexOf(0xfd, start + 1)));
+}
+
+/**
+ * Encodes an unsigned LEB128 number.
+ *
+ * @param {number} value
+ * @returns {number[]}
+ */
+const leb128 = (value) => (value < 0x80 ? [value] : [(value & 0x7f) | 0x80, ...leb128(value >>> 7)]);
+
+/**
+ * Appends the custom section.
+ *
+ * @param {Uint8Array} component
+ * @param {object} settings
+ */
+export function withSettings(component, settings) {
+  const content = Buffer.concat([Buffer.from([SECTION.length]), Buffer.from(SECTION + JSON.stringify(settings))]);
+  return Buffer.concat([component, Buffer.from([0, ...leb128(content.length)]), content]);
+}
+
+/**
+ * Makes a bundle skip the top-level statements that throw. A module that needs its deployment, for example to construct
+ * an API client with a secret, can then be evaluated as far as its class. Errors in decorators still fail the build.
+ *
+ * @param {string} script Unminified output of esbuild, whose top-level variables are all declared with `var`.
+ */
+export function tolerant(script) {
+  let result = "";
+  let copied = 0;
+  for (const statement of parse(script, { ecmaVersion: "latest", sourceType: "module" }).body) {
+    const source = script.slice(statement.start, statement.end);
+    const canSkip = statement.type === "VariableDeclaration" ? statement.kind === "var" : statement.type.endsWith("Statement");
+    if (!canSkip) continue;
+    const isEssential = /^(__decorateElement\(|__publicField\(\w+, "settings"|var [\w$]+ = handlerOf\d*\()/.test(source);
+    const recover = isEssential
+      ? `throw ${SKIPPED} ? new Error("the class cannot be defined without the deployment's configuration: " + error.message + " (after: " + ${SKIPPED} + "). Read the configuration inside methods") : error`
+      : `${SKIPPED} ??= String(error)`;
+    result += `${script.slice(copied, statement.start)}try{${source}}catch(error){${recover}}`;
+    copied = statement.end;
+  }
+  return result + script.slice(copied);
+}
+
+/**
+ * Returns notes about methods that have no decorator and that no code mentions.
+ *
+ * @param {{ name: string, helpers: string[] }} description
+ * @param {string} code
+ */
+export function unusedMethods({ name, helpers }, code) {
+  const mentioned = new Set(code.match(/(?<=[."'`])[\p{ID_Continue}$]+/gu));
+  return helpers.filter((helper) => !mentioned.has(helper)).map((helper) => `${name}.${helper} is never called: put @call, @query or @internal before it, or remove it`);
+}

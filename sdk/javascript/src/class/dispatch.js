@@ -1,0 +1,214 @@
+// The shard handler of a class. `docs/design/classes.md` defines the calling convention.
+
+import { fail } from "../fail.js";
+import { Failed, Invalid } from "../failure.js";
+import { decode, encode } from "../utf8.js";
+import { checkFields } from "./definition.js";
+import { frameContent, parseArguments, stringify } from "./encoding.js";
+import { socketsOf } from "./features.js";
+import { Invocation } from "./invocation.js";
+import { watchFields } from "./lost-fields.js";
+import { Session } from "./session.js";
+import { validate } from "./validation.js";
+
+/** @typedef {import("./definition.js").Definition} Definition */
+/** @typedef {import("./definition.js").Method} Method */
+/** @typedef {import("shardloom:shard/handler@0.1.0").Reply} Reply */
+
+const NO_BYTES = new Uint8Array();
+/** @type {Reply} */
+const EMPTY = { headers: [], body: NO_BYTES };
+/** @type {Reply} */
+const HOOKS_SELECTED = { headers: [["shardloom-socket", "hooks"]], body: NO_BYTES };
+
+/** @type {Session | undefined} The session of the object that is being constructed. */
+let constructing;
+
+/** @param {object} object */
+export function takeSession(object) {
+  const session = constructing;
+  constructing = undefined;
+  if (session !== undefined) return session;
+  const { name } = object.constructor;
+  throw new TypeError(`new ${name}() is not allowed, because the SDK creates the objects: export the class itself, and use world.object(${name}, key) in tests`);
+}
+
+/**
+ * Returns the session's object, and constructs it on first use.
+ *
+ * @param {Session} session
+ */
+function objectOf(session) {
+  if (session.object !== undefined) return session.object;
+  const { definition } = session;
+  constructing = session;
+  try {
+    session.object = new definition.Class();
+  } finally {
+    constructing = undefined;
+  }
+  const fields = Object.keys(session.object);
+  if (fields.length > 0) {
+    checkFields(definition, fields);
+    if (!definition.settings.resident) watchFields(session, session.object, fields);
+  }
+  return session.object;
+}
+
+/**
+ * @param {unknown} value
+ * @returns {value is PromiseLike<unknown>}
+ */
+const isThenable = (value) => typeof value === "object" && value !== null && typeof Object(value).then === "function";
+
+/**
+ * @param {Session} session
+ * @param {Invocation} invocation
+ * @param {string} name
+ */
+function authorize(session, invocation, name) {
+  if (!session.definition.hasAuthorize) return;
+  const object = objectOf(session);
+  const { reader } = session;
+  session.reader = "authorize";
+  const verdict = object.authorize?.(name, invocation);
+  session.reader = reader;
+  if (isThenable(verdict)) throw new TypeError("authorize returned a promise, but it must be synchronous");
+  if (!verdict) throw new Failed(`not authorized to ${name === "onConnect" ? "connect" : `call ${name}`}`);
+}
+
+/**
+ * Returns the method that a request may run. Helpers and internal methods look like missing ones to a client.
+ *
+ * @param {Definition} definition
+ * @param {Invocation} invocation
+ */
+function methodOf(definition, { request, from, hook }) {
+  const method = definition.methods.get(request.method);
+  if (method === undefined || (method.kind === "internal" && !from.startsWith("timer") && !from.startsWith("message"))) {
+    const known = definition.publicNames.length > 0 ? `: ${definition.publicNames.join(", ")}` : "";
+    throw new Invalid(`${definition.name} has no public method ${JSON.stringify(request.method)}. Only methods with @call or @query are public${known}`);
+  }
+  if (method.kind !== "query" && (hook === "authorize" || (from !== "" && from.startsWith("question")))) {
+    throw new Invalid(`${definition.name}.${method.name} is not a query: only a method with @query can be queried or subscribed to`);
+  }
+  return method;
+}
+
+/**
+ * @param {Method} method
+ * @param {unknown} result
+ * @returns {Reply}
+ */
+function replyOf(method, result) {
+  if (result === undefined) return { headers: method.emptyHeaders, body: NO_BYTES };
+  return { headers: method.headers, body: encode(stringify(result, method.resultName)) };
+}
+
+/**
+ * @param {Session} session
+ * @param {Invocation} invocation
+ * @param {Method} method
+ * @param {unknown[]} values
+ * @returns {Reply | Promise<Reply>}
+ */
+function invoke(session, invocation, method, values) {
+  if (invocation.isInterruptCheck) return EMPTY;
+  const result = method.body.apply(objectOf(session), values);
+  if (!isThenable(result)) return replyOf(method, result);
+  if (method.kind === "query") throw new TypeError(`${method.name} returned a promise, but a query must be synchronous: use @call`);
+  return Promise.resolve(result).then((value) => replyOf(method, value));
+}
+
+/**
+ * @param {Session} session
+ * @param {Invocation} invocation
+ */
+function runMethod(session, invocation) {
+  const method = methodOf(session.definition, invocation);
+  const { from, request } = invocation;
+  const isQuery = method.kind === "query";
+  session.reader = isQuery ? `the query ${method.name}` : invocation.isInterruptCheck ? "authorize" : undefined;
+  if (from === "" || !/^(timer|message|question)/.test(from)) authorize(session, invocation, method.name);
+  const text = request.body.length > 0 ? decode(request.body) : isQuery ? (invocation.params.args ?? "[]") : "[]";
+  const given = parseArguments(text);
+  const values = method.schemas === undefined ? given : validate(method.name, method.schemas, given);
+  if (!(values instanceof Promise)) return invoke(session, invocation, method, values);
+  if (isQuery) throw new TypeError(`a schema of ${method.name} is asynchronous, but a query must be synchronous`);
+  return values.then((valid) => invoke(session, invocation, method, valid));
+}
+
+/**
+ * @param {unknown} result
+ * @returns {Reply}
+ */
+function frameReply(result) {
+  if (result === undefined) return EMPTY;
+  const content = frameContent(result);
+  return typeof content === "string" ? { headers: [["shardloom-frame", "text"]], body: encode(content) } : { headers: [["shardloom-frame", "binary"]], body: content };
+}
+
+/**
+ * @param {Session} session
+ * @param {Invocation} invocation
+ */
+function runHook(session, invocation) {
+  const { definition } = session;
+  const { hook, from, request } = invocation;
+  session.reader = hook === "authorize" ? "authorize" : undefined;
+  // A socket can outlive the version that accepted it.
+  if (!definition.hasSockets && hook === "close") return EMPTY;
+  if (!definition.hasSockets) throw new Invalid(`${definition.name} does not accept WebSockets: add onConnect, onMessage or onClose`);
+  if (hook === "authorize" || hook === "connect") authorize(session, invocation, "onConnect");
+  if (hook === "authorize") return HOOKS_SELECTED;
+
+  const object = objectOf(session);
+  const socket = socketsOf(session).handle(from.slice("socket ".length), hook === "close" ? request.body : undefined);
+  let result;
+  if (hook === "connect") result = object.onConnect?.(socket);
+  else if (hook === "close") result = object.onClose?.(socket);
+  else result = object.onMessage?.(socket, invocation.header("shardloom-frame") === "binary" ? request.body : decode(request.body));
+  const reply = hook === "close" ? () => EMPTY : frameReply;
+  return isThenable(result) ? Promise.resolve(result).then(reply) : reply(result);
+}
+
+/**
+ * Returns the handler for one instance of the component.
+ *
+ * @param {Definition} definition
+ */
+export function handlerFor(definition) {
+  /** @type {Session | undefined} */
+  let resident;
+
+  /** @type {(session: Session, reply: Reply) => Reply} */
+  function succeed(session, reply) {
+    session.flush();
+    if (session.invocation?.isResident) resident = session;
+    session.invocation = undefined;
+    return reply;
+  }
+
+  /** @type {(session: Session, error: unknown) => never} */
+  function abort(session, error) {
+    session.invocation = undefined;
+    fail(error);
+  }
+
+  return {
+    /** @param {import("shardloom:shard/handler@0.1.0").Request} request */
+    handle(request) {
+      const invocation = new Invocation(request);
+      const session = invocation.isResident && resident?.key === request.key ? resident : new Session(definition, request.key);
+      if (invocation.isResident) resident = undefined;
+      session.invocation = invocation;
+      try {
+        const reply = invocation.hook !== undefined && request.method === "" ? runHook(session, invocation) : runMethod(session, invocation);
+        if (!(reply instanceof Promise)) return succeed(session, reply);
+        return reply.then((value) => succeed(session, value)).catch((error) => abort(session, error));
+      } catch (error) {
+        return abort(session, error);
+      }
+    },
+  };
+}

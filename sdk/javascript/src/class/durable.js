@@ -1,0 +1,102 @@
+// The base class of objects. `types.d.ts` documents its members.
+
+import { leaveDescription } from "../entry/description.js";
+import { HANDLER } from "../entry/exported.js";
+import { senderOf } from "../sender.js";
+import { define } from "./definition.js";
+import { handlerFor, takeSession } from "./dispatch.js";
+import { erase, hint, messageStub, publish, queryStub, recheck, socketsOf, timersOf, timerStub } from "./features.js";
+import { State } from "./state.js";
+
+/** @type {(object: object) => import("./session.js").Session} Returns the session of an object, for the SDK's own subclasses. */
+export let sessionOf;
+
+export class Durable {
+  #session = takeSession(this);
+  /** @type {State | undefined} */
+  #state;
+
+  static {
+    sessionOf = (object) => /** @type {Durable} */ (object).#session;
+  }
+
+  static [HANDLER]() {
+    const definition = define(this);
+    leaveDescription(definition);
+    return handlerFor(definition);
+  }
+
+  get key() {
+    return this.#session.key;
+  }
+
+  get caller() {
+    return this.#session.own().caller;
+  }
+
+  get sender() {
+    return senderOf(this.#session.own().request.headers);
+  }
+
+  get state() {
+    return (this.#state ??= new State(this.#session));
+  }
+
+  set state(_) {
+    throw new TypeError("this.state cannot be replaced: write this.state.set(key, value)");
+  }
+
+  get timers() {
+    return timersOf(this.#session);
+  }
+
+  get sockets() {
+    return socketsOf(this.#session);
+  }
+
+  /**
+   * @param {string} name
+   * @param {import("./types.js").When} when
+   */
+  timer(name, when) {
+    return timerStub(this.#session, name, when);
+  }
+
+  /** @param {string[]} address */
+  send(...address) {
+    return messageStub(this.#session, address);
+  }
+
+  /** @param {string[]} address */
+  query(...address) {
+    return queryStub(this.#session, address);
+  }
+
+  /**
+   * @param {string} name
+   * @param {unknown} [data]
+   */
+  publish(name, data) {
+    this.#session.beforeWrite("event");
+    publish(name, data);
+  }
+
+  /**
+   * @param {string} name
+   * @param {unknown} [data]
+   */
+  hint(name, data) {
+    this.#session.beforeWrite("hint");
+    hint(name, data);
+  }
+
+  recheck(name = "*") {
+    this.#session.beforeWrite("event");
+    recheck(name);
+  }
+
+  erase() {
+    this.#session.beforeWrite("erase");
+    erase();
+  }
+}

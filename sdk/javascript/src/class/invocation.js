@@ -1,0 +1,52 @@
+// A request to a class, with the node's headers parsed.
+
+import { Invalid } from "../failure.js";
+
+export class Invocation {
+  /** The value of `shardloom-from`, or empty for a client's call. */
+  from = "";
+  /** @type {string | undefined} */
+  caller;
+  /** @type {string | undefined} The value of `shardloom-socket`. */
+  hook;
+  isResident = false;
+  isInterruptCheck = false;
+
+  /** @param {import("shardloom:shard/handler@0.1.0").Request} request */
+  constructor(request) {
+    this.request = request;
+    const { headers } = request;
+    // An iterator would cost more than the rest of the loop.
+    for (let index = 0; index < headers.length; index++) {
+      const header = /** @type {[string, string]} */ (headers[index]);
+      const name = header[0];
+      if (!name.startsWith("shardloom-")) continue;
+      if (name === "shardloom-from") this.from = header[1];
+      else if (name === "shardloom-caller") this.caller = header[1];
+      else if (name === "shardloom-socket") this.hook = header[1];
+      else if (name === "shardloom-resident") this.isResident = header[1] === "true";
+      else if (name === "shardloom-interrupt") this.isInterruptCheck = header[1] === "check";
+    }
+  }
+
+  /** @param {string} name */
+  header(name) {
+    const lower = name.toLowerCase();
+    return this.request.headers.find(([other]) => other === lower)?.[1];
+  }
+
+  /** The URL parameters of a socket or subscription. The first one with a name wins. */
+  get params() {
+    /** @type {Record<string, string>} */
+    const params = Object.create(null);
+    for (const pair of this.header("shardloom-params")?.split("&") ?? []) {
+      const [name = "", ...value] = pair.replaceAll("+", " ").split("=");
+      try {
+        if (pair !== "") params[decodeURIComponent(name)] ??= decodeURIComponent(value.join("="));
+      } catch {
+        throw new Invalid("the URL parameters must be percent-encoded UTF-8");
+      }
+    }
+    return params;
+  }
+}

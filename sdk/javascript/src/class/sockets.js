@@ -1,0 +1,144 @@
+// `this.sockets`, and the handles of single sockets.
+
+import * as host from "../sockets.js";
+import { decode } from "../utf8.js";
+import { frameContent, stringify } from "./encoding.js";
+
+/** @typedef {import("./session.js").Session} Session */
+
+/** @type {WeakMap<Session, Sockets>} */
+const registries = new WeakMap();
+
+/** @param {Session} session */
+export function socketsOf(session) {
+  let sockets = registries.get(session);
+  if (sockets === undefined) registries.set(session, (sockets = new Sockets(session)));
+  return sockets;
+}
+
+/** @param {unknown} data */
+const attachmentOf = (data) => (data === undefined ? "" : stringify(data, "socket.data"));
+
+/** @type {(socket: Socket, attachment: Uint8Array) => void} */
+let setFinalAttachment;
+
+class Socket {
+  #session;
+  /** @type {Uint8Array | undefined} The attachment of a closed socket, which the host no longer has. */
+  #final;
+  /** @type {{ text: string, value: unknown } | undefined} The data that this call has read or written. */
+  #cached;
+
+  static {
+    setFinalAttachment = (socket, attachment) => void (socket.#final = attachment);
+  }
+
+  /**
+   * @param {Session} session
+   * @param {string} id
+   */
+  constructor(session, id) {
+    this.#session = session;
+    this.id = id;
+  }
+
+  get params() {
+    const invocation = this.#session.own();
+    if (invocation.from === `socket ${this.id}` && invocation.hook !== "close") return invocation.params;
+    throw new Error("socket.params is available only in that socket's onConnect and onMessage: copy the values to socket.data in onConnect");
+  }
+
+  get data() {
+    this.#session.own();
+    const text = decode(this.#final ?? host.attachment(this.id) ?? new Uint8Array()) ?? "";
+    if (this.#cached?.text !== text) this.#cache(text, text === "" ? undefined : JSON.parse(text));
+    return this.#cached?.value;
+  }
+
+  set data(value) {
+    this.#session.beforeWrite("socket");
+    const text = attachmentOf(value);
+    host.attach(this.id, text);
+    this.#cache(text, text === "" ? undefined : JSON.parse(text));
+  }
+
+  /**
+   * Keeps the data until the call ends, and then stores changes such as `socket.data.count++`.
+   *
+   * @param {string} text
+   * @param {unknown} value
+   */
+  #cache(text, value) {
+    const cached = (this.#cached = { text, value });
+    this.#session.defer(() => {
+      if (this.#cached !== cached) return;
+      this.#cached = undefined;
+      const changed = attachmentOf(value);
+      if (changed === text) return;
+      this.#session.beforeWrite("socket");
+      host.attach(this.id, changed);
+    });
+  }
+
+  /** @param {unknown} data */
+  send(data) {
+    this.#session.beforeWrite("socket");
+    host.send(this.id, frameContent(data));
+  }
+
+  /**
+   * @param {number} [code]
+   * @param {string} [reason]
+   */
+  close(code, reason) {
+    this.#session.beforeWrite("socket");
+    host.close(this.id, code, reason);
+  }
+}
+
+class Sockets {
+  #session;
+  /** @type {Map<string, Socket>} One handle for each socket, so that handles can be compared and used as keys. */
+  #handles = new Map();
+
+  /** @param {Session} session */
+  constructor(session) {
+    this.#session = session;
+  }
+
+  /**
+   * Returns the handle of a hook's socket.
+   *
+   * @param {string} id
+   * @param {Uint8Array} [attachment] Given if the socket has closed.
+   */
+  handle(id, attachment) {
+    let socket = this.#handles.get(id);
+    if (socket === undefined) this.#handles.set(id, (socket = new Socket(this.#session, id)));
+    if (attachment !== undefined) {
+      setFinalAttachment(socket, attachment);
+      this.#handles.delete(id);
+    }
+    return socket;
+  }
+
+  list() {
+    this.#session.current();
+    return host.all().map(({ id }) => this.handle(id));
+  }
+
+  /** @param {string} id */
+  get(id) {
+    this.#session.current();
+    return host.attachment(id) === undefined ? undefined : this.handle(id);
+  }
+
+  /**
+   * @param {unknown} data
+   * @param {{ except?: Socket | string | (Socket | string)[] }} options
+   */
+  broadcast(data, { except = [] } = {}) {
+    this.#session.beforeWrite("socket");
+    host.broadcast(frameContent(data), [except].flat().map((socket) => (typeof socket === "string" ? socket : socket.id)));
+  }
+}

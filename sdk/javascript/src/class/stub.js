@@ -1,0 +1,28 @@
+// Stubs, whose methods forward their name and arguments.
+
+import { encodeArguments } from "./encoding.js";
+
+/** @typedef {import("./session.js").Session} Session */
+
+/**
+ * @param {(method: string, body: string) => unknown} forward
+ * @returns {object}
+ */
+export function stub(forward) {
+  return new Proxy({}, {
+    // A stub must not look like a promise.
+    get: (_, name) => (typeof name !== "string" || name === "then" ? undefined : (/** @type {unknown[]} */ ...values) => forward(name, encodeArguments(values, name))),
+  });
+}
+
+/**
+ * Throws unless a timer or message can call this method of the session's own class.
+ *
+ * @param {Session} session
+ * @param {string} name
+ */
+export function expectTarget({ definition }, name) {
+  const kind = definition.methods.get(name)?.kind;
+  if (kind === "call" || kind === "internal") return;
+  throw new TypeError(`a timer or message cannot call ${definition.name}.${name}: it must be a method with @internal or @call`);
+}
