@@ -62,6 +62,21 @@ pub(crate) struct DeployOptions {
     #[arg(long, value_name = "METHOD")]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) read_only: Vec<String>,
+    /// Give each active object an instance of its own, whose memory lasts between calls.
+    ///
+    /// The memory is a cache. It is dropped after a call that does not commit, and when the object is idle or
+    /// moves. Requires a shard handler with object scope. A class declares this itself.
+    #[arg(long)]
+    #[serde(skip_serializing_if = "is_unset")]
+    pub(crate) resident: bool,
+    /// Let calls to this method abort the object's waiting call, which is retried afterwards. Can be repeated.
+    ///
+    /// The method first runs as a query with the header `shardloom-interrupt: check`, and must then reply
+    /// without writing to allow the interrupt. Requires a shard handler with object scope. A class declares
+    /// this itself.
+    #[arg(long, value_name = "METHOD")]
+    #[serde(skip_serializing_if = "is_unset")]
+    pub(crate) interrupting: Vec<String>,
     /// Authentication required to call the workload. The default is `open`.
     ///
     /// `open` allows any client that can reach a node. `token` requires a cluster token, such as one from

@@ -82,3 +82,5 @@ pub const UNIQUE_HOSTS: FormatLevel = FormatLevel(10);
 /// Shard handlers can be asynchronous and send HTTP requests, and all nodes have the imports that came with
 /// them.
 pub const WAITING_HANDLERS: FormatLevel = FormatLevel(10);
+/// Feeds carry the frames of WebSockets with hooks.
+pub const SOCKET_HOOKS: FormatLevel = FormatLevel(10);

@@ -81,8 +81,10 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
         hosts,
         host_only,
         origins,
+        resident,
+        interrupting,
     } = spec;
-    if limits.event_bytes.is_some() || limits.subscribers.is_some() {
+    if limits.event_bytes.is_some() || limits.subscribers.is_some() || *resident || !interrupting.is_empty() {
         return FormatLevel(10);
     }
     let has_key_from_response =

@@ -2,6 +2,7 @@
 
 use shardloom_objects::Write;
 use shardloom_objects::queries::InvocationKind;
+use shardloom_objects::sockets::NewSocket;
 
 use crate::bindings::shard_handler::exports::shardloom::shard::handler as wit;
 use crate::fields::escapes_to_latin1;
@@ -24,6 +25,8 @@ pub struct Request {
     pub http: Option<HttpTarget>,
     /// Distinguishes calls from queries.
     pub purpose: InvocationKind,
+    /// The socket to register, if the call is a connect hook.
+    pub new_socket: Option<Box<NewSocket>>,
 }
 
 /// The target of an HTTP request.

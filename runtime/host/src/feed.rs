@@ -9,7 +9,7 @@ use crate::guest::Guest;
 use crate::transaction_slot::TransactionClosed;
 use wit::FeedError;
 
-type FeedResult = wasmtime::Result<Result<(), FeedError>>;
+pub(crate) type FeedResult = wasmtime::Result<Result<(), FeedError>>;
 
 impl wit::Host for Guest {
     fn publish(&mut self, topic: String, data: String) -> FeedResult {
@@ -57,7 +57,9 @@ impl Guest {
     }
 }
 
-fn to_feed_result(result: Result<Result<(), Rejection>, TransactionClosed>) -> Result<(), FeedError> {
+pub(crate) fn to_feed_result(
+    result: Result<Result<(), Rejection>, TransactionClosed>,
+) -> Result<(), FeedError> {
     result.map_err(|error| FeedError::Refused(error.to_string()))?.map_err(|rejection| match rejection {
         Rejection::Invalid(message) => FeedError::Invalid(message),
         Rejection::NotGranted(message) => FeedError::Refused(message),

@@ -67,6 +67,8 @@ pub(crate) struct Guest {
     pub(crate) recipients: Recipients,
     /// Whether a send or query in the current call failed with a transient error.
     pub(crate) saw_transient_error: bool,
+    /// Whether the current call has discarded its changes.
+    pub(crate) has_discarded: bool,
     pub(crate) spans: SpanSink,
     pub(crate) trace: CallTrace,
     /// The WASI state, created on first use. Most guests never use it.
@@ -85,7 +87,7 @@ impl Guest {
         self.key.clear();
         self.key.push_str(&request.key);
         self.purpose = request.purpose;
-        self.saw_transient_error = false;
+        (self.saw_transient_error, self.has_discarded) = (false, false);
         if let Some(wasi) = &mut self.wasi {
             wasi.start_call();
         }

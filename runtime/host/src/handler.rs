@@ -19,7 +19,7 @@ use crate::async_handler::{AsyncHandlerExports, AsyncHandlerPre, HandleResult};
 use crate::background;
 use crate::bindings::shard_handler as wit;
 use crate::buckets::Buckets;
-use crate::call::{CallError, CallOutput, GuestOutcome, Reply, ReplyLimits, Request};
+use crate::call::{CallError, CallOutput, Failure, GuestOutcome, Reply, ReplyLimits, Request};
 use crate::call_trace::{CallTrace, SpanSink};
 use crate::clock::Clock;
 use crate::cpu_time::TimeLimiter;
@@ -189,6 +189,7 @@ impl HandlerInstance {
             clock,
             recipients,
             saw_transient_error: false,
+            has_discarded: false,
             spans,
             trace: CallTrace::default(),
             wasi: None,
@@ -254,21 +255,39 @@ impl HandlerInstance {
     /// Dropping the future unwinds the guest and leaves the instance dead.
     pub async fn call(
         &mut self,
-        request: Request,
+        mut request: Request,
         deadline: Instant,
         state: Arc<dyn StateView>,
     ) -> CallOutput {
-        if self.dead {
-            return CallOutput { result: Err(CallError::Dead), writes: Vec::new() };
-        }
+        let transaction = match self.begin_transaction(&mut request, state) {
+            Ok(transaction) => transaction,
+            Err(error) => return CallOutput { result: Err(error), writes: Vec::new() },
+        };
         let guest = self.store.data_mut();
-        guest.start_call(&request, Transaction::new(state, self.write_limits));
+        guest.start_call(&request, transaction);
         guest.trace = CallTrace::from_headers(&request.headers);
         let result = self.run(request, deadline).await;
         // Release the state regardless of the result.
         let transaction = self.store.data().transaction.end();
         let to_commit = transaction.filter(|_| result.as_ref().is_ok_and(Reply::should_commit));
         CallOutput { result, writes: to_commit.map(Transaction::into_writes).unwrap_or_default() }
+    }
+
+    fn begin_transaction(
+        &self,
+        request: &mut Request,
+        state: Arc<dyn StateView>,
+    ) -> Result<Transaction, CallError> {
+        if self.dead {
+            return Err(CallError::Dead);
+        }
+        let mut transaction = Transaction::new(state, self.write_limits);
+        if let Some(socket) = request.new_socket.take() {
+            let registration = transaction.connect_socket(&request.key, *socket);
+            let registration = registration.map_err(|error| CallError::Host(error.to_string()))?;
+            registration.map_err(|error| Failure::Failed(format!("cannot accept the socket: {error}")))?;
+        }
+        Ok(transaction)
     }
 
     /// Like [`call`](Self::call), but takes ownership of the instance until the call returns. A CPU-bound
@@ -294,6 +313,12 @@ impl HandlerInstance {
     /// that is not deployed. If the guest then rejected the call, a retry may still succeed.
     pub fn saw_transient_error(&self) -> bool {
         self.store.data().saw_transient_error
+    }
+
+    /// Returns whether the last call used `transaction.discard`, so that the guest's memory may reflect
+    /// changes that were never stored.
+    pub fn has_discarded(&self) -> bool {
+        self.store.data().has_discarded
     }
 
     async fn run(&mut self, request: Request, deadline: Instant) -> Result<Reply, CallError> {

@@ -2,6 +2,7 @@
 
 use wasmtime::component::{HasSelf, Linker};
 
+use crate::bindings::class::shardloom::shard::{sockets, transaction};
 use crate::bindings::crypto::shardloom::shard::crypto;
 use crate::bindings::shard_handler::shardloom::shard::{
     binary_feed, calendar, erasure, expiry, feed, messages, questions, shard_info, store, timers,
@@ -35,6 +36,8 @@ pub(crate) fn link<'a>(
     questions::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     feed::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     binary_feed::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    sockets::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    transaction::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     shard_info::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     crypto::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     logging::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

@@ -24,7 +24,9 @@
 //! - Plug-ins: [`shard_function`] and [`weigher`], built on `pure`.
 
 pub mod call;
-pub mod digest;
+pub mod declared;
+mod digest;
+mod discard;
 pub mod fields;
 mod gateway;
 pub mod handler;
@@ -73,6 +75,7 @@ mod recipients;
 mod resident_memory;
 mod scheduler;
 mod slots;
+mod sockets;
 mod spans;
 mod streams;
 mod ticker;
@@ -86,6 +89,7 @@ pub use clock::Clock;
 pub use compile::CompileError;
 pub use compile_child::compile_child_main;
 pub use cpu_time::meter_cpu;
+pub use declared::{DeclarationError, DeclaredSettings};
 pub use digest::Digest;
 pub use gateway::{GuestQuery, GuestQueryError, ObjectGateway};
 pub use guest::InstanceInfo;

@@ -20,7 +20,7 @@ pub enum World {
 
 /// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
 /// versions only add functions.
-const HANDLER_GRANTS: [&str; 19] = [
+const HANDLER_GRANTS: [&str; 21] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
@@ -30,6 +30,8 @@ const HANDLER_GRANTS: [&str; 19] = [
     QUERIES,
     FEED,
     BINARY_FEED,
+    SOCKETS,
+    TRANSACTION,
     "shardloom:shard/shard-info@0.1.",
     CRYPTO,
     "wasi:logging/logging@0.1.0-draft",
@@ -65,9 +67,11 @@ const QUERIES: &str = "shardloom:shard/questions@0.1.";
 /// The import for publishing events to subscribers.
 const FEED: &str = "shardloom:shard/feed@0.1.";
 const BINARY_FEED: &str = "shardloom:shard/binary-feed@0.1.";
+const SOCKETS: &str = "shardloom:shard/sockets@0.1.";
+const TRANSACTION: &str = "shardloom:shard/transaction@0.1.";
 
 /// The imports that nodes have from format level 10.
-const LEVEL_10_IMPORTS: &[&str] = &[BINARY_FEED, CRYPTO];
+const LEVEL_10_IMPORTS: &[&str] = &[BINARY_FEED, CRYPTO, SOCKETS, TRANSACTION];
 
 /// The export of a shard handler.
 const HANDLER: &str = "shardloom:shard/handler@0.1.";

@@ -48,11 +48,16 @@ impl Transaction {
         match &entry {
             FeedEntry::Event(event) => check_topic(&event.topic)?,
             FeedEntry::Recheck(topic) if topic != ALL_TOPICS => check_topic(topic)?,
-            FeedEntry::Recheck(_) | FeedEntry::Closed(_) => {}
+            FeedEntry::Recheck(_)
+            | FeedEntry::Closed(_)
+            | FeedEntry::Connected(_)
+            | FeedEntry::Frame(..)
+            | FeedEntry::Close(..) => {}
         }
         let (bytes, limit) = (self.entries_bytes + entry.bytes(), self.limits.event_bytes);
         if bytes > limit as usize + TOPIC_ALLOWANCE_BYTES {
-            let message = format!("this call's events total {bytes} bytes; event_bytes allows {limit}");
+            let message =
+                format!("this call's events and frames total {bytes} bytes; event_bytes allows {limit}");
             return Err(Rejection::TooLarge(message));
         }
         self.entries_bytes = bytes;

@@ -13,7 +13,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::rows::{ERASED, RowKind};
+use crate::rows::{ERASED, RowKind, WATCHED};
 
 const PLAIN: u8 = RowKind::Value as u8;
 const BUCKET: u8 = RowKind::BucketValue as u8;
@@ -67,6 +67,11 @@ impl KeySpace {
     /// Returns the key space of erasure markers.
     pub(crate) fn erased() -> KeySpace {
         KeySpace(Bytes::from_static(&ERASED))
+    }
+
+    /// Returns the key space of a key's [sockets](crate::sockets).
+    pub(crate) fn sockets(key: &str) -> KeySpace {
+        KeySpace([&WATCHED, key.as_bytes(), &[0]].concat().into())
     }
 
     /// Converts a guest's key to a state key.

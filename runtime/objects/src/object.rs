@@ -15,7 +15,7 @@ use shardloom_protocol::workload::StateScope;
 
 use crate::expiry::{parse_ttl_row, ttl_row};
 use crate::key_layout::{OUTBOX, TIMERS};
-use crate::rows::{ERASED, EVENTS, RowKind};
+use crate::rows::{ERASED, EVENTS, RowKind, WATCHED};
 use crate::state::{ScanFn, StateError, StateView, Write};
 
 /// Maximum size of an object's key. Together with the guest's key, the bucket name and separators, a state
@@ -60,14 +60,14 @@ pub fn scope_writes(scope: StateScope, object: &str, writes: Vec<Write>) -> Vec<
     writes.into_iter().map(add_prefix).collect()
 }
 
-/// Converts an object's row key to its key in the workload's state. Timer and erasure rows already contain
-/// the object's key, outbox rows are shared by all objects, and event rows get the key later. In a TTL row,
-/// the prefix goes on the embedded value key.
+/// Converts an object's row key to its key in the workload's state. Timer, erasure and socket rows already
+/// contain the object's key, outbox rows are shared by all objects, and event rows get the key later. In a
+/// TTL row, the prefix goes on the embedded value key.
 fn scoped_key(prefix: &[u8], key: &[u8]) -> Vec<u8> {
     match (key.first(), parse_ttl_row(key)) {
         (_, Some(key)) => ttl_row(&[prefix, key].concat()).into(),
         (Some(&(TIMERS | OUTBOX)), _) => key.to_vec(),
-        _ if key.starts_with(&ERASED) || key == EVENTS => key.to_vec(),
+        _ if key.starts_with(&ERASED) || key.starts_with(&WATCHED) || key == EVENTS => key.to_vec(),
         _ => [prefix, key].concat(),
     }
 }
@@ -117,7 +117,7 @@ impl ObjectState {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        if start.first() == Some(&TIMERS) {
+        if start.first() == Some(&TIMERS) || start.starts_with(&WATCHED) {
             return scan(&*self.workload, start, end, rows, bytes);
         }
         let end = end.map_or_else(|| self.end(), |end| self.state_key(end));

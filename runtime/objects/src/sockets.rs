@@ -1,24 +1,35 @@
-//! Sockets whose object asked to be notified when they close (rule 43).
+//! Sockets whose object asked to be notified when they close (rule 43). That includes all sockets with
+//! hooks.
 //!
 //! ```text
-//! 0x0f, 0x09, key, 0x00, socket ID (16 bytes)     the socket's node, and the method to call
+//! 0x0f, 0x09, key, 0x00, socket ID (16 bytes)     the socket's node, the method to call, and the
+//!                                                 `HookState` if the socket has hooks
 //! ```
 //!
 //! The notification is a [message](crate::inbox), written in the batch that removes the row. A node reports
 //! when one of its sockets closes, but that report can be lost, or arrive before the row exists. So while a
 //! key has such rows, an internal timer ([`SOCKETS`]) polls their nodes.
 
+mod frames;
+mod hooks;
+#[cfg(test)]
+mod tests;
+
 use std::ops::Range;
 
 use bytes::Bytes;
-use shardloom_protocol::call::GuestReply;
-use shardloom_protocol::live::{SocketContext, SocketId};
+use shardloom_protocol::call::{CALLER, GuestReply};
+use shardloom_protocol::live::{SocketContext, SocketHook, SocketId};
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
+pub use self::frames::{FrameFilter, SocketOutput};
+pub use self::hooks::NewSocket;
+use self::hooks::SocketRow;
 use crate::inbox::{self, InboxUpdate};
-use crate::messages::{InboxMessage, SOCKET_SENDER, decode, encode};
-use crate::rows::{WATCHED, next_key};
+use crate::key_layout::KeySpace;
+use crate::messages::{InboxMessage, SOCKET_SENDER};
+use crate::rows::next_key;
 use crate::state::{StateError, StateView, Write};
 use crate::timers::{SOCKETS, Timer, TimerName};
 
@@ -42,9 +53,14 @@ pub fn when_closed(reply: &GuestReply) -> Option<&str> {
     reply.header(WHEN_CLOSED).filter(|_| reply.status < 400)
 }
 
-/// Whether a socket's message may be executed. It may not once the object was notified of the close.
+/// Whether a socket's message may be executed. It may not once the object has closed the socket, or was
+/// notified of the close.
 pub fn is_open(view: &dyn StateView, key: &str, context: SocketContext) -> Result<bool, StateError> {
-    Ok(!context.is_watched || view.get(&row(key, context.socket))?.is_some())
+    if !context.is_watched {
+        return Ok(true);
+    }
+    let stored = view.get(&row(key, context.socket))?.map(|value| SocketRow::decode(&value)).transpose()?;
+    Ok(stored.is_some_and(|stored| stored.hooks.is_none_or(|hooks| !hooks.is_closing)))
 }
 
 /// Returns the writes to add to a call whose reply asks for `method` to be called when the socket closes.
@@ -56,15 +72,25 @@ pub fn watch(
     method: &str,
     now: u64,
 ) -> Result<Vec<Write>, StateError> {
-    let (row, value) = (row(key, context.socket), Some(encode(&(context.node, method))?.into()));
+    let stored = SocketRow { node: context.node, method: method.to_owned(), hooks: None };
+    let (row, value) = (row(key, context.socket), Some(stored.encode()?.into()));
     if view.get(&row)? == value {
         return Ok(Vec::new());
     }
     let mut writes = vec![Write { key: row, value }];
-    if rules.is_enabled(Rule::NodeIsAsked) && poll_timer(key).read(view)?.is_none() {
-        writes.push(poll_timer(key).write(Some(&Timer::internal(now + POLL_INTERVAL_MS)))?);
-    }
+    writes.extend(start_polling(rules, view, key, now)?);
     Ok(writes)
+}
+
+/// Returns the timer to add to a call that stores a socket's row, unless the key already has it.
+pub fn start_polling(
+    rules: impl Rules,
+    view: &dyn StateView,
+    key: &str,
+    now: u64,
+) -> Result<Option<Write>, StateError> {
+    let is_needed = rules.is_enabled(Rule::NodeIsAsked) && poll_timer(key).read(view)?.is_none();
+    is_needed.then(|| poll_timer(key).write(Some(&Timer::internal(now + POLL_INTERVAL_MS)))).transpose()
 }
 
 /// Lists a key's watched sockets and their nodes.
@@ -75,7 +101,7 @@ pub fn list_watched(view: &dyn StateView, key: &str) -> Result<Vec<(SocketId, No
     {
         for (row, value) in page {
             let socket = row.last_chunk().map(|socket| SocketId(u128::from_be_bytes(*socket)));
-            sockets.extend(socket.zip(Some(decode::<(NodeId, String)>(value)?.0)));
+            sockets.extend(socket.zip(Some(SocketRow::decode(value)?.node)));
         }
         remaining_range.start = next_key(last);
     }
@@ -93,9 +119,14 @@ pub fn notify_closed(
     let (mut removals, mut messages) = (Vec::new(), Vec::new());
     for socket in sockets {
         let Some(value) = view.get(&row(key, *socket))? else { continue };
-        let (_, method): (NodeId, String) = decode(&value)?;
+        let SocketRow { method, hooks, .. } = SocketRow::decode(&value)?;
         let from = Some((SOCKET_SENDER.to_owned(), socket.to_string()));
-        let (headers, body) = Default::default();
+        let (mut headers, mut body) = (Vec::new(), Bytes::new());
+        if let Some(hooks) = hooks {
+            headers.push(SocketHook::Close.header());
+            headers.extend(hooks.caller.map(|caller| (CALLER.to_owned(), caller)));
+            body = hooks.attachment;
+        }
         messages.push((
             key.to_owned(),
             InboxMessage { from, method, headers, body, ticket: None, trouble: None },
@@ -124,30 +155,24 @@ pub fn reschedule_poll(
 
 /// Returns the range of a key's socket rows.
 pub fn row_range(key: &str) -> Range<Bytes> {
-    let bound = |end: u8| Bytes::from([&WATCHED, key.as_bytes(), &[end]].concat());
-    bound(0)..bound(1)
+    let space = KeySpace::sockets(key);
+    space.key(&[])..space.end()
 }
 
-fn row(key: &str, socket: SocketId) -> Bytes {
-    [&WATCHED, key.as_bytes(), &[0], &socket.0.to_be_bytes()].concat().into()
+pub(crate) fn row(key: &str, socket: SocketId) -> Bytes {
+    KeySpace::sockets(key).key(&socket.0.to_be_bytes())
+}
+
+/// Returns the attachment of a socket with hooks, even if the handler has closed it.
+pub(crate) fn attachment(
+    view: &dyn StateView,
+    key: &str,
+    socket: SocketId,
+) -> Result<Option<Bytes>, StateError> {
+    let stored = view.get(&row(key, socket))?.map(|value| SocketRow::decode(&value)).transpose()?;
+    Ok(stored.and_then(|stored| stored.hooks).map(|hooks| hooks.attachment))
 }
 
 fn poll_timer(key: &str) -> TimerName<'_> {
     TimerName { key, name: SOCKETS }
-}
-
-#[cfg(test)]
-mod tests {
-    use shardloom_sharding::protocol::rules::AllRules;
-
-    use super::*;
-    use crate::memory::MemoryState;
-
-    #[test]
-    fn row_format_is_stable() {
-        let context = SocketContext { socket: SocketId(0x0102), node: NodeId(7), is_watched: false };
-        let row = watch(AllRules, &MemoryState::default(), "b7", context, "left", 0).unwrap().remove(0);
-        assert_eq!(row.key, [&b"\x0f\x09b7\0"[..], &[0; 14], &[1, 2]].concat());
-        assert_eq!(row.value.unwrap(), b"\x01\x07\x04left"[..]);
-    }
 }

@@ -9,12 +9,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use shardloom_protocol::live::{
-    EphemeralEvent, EventId, FeedBacklog, FeedEntry, FeedEvent, FeedNotification, PublishedEntries, SocketId,
+    CloseFrame, EphemeralEvent, EventId, FeedBacklog, FeedEntry, FeedEvent, FeedNotification,
+    PublishedEntries, SocketId,
 };
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::feed::ALL_TOPICS;
 use crate::limits::EVENT_BYTES_MAX;
+use crate::sockets::{FrameFilter, SocketOutput};
 
 /// Maximum bytes of links, and of ephemeral events, cached per object: twice the largest link. Older links
 /// are fetched again for subscribers that lag further behind.
@@ -191,7 +193,7 @@ impl Topics {
 }
 
 /// The reason why [`Subscriber::read`] returned.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadOutcome {
     /// No more entries are available yet.
     Wait,
@@ -203,6 +205,10 @@ pub enum ReadOutcome {
     Gap,
     /// The object was notified that this socket closed.
     Closed(SocketId),
+    /// The connect hook of the subscriber's socket has committed.
+    Connected,
+    /// The handler has closed the subscriber's socket.
+    Close(CloseFrame),
 }
 
 /// One subscriber's position in a feed.
@@ -214,13 +220,25 @@ pub struct Subscriber {
     partial_call: Option<(Arc<PublishedEntries>, usize)>,
     /// The number of ephemeral events already read or skipped.
     ephemeral_seen: u64,
+    /// Set if the subscriber is a socket with hooks.
+    frames: Option<FrameFilter>,
 }
 
 impl Subscriber {
     /// Creates a subscriber from the cursor and topics in its query's reply. `ephemeral_seen` is the number
     /// of ephemeral events received before the query.
     pub fn new(cursor: EventId, topics: Topics, ephemeral_seen: u64) -> Subscriber {
-        Subscriber { cursor, topics, partial_call: None, ephemeral_seen }
+        Subscriber { cursor, topics, partial_call: None, ephemeral_seen, frames: None }
+    }
+
+    /// Makes this the subscriber of a socket with hooks. It receives nothing before the socket's connect hook,
+    /// and frames as well as events after it.
+    pub fn select_socket(&mut self, socket: SocketId) {
+        self.frames = Some(FrameFilter::new(socket));
+    }
+
+    fn receives(&self, event: &FeedEvent) -> bool {
+        self.topics.matches(&event.topic) && self.frames.is_none_or(|frames| frames.is_open())
     }
 
     /// Returns the cursor of the last entry read.
@@ -258,7 +276,7 @@ impl Subscriber {
             self.cursor = call.id(index);
             self.partial_call = (index + 1 < call.entries.len()).then(|| (Arc::clone(&call), index + 1));
             match call.entries.get(index) {
-                Some(FeedEntry::Event(event)) if self.topics.matches(&event.topic) => {
+                Some(FeedEntry::Event(event)) if self.receives(event) => {
                     bytes += event.bytes();
                     emit(Some(self.cursor), event);
                 }
@@ -268,7 +286,16 @@ impl Subscriber {
                     return ReadOutcome::Recheck;
                 }
                 Some(FeedEntry::Closed(socket)) => return ReadOutcome::Closed(*socket),
-                _ => {}
+                entry => match entry.and_then(|entry| self.frames.as_mut()?.apply(entry)) {
+                    Some(SocketOutput::Frame(frame)) => {
+                        // Empty frames must count, or one read could be unbounded.
+                        bytes += frame.bytes() + 1;
+                        emit(Some(self.cursor), frame);
+                    }
+                    Some(SocketOutput::Connected) => return ReadOutcome::Connected,
+                    Some(SocketOutput::Close(frame)) => return ReadOutcome::Close(frame.clone()),
+                    None => {}
+                },
             }
         }
         ReadOutcome::Full
@@ -285,7 +312,7 @@ impl Subscriber {
                 break;
             }
             self.ephemeral_seen += 1;
-            if emitted_at == cursor && self.topics.matches(&ephemeral.event.topic) {
+            if emitted_at == cursor && self.receives(&ephemeral.event) {
                 return Some(&ephemeral.event);
             }
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use shardloom_protocol::live::FeedEntry;
+use shardloom_protocol::live::{FeedEntry, SocketId};
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::{RunOutcome, order_writes};
@@ -26,7 +26,7 @@ use crate::timers::{
     EXPIRY_TIMER_NAME, MESSAGES, Timer, TimerName, due_until, parse_due_row, with_timer_index,
 };
 use crate::transaction::Transaction;
-use crate::{feed, inbox};
+use crate::{feed, inbox, sockets};
 
 /// The initial time in Unix milliseconds: the start of 2030.
 const START_TIME_MS: u64 = 1_893_456_000_000;
@@ -35,7 +35,7 @@ const START_TIME_MS: u64 = 1_893_456_000_000;
 #[derive(Debug)]
 pub struct TestHost {
     pub limits: WriteLimits,
-    scope: StateScope,
+    pub scope: StateScope,
     rows: Arc<MemoryState>,
     now: u64,
     /// Messages to other workloads, each with the number of messages sent to this workload before it.
@@ -103,6 +103,18 @@ impl TestHost {
     /// Starts a call made by the test itself.
     pub fn start_call(&mut self, key: &str) -> Result<TestCall, StateError> {
         self.call(key, CallTrigger::Test)
+    }
+
+    /// Returns whether the object still knows a socket with hooks, and so would be notified of its close.
+    pub fn has_socket(&self, key: &str, socket: SocketId) -> Result<bool, StateError> {
+        Ok(sockets::attachment(&*self.rows, key, socket)?.is_some())
+    }
+
+    /// Removes a socket with hooks, and returns its attachment.
+    pub fn remove_socket(&mut self, key: &str, socket: SocketId) -> Result<Option<Bytes>, StateError> {
+        let attachment = sockets::attachment(&*self.rows, key, socket)?;
+        self.write(vec![Write { key: sockets::row(key, socket), value: None }])?;
+        Ok(attachment)
     }
 
     /// Advances the clock to the next timer and starts its call. If none is due by `deadline`, advances to

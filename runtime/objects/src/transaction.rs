@@ -23,6 +23,7 @@ use crate::limits::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, KEY_BYTES_MAX, Rejection, W
 use crate::parts::PART_BYTES;
 use crate::rows::{EVENTS, next_key};
 use crate::scan::{PageBuilder, ScanPage};
+use crate::sockets::NewSocket;
 use crate::state::{ScanFn, StateError, StateView, Write};
 
 /// The buffered changes of a running call.
@@ -47,6 +48,8 @@ pub struct Transaction {
     /// The feed entries published. `entries_bytes` is their size.
     pub(crate) entries: Vec<FeedEntry>,
     pub(crate) entries_bytes: usize,
+    /// The key and socket, if the call is a connect hook.
+    pub(crate) connecting: Option<Box<(String, NewSocket)>>,
 }
 
 /// The final change to a key.
@@ -85,6 +88,19 @@ impl Transaction {
             sent: 0,
             entries: Vec::new(),
             entries_bytes: 0,
+            connecting: None,
+        }
+    }
+
+    /// Drops the guest's changes so far. The socket of a connect hook stays registered.
+    pub fn discard(&mut self) -> Result<Result<(), Rejection>, StateError> {
+        self.view.reserve(0);
+        // Stamps must not repeat, or a compare-and-swap from before would succeed.
+        let fresh =
+            Transaction { writes: self.writes, ..Transaction::new(Arc::clone(&self.view), self.limits) };
+        match std::mem::replace(self, fresh).connecting {
+            Some(connecting) => self.connect_socket(&connecting.0, connecting.1),
+            None => Ok(Ok(())),
         }
     }
 

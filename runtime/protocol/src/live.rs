@@ -1,6 +1,8 @@
-//! Peer messages for queries, feeds and sockets. All of them need format level 9.
+//! Peer messages for queries, feeds and sockets. All of them need format level 9, and socket hooks need
+//! level 10.
 
 use std::fmt;
+use std::num::ParseIntError;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -8,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::{NodeId, ShardId};
 
-use crate::call::Call;
+use crate::call::{Call, GuestReply};
 use crate::credentials::ClientCall;
 
 /// The reply header that lists the topics to which the client may subscribe.
@@ -19,6 +21,55 @@ pub const CURSOR_HEADER: &str = "shardloom-feed-place";
 pub const FRAME_HEADER: &str = "shardloom-frame";
 /// The request header with a subscriber's URL parameters, still percent-encoded.
 pub const PARAMS_HEADER: &str = "shardloom-params";
+
+/// The header that names a [`SocketHook`] in a request, and that selects hooks in the opening reply.
+pub const SOCKET_HEADER: &str = "shardloom-socket";
+
+/// The reason for a call on behalf of a WebSocket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SocketHook {
+    /// The opening query. Sockets without hooks have it too.
+    Authorize,
+    Connect,
+    Message,
+    Close,
+}
+
+impl SocketHook {
+    /// Returns the request header for this hook.
+    pub fn header(self) -> (String, String) {
+        (SOCKET_HEADER.to_owned(), self.name().to_owned())
+    }
+
+    /// Returns the hook that a request's headers name.
+    pub fn from_headers(headers: &[(String, String)]) -> Option<SocketHook> {
+        let (_, value) = headers.iter().find(|(name, _)| name == SOCKET_HEADER)?;
+        let hooks = [SocketHook::Authorize, SocketHook::Connect, SocketHook::Message, SocketHook::Close];
+        hooks.into_iter().find(|hook| hook.name() == value)
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            SocketHook::Authorize => "authorize",
+            SocketHook::Connect => "connect",
+            SocketHook::Message => "message",
+            SocketHook::Close => "close",
+        }
+    }
+}
+
+impl GuestReply {
+    /// Returns whether this reply to an opening query selects socket hooks.
+    pub fn selects_hooks(&self) -> bool {
+        self.header(SOCKET_HEADER).is_some_and(|value| value.trim().eq_ignore_ascii_case("hooks"))
+    }
+
+    /// Returns the list of topics to which this reply lets its client subscribe, or `None` if it allows no
+    /// subscription.
+    pub fn feed_topics(&self) -> Option<&str> {
+        self.header(FEED_HEADER).or_else(|| self.selects_hooks().then_some(""))
+    }
+}
 
 /// A cursor in an object's feed, written `17.0-5f3a9c01`. Its ordering is not meaningful, because numbering
 /// restarts with each new feed.
@@ -41,6 +92,31 @@ pub enum FeedEntry {
     Recheck(String),
     /// The object was notified that this socket closed. If it is still open, it closes at this entry.
     Closed(SocketId),
+    /// The start of this socket's connect hook. The socket receives only what follows.
+    Connected(SocketId),
+    /// A message for sockets with hooks. Its topic is empty.
+    Frame(FrameRecipients, FeedEvent),
+    /// The handler closes this socket.
+    Close(SocketId, CloseFrame),
+}
+
+/// The sockets that receive a frame.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FrameRecipients {
+    One(SocketId),
+    AllExcept(Vec<SocketId>),
+}
+
+/// The code and reason with which a handler closes a socket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CloseFrame {
+    pub code: u16,
+    pub reason: String,
+}
+
+impl CloseFrame {
+    /// The size of a control frame's payload, less the code.
+    pub const REASON_BYTES_MAX: usize = 123;
 }
 
 /// A stored or ephemeral event. Clones share the data.
@@ -224,6 +300,8 @@ impl PublishedEntries {
 impl FeedEntry {
     /// An upper bound on an entry's encoded size, excluding its strings.
     const OVERHEAD_BYTES: usize = 8;
+    /// An upper bound on the encoded size of a socket ID.
+    const SOCKET_BYTES: usize = size_of::<SocketId>() + 3;
 
     /// Returns an upper bound on the entry's size in a row.
     pub fn bytes(&self) -> usize {
@@ -231,7 +309,12 @@ impl FeedEntry {
             + match self {
                 FeedEntry::Event(event) => event.bytes(),
                 FeedEntry::Recheck(topic) => topic.len(),
-                FeedEntry::Closed(_) => size_of::<SocketId>() + 3,
+                FeedEntry::Closed(_) | FeedEntry::Connected(_) => FeedEntry::SOCKET_BYTES,
+                FeedEntry::Frame(FrameRecipients::One(_), frame) => FeedEntry::SOCKET_BYTES + frame.bytes(),
+                FeedEntry::Frame(FrameRecipients::AllExcept(sockets), frame) => {
+                    (1 + sockets.len()) * FeedEntry::SOCKET_BYTES + frame.bytes()
+                }
+                FeedEntry::Close(_, frame) => FeedEntry::SOCKET_BYTES + frame.reason.len(),
             }
     }
 }
@@ -290,6 +373,14 @@ impl FromStr for EventId {
 impl fmt::Display for SocketId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", self.0)
+    }
+}
+
+impl FromStr for SocketId {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<SocketId, ParseIntError> {
+        u128::from_str_radix(text, 16).map(SocketId)
     }
 }
 

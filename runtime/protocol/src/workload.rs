@@ -70,6 +70,10 @@ pub struct WorkloadSpec {
     /// `https://shop.example`.
     #[schemars(with = "Vec<String>")]
     pub origins: BTreeSet<Origin>,
+    /// Whether each active object has an instance of its own, whose memory lasts between calls.
+    pub resident: bool,
+    /// Methods whose calls abort the object's waiting call, and run before it.
+    pub interrupting: BTreeSet<String>,
 }
 
 impl WorkloadSpec {
@@ -102,6 +106,8 @@ impl WorkloadSpec {
             hosts,
             host_only,
             origins,
+            resident,
+            interrupting,
         } = self;
         let mut entries = Vec::new();
         entries
@@ -113,6 +119,8 @@ impl WorkloadSpec {
         entries.extend(DeploySetting::repeated("host", hosts));
         entries.extend(DeploySetting::repeated("host-only", host_only));
         entries.extend(DeploySetting::repeated("origin", origins));
+        entries.extend(DeploySetting::single("resident", resident.then_some(&"")));
+        entries.extend(DeploySetting::repeated("interrupting", interrupting));
         entries
     }
 
@@ -129,6 +137,8 @@ impl WorkloadSpec {
             ("host", host) => drop(self.hosts.insert(host.parse()?)),
             ("host-only", target) => drop(self.host_only.insert(target.to_owned())),
             ("origin", origin) => drop(self.origins.insert(origin.parse()?)),
+            ("resident", "") => self.resident = true,
+            ("interrupting", method) => drop(self.interrupting.insert(method.to_owned())),
             _ => self.grants.push(entry.parse()?),
         }
         Ok(())
@@ -140,7 +150,7 @@ impl WorkloadSpec {
 pub struct DeploySetting {
     /// The flag, without its dashes.
     pub flag: &'static str,
-    /// The value. For `timeout`, it is in milliseconds.
+    /// The value. For `timeout`, it is in milliseconds. It is empty if the flag has no value.
     pub value: String,
     /// Whether the flag may be given several times.
     pub may_repeat: bool,
@@ -290,4 +300,24 @@ pub struct WorkloadLimits {
     /// Maximum number of feeds and WebSockets on one node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subscribers: Option<u32>,
+}
+
+impl WorkloadLimits {
+    /// Returns these limits, with the omitted ones taken from `other`.
+    pub fn or(self, other: WorkloadLimits) -> WorkloadLimits {
+        WorkloadLimits {
+            deadline_ms: self.deadline_ms.or(other.deadline_ms),
+            memory_bytes: self.memory_bytes.or(other.memory_bytes),
+            table_elements: self.table_elements.or(other.table_elements),
+            reply_bytes: self.reply_bytes.or(other.reply_bytes),
+            log_bytes_per_s: self.log_bytes_per_s.or(other.log_bytes_per_s),
+            key_bytes: self.key_bytes.or(other.key_bytes),
+            value_bytes: self.value_bytes.or(other.value_bytes),
+            changes: self.changes.or(other.changes),
+            batch_bytes: self.batch_bytes.or(other.batch_bytes),
+            state_bytes: self.state_bytes.or(other.state_bytes),
+            event_bytes: self.event_bytes.or(other.event_bytes),
+            subscribers: self.subscribers.or(other.subscribers),
+        }
+    }
 }

@@ -121,6 +121,8 @@ mod tests {
             "host:shop.example",
             "host-only:/a:b",
             "origin:https://shop.example",
+            "resident:",
+            "interrupting:cancel",
             "event-bytes:1000",
             "subscribers:20",
         ];

@@ -190,8 +190,8 @@ pub enum AccessError {
     NodesOnly,
     /// The method or path is reserved by `--host-only`.
     #[error(
-        "clients cannot call this method or path: --host-only reserves it for messages from workloads \
-         and for timers"
+        "clients cannot call this method or path: it is internal (--host-only), so only timers and messages \
+         from workloads can call it"
     )]
     HostOnly,
     /// The path is not normalized, so it might resolve to a host-only path.

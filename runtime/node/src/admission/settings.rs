@@ -10,13 +10,17 @@ const HOST_ONLY_MAX: usize = 64;
 const HOST_ONLY_BYTES_MAX: usize = 1_024;
 /// The limit on a workload's allowed origins, which are stored in the control log.
 const ORIGINS_MAX: usize = 64;
+/// The limit on a workload's interrupting methods, which are stored in the control log.
+const INTERRUPTING_MAX: usize = 64;
 
-/// Validates the `--host-only` and `--origin` options. The error is a message for the deployer.
+/// Validates the `--host-only`, `--origin` and `--interrupting` options. The error is a message for the deployer.
 pub fn validate_options(name: &str, spec: &WorkloadSpec) -> Result<(), String> {
     let (host_only, origins) = (&spec.host_only, &spec.origins);
-    for (flag, count, max) in
-        [("--host-only", host_only.len(), HOST_ONLY_MAX), ("--origin", origins.len(), ORIGINS_MAX)]
-    {
+    for (flag, count, max) in [
+        ("--host-only", host_only.len(), HOST_ONLY_MAX),
+        ("--origin", origins.len(), ORIGINS_MAX),
+        ("--interrupting", spec.interrupting.len(), INTERRUPTING_MAX),
+    ] {
         if count > max {
             return Err(format!("{flag} is given {count} times; the limit is {max}"));
         }

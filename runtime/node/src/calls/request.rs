@@ -17,6 +17,7 @@ use shardloom_protocol::messages::{Delivery, DeliveryCall, MessageCall, MessageC
 use shardloom_protocol::objects::{ObjectEdit, RowChanges};
 use shardloom_protocol::peer::PeerRequest;
 use shardloom_protocol::timers::{TimerAction, TimerCall, TimerCommand};
+use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::requests::{OpenRequests, RequestId};
 use tokio::time::Instant;
@@ -24,6 +25,9 @@ use tokio::time::Instant;
 use super::in_flight::InFlightPermit;
 use crate::access::{Identity, Trigger};
 use crate::cluster::state::ShardWriteError;
+
+/// The header with which the receiving node tells the owner that the handler has allowed an interrupt.
+pub const CHECKED_INTERRUPT_HEADER: &str = "shardloom-interrupt-checked";
 
 /// A call as this node received it. Clones share the request and its bodies.
 #[derive(Debug, Clone)]
@@ -59,6 +63,15 @@ impl CallRequest {
     /// Returns the kind of attempt that follows one that may have run. A query can safely run again.
     pub fn next_attempt(&self) -> Attempt {
         if matches!(self.kind, CallKind::Query(_)) { Attempt::First } else { Attempt::Repeated }
+    }
+
+    /// Returns whether the call interrupts its object's other calls in this version of the workload.
+    pub fn is_interrupt(&self, spec: &WorkloadSpec) -> bool {
+        let is_checked = || self.request.headers.iter().any(|(name, _)| name == CHECKED_INTERRUPT_HEADER);
+        match self.kind {
+            CallKind::Call => spec.interrupting.contains(&self.request.method) && is_checked(),
+            _ => self.kind.is_edit() && spec.state_scope == StateScope::Object,
+        }
     }
 
     /// Reserves memory for the guest's reply. Fails if the node has no capacity for it.
@@ -142,6 +155,11 @@ impl CallKind {
     /// call of the key.
     pub fn is_enqueue(&self) -> bool {
         matches!(self, CallKind::Deliver(_) | CallKind::Send)
+    }
+
+    /// Returns whether an operator changes the object's values, without its guest.
+    pub fn is_edit(&self) -> bool {
+        matches!(self, CallKind::EditRows(_) | CallKind::Replace(_) | CallKind::Erase)
     }
 
     /// Returns whether this is a query that a node makes on behalf of a handler or an admin.

@@ -16,6 +16,7 @@ use tokio_util::task::TaskTracker;
 use super::records::load_meter::SampleWindow;
 use super::records::loads::LoadCounter;
 use super::state_handles::{StateHandle, StateHandles};
+use super::task::abort::QueuedInterrupts;
 use super::task::query_lock::ObjectLocks;
 use super::task::{QueuedCall, ShardTask, TaskContext};
 use crate::view::View;
@@ -40,17 +41,25 @@ pub struct ShardSlot {
 
 /// The sending end of a shard task's queue.
 #[derive(Debug)]
-struct TaskSender(mpsc::Sender<QueuedCall>);
+struct TaskSender {
+    queue: mpsc::Sender<QueuedCall>,
+    interrupts: Arc<QueuedInterrupts>,
+}
 
 impl TaskQueue for TaskSender {
     type Call = QueuedCall;
 
     fn add(&self, call: QueuedCall) -> bool {
-        self.0.try_send(call).is_ok()
+        let Ok(slot) = self.queue.try_reserve() else { return false };
+        if call.is_interrupt {
+            self.interrupts.add();
+        }
+        slot.send(call);
+        true
     }
 
     fn has_exited(&self) -> bool {
-        self.0.is_closed()
+        self.queue.is_closed()
     }
 }
 
@@ -161,7 +170,11 @@ impl ShardSlots {
     /// instances are counted only periodically.
     fn is_at_capacity(&self, used: u64) -> bool {
         let should_check = used.is_multiple_of(CALLS_PER_CHECK);
-        let idle = if should_check { self.context.instances.idle_count() } else { 0 };
+        let idle = if should_check {
+            self.context.instances.idle_count() + self.context.residents.count()
+        } else {
+            0
+        };
         self.tasks.load(Ordering::Relaxed) + idle >= self.tasks_max
     }
 
@@ -176,8 +189,9 @@ impl ShardSlots {
         };
         let (load, states) = (Arc::clone(&slot.load), Arc::clone(&slot.states));
         let task = ShardTask::new(Arc::clone(&self.context), shard, load, states, Box::new(on_finished));
+        let interrupts = task.interrupts();
         self.tracker.spawn(run_on_call_threads(task.run(queue)));
-        TaskSender(sender)
+        TaskSender { queue: sender, interrupts }
     }
 
     /// For each of `shards`, drops the tasks that belong to an earlier epoch, a lost shard or an undeployed
@@ -195,14 +209,16 @@ impl ShardSlots {
         }
     }
 
-    /// Drops pooled instances that have been idle for long, or whose workloads are undeployed.
+    /// Drops pooled and resident instances that have been idle for long, or whose workloads are undeployed.
     pub fn release_instances(&self, view: &View) {
         self.context.instances.prune(|workload| view.workloads.contains_key(workload));
+        self.context.residents.prune(|workload| Some(view.workloads.get(workload)?.activation));
     }
 
     /// Evicts the least recently used idle tasks and pooled instances.
     fn evict(&self) {
-        let evicted_instances = self.context.instances.evict(EVICTION_DIVISOR);
+        let evicted_instances =
+            self.context.instances.evict(EVICTION_DIVISOR) + self.context.residents.evict(EVICTION_DIVISOR);
         self.context.metrics.instances_evicted.inc_by(evicted_instances as u64);
         let mut idle: Vec<u64> = Vec::new();
         for slot in &self.slots {

@@ -179,7 +179,7 @@ fn deploy_flags(spec: &WorkloadSpec) -> Vec<String> {
     for DeploySetting { flag, value, .. } in spec.settings() {
         let value = match flag {
             // These concern state, not access.
-            "state-scope" | "read-only" => continue,
+            "state-scope" | "read-only" | "resident" | "interrupting" => continue,
             "timeout" => value.parse().map_or(value, |ms| Timeout { ms }.to_string()),
             "callers" | "host" => value,
             _ => format!("'{value}'"),

@@ -444,6 +444,7 @@ impl CallRouter {
                 commit_latency: Arc::default(),
                 start_guard: Arc::clone(&self.start_guard),
                 instances: InstancePool::new(to_usize(self.limits.busy_objects_max)),
+                residents: Default::default(),
                 object_locks: Default::default(),
                 time: Arc::clone(&self.time),
                 follow_up: self.follow_up.clone(),
@@ -489,8 +490,8 @@ impl RouteState {
         self.call.streamed_bodies.as_ref().filter(|bodies| bodies.is_taken())?;
         Some(match self.attempt {
             Attempt::First => {
-                let message = "the shard moved before the response started, and the call was rolled back: retry \
-                    the request";
+                let message = "the shard moved before the response started, or an operator changed the object. The \
+                    call was rolled back: retry the request";
                 Problem::new(Code::Resharding, message).executed(Executed::RolledBack)
             }
             Attempt::Repeated => {
@@ -563,6 +564,7 @@ async fn dispatch(
         permit,
         id: call.id,
         is_enqueue: call.kind.is_enqueue(),
+        is_interrupt: call.is_interrupt(&workload.spec),
         query: query_guard,
         request: OnceLock::new(),
         attempt,

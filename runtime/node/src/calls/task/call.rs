@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use super::TaskContext;
 use super::query_lock::QueryGuard;
+use super::residents::Residency;
 use crate::access::AuthorizedRun;
 use crate::calls::cancel_handle::CancelHandle;
 use crate::calls::outcome::CallOutcome;
@@ -31,6 +32,8 @@ pub struct QueuedCall {
     pub id: u128,
     /// Whether the call only enqueues messages, so that it needs no guest and waits for no other call.
     pub is_enqueue: bool,
+    /// Whether the call overtakes the calls before it, which are [aborted](super::abort).
+    pub is_interrupt: bool,
     /// Set if the call is a query.
     pub query: Option<QueryGuard>,
     /// The request, set when the call starts.
@@ -79,12 +82,21 @@ pub(super) struct CallContext<'a> {
     /// The version that runs the call. It may be newer than the one for which the call was queued.
     pub(super) workload: &'a Arc<Workload>,
     /// The workload's state on the shard, in the call's epoch.
-    pub(super) handle: &'a StateHandle,
+    pub(super) handle: &'a Arc<StateHandle>,
 }
 
 impl CallContext<'_> {
     pub(super) fn key(&self) -> &str {
         &self.input.request.key
+    }
+
+    /// Returns whether the call runs on its object's own instance.
+    pub(super) fn is_resident(&self) -> bool {
+        self.workload.spec.resident && self.call.query.is_none()
+    }
+
+    pub(super) fn residency(&self) -> Residency<StateHandle> {
+        Residency::new(self.handle, self.workload.activation)
     }
 
     pub(super) fn epoch(&self) -> Epoch {

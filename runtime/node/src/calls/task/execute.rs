@@ -7,8 +7,9 @@ use shardloom_control::{AccessTokens, features};
 use shardloom_host::{InvocationKind, StateView, Write};
 use shardloom_objects::object::scope_writes;
 use shardloom_objects::replies::IdempotentCall;
-use shardloom_objects::sockets;
+use shardloom_objects::sockets::{self, NewSocket};
 use shardloom_protocol::call::{CALLER, GuestReply, GuestRequest};
+use shardloom_protocol::live::SocketHook;
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::rules::AllRules;
 
@@ -90,6 +91,9 @@ impl ShardTask {
             }
         }
 
+        if input.kind.is_edit() {
+            cx.services.residents.remove(&cx.workload.name, cx.key());
+        }
         let view = cx.handle.view_for_key(cx.workload.spec.state_scope, cx.key(), expired_until);
         // Keep the guest's quota reservation until its writes are logged.
         let _reserved = Arc::clone(&view);
@@ -126,7 +130,7 @@ impl ShardTask {
             }
         }
         cx.handle.recount_if_near_quota(cx.workload).await;
-        let warm = match self.acquire_instance(&cx.run, cx.handle).await {
+        let warm = match self.acquire_instance(cx).await {
             Ok(warm) => warm,
             Err(problem) => return cx.fail(problem),
         };
@@ -136,13 +140,15 @@ impl ShardTask {
         let mut guest_request = to_host_request(request);
         if let CallKind::Socket(socket) = &cx.input.kind {
             guest_request.headers.push((FROM_HEADER.to_owned(), sockets::sender(socket.socket)));
+            if SocketHook::from_headers(&request.headers) == Some(SocketHook::Connect) {
+                let (method, caller) = (request.target().to_owned(), cx.run.caller());
+                let socket = NewSocket { id: socket.socket, node: socket.node, method, caller };
+                guest_request.new_socket = Some(Box::new(socket));
+            }
         }
         let is_preflight = guest_request.purpose != InvocationKind::Call;
         let Some(GuestRun { warm, answer, writes }) = self.invoke(cx, warm, guest_request, view).await else {
-            return match cx.check_not_deleted(Ok(LogEffect::Unchanged)) {
-                Ok(_) => CallCompletion::without_writes(CallOutcome::NotRun, Position(0)),
-                deleted => cx.complete(deleted, Ok(Ok(empty_reply()))),
-            };
+            return cx.complete_aborted();
         };
         let _ = cx.call.guest_finished_at.set(Instant::now());
         let is_discarded = is_preflight && !writes.is_empty();
@@ -214,7 +220,7 @@ fn prepare_writes(
     writes: Vec<Write>,
 ) -> Result<Vec<Write>, ShardWriteError> {
     cx.input.reserve_reply(reply)?;
-    let GuestRequest { key, method, .. } = &*cx.input.request;
+    let GuestRequest { key, method, headers, .. } = &*cx.input.request;
     // A WebSocket message does not run as a query, and a method may have become read-only while its call was
     // queued.
     if !writes.is_empty() && cx.workload.is_read_only(method) {
@@ -222,17 +228,17 @@ fn prepare_writes(
     }
     let mut writes =
         if writes.is_empty() { writes } else { scope_writes(cx.workload.spec.state_scope, key, writes) };
-    if let CallKind::Socket(socket) = &cx.input.kind
-        && let Some(method) = sockets::when_closed(reply)
-    {
-        writes.extend(sockets::watch(
-            AllRules,
-            &*cx.handle.view,
-            key,
-            **socket,
-            method,
-            cx.cluster_time_ms_or_zero(),
-        )?);
+    if let CallKind::Socket(socket) = &cx.input.kind {
+        let (view, now) = (&*cx.handle.view, cx.cluster_time_ms_or_zero());
+        match (SocketHook::from_headers(headers), sockets::when_closed(reply)) {
+            (Some(SocketHook::Connect), _) => {
+                writes.extend(sockets::start_polling(AllRules, view, key, now)?)
+            }
+            (None, Some(method)) => {
+                writes.extend(sockets::watch(AllRules, view, key, **socket, method, now)?)
+            }
+            _ => {}
+        }
     }
     Ok(writes)
 }

@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use crate::view::WorkloadRevision;
 
 /// How long an idle instance is retained: longer than the pauses of a workload that is in use.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// This node's idle instances, and the permits for running calls, by workload.
 #[derive(Debug)]
@@ -31,6 +31,8 @@ struct WorkloadPool<I> {
     /// Queries have separate permits, because the calls that hold all call permits may be waiting for a query
     /// (rule 39).
     query_permits: Arc<Semaphore>,
+    /// So do interrupts, which must not wait for the calls of other objects.
+    interrupt_permits: Arc<Semaphore>,
     /// Ordered by last use, with the most recent at the end.
     idle: VecDeque<IdleInstance<I>>,
 }
@@ -86,6 +88,11 @@ impl<I> InstancePool<I> {
         self.acquire_from(workload, |pool| &pool.query_permits).await
     }
 
+    /// Like [`Self::acquire`], for an interrupt. It has the same cancel safety.
+    pub async fn acquire_for_interrupt(&self, workload: &str) -> Option<OwnedSemaphorePermit> {
+        self.acquire_from(workload, |pool| &pool.interrupt_permits).await
+    }
+
     async fn acquire_from(
         &self,
         workload: &str,
@@ -96,9 +103,14 @@ impl<I> InstancePool<I> {
             match workloads.get(workload) {
                 Some(pool) => Arc::clone(select(pool)),
                 None => {
-                    let [permits, query_permits] =
-                        [(); 2].map(|()| Arc::new(Semaphore::new(self.concurrent_calls_max)));
-                    let pool = WorkloadPool { call_permits: permits, query_permits, idle: VecDeque::new() };
+                    let [call_permits, query_permits, interrupt_permits] =
+                        [(); 3].map(|()| Arc::new(Semaphore::new(self.concurrent_calls_max)));
+                    let pool = WorkloadPool {
+                        call_permits,
+                        query_permits,
+                        interrupt_permits,
+                        idle: VecDeque::new(),
+                    };
                     Arc::clone(select(workloads.entry(workload.to_owned()).or_insert(pool)))
                 }
             }
@@ -161,6 +173,7 @@ impl<I> InstancePool<I> {
             is_retained
                 || Arc::strong_count(&pool.call_permits) > 1
                 || Arc::strong_count(&pool.query_permits) > 1
+                || Arc::strong_count(&pool.interrupt_permits) > 1
         });
         discarded_instances.len()
     }

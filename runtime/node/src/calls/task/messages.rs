@@ -157,11 +157,12 @@ impl ShardTask {
             }
         };
         let request = message_request(workload, key, &message);
-        let StoredCallResult { warm, answer: guest_result, writes } = match self
-            .authorize_message(&cx.run, &message)
-        {
+        let result = match self.authorize_message(&cx.run, &message) {
             Ok(()) => self.run_stored(cx, request, view).await,
-            Err(denied) => StoredCallResult { warm: None, answer: Err(denied.into()), writes: Vec::new() },
+            Err(denied) => Some(StoredCallResult::from_error(denied.into())),
+        };
+        let Some(StoredCallResult { warm, answer: guest_result, writes }) = result else {
+            return cx.complete_aborted();
         };
         let stored_call = StoredCall { cause: CallCause::Message, method: &message.method, attempt };
         let Some((run, reason)) = self.classify_attempt(workload, stored_call, &guest_result, warm.as_ref())

@@ -8,11 +8,13 @@
 //! |---|---|
 //! | other kinds of calls with a guest | `streamed`, `query`, `timer`, `messages` |
 //! | calls without a guest | `row_edits`, `erasure`, `expiry`; `closed_sockets` enqueues messages |
+//! | interrupts and lost epochs | [`abort`] |
 //! | deduplication | [`earlier_attempts`] |
-//! | instances | the pool of [`instances`]; `request_gate` holds back outgoing requests |
+//! | instances | the pool of [`instances`], `residents`; `request_gate` holds back outgoing requests |
 //! | writes | `large_values`, `placement_guard`, and the [`query_lock`] |
 //! | statistics | `failure_report`, [`commit_latency`] |
 
+pub mod abort;
 mod call;
 mod closed_sockets;
 pub mod commit_latency;
@@ -31,6 +33,7 @@ mod query;
 pub mod query_lock;
 mod reply;
 mod request_gate;
+mod residents;
 mod row_edits;
 mod streamed;
 mod timer;
@@ -50,6 +53,7 @@ use shardloom_threads::stages;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::task::TaskTracker;
 
+use self::abort::QueuedInterrupts;
 use self::call::CallContext;
 pub use self::call::QueuedCall;
 use self::commit_latency::CommitLatency;
@@ -59,6 +63,7 @@ use self::instances::InstancePool;
 use self::query_lock::ObjectLocks;
 use self::reply::CallCompletion;
 pub use self::reply::state_deleted_problem;
+use self::residents::Residents;
 pub use self::timer::http_target;
 pub use self::warm_instance::{QUERY_TIMEOUT, WarmInstance, call_duration_max};
 use super::follow_up::FollowUp;
@@ -101,6 +106,8 @@ pub struct TaskContext {
     pub start_guard: Arc<StartGuard>,
     /// The pool of instances for object-scope calls.
     pub instances: InstancePool<WarmInstance>,
+    /// The instances of resident objects.
+    pub residents: Residents<WarmInstance, StateHandle>,
     /// The locks that order each object's queries and writes.
     pub object_locks: ObjectLocks,
     pub follow_up: FollowUp,
@@ -124,6 +131,7 @@ pub struct ShardTask {
     /// The state that the last call ran against.
     handle: Option<Arc<StateHandle>>,
     gate: OutputGate,
+    interrupts: Arc<QueuedInterrupts>,
     /// The counters of the version that ran last.
     counts: Option<Arc<VersionCounters>>,
     /// The size of the last reply, which is the estimate for the next one.
@@ -152,10 +160,16 @@ impl ShardTask {
             warm,
             handle,
             gate,
+            interrupts: Arc::default(),
             counts,
             reply_bytes: 0,
             failure_context,
         }
+    }
+
+    /// Returns the counter to which the sender of the task's queue adds interrupts.
+    pub fn interrupts(&self) -> Arc<QueuedInterrupts> {
+        Arc::clone(&self.interrupts)
     }
 
     /// Runs calls until the queue is closed and every result has been released.
@@ -187,9 +201,18 @@ impl ShardTask {
 
     /// Runs one call, and returns the number of calls that finished in the meantime.
     async fn process(&mut self, services: &TaskContext, call: QueuedCall) -> usize {
+        if call.is_interrupt {
+            self.interrupts.remove();
+        }
         let (busy_permit, mut finished_count) = self.acquire_busy_permit(&call).await;
         self.load.record_dequeue();
         self.context.metrics.queue_depth.dec();
+        if !call.is_interrupt && self.interrupts.is_any() {
+            // The router queues the call again, behind the interrupt.
+            drop(call.permit);
+            let _ = call.reply.send(CallOutcome::NotRun);
+            return finished_count + 1;
+        }
         if self.warm.is_none() {
             finished_count += self.wait_until_ready(&call).await;
         }
@@ -202,16 +225,26 @@ impl ShardTask {
         finished_count
     }
 
-    /// Waits until another object may run. Also returns the number of earlier calls that finished in the
-    /// meantime.
+    /// Waits until another object may run, or until an interrupt overtakes the call. Also returns the number
+    /// of earlier calls that finished in the meantime.
     async fn acquire_busy_permit(&mut self, call: &QueuedCall) -> (Option<OwnedSemaphorePermit>, usize) {
         let (instances, name) = (&self.context.instances, &call.workload.name);
         match call.workload.spec.state_scope {
             _ if call.query.is_some() => {
                 self.gate.release_while(pin!(instances.acquire_for_query(name))).await
             }
+            _ if call.is_interrupt => {
+                self.gate.release_while(pin!(instances.acquire_for_interrupt(name))).await
+            }
             StateScope::Object if !call.is_enqueue => {
-                self.gate.release_while(pin!(instances.acquire(name))).await
+                let permit = async {
+                    tokio::select! {
+                        biased;
+                        permit = instances.acquire(name) => permit,
+                        () = self.interrupts.wait() => None,
+                    }
+                };
+                self.gate.release_while(pin!(permit)).await
             }
             _ => (None, 0),
         }
@@ -299,7 +332,7 @@ impl ShardTask {
             self.reply_bytes = answer.as_ref().map_or(0, |reply| reply.body.len());
         }
         if workload.spec.state_scope == StateScope::Object {
-            self.return_instance(&workload, &handle, upto);
+            self.return_instance(&cx, upto);
         }
         let gated_at = Instant::now();
         tracker.failure = self.take_failure_report(&workload, input, &outcome, gated_at >= call.deadline);

@@ -12,7 +12,7 @@ use shardloom_objects::memory::MemoryState;
 use shardloom_objects::queries::{QUERY_REPLY_BYTES_MAX, reply_gate, sender};
 use shardloom_objects::timers::with_timer_index;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
-use shardloom_protocol::live::{CURSOR_HEADER, EventId, FEED_HEADER, ObjectName, QuerySource};
+use shardloom_protocol::live::{CURSOR_HEADER, EventId, ObjectName, QuerySource};
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{NodeId, Position};
 use shardloom_sharding::protocol::rules::AllRules;
@@ -58,7 +58,7 @@ impl ShardTask {
         if let Err(error) = expire_for_query(cx, object).await {
             return complete_with_error(error);
         }
-        let warm = match self.acquire_instance(&cx.run, cx.handle).await {
+        let warm = match self.acquire_instance(cx).await {
             Ok(warm) => warm,
             Err(problem) => return cx.fail(problem),
         };
@@ -79,9 +79,7 @@ impl ShardTask {
         let _ = cx.call.guest_finished_at.set(std::time::Instant::now());
         let validation = match &mut answer {
             Ok(Ok(reply)) => match (check_reply(input, reply, !writes.is_empty()), query) {
-                (Ok(()), QuerySource::Follower { node, after, .. })
-                    if reply.header(FEED_HEADER).is_some() =>
-                {
+                (Ok(()), QuerySource::Follower { node, after, .. }) if reply.feed_topics().is_some() => {
                     cx.assign_cursor(object, *node, *after, reply).await
                 }
                 (validation, _) => validation,
@@ -164,5 +162,5 @@ fn check_reply(input: &CallRequest, reply: &GuestReply, has_written: bool) -> Re
 
 /// Returns the error message for a method that was deployed as read-only but tried to write.
 pub(super) fn read_only_message(method: &str) -> String {
-    format!("{method:?} tried to write, but was deployed with --read-only {method}")
+    format!("{method:?} tried to write, but was deployed with --read-only {method} or declared as a query")
 }

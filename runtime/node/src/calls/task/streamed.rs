@@ -12,6 +12,7 @@ use shardloom_objects::object::scope_writes;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_threads::run_on_call_threads;
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 use super::ShardTask;
 use super::call::AuthorizedCall;
@@ -70,10 +71,21 @@ impl ShardTask {
         let (head, head_receiver) = oneshot::channel();
         let mut run = Box::pin(guest.run(to_host_request(request), streams, deadline, view, head));
         let (load, name, key) = (Arc::clone(&self.load), workload.name.clone(), request.key.clone());
+        let abort = CancellationToken::new();
+        let aborted = abort.clone();
         self.context.streams.spawn(run_on_call_threads(async move {
-            meter_cpu(run.as_mut(), |cpu| load.record(&name, Some(&key), Usage::cpu(cpu))).await;
+            let metered = meter_cpu(run.as_mut(), |cpu| load.record(&name, Some(&key), Usage::cpu(cpu)));
+            aborted.run_until_cancelled(metered).await;
         }));
-        let CallOutput { result, writes } = head_receiver.await.unwrap_or_else(|_| CallOutput {
+        let head = tokio::select! {
+            biased;
+            head = head_receiver => head,
+            () = cx.must_abort(&self.interrupts) => {
+                abort.cancel();
+                return cx.complete_aborted();
+            }
+        };
+        let CallOutput { result, writes } = head.unwrap_or_else(|_| CallOutput {
             result: Err(CallError::Host("the node is shutting down".into())),
             writes: Vec::new(),
         });

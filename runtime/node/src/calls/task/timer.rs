@@ -124,7 +124,9 @@ impl ShardTask {
         let lateness = now.saturating_sub(timer.schedule.due.unwrap_or(now));
         self.context.metrics.timers.observe(Duration::from_millis(lateness).as_secs_f64());
         let request = stored_request(workload, name.key, &timer.method, &timer.body, Some(name.sender()));
-        let StoredCallResult { warm, answer, writes } = self.run_stored(cx, request, view).await;
+        let Some(StoredCallResult { warm, answer, writes }) = self.run_stored(cx, request, view).await else {
+            return cx.complete_aborted();
+        };
         let stored_call =
             StoredCall { cause: CallCause::Timer, method: &timer.method, attempt: timer.schedule.tries + 1 };
         let Some((run, reason)) = self.classify_attempt(workload, stored_call, &answer, warm.as_ref()) else {
@@ -192,26 +194,21 @@ impl ShardTask {
         Some((run, Some(self.record_failed_attempt(stored_call, run, outcome, &reason))))
     }
 
-    /// Runs a stored call (a message or a timer) in the guest.
+    /// Runs a stored call (a message or a timer) in the guest. Returns `None` if the call is aborted.
     pub(super) async fn run_stored(
         &mut self,
         cx: &AuthorizedCall<'_>,
         request: Request,
         view: Arc<dyn StateView>,
-    ) -> StoredCallResult {
+    ) -> Option<StoredCallResult> {
         cx.handle.recount_if_near_quota(cx.workload).await;
-        match self.acquire_instance(&cx.run, cx.handle).await {
-            Ok(warm) => match self.invoke(cx, warm, request, view).await {
-                Some(GuestRun { warm, answer, writes }) => {
-                    StoredCallResult { warm: Some(warm), answer, writes }
-                }
-                None => StoredCallResult::from_error(Problem::new(
-                    Code::Overloaded,
-                    ShardWriteError::NotServed.to_string(),
-                )),
-            },
+        match self.acquire_instance(cx).await {
+            Ok(warm) => {
+                let GuestRun { warm, answer, writes } = self.invoke(cx, warm, request, view).await?;
+                Some(StoredCallResult { warm: Some(warm), answer, writes })
+            }
             // A guest may fail during instantiation.
-            Err(problem) => StoredCallResult::from_error(problem),
+            Err(problem) => Some(StoredCallResult::from_error(problem)),
         }
     }
 }
@@ -226,7 +223,7 @@ pub(super) struct StoredCallResult {
 
 impl StoredCallResult {
     /// Creates the result of an attempt in which no guest replied.
-    fn from_error(problem: Problem) -> StoredCallResult {
+    pub(super) fn from_error(problem: Problem) -> StoredCallResult {
         StoredCallResult { warm: None, answer: Err(problem), writes: Vec::new() }
     }
 }
@@ -261,6 +258,7 @@ pub(super) fn stored_request(
         trailers: Vec::new(),
         http: is_http.then(|| http_target(method)),
         purpose: InvocationKind::Call,
+        new_socket: None,
     }
 }
 

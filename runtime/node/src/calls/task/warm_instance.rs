@@ -9,6 +9,7 @@ use shardloom_host::{
     CallError, CallOutput, Clock, HandlerInstance, HttpTarget, InstanceContext, InstanceInfo, InvocationKind,
     RecipientError, Recipients, Request, SharedLog, SpanSink, StateView, TimeoutKind, Write,
 };
+use shardloom_objects::erasure;
 use shardloom_protocol::call::{Executed, GuestFailure, GuestReply, GuestRequest};
 use shardloom_protocol::trailers;
 use shardloom_protocol::workload::StateScope;
@@ -16,10 +17,9 @@ use shardloom_sharding::ids::{Epoch, Position};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 
 use super::ShardTask;
-use super::call::AuthorizedCall;
+use super::call::{AuthorizedCall, CallContext};
 use super::instances::ObservedState;
 use super::request_gate::RequestGate;
-use crate::access::AuthorizedRun;
 use crate::calls::other_objects::GuestEgress;
 use crate::calls::outcome::{self, Waiter};
 use crate::calls::request::CallKind;
@@ -39,6 +39,10 @@ pub struct WarmInstance {
     requests: Option<Arc<RequestGate>>,
     /// An instance that uses more memory than this is dropped after the call.
     memory_bytes_max: u64,
+    /// Whether the instance is a resident object's own.
+    is_resident: bool,
+    /// Whether the guest's memory may disagree with its object's state, even if the last call is logged.
+    is_outdated: bool,
     _gauge_guard: InstanceGaugeGuard,
 }
 
@@ -67,10 +71,12 @@ impl WarmInstance {
         deadline: Instant,
         state: Arc<dyn StateView>,
     ) -> (WarmInstance, CallOutput) {
-        let WarmInstance { instance, epoch, revision, requests, memory_bytes_max, _gauge_guard: _counted } =
-            self;
-        let (instance, end) = instance.call_owned(request, deadline, state).await;
-        (WarmInstance { instance, epoch, revision, requests, memory_bytes_max, _gauge_guard: _counted }, end)
+        let (instance, output) = self.instance.call_owned(request, deadline, state).await;
+        let is_outdated = self.is_resident
+            && (output.result.is_err()
+                || instance.has_discarded()
+                || erasure::requested_key(&output.writes).is_some());
+        (WarmInstance { instance, is_outdated, ..self }, output)
     }
 
     /// Holds the next call's HTTP requests until the writes that it can read are committed.
@@ -87,6 +93,9 @@ impl WarmInstance {
         self.instance.memory_bytes() > self.memory_bytes_max
     }
 }
+
+/// The header that tells a guest that its memory may cache the state of the call's object.
+const RESIDENT_HEADER: &str = "shardloom-resident";
 
 /// How long before the caller's deadline a running call is aborted, but at most a tenth of the remaining
 /// time.
@@ -117,13 +126,12 @@ pub(super) struct GuestRun {
 }
 
 impl ShardTask {
-    /// Runs a request on an instance. Returns `None` if the epoch ends or the workload's state is deleted
-    /// first. The guest is then stopped, because it could not write, and would only block its object.
+    /// Runs a request on an instance. Returns `None` if the call is [aborted](super::abort).
     pub(super) async fn invoke(
         &mut self,
         cx: &AuthorizedCall<'_>,
         warm: WarmInstance,
-        request: Request,
+        mut request: Request,
         view: Arc<dyn StateView>,
     ) -> Option<GuestRun> {
         let (workload, started) = (cx.workload, Instant::now());
@@ -144,13 +152,15 @@ impl ShardTask {
             CallKind::Call if request.http.is_some() => Waiter::HttpClient,
             _ => Waiter::Other,
         };
+        if warm.is_resident {
+            request.headers.push((RESIDENT_HEADER.to_owned(), true.to_string()));
+        }
         warm.gate_requests(cx.handle);
         let call_result = tokio::select! {
             biased;
             call_result = warm.call(request, deadline, view) => Some(call_result),
-            () = cx.handle.epoch_ended() => None,
             // Boxed on first use, because most calls finish without waiting.
-            () = async { Box::pin(state_deleted(cx)).await } => None,
+            () = async { Box::pin(cx.must_abort(&self.interrupts)).await } => None,
         };
         let (warm, CallOutput { result, writes }) = call_result?;
         let has_timed_out = matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
@@ -167,7 +177,8 @@ impl ShardTask {
 
     /// Retains a call's instance for the next call, if it is reusable.
     pub(super) fn retain_instance(&mut self, workload: &Workload, warm: WarmInstance, is_written: bool) {
-        let is_reusable = is_written && !warm.instance.is_dead() && workload.reuses_instances();
+        let is_reusable =
+            is_written && !warm.is_outdated && !warm.instance.is_dead() && workload.reuses_instances();
         let needs_recycling = is_reusable && warm.needs_recycling();
         if needs_recycling {
             self.context.metrics.instances_recycled.inc();
@@ -180,14 +191,17 @@ impl ShardTask {
     /// Takes an instance of this epoch and revision, or creates one.
     pub(super) async fn acquire_instance(
         &mut self,
-        workload: &AuthorizedRun,
-        handle: &StateHandle,
+        cx: &AuthorizedCall<'_>,
     ) -> Result<WarmInstance, Problem> {
+        let (workload, handle, is_resident) = (&cx.run, cx.handle, cx.is_resident());
         if !workload.secrets.by_name.is_empty() {
             self.context.guests.secrets().ensure_keys(&workload.name, &workload.secrets).await?;
         }
         let cached_instance = match workload.spec.state_scope {
             StateScope::Shard => self.warm.take(),
+            StateScope::Object if is_resident => {
+                self.context.residents.take(&workload.name, cx.key(), &cx.residency())
+            }
             StateScope::Object => self.borrow_instance(workload, handle),
         };
         let is_reusable =
@@ -213,7 +227,16 @@ impl ShardTask {
         let memory_bytes_max = initial_bytes + headroom / 4 * 3;
         let (epoch, revision, _gauge_guard) =
             (handle.epoch, workload.revision(), InstanceGaugeGuard::new(&metrics.instances));
-        Ok(WarmInstance { instance, epoch, revision, requests, memory_bytes_max, _gauge_guard })
+        Ok(WarmInstance {
+            instance,
+            epoch,
+            revision,
+            requests,
+            memory_bytes_max,
+            is_resident,
+            is_outdated: false,
+            _gauge_guard,
+        })
     }
 
     /// Returns the clock that guests read, which also determines when their timers are due.
@@ -293,26 +316,19 @@ impl ShardTask {
         Some(warm)
     }
 
-    /// Returns the instance to the pool. Its last call saw the shard's log up to `position`.
-    pub(super) fn return_instance(&mut self, workload: &Workload, handle: &StateHandle, position: Position) {
+    /// Stores the instance for a later call. Its last call saw the shard's log up to `position`.
+    pub(super) fn return_instance(&mut self, cx: &CallContext<'_>, position: Position) {
         let Some(warm) = self.warm.take() else { return };
+        let CallContext { workload, handle, .. } = cx;
+        if warm.is_resident {
+            return self.context.residents.put(&workload.name, cx.key(), warm, cx.residency());
+        }
         let observed_state = ObservedState {
             shard_epoch: ShardEpoch { shard: self.shard, epoch: handle.epoch },
             last_seen_position: position,
             committed: handle.state.committed(),
         };
         self.context.instances.put(&workload.name, warm.revision, warm, observed_state);
-    }
-}
-
-/// Completes once the state that a call runs on is deleted or replaced.
-async fn state_deleted(cx: &AuthorizedCall<'_>) {
-    let (cluster, mut view_changes) = (&cx.services.cluster, cx.services.cluster.changed());
-    view_changes.mark_unchanged();
-    while !cx.call.is_deleted(&cluster.view()) {
-        if view_changes.changed().await.is_err() {
-            return std::future::pending().await;
-        }
     }
 }
 
@@ -333,5 +349,6 @@ pub(super) fn to_host_request(request: &GuestRequest) -> Request {
         }),
         // Anyone may send a preflight request.
         purpose: if request.is_preflight() { InvocationKind::ClientQuery } else { InvocationKind::Call },
+        new_socket: None,
     }
 }

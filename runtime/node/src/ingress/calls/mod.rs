@@ -8,6 +8,7 @@ pub(crate) mod conformance;
 pub(crate) mod error_headers;
 pub(crate) mod grpc;
 pub mod headers;
+mod interrupt;
 pub mod live;
 pub(crate) mod login;
 pub mod messages;
@@ -237,7 +238,7 @@ pub(super) async fn execute(
     let span = server.router.records.traces.start_call(&workload, &method, &mut guest_headers);
     let request = GuestRequest { key, method, headers: guest_headers, body, http };
     let open_call = server.router.register_call();
-    let call = CallRequest {
+    let mut call = CallRequest {
         id: open_call.id(),
         request: Arc::new(request),
         kind,
@@ -246,7 +247,15 @@ pub(super) async fn execute(
         in_flight: Some(Arc::new(reservation)),
         deadline,
     };
-    let result = route_call(server, version, key_from.as_ref(), bearer(&parts.headers), call).await;
+    let bearer = bearer(&parts.headers);
+    let mut rejection = None;
+    if matches!(call.kind, CallKind::Call) && version.spec.interrupting.contains(&call.request.method) {
+        rejection = Box::pin(interrupt::check(server, version, bearer, &mut call)).await;
+    }
+    let result = match rejection {
+        Some(rejection) => rejection,
+        None => route_call(server, version, key_from.as_ref(), bearer, call).await,
+    };
     drop(open_call);
     if let Some(span) = span {
         end_span(span, &result);

@@ -57,6 +57,7 @@ fn settings(spec: &WorkloadSpec, labels: &Labels) -> BTreeMap<String, SettingVal
     for setting in spec.settings() {
         match setting.flag {
             flag if setting.may_repeat => insert(format!("{flag} {}", setting.value), "yes".into()),
+            flag @ "resident" => insert(flag.into(), "yes".into()),
             flag @ "timeout" => insert(flag.into(), format!("{} ms", setting.value)),
             flag => insert(flag.into(), setting.value),
         }

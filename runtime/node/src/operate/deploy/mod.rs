@@ -18,8 +18,9 @@ use shardloom_control::{
 };
 use shardloom_host as host;
 use shardloom_host::{
-    AdmittedComponent, World, imports_calendar, imports_erasure, imports_expiry, imports_feed,
-    imports_messages, imports_queries, imports_timers, level_10_import, missing_imports, outgoing_http,
+    AdmittedComponent, DeclaredSettings, World, imports_calendar, imports_erasure, imports_expiry,
+    imports_feed, imports_messages, imports_queries, imports_timers, level_10_import, missing_imports,
+    outgoing_http,
 };
 use shardloom_objects::rows::{ERASED_SINCE, LIVE_SINCE};
 use shardloom_protocol::grant::Grant;
@@ -128,6 +129,12 @@ pub async fn deploy(
     let to_problem = |rejection: RestoreError| Problem::new(Code::Refused, rejection.to_string());
     server.cluster.view().restores.check_deploy(name).map_err(to_problem)?;
     let _lock = server.workload_locks.acquire(WorkloadChange::Deploy, name).await?;
+    let component = server.guests.bytes(&spec.component).await;
+    if let Ok(bytes) = &component {
+        let declared = DeclaredSettings::from_component(bytes);
+        declared.map_err(|error| Problem::new(Code::BadRequest, error.to_string()))?.apply(&mut spec);
+    }
+    let component = component.map(drop);
     let view = server.cluster.view();
     let current = view.workloads.get(name);
     if function == FunctionChoice::Inherited {
@@ -143,6 +150,8 @@ pub async fn deploy(
     labels::check_satisfiable(&view, name, &labels)?;
     let base = current.map_or(0, |current| current.activation);
     let ValidationReport { confirmed_by, mut notes } = validate_everywhere(server, name, &spec).await?;
+    // Validation reports a missing component better. This is for one that has arrived since.
+    component.map_err(|error| Problem::new(Code::DeployConflict, format!("{error}: deploy again")))?;
     if let (FunctionChoice::Inherited, Some(digest)) = (function, spec.shard_function) {
         notes.push(format!(
             "{name} keeps its shard function {digest}. To use the built-in one, pass --shard-function built-in"
@@ -385,6 +394,18 @@ async fn check_compatibility(
     }
     if !spec.read_only.is_empty() && spec.state_scope == StateScope::Shard {
         return bad_request(format!("{name}: --read-only requires --state-scope object"));
+    }
+    if (spec.resident || !spec.interrupting.is_empty())
+        && (spec.state_scope == StateScope::Shard || spec.http.is_some())
+    {
+        return bad_request(format!(
+            "{name}: --resident and --interrupting require a shard handler with --state-scope object"
+        ));
+    }
+    if let Some(method) = spec.interrupting.intersection(&spec.read_only).next() {
+        return bad_request(format!(
+            "{name}: {method:?} cannot be both read-only and interrupting, because a query waits for no call"
+        ));
     }
     let call_grant = spec.grants.iter().find(|grant| matches!(grant, Grant::Call { .. }));
     if let Some(grant) = call_grant.filter(|_| !imports_messages(&imports)) {

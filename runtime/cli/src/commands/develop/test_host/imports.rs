@@ -57,6 +57,12 @@ pub(super) fn execute_import(
         }
         "cancel-timer" => reply.text(state.cancel_timer(TimerName { key, name: &args.next::<String>()? })??),
         "erase" => state.erase(key)?.map(|()| reply)?,
+        "discard" => state.discard()?.map(|()| reply)?,
+        "socket-attachment" => reply.optional_bytes(state.socket_attachment(key, &args.next::<String>()?)?),
+        "sockets" => {
+            let page = state.sockets(key, args.optional::<String>()?.as_deref(), args.next()?)?;
+            page.into_iter().fold(reply, |reply, (id, attachment)| reply.text(id).bytes(attachment))
+        }
         "timers" => {
             let (other_key, last) = (args.optional::<String>()?, args.optional::<String>()?);
             let page = state.timers(other_key.as_deref().unwrap_or(key), last.as_deref(), args.next()?)?;

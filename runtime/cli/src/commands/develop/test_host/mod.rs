@@ -6,6 +6,7 @@ mod codec;
 mod crypto;
 mod imports;
 mod session;
+mod sockets;
 
 use std::io::{BufRead, Write, stdin, stdout};
 use std::path::{Path, PathBuf};

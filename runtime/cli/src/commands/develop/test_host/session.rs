@@ -1,12 +1,17 @@
 //! Handles a test's commands, which start and end calls, advance time and deliver messages.
 
+#[cfg(test)]
+mod tests;
+
 use anyhow::{Context, bail};
+use shardloom_host::DeclaredSettings;
 use shardloom_objects::key_layout::split_bucket_and_key;
 use shardloom_objects::limits::{Rejection, WriteLimits};
 use shardloom_objects::messages::SentMessage;
 use shardloom_objects::object::KEY_BYTES_MAX;
 use shardloom_objects::queries::{self, InvocationKind};
 use shardloom_objects::test_host::{PendingMessage, TestCall, TestHost};
+use shardloom_protocol::grant::Grant;
 use shardloom_protocol::live::{FeedEntry, FeedEvent, ObjectName, QuerySource};
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::timers::RunOutcome;
@@ -15,6 +20,7 @@ use super::ProjectWorkload;
 use super::codec::{LineBuilder, LineReader};
 use super::crypto::execute_crypto;
 use super::imports::{execute_import, rejection_reply};
+use super::sockets::{TestSockets, change_sockets};
 
 /// The workload's name outside of a project.
 const NAME_DEFAULT: &str = "test";
@@ -22,7 +28,10 @@ const NAME_DEFAULT: &str = "test";
 /// The simulated host and the progress of the test that drives it.
 pub(super) struct TestSession {
     project: Option<ProjectWorkload>,
+    /// The project's spec, with the settings that the class has declared.
+    spec: WorkloadSpec,
     host: TestHost,
+    sockets: TestSockets,
     /// The workload's name, which a test can override.
     name: String,
     call: Option<TestCall>,
@@ -39,14 +48,15 @@ pub(super) struct TestSession {
 
 impl TestSession {
     pub(super) fn new(project: Option<ProjectWorkload>) -> TestSession {
-        let spec = project.as_ref().map(|project| &project.spec);
-        let scope = spec.map(|spec| spec.state_scope).unwrap_or_default();
-        let host = TestHost::new(scope, write_limits(spec));
+        let spec = project.as_ref().map(|project| project.spec.clone()).unwrap_or_default();
+        let host = TestHost::new(spec.state_scope, WriteLimits::from_workload(&spec.limits));
         let name = project.as_ref().map_or(NAME_DEFAULT, |project| &project.name).to_owned();
         let (key, method, invocation_kind, notifications) = Default::default();
         TestSession {
             project,
+            spec,
             host,
+            sockets: TestSockets::default(),
             name,
             call: None,
             invocation_kind,
@@ -68,8 +78,9 @@ impl TestSession {
         reply.into_line()
     }
 
-    fn spec(&self) -> Option<&WorkloadSpec> {
-        self.project.as_ref().map(|project| &project.spec)
+    /// Returns whether the project has a matching grant. Outside of a project, everything is granted.
+    fn is_granted(&self, matches: impl Fn(&Grant) -> bool) -> bool {
+        self.project.is_none() || self.spec.grants.iter().any(matches)
     }
 
     fn execute(&mut self, command: &str, mut args: LineReader<'_>) -> anyhow::Result<LineBuilder> {
@@ -77,7 +88,7 @@ impl TestSession {
         match command {
             "reset" => {
                 *self = TestSession::new(self.project.take());
-                let config = self.spec().into_iter().flat_map(|spec| &spec.config);
+                let config = self.spec.config.iter();
                 Ok(config.fold(reply.text(&self.name), |reply, (name, value)| reply.text(name).text(value)))
             }
             "crypto" => execute_crypto(&mut args),
@@ -89,6 +100,16 @@ impl TestSession {
                 self.begin(&args.next::<String>()?, args.next()?)?;
                 self.invocation_kind = InvocationKind::ClientQuery;
                 Ok(reply)
+            }
+            "declare" => self.declare(&args.bytes()?).map(|()| reply),
+            "begin-connect" => self.begin_connect(args),
+            "begin-close" => self.begin_close(args),
+            "frames" => Ok(self.sockets.take_frames(args.next()?)),
+            "socket-send" | "socket-broadcast" | "socket-close" | "socket-attach" => {
+                let operation = command.trim_start_matches("socket-");
+                self.invocation_kind.check_allowed(operation)?;
+                let call = self.call.as_mut().context("cannot change a socket: no call is in progress")?;
+                change_sockets(operation, args, call).map(|()| reply)
             }
             "end" => self.end(&args.next::<String>()?),
             "ask" => self.begin_query(args),
@@ -134,6 +155,7 @@ impl TestSession {
 
     /// Applies the test's write limits, or the project's if the test gives none.
     fn set_write_limits(&mut self, mut args: LineReader<'_>) -> anyhow::Result<()> {
+        let project_limits = WriteLimits::from_workload(&self.spec.limits);
         self.host.limits = match args.optional()? {
             Some(key_bytes) => WriteLimits {
                 key_bytes,
@@ -141,11 +163,39 @@ impl TestSession {
                 changes: args.next()?,
                 batch_bytes: args.next()?,
                 state_bytes: args.next()?,
-                ..write_limits(self.spec())
+                ..project_limits
             },
-            None => write_limits(self.spec()),
+            None => project_limits,
         };
         Ok(())
+    }
+
+    fn declare(&mut self, json: &[u8]) -> anyhow::Result<()> {
+        let previous_limits = self.spec.limits;
+        DeclaredSettings::from_json(json)?.apply(&mut self.spec);
+        self.host.scope = self.spec.state_scope;
+        // Declaring the same class again must not undo `bounds`.
+        if self.spec.limits != previous_limits {
+            self.host.limits = WriteLimits::from_workload(&self.spec.limits);
+        }
+        Ok(())
+    }
+
+    fn begin_connect(&mut self, mut args: LineReader<'_>) -> anyhow::Result<LineBuilder> {
+        self.begin(&args.next::<String>()?, args.next()?)?;
+        let mut call = self.call.take().context("no call is in progress")?;
+        let socket = self.sockets.connect(&mut call, &self.method)?;
+        self.call = Some(call);
+        Ok(LineBuilder::ok().text(socket))
+    }
+
+    fn begin_close(&mut self, mut args: LineReader<'_>) -> anyhow::Result<LineBuilder> {
+        self.expect_no_call()?;
+        let (key, socket): (String, _) = (args.next()?, args.next()?);
+        self.sockets.remove(socket);
+        let Some(attachment) = self.host.remove_socket(&key, socket)? else { return Ok(LineBuilder::ok()) };
+        self.begin(&key, String::new())?;
+        Ok(LineBuilder::ok().bytes(attachment))
     }
 
     fn expect_no_call(&self) -> anyhow::Result<()> {
@@ -157,12 +207,12 @@ impl TestSession {
 
     fn begin(&mut self, key: &str, method: String) -> anyhow::Result<()> {
         self.expect_no_call()?;
-        let is_object = self.spec().is_some_and(|spec| spec.state_scope == StateScope::Object);
+        let is_object = self.spec.state_scope == StateScope::Object;
         if is_object && (key.len() > KEY_BYTES_MAX || key.contains('\0')) {
             bail!("an object key must be at most {KEY_BYTES_MAX} bytes and must not contain a zero byte");
         }
         self.call = Some(self.host.start_call(key)?);
-        if self.spec().is_some_and(|spec| spec.read_only.contains(&method)) {
+        if self.spec.read_only.contains(&method) {
             self.invocation_kind = InvocationKind::ClientQuery;
         }
         (self.key, self.method) = (key.to_owned(), method);
@@ -195,7 +245,7 @@ impl TestSession {
             other => bail!("unknown call outcome {other:?}"),
         };
         let (method, writes) = (&self.method, run == RunOutcome::Done && !call.transaction.is_empty());
-        let is_read_only = self.spec().is_some_and(|spec| spec.read_only.contains(method));
+        let is_read_only = self.spec.read_only.contains(method);
         match invocation_kind {
             InvocationKind::Call => self.finish_call(call, run)?,
             _ if !writes => {}
@@ -203,7 +253,9 @@ impl TestSession {
                 return Ok(LineBuilder::new("failed").text("the query tried to write"));
             }
             InvocationKind::ClientQuery if is_read_only => {
-                bail!("{method:?} tried to write, but is listed under read_only in shardloom.toml")
+                bail!(
+                    "{method:?} tried to write, but is listed under read_only in shardloom.toml or declared as a query"
+                )
             }
             InvocationKind::ClientQuery => bail!("{method:?} tried to write, but was called as a query"),
         }
@@ -212,7 +264,9 @@ impl TestSession {
 
     fn finish_call(&mut self, call: TestCall, run: RunOutcome) -> anyhow::Result<()> {
         let key = call.key.clone();
-        for entry in self.host.finish_call(call, run, &self.name)? {
+        let entries = self.host.finish_call(call, run, &self.name)?;
+        self.sockets.deliver(&self.host, &key, &entries)?;
+        for entry in entries {
             match entry {
                 FeedEntry::Event(event) => {
                     let kind = if event.is_binary { "binary-event" } else { "event" };
@@ -221,7 +275,10 @@ impl TestSession {
                 FeedEntry::Recheck(topic) => {
                     self.notifications.push((key.clone(), "recheck", FeedEvent::text(&topic, "")));
                 }
-                FeedEntry::Closed(_) => {}
+                FeedEntry::Closed(_)
+                | FeedEntry::Connected(_)
+                | FeedEntry::Frame(..)
+                | FeedEntry::Close(..) => {}
             }
         }
         Ok(())
@@ -238,9 +295,7 @@ impl TestSession {
         let own_name = self.name.clone();
         if let Some(target_workload) = target_workload.filter(|target_workload| *target_workload != own_name)
         {
-            let is_granted =
-                |spec: &WorkloadSpec| spec.grants.iter().any(|grant| grant.allows_queries(&target_workload));
-            if !self.spec().is_none_or(is_granted) {
+            if !self.is_granted(|grant| grant.allows_queries(&target_workload)) {
                 let message = format!(
                     "{own_name} is not allowed to query {target_workload:?}: add \"ask:{target_workload}\" to grants in shardloom.toml"
                 );
@@ -281,9 +336,8 @@ impl TestSession {
     fn send(&mut self, mut args: LineReader<'_>) -> anyhow::Result<()> {
         let (own_name, target_workload) = (&self.name, args.optional::<String>()?);
         let target_workload = target_workload.as_ref().unwrap_or(own_name);
-        let is_granted =
-            |spec: &WorkloadSpec| spec.grants.iter().any(|grant| grant.allows_messages(target_workload));
-        let known = match target_workload == own_name || self.spec().is_none_or(is_granted) {
+        let is_granted = self.is_granted(|grant| grant.allows_messages(target_workload));
+        let known = match target_workload == own_name || is_granted {
             true => Ok(0),
             false => Err(format!(
                 "{own_name} is not allowed to send to {target_workload:?}: add \"call:{target_workload}\" to grants in shardloom.toml"
@@ -312,181 +366,5 @@ impl TestSession {
         let reply = execute_import(command, args, &mut call, now)?;
         self.host.finish_call(call, RunOutcome::Done, &self.name)?;
         Ok(reply)
-    }
-}
-
-fn write_limits(spec: Option<&WorkloadSpec>) -> WriteLimits {
-    spec.map(|spec| WriteLimits::from_workload(&spec.limits)).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use shardloom_protocol::digest::Digest;
-
-    use super::*;
-
-    /// Runs a script of unencoded request lines in a project, and checks each reply.
-    fn check(change: impl FnOnce(&mut WorkloadSpec), script: &[(&str, &str)]) {
-        let mut spec = WorkloadSpec { state_scope: StateScope::Object, ..WorkloadSpec::new(Digest([0; 32])) };
-        change(&mut spec);
-        let mut session = TestSession::new(Some(ProjectWorkload { name: "shop".into(), spec }));
-        for (line, expected) in script {
-            let mut words = line.split(' ');
-            let first = LineBuilder::new(words.next().unwrap());
-            let request =
-                words.fold(first, |reply, word| reply.optional(Some(word).filter(|word| *word != "-")));
-            let response = session.handle_line(request.into_line().trim_end());
-            let (word, mut values) = LineReader::parse(response.trim_end());
-            let values = (0..response.matches(' ').count())
-                .map(|_| values.optional().unwrap().unwrap_or("-".to_owned()));
-            let response = std::iter::once(word.to_owned()).chain(values).collect::<Vec<_>>().join(" ");
-            assert_eq!(response, *expected, "{line}");
-        }
-    }
-
-    #[test]
-    fn state_is_per_key_and_transactional() {
-        check(
-            |_| (),
-            &[
-                ("begin ada add", "ok"),
-                ("set - total 1", "ok"),
-                ("end done", "ok"),
-                ("begin bob add", "ok"),
-                ("get - total", "ok -"),
-                ("set - total 7", "ok"),
-                ("end refused", "ok"),
-                ("values", "ok"),
-                ("begin ada get", "ok"),
-                ("get - total", "ok 1"),
-            ],
-        );
-    }
-
-    #[test]
-    fn erase_commits_despite_full_state() {
-        check(
-            |_| (),
-            &[
-                ("begin ada add", "ok"),
-                ("set - total 1", "ok"),
-                ("set-timer tea after 5000 drink hot", "ok"),
-                ("end done", "ok"),
-                ("bounds 512 512 10 4096 1", "ok"),
-                ("begin ada leave", "ok"),
-                ("erase", "ok"),
-                ("end failed", "ok"),
-                ("begin ada leave", "ok"),
-                ("get - total", "ok 1"),
-                ("erase", "ok"),
-                ("end done", "ok"),
-                ("next-timer 1893456009000", "ok"),
-                ("values", "ok"),
-            ],
-        );
-    }
-
-    #[test]
-    fn timer_fires_and_retries() {
-        check(
-            |_| (),
-            &[
-                ("begin ada plan", "ok"),
-                ("set-timer tea after 5000 drink hot", "ok"),
-                ("set-for - cup full 5500", "ok"),
-                ("end done", "ok"),
-                ("next-timer 1893456004999", "ok"),
-                ("next-timer 1893456009000", "ok ada drink hot timer tea"),
-                ("get - cup", "ok full"),
-                ("end failed", "ok"),
-                ("next-timer 1893456009000", "ok ada drink hot timer tea"),
-                ("now", "ok 1893456006000"),
-                ("get - cup", "ok -"),
-                ("end done", "ok"),
-                ("next-timer 1893456009000", "ok"),
-            ],
-        );
-    }
-
-    #[test]
-    fn failed_message_blocks_only_its_key() {
-        check(
-            |spec| spec.grants.push("call:billing".parse().unwrap()),
-            &[
-                ("begin ada pay", "ok"),
-                ("send - bob take 1", "ok"),
-                ("send billing ada note 2", "ok"),
-                ("send - bob take 3", "ok"),
-                ("send - eve take 4", "ok"),
-                ("end done", "ok"),
-                ("next-message", "ok bob take 1 message shop ada"),
-                ("end failed", "ok"),
-                ("next-message", "ok eve take 4 message shop ada"),
-                ("end done", "ok"),
-                ("next-message", "ok"),
-                ("messages", "ok shop bob take 1 ada billing ada note 2 ada shop bob take 3 ada"),
-                ("try-messages-again", "ok"),
-                ("next-message", "ok bob take 1 message shop ada"),
-            ],
-        );
-    }
-
-    #[test]
-    fn nested_queries_and_committed_events() {
-        check(
-            |spec| spec.grants = ["ask:stock".parse().unwrap()].into(),
-            &[
-                ("begin ada add", "ok"),
-                ("set - n 1", "ok"),
-                ("publish added 1", "ok"),
-                ("hint soon 1", "ok"),
-                ("ask stock k get x", "ok"),
-                (
-                    "ask bank k get x",
-                    "refused shop is not allowed to query \"bank\": add \"ask:bank\" to grants in \
-                     shardloom.toml",
-                ),
-                ("ask - ada get x", "ok question shop ada"),
-                ("get - n", "ok -"),
-                ("publish added 2", "refused `publish` is not allowed in a query"),
-                ("set - n 2", "ok"),
-                ("end done", "failed the query tried to write"),
-                ("end done", "ok"),
-                ("begin ada add", "ok"),
-                ("publish added 3", "ok"),
-                ("end refused", "ok"),
-                ("told", "ok ada hint soon 1 ada event added 1"),
-                ("get - n", "ok 1"),
-                ("begin ada add", "ok"),
-                ("publish-binary added 4", "ok"),
-                ("hint-binary soon 4", "ok"),
-                ("end done", "ok"),
-                ("told", "ok ada binary-hint soon 4 ada binary-event added 4"),
-            ],
-        );
-    }
-
-    #[test]
-    fn applies_project_settings() {
-        let restrict_spec = |spec: &mut WorkloadSpec| {
-            spec.limits.value_bytes = Some(2);
-            spec.read_only.insert("get".into());
-        };
-        let not_granted =
-            r#"refused shop is not allowed to send to "mail": add "call:mail" to grants in shardloom.toml"#;
-        check(
-            restrict_spec,
-            &[
-                ("begin ada get", "ok"),
-                ("set - k abc", "too-large the value has 3 bytes; value_bytes allows 2"),
-                ("send mail ada note 2", not_granted),
-                ("set - k ab", "ok"),
-                (
-                    "end done",
-                    r#"error "get" tried to write, but is listed under read_only in shardloom.toml"#,
-                ),
-                ("values", "ok"),
-            ],
-        );
     }
 }

@@ -108,7 +108,9 @@ fn encode_update(
             let _ = write!(text, "id: {cursor}\n\n");
             Vec::new()
         }
-        SubscriptionUpdate::Closed(_) => Vec::new(),
+        SubscriptionUpdate::Closed(_) | SubscriptionUpdate::Connected | SubscriptionUpdate::Close(_) => {
+            Vec::new()
+        }
         SubscriptionUpdate::End(_) => return None,
     };
     Some(EventEncoder::new(text, events))

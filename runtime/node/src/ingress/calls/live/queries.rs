@@ -53,7 +53,7 @@ pub async fn handle_query(
     }
     require_format_level(&server).await?;
     let stored_request = StoredRequest::new(server, target, parts.headers);
-    let result = stored_request.call(CallKind::Query(Arc::new(QuerySource::Client)), None).await;
+    let result = stored_request.call(CallKind::Query(Arc::new(QuerySource::Client)), None, None).await;
     let mut response =
         respond(&stored_request.server, &stored_request.target.workload, result, Some(DEFAULT_TYPE), started);
     response.headers_mut().entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));

@@ -14,11 +14,12 @@ use futures::stream::{self, Stream};
 use serde::Deserialize;
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_api::calls::IDEMPOTENCY_HEADER;
+use shardloom_control::features;
 use shardloom_objects::feed::check_feed_key;
 use shardloom_objects::subscription::{ReadOutcome, Subscriber, Topics};
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::live::{
-    CURSOR_HEADER, EventId, FEED_HEADER, FRAME_HEADER, FeedEvent, ObjectName, QuerySource, SocketId,
+    CURSOR_HEADER, CloseFrame, EventId, FEED_HEADER, FeedEvent, ObjectName, QuerySource, SocketHook, SocketId,
 };
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::watch;
@@ -54,6 +55,7 @@ pub(crate) struct StoredRequest {
     pub(crate) server: Arc<NodeServer>,
     pub(crate) target: CallTarget,
     headers: HeaderMap,
+    is_socket: bool,
 }
 
 impl StoredRequest {
@@ -62,24 +64,30 @@ impl StoredRequest {
         {
             headers.remove(name);
         }
-        StoredRequest { server, target, headers }
+        StoredRequest { server, target, headers, is_socket: false }
+    }
+
+    /// Marks the request as one that opens a WebSocket.
+    pub(crate) fn for_socket(self) -> StoredRequest {
+        StoredRequest { is_socket: true, ..self }
     }
 
     pub(crate) fn object(&self) -> ObjectName {
         ObjectName { workload: self.target.workload.clone(), key: self.target.key.clone() }
     }
 
-    /// Executes the request as the given kind of call, with a WebSocket message's frame type and data.
+    /// Executes the request as the given kind of call, with additional headers. A WebSocket's call has a body.
     pub(crate) async fn call(
         &self,
         kind: CallKind,
-        message: Option<(&str, Bytes)>,
+        headers: impl IntoIterator<Item = (String, String)>,
+        body: Option<Bytes>,
     ) -> Result<CallResponse, Problem> {
         let mut target = CallTarget { kind, ..self.target.clone() };
+        target.forwarded_headers.extend(headers);
         let mut request = Request::new(Body::empty());
         *request.headers_mut() = self.headers.clone();
-        if let Some((frame_type, body)) = message {
-            target.forwarded_headers.push((FRAME_HEADER.to_owned(), frame_type.to_owned()));
+        if let Some(body) = body {
             request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from(body.len()));
             *request.body_mut() = body.into();
             if target.http.is_some() {
@@ -137,6 +145,10 @@ pub(crate) enum SubscriptionUpdate {
     Heartbeat(ClientCursor),
     /// The object was notified that this WebSocket has closed.
     Closed(SocketId),
+    /// The connect hook of the subscriber's socket has committed.
+    Connected,
+    /// The handler has closed the subscriber's socket.
+    Close(CloseFrame),
     /// The subscription has ended.
     End(SubscriptionEnd),
 }
@@ -196,6 +208,8 @@ pub(crate) struct Subscription {
     pub(crate) feed: Arc<Feed>,
     alarm: FeedWaiter,
     subscriber: Subscriber,
+    /// Whether the subscriber is a socket with hooks.
+    pub(crate) has_hooks: bool,
     /// Publishes the subscriber's cursor.
     progress: watch::Sender<EventId>,
     /// The number of consecutive repeated queries that ran out of time.
@@ -225,6 +239,7 @@ impl Drop for SubscriberSlot {
 struct AcceptedQuery {
     answer: CallResponse,
     subscriber: Subscriber,
+    has_hooks: bool,
     authorization: (SubscriptionBasis, Instant),
 }
 
@@ -267,23 +282,31 @@ impl Subscription {
             // The topics have changed, so the client needs a new snapshot and its cursor.
             query_response = run_query(&stored_request, &feed, None, QueryInitiator::Node).await?;
         }
-        let AcceptedQuery { answer, subscriber: follower, authorization: leave } = query_response;
+        let AcceptedQuery { answer, subscriber, has_hooks, authorization } = query_response;
         let (next_heartbeat, alarm) = (Instant::now() + HEARTBEAT_INTERVAL, FeedWaiter::default());
         Ok((
             Subscription {
                 request: Arc::new(stored_request),
                 feed,
                 alarm,
-                progress: watch::Sender::new(follower.cursor()),
+                progress: watch::Sender::new(subscriber.cursor()),
                 query_timeouts: 0,
-                subscriber: follower,
-                authorization: leave,
+                subscriber,
+                has_hooks,
+                authorization,
                 pending_stop: None,
                 next_heartbeat,
                 slot,
             },
             answer,
         ))
+    }
+
+    /// Adds the frames of this socket to the updates, if it has hooks.
+    pub(crate) fn select_socket(&mut self, socket: SocketId) {
+        if self.has_hooks {
+            self.subscriber.select_socket(socket);
+        }
     }
 
     pub(crate) fn cursor(&self) -> ClientCursor {
@@ -338,15 +361,16 @@ impl Subscription {
             if now >= self.next_heartbeat {
                 return SubscriptionUpdate::Heartbeat(self.cursor());
             }
-            match self.pending_stop {
-                Some(ReadOutcome::Closed(socket)) => {
-                    self.pending_stop = None;
-                    return SubscriptionUpdate::Closed(socket);
+            match self.pending_stop.take() {
+                Some(ReadOutcome::Closed(socket)) => return SubscriptionUpdate::Closed(socket),
+                Some(ReadOutcome::Connected) => return SubscriptionUpdate::Connected,
+                Some(ReadOutcome::Close(frame)) => return SubscriptionUpdate::Close(frame),
+                Some(stop) => {
+                    self.pending_stop = Some(stop.clone());
+                    if let Some(update) = Box::pin(self.rerun_query(stop)).await {
+                        return update;
+                    }
                 }
-                Some(stop) => match Box::pin(self.rerun_query(stop)).await {
-                    Some(update) => return update,
-                    None => continue,
-                },
                 None => tokio::select! {
                     () = self.alarm.wait() => {}
                     () = sleep_until(self.next_heartbeat.min(self.authorization.1)) => {}
@@ -370,7 +394,9 @@ impl Subscription {
         let resume_cursor = (reason == ReadOutcome::Recheck).then(|| self.subscriber.cursor());
         let query = run_query(&self.request, &self.feed, resume_cursor, QueryInitiator::Node);
         let outcome = self.request.server.subscriptions.run_requery(&self.feed, query).await;
-        let AcceptedQuery { answer, subscriber, authorization } = match outcome.map_err(|result| *result) {
+        let AcceptedQuery { answer, subscriber, has_hooks, authorization } = match outcome
+            .map_err(|result| *result)
+        {
             Ok(allowed) => allowed,
             Err(result) => {
                 let has_timed_out = result.as_ref().is_err_and(has_handler_timed_out);
@@ -384,6 +410,10 @@ impl Subscription {
                 return Some(SubscriptionUpdate::End(SubscriptionEnd::from_result(result, is_new_version)));
             }
         };
+        if has_hooks != self.has_hooks {
+            let reason = "the handler has changed whether this socket has hooks".to_owned();
+            return Some(SubscriptionUpdate::End(SubscriptionEnd::Failed(reason)));
+        }
         (self.authorization, self.pending_stop, self.query_timeouts) = (authorization, None, 0);
         if resume_cursor != Some(subscriber.cursor()) {
             self.subscriber = subscriber;
@@ -427,13 +457,19 @@ async fn run_query(
         after: resume_cursor,
         is_again: initiator == QueryInitiator::Node,
     };
-    let result = stored_request.call(CallKind::Query(Arc::new(query)), None).await;
+    let hook = stored_request.is_socket.then(|| SocketHook::Authorize.header());
+    let result = stored_request.call(CallKind::Query(Arc::new(query)), hook, None).await;
     let reply = result.as_ref().ok().and_then(|response| response.result.as_ref().ok());
     let Some(reply) = reply.filter(|reply| (200..300).contains(&reply.status)) else {
         return Err(Box::new(result));
     };
+    let has_hooks = stored_request.is_socket && reply.selects_hooks();
+    if has_hooks && view.format_level < features::SOCKET_HOOKS {
+        let message = "socket hooks are not available until all nodes are upgraded";
+        return Err(Box::new(Err(Problem::new(Code::Refused, message))));
+    }
     let position = reply.header(CURSOR_HEADER).and_then(|position| position.parse().ok());
-    let Some((topics, position)) = reply.header(FEED_HEADER).map(Topics::parse).zip(position) else {
+    let Some((topics, position)) = reply.feed_topics().map(Topics::parse).zip(position) else {
         let message = format!(
             "the reply of {:?} does not allow subscriptions: the handler must set the header {FEED_HEADER} \
              to a list of topics or *",
@@ -450,6 +486,7 @@ async fn run_query(
     Ok(AcceptedQuery {
         answer: response,
         subscriber: Subscriber::new(position, topics, ephemeral_count),
+        has_hooks,
         authorization,
     })
 }

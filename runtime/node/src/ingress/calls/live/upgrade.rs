@@ -49,11 +49,18 @@ pub(crate) async fn open(
     let (mut headers, workload) = (request.into_parts().0.headers, target.workload.clone());
     let offered_protocols = extract_token(&mut headers);
     let (subscription, query_response) =
-        match Subscription::open(StoredRequest::new(Arc::clone(&server), target, headers), None).await {
+        match Subscription::open(StoredRequest::new(Arc::clone(&server), target, headers).for_socket(), None)
+            .await
+        {
             Ok(opened) => opened,
             Err(result) => return respond(&server, &workload, *result, None, started),
         };
-    let first = query_response.result.as_ref().ok().and_then(socket::opening_message);
+    let first = query_response
+        .result
+        .as_ref()
+        .ok()
+        .filter(|_| !subscription.has_hooks)
+        .and_then(socket::opening_message);
     let Ok(first) = first.map(|message| message.track(&server.router.in_flight)).transpose() else {
         return Problem::new(Code::Overloaded, "too many unread replies on this node").into_response();
     };

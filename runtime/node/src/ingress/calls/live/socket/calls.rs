@@ -1,4 +1,4 @@
-//! Executes a WebSocket's messages as calls, in order.
+//! Executes a WebSocket's connect hook and messages as calls, in order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use shardloom_objects::feed::RETENTION_MS;
 use shardloom_objects::sockets::when_closed;
 use shardloom_protocol::call::{Executed, GuestReply};
-use shardloom_protocol::live::{EventId, SocketContext, SocketId};
+use shardloom_protocol::live::{EventId, SocketContext, SocketHook, SocketId};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::message::{CloseReason, Message, error_reply};
+use super::message::{CloseReason, Message, error_reply, hook_failure};
 use crate::calls::outcome::failure_problem;
 use crate::calls::request::CallKind;
 use crate::ingress::calls::live::subscription::{StoredRequest, Subscription};
@@ -24,6 +24,11 @@ use crate::server::subscriptions::Feed;
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
 /// Total time for retrying a message. A full feed has free capacity again within half of that time.
 const RETRY_TIMEOUT: Duration = Duration::from_millis(2 * RETENTION_MS);
+/// Time allowed for the handler's own close frame to arrive, once the owner has rejected a later message.
+const CLOSE_FRAME_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The result of a call: its reply if there is anything to send, or the reason to close the socket.
+pub(super) type CallReply = Result<Option<Message>, CloseReason>;
 
 /// A message that waits for its call.
 pub(super) struct QueuedMessage {
@@ -38,6 +43,7 @@ pub(super) struct MessageExecutor {
     feed: Arc<Feed>,
     cursor: watch::Receiver<EventId>,
     context: SocketContext,
+    has_hooks: bool,
     /// Cancelled when the node closes the socket. No call starts after that.
     stop: CancellationToken,
 }
@@ -56,54 +62,83 @@ impl MessageExecutor {
             feed: Arc::clone(&subscription.feed),
             cursor: subscription.progress(),
             context,
+            has_hooks: subscription.has_hooks,
             stop,
         }
     }
 
-    /// Executes messages, including any still queued when the client closes the socket. Returns whether the
-    /// object may need to be notified of the close.
+    /// Executes the connect hook and the messages, including any still queued when the client closes the
+    /// socket. Returns whether the object may need to be notified of the close.
     pub(super) async fn run(
         mut self,
         mut messages: mpsc::Receiver<QueuedMessage>,
-        replies: mpsc::Sender<Result<Message, CloseReason>>,
+        replies: mpsc::Sender<CallReply>,
     ) -> bool {
-        while let Some(Some(QueuedMessage { message, memory })) =
-            self.stop.run_until_cancelled(messages.recv()).await
-        {
-            // Boxed, or every idle socket would hold the memory for this future.
-            let Some(result) = Box::pin(self.execute(&message)).await else { break };
-            let reply = match result {
-                Ok(reply) => {
-                    self.context.is_watched |= when_closed(&reply).is_some();
-                    let in_flight = &self.request.server.router.in_flight;
-                    message
-                        .reply(&reply)
-                        .map(|reply| reply.track(in_flight).map_err(|_| CloseReason::reload()))
+        let mut hook = self.has_hooks.then_some(SocketHook::Connect);
+        loop {
+            let queued = match hook {
+                Some(SocketHook::Connect) => {
+                    Some(QueuedMessage { message: Message::EMPTY, memory: (None, None) })
                 }
-                Err(problem) => Some(error_reply(&problem)),
+                _ => self.stop.run_until_cancelled(messages.recv()).await.flatten(),
             };
+            let Some(QueuedMessage { message, memory }) = queued else { break };
+            // Boxed, or every idle socket would hold the memory for this future.
+            let Some(result) = Box::pin(self.execute(&message, hook)).await else { break };
+            let is_closed_by_owner =
+                self.has_hooks && result.as_ref().is_err_and(|problem| problem.code == Code::Refused);
+            if is_closed_by_owner && self.stop.run_until_cancelled(sleep(CLOSE_FRAME_TIMEOUT)).await.is_none()
+            {
+                break;
+            }
+            let reply = self.convert_result(&message, result);
             drop((message, memory));
-            let Some(reply) = reply else { continue };
             let should_close = reply.is_err();
-            // The client may have disconnected.
-            let _ = replies.send(reply).await;
+            // The writer needs the result of the connect hook even if it is empty.
+            if hook == Some(SocketHook::Connect) || !matches!(reply, Ok(None)) {
+                // The client may have disconnected.
+                let _ = replies.send(reply).await;
+            }
             if should_close {
                 return true;
             }
+            hook = hook.and(Some(SocketHook::Message));
         }
         self.context.is_watched
     }
 
+    fn convert_result(&mut self, message: &Message, result: Result<GuestReply, Problem>) -> CallReply {
+        match result {
+            Ok(reply) if self.has_hooks && reply.status >= 400 => {
+                Err(CloseReason::from_status(reply.status, &String::from_utf8_lossy(&reply.body)))
+            }
+            Ok(reply) => {
+                self.context.is_watched |= self.has_hooks || when_closed(&reply).is_some();
+                let reply =
+                    message.reply(&reply).map(|reply| reply.track(&self.request.server.router.in_flight));
+                reply.transpose().map_err(|_| CloseReason::reload())
+            }
+            Err(problem) if self.has_hooks => Err(hook_failure(&problem)),
+            Err(problem) => error_reply(&problem).map(Some),
+        }
+    }
+
     /// Runs a message. A WebSocket client has no way to retry it in order, so the node does that while the
     /// cluster is busy. Returns `None` if the node closes the socket first.
-    async fn execute(&mut self, message: &Message) -> Option<Result<GuestReply, Problem>> {
+    async fn execute(
+        &mut self,
+        message: &Message,
+        hook: Option<SocketHook>,
+    ) -> Option<Result<GuestReply, Problem>> {
         let (server, started, mut backoff) = (&self.request.server, Instant::now(), BACKOFF.0);
         loop {
             let admission = self.feed.admit_message(message.data.len(), &mut self.cursor);
             let permit =
                 self.stop.run_until_cancelled(admission).await.filter(|_| !self.stop.is_cancelled())?;
             let kind = CallKind::Socket(Arc::new(self.context));
-            let result = self.request.call(kind, Some((message.frame_type(), message.data.clone()))).await;
+            let frame_header = (hook != Some(SocketHook::Connect)).then(|| message.frame_header());
+            let headers = frame_header.into_iter().chain(hook.map(SocketHook::header));
+            let result = self.request.call(kind, headers, Some(message.data.clone())).await;
             drop(permit);
             let may_retry = started.elapsed() < RETRY_TIMEOUT && !server.is_shutting_down();
             if !may_retry || !result.as_ref().is_err_and(is_cluster_busy) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use shardloom_protocol::call::{Executed, GuestReply};
-use shardloom_protocol::live::{FRAME_HEADER, FeedEvent};
+use shardloom_protocol::live::{CloseFrame, FRAME_HEADER, FeedEvent};
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
 use crate::calls::in_flight::InFlightLimiter;
@@ -18,8 +18,6 @@ const NONE: &str = "none";
 
 /// The close code that IANA has registered as "Unauthorized".
 const UNAUTHORIZED: CloseCode = CloseCode::Iana(3000);
-/// The size of a control frame's payload, less the code.
-const REASON_BYTES_MAX: usize = 123;
 
 /// A complete message in either direction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +28,15 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    pub(super) fn frame_type(&self) -> &'static str {
+    /// The input of a connect hook. Its reply is text by default.
+    pub(super) const EMPTY: Message = Message { is_binary: false, data: Bytes::new() };
+
+    /// Returns the request header that gives the frame type.
+    pub(super) fn frame_header(&self) -> (String, String) {
+        (FRAME_HEADER.to_owned(), self.frame_type().to_owned())
+    }
+
+    fn frame_type(&self) -> &'static str {
         if self.is_binary { BINARY } else { TEXT }
     }
 
@@ -87,6 +93,14 @@ pub(super) fn error_reply(problem: &Problem) -> Result<Message, CloseReason> {
     }
 }
 
+/// Converts the error of a hook to a close reason. The client's protocol has no place for an error reply, and
+/// later messages may depend on the failed one.
+pub(super) fn hook_failure(problem: &Problem) -> CloseReason {
+    error_reply(problem)
+        .err()
+        .unwrap_or_else(|| CloseReason::from_status(problem.code.status(), &problem.detail))
+}
+
 /// The contents of a close frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct CloseReason {
@@ -100,8 +114,18 @@ impl CloseReason {
 
     pub(super) fn new(code: CloseCode, text: impl Into<String>) -> CloseReason {
         let mut text = text.into();
-        text.truncate(text.floor_char_boundary(REASON_BYTES_MAX));
+        text.truncate(text.floor_char_boundary(CloseFrame::REASON_BYTES_MAX));
         CloseReason { code: Some(code), text }
+    }
+
+    /// Returns the reason for a hook that ended with this HTTP error status.
+    pub(super) fn from_status(status: u16, text: &str) -> CloseReason {
+        let code = match status {
+            429 | 503 => CloseCode::Again,
+            500.. => CloseCode::Error,
+            _ => CloseCode::Policy,
+        };
+        CloseReason::new(code, text)
     }
 
     pub(super) fn reload() -> CloseReason {
@@ -111,6 +135,12 @@ impl CloseReason {
     pub(super) fn payload(&self) -> Bytes {
         let with_code = |code| [&u16::from(code).to_be_bytes(), self.text.as_bytes()].concat();
         self.code.map(with_code).unwrap_or_default().into()
+    }
+}
+
+impl From<CloseFrame> for CloseReason {
+    fn from(CloseFrame { code, reason }: CloseFrame) -> CloseReason {
+        CloseReason::new(code.into(), reason)
     }
 }
 

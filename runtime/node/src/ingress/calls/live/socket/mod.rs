@@ -28,7 +28,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use self::calls::{MessageExecutor, QueuedMessage};
+use self::calls::{CallReply, MessageExecutor, QueuedMessage};
 pub(crate) use self::message::opening_message;
 use self::message::{CloseReason, Message};
 use self::reader::{FrameReader, Incoming, ReadEnd};
@@ -62,7 +62,7 @@ impl Drop for OpenSocketGuard {
 
 /// The inputs of the writing side, other than the subscription.
 struct Outbox {
-    replies: mpsc::Receiver<Result<Message, CloseReason>>,
+    replies: mpsc::Receiver<CallReply>,
     /// The payloads of the client's pings.
     pings: mpsc::Receiver<Bytes>,
     read_end: oneshot::Receiver<ReadEnd>,
@@ -75,11 +75,12 @@ struct Outbox {
 pub(crate) async fn serve(
     io: Box<dyn Duplex>,
     buffered_bytes: Bytes,
-    subscription: Subscription,
+    mut subscription: Subscription,
     first: Option<Message>,
 ) {
     let (request, socket) = (Arc::clone(&subscription.request), SocketId(rand::random()));
     request.server.subscriptions.sockets().insert(socket);
+    subscription.select_socket(socket);
     let open = OpenSocketGuard(Arc::clone(&request.server), socket);
     let (read_half, write_half) = tokio::io::split(io);
     // A copy, because the original shares the HTTP connection's buffer.
@@ -165,6 +166,8 @@ async fn write_messages(
     first: Option<Message>,
     mut outbox: Outbox,
 ) -> std::io::Result<Option<CloseReason>> {
+    // No frame may overtake the reply to the connect hook.
+    let (mut awaits_connect_reply, mut has_connected) = (subscription.has_hooks, false);
     let mut updates = pin!(subscription.into_updates());
     let mut ping_ticks = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
     ping_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -176,7 +179,10 @@ async fn write_messages(
         tokio::select! {
             Some(payload) = outbox.pings.recv() => writer.pong(payload).await?,
             reply = outbox.replies.recv() => match (reply, &mut close_answer) {
-                (Some(Ok(reply)), _) => writer.send([reply]).await?,
+                (Some(Ok(reply)), _) => {
+                    awaits_connect_reply = false;
+                    writer.send(reply).await?;
+                }
                 (Some(Err(reason)), _) => return Ok(Some(reason)),
                 // The reader has ended, and all of its messages have run.
                 (None, answer) => match answer.take().or_else(|| outbox.read_end.try_recv().ok()) {
@@ -184,10 +190,12 @@ async fn write_messages(
                     Some(ReadEnd::Disconnected) | None => return Ok(None),
                 },
             },
-            Some(update) = updates.next() => match update {
+            Some(update) = updates.next(), if !(has_connected && awaits_connect_reply) => match update {
                 SubscriptionUpdate::Events(events) => writer.send(events.into_iter().map(|(_, event)| event.into())).await?,
                 SubscriptionUpdate::Closed(other) if other != socket => {}
                 SubscriptionUpdate::Heartbeat(_) => {}
+                SubscriptionUpdate::Connected => has_connected = true,
+                SubscriptionUpdate::Close(frame) => break frame.into(),
                 SubscriptionUpdate::State(..) | SubscriptionUpdate::Closed(_) => break CloseReason::reload(),
                 SubscriptionUpdate::End(end) => break end.into(),
             },
@@ -205,7 +213,7 @@ async fn write_messages(
     }
     let deadline = Instant::now() + CALL_GRACE;
     while let Ok(Some(Ok(reply))) = tokio::time::timeout_at(deadline, outbox.replies.recv()).await {
-        writer.send([reply]).await?;
+        writer.send(reply).await?;
     }
     Ok(Some(reason))
 }

@@ -1,0 +1,87 @@
+//! Decides when a running call is aborted. Its writes are discarded, and it is routed again.
+//!
+//! A call is aborted once it can no longer commit, and when an interrupt is queued behind it. Either way it
+//! would only block its object.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use shardloom_sharding::ids::Position;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use super::call::CallContext;
+use super::gate::LogEffect;
+use super::reply::{CallCompletion, empty_reply};
+use crate::calls::outcome::CallOutcome;
+use crate::view::View;
+
+/// The time that a call which could still commit gets to finish. Only a waiting call needs longer.
+const GRACE: Duration = Duration::from_millis(100);
+
+/// The number of interrupts in one task's queue.
+#[derive(Debug, Default)]
+pub struct QueuedInterrupts {
+    count: AtomicUsize,
+    added: Notify,
+}
+
+impl QueuedInterrupts {
+    /// Counts an interrupt that is about to be queued.
+    pub fn add(&self) {
+        self.count.fetch_add(1, Ordering::SeqCst);
+        self.added.notify_one();
+    }
+
+    /// Uncounts an interrupt that has left the queue.
+    pub(super) fn remove(&self) {
+        self.count.fetch_sub(1, Ordering::SeqCst);
+    }
+
+    pub(super) fn is_any(&self) -> bool {
+        self.count.load(Ordering::SeqCst) > 0
+    }
+
+    /// Waits until an interrupt is queued. Only the queue's task may call this.
+    pub(super) async fn wait(&self) {
+        while !self.is_any() {
+            self.added.notified().await;
+        }
+    }
+}
+
+impl CallContext<'_> {
+    /// Completes when the call must be aborted. `interrupts` are those of its task.
+    pub(super) async fn must_abort(&self, interrupts: &QueuedInterrupts) {
+        let is_superseded = async {
+            tokio::select! {
+                () = interrupts.wait(), if !self.call.is_interrupt => {}
+                () = self.wait_for_view(|view| !view.workloads.contains_key(&self.workload.name)) => {}
+            }
+            sleep(GRACE).await;
+        };
+        tokio::select! {
+            () = self.handle.epoch_ended() => {}
+            () = self.wait_for_view(|view| self.call.is_deleted(view)) => {}
+            () = is_superseded => {}
+        }
+    }
+
+    /// Completes a call that was aborted.
+    pub(super) fn complete_aborted(&self) -> CallCompletion {
+        match self.check_not_deleted(Ok(LogEffect::Unchanged)) {
+            Ok(_) => CallCompletion::without_writes(CallOutcome::NotRun, Position(0)),
+            deleted => self.complete(deleted, Ok(Ok(empty_reply()))),
+        }
+    }
+
+    async fn wait_for_view(&self, condition: impl Fn(&View) -> bool) {
+        let (cluster, mut view_changes) = (&self.services.cluster, self.services.cluster.changed());
+        view_changes.mark_unchanged();
+        while !condition(&cluster.view()) {
+            if view_changes.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+}
