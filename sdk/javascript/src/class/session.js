@@ -13,7 +13,7 @@ export class Session {
   object;
   /** @type {string | undefined} The name of the running query or hook, if it must not write. */
   reader;
-  /** @type {((kind: WriteKind) => void) | undefined} Runs before each write through `this`, and throws to forbid it. */
+  /** @type {(() => void) | undefined} Runs before each read and write through `this`, and throws to forbid it. */
   guard;
   /** @type {(() => void)[] | undefined} */
   #deferred;
@@ -32,6 +32,7 @@ export class Session {
     if (this.invocation === undefined) {
       throw new Error(`this ${this.definition.name} was used after its call ended: await all work before returning, and do not keep \`this\`, its state or its sockets in a module variable`);
     }
+    this.guard?.();
     return this.invocation;
   }
 
@@ -54,7 +55,7 @@ export class Session {
     }
     const { reservedPrefix } = this.definition;
     if (reservedPrefix !== undefined && name?.startsWith(reservedPrefix)) throw new TypeError(`names that start with ${reservedPrefix} are reserved for the SDK: rename "${name}"`);
-    this.guard?.(kind);
+    this.guard?.();
   }
 
   /**
@@ -64,6 +65,11 @@ export class Session {
    */
   defer(action) {
     (this.#deferred ??= []).push(action);
+  }
+
+  /** Forgets the deferred functions, because the call's writes have been discarded. */
+  dropDeferred() {
+    this.#deferred = undefined;
   }
 
   /** Runs the deferred functions. */

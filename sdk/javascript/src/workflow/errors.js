@@ -1,0 +1,55 @@
+// The errors of steps, and their form in the journal.
+
+import { Failure } from "../failure.js";
+import { wellFormed } from "../well-formed.js";
+import { ERROR_CHARACTERS_MAX } from "./limits.js";
+
+/** A step has failed permanently. Only stored text goes into it, so it is the same in every replay. */
+export class StepError extends Error {
+  /**
+   * @param {string} step
+   * @param {string} reason
+   */
+  constructor(step, reason) {
+    super(`step "${step}" failed: ${reason}`);
+    this.name = "StepError";
+    this.step = step;
+    this.reason = reason;
+  }
+}
+
+/**
+ * Returns the text that the journal stores for a thrown value, or for the reason of a cancellation.
+ *
+ * @param {unknown} error
+ */
+export function errorText(error) {
+  let text;
+  try {
+    text = error instanceof Error || typeof error !== "object" ? String(error) : JSON.stringify(error);
+  } catch {
+    text = "an object that cannot be serialized";
+  }
+  // The cut can split a surrogate pair, which other JSON parsers would reject.
+  return wellFormed(text.slice(0, ERROR_CHARACTERS_MAX));
+}
+
+/**
+ * Returns whether a retry would fail again. A query that failed or timed out is the only `Failure` that may not.
+ *
+ * @param {unknown} error
+ */
+export function isPermanent(error) {
+  return error instanceof Failure && !(error.name === "AskError" && Object(error).code === "failed");
+}
+
+/**
+ * Returns whether the node had no free connection for a request. API clients wrap that error in their own.
+ *
+ * @param {unknown} error
+ */
+export function isConnectionLimit(error) {
+  const chain = new Set([error]);
+  for (const link of chain) if (link instanceof Error) chain.add(link.cause);
+  return [...chain].some((link) => Object(link).code === "connection-limit-reached");
+}

@@ -1,0 +1,157 @@
+// The rows and the timer of a run. `docs/design/workflows.md` defines their format, which the CLI also reads.
+
+import { publish } from "../feed.js";
+import { state } from "../state.js";
+import * as timers from "../timers.js";
+import { encode } from "../utf8.js";
+
+/** @typedef {import("./types.js").StepStatus} StepRecord */
+/** @typedef {Pick<import("./types.js").RunStatus, "id" | "status" | "startedAt" | "updatedAt" | "error"> & { stepIndex?: number }} RunRecord */
+
+/** The name of the timer, and the prefix of all rows. */
+export const PREFIX = "$workflow";
+export const TURN_METHOD = "$turn";
+
+const RUN = `${PREFIX}/run`;
+const INPUT = `${PREFIX}/input`;
+const RESULT = `${PREFIX}/result`;
+const STEPS = `${PREFIX}/step/`;
+const OUTPUTS = `${PREFIX}/output/`;
+const SIGNALS = `${PREFIX}/signal/`;
+const INDEX_DIGITS = 4;
+const SIGNAL_DIGITS = 6;
+
+/** @type {(number: number, digits?: number) => string} */
+const padded = (number, digits = INDEX_DIGITS) => String(number).padStart(digits, "0");
+
+/** @param {{ status: string }} record A run or a step. */
+export const isFinished = ({ status }) => status === "completed" || status === "failed" || status === "cancelled";
+
+/** @returns {RunRecord | undefined} */
+export const readRun = () => state.getJson(RUN);
+
+/** @returns {unknown[]} */
+export const readInput = () => state.getJson(INPUT);
+
+/** @param {Uint8Array} json */
+export const writeInput = (json) => state.set(INPUT, json);
+
+/** @param {Uint8Array} json */
+export const writeResult = (json) => state.set(RESULT, json);
+
+/** @type {(index: number) => unknown} */
+export const readOutput = (index) => state.getJson(OUTPUTS + padded(index));
+
+/** @type {(index: number, json: Uint8Array) => void} */
+export const writeOutput = (index, json) => state.set(OUTPUTS + padded(index), json);
+
+/** @type {(index: number) => StepRecord} */
+const readStep = (index) => ({ index, ...state.getJson(STEPS + padded(index)) });
+
+/** @returns {StepRecord[]} The steps, whose indexes have no gaps. */
+export const readSteps = () => Array.from(state.scan({ prefix: STEPS }), (row, index) => ({ index, ...row.json() }));
+
+/** @param {StepRecord} step */
+export function writeStep({ index, ...row }) {
+  state.setJson(STEPS + padded(index), row);
+}
+
+/**
+ * Updates a step to a final status, and stores it.
+ *
+ * @param {StepRecord} step
+ * @param {"completed" | "failed" | "cancelled"} status
+ */
+export function finishStep(step, status) {
+  delete step.wakeAt;
+  if (status === "completed") delete step.error;
+  writeStep(Object.assign(step, { status, finishedAt: Date.now() }));
+}
+
+/**
+ * Returns the status of a run without its list of steps.
+ *
+ * @param {RunRecord} run
+ */
+function summaryOf({ stepIndex, ...run }) {
+  return {
+    ...run,
+    ...(stepIndex !== undefined && { step: readStep(stepIndex) }),
+    ...(run.status === "completed" && { result: state.getJson(RESULT) }),
+  };
+}
+
+/** @param {RunRecord} run */
+export function statusOf(run) {
+  const isDeadLetter = timers.all().some(({ name, dueAt }) => name === PREFIX && dueAt === undefined);
+  return { ...summaryOf(run), steps: readSteps(), ...(isDeadLetter && { deadLetter: true }) };
+}
+
+/**
+ * Stores a run, and publishes its status.
+ *
+ * @param {RunRecord} run
+ */
+export function writeRun(run) {
+  run.updatedAt = Date.now();
+  state.setJson(RUN, run);
+  publish("status", JSON.stringify(summaryOf(run)));
+}
+
+/** @param {number | undefined} time The time of the next turn, or undefined if only a signal can cause one. */
+export function scheduleTurn(time) {
+  if (time === undefined) timers.cancel(PREFIX);
+  else timers.set(PREFIX, { at: time }, TURN_METHOD);
+}
+
+/**
+ * Ends a run, and removes everything that could resume it.
+ *
+ * @param {RunRecord} run
+ * @param {{ status: "completed" | "failed" | "cancelled", error?: string }} end
+ * @param {number | undefined} retention Milliseconds until the object is erased.
+ */
+export function finishRun(run, end, retention) {
+  for (const step of readSteps()) if (!isFinished(step)) finishStep(step, "cancelled");
+  for (const { key } of [...state.scan({ prefix: SIGNALS })]) state.delete(key);
+  delete run.stepIndex;
+  writeRun(Object.assign(run, end));
+  scheduleTurn(retention === undefined ? undefined : Date.now() + retention);
+}
+
+/**
+ * Returns the pending signals of one name, oldest first.
+ *
+ * @param {string} name
+ */
+function* signalsNamed(name) {
+  const prefix = encode(`${SIGNALS}${name}/`);
+  for (const row of state.scan({ prefix })) {
+    // The prefix also matches longer names, such as "order/paid" for "order".
+    if (row.key.length === prefix.length + SIGNAL_DIGITS) yield row;
+  }
+}
+
+export const countSignals = () => [...state.scan({ prefix: SIGNALS })].length;
+
+/**
+ * @param {string} name
+ * @param {Uint8Array} json
+ */
+export function appendSignal(name, json) {
+  const last = [...signalsNamed(name)].at(-1);
+  const number = last === undefined ? 0 : Number(last.keyText().slice(-SIGNAL_DIGITS)) + 1;
+  state.set(`${SIGNALS}${name}/${padded(number, SIGNAL_DIGITS)}`, json);
+}
+
+/**
+ * Removes the oldest signal of a name, and returns its JSON.
+ *
+ * @param {string} name
+ * @returns {Uint8Array | undefined}
+ */
+export function takeSignal(name) {
+  const [oldest] = signalsNamed(name);
+  if (oldest !== undefined) state.delete(oldest.key);
+  return oldest?.value;
+}

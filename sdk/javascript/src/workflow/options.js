@@ -1,0 +1,76 @@
+// Checks the arguments of steps, and applies the defaults.
+
+import { millisecondsOf } from "../class/duration.js";
+import { Invalid } from "../failure.js";
+import { wellFormed } from "../well-formed.js";
+import { BACKOFF_MS_DEFAULT, MAX_BACKOFF_MS_DEFAULT, NAME_CHARACTERS_MAX, RETRIES_DEFAULT, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX } from "./limits.js";
+
+/** @typedef {{ retries: number, backoff: number, maxBackoff: number, timeout: number }} RetryPolicy */
+
+/** @type {RetryPolicy} */
+const DEFAULT_POLICY = { retries: RETRIES_DEFAULT, backoff: BACKOFF_MS_DEFAULT, maxBackoff: MAX_BACKOFF_MS_DEFAULT, timeout: TIMEOUT_MS_DEFAULT };
+
+/**
+ * @param {unknown} name
+ * @param {"step" | "signal"} noun
+ */
+export function checkedName(name, noun) {
+  if (typeof name !== "string") throw new Invalid(`the first argument must be the ${noun}'s name, got ${typeof name}`);
+  if (name === "" || name.length > NAME_CHARACTERS_MAX) throw new Invalid(`the name of a ${noun} must have 1 to ${NAME_CHARACTERS_MAX} characters, got ${name.length}`);
+  // A name that was cut from other text can end in half of a surrogate pair.
+  return wellFormed(name);
+}
+
+/**
+ * @param {unknown} options
+ * @param {string[]} known
+ * @param {string} label
+ * @returns {Record<string, unknown>}
+ */
+function checkedOptions(options, known, label) {
+  if (typeof options !== "object" || options === null || options instanceof Date) throw new TypeError(`the options of ${label} must be an object, such as { timeout: "30s" }`);
+  const unknown = Object.keys(options).find((name) => !known.includes(name));
+  if (unknown !== undefined) throw new TypeError(`${label} has no option "${unknown}". It accepts ${known.join(", ")}`);
+  return Object(options);
+}
+
+/**
+ * @param {unknown} options The options of `step.do`.
+ * @param {string} label
+ * @returns {RetryPolicy}
+ */
+export function policyOf(options, label) {
+  if (options === undefined) return DEFAULT_POLICY;
+  const given = checkedOptions(options, Object.keys(DEFAULT_POLICY), label);
+  const { retries = RETRIES_DEFAULT } = given;
+  if (typeof retries !== "number" || retries < 0 || Math.floor(retries) !== retries) throw new RangeError(`the retries of ${label} must be a whole number or Infinity, got ${retries}`);
+  const duration = (/** @type {keyof RetryPolicy} */ name) => millisecondsOf(given[name] ?? DEFAULT_POLICY[name], `the ${name} of ${label}`);
+  const timeout = duration("timeout");
+  if (timeout === 0 || timeout > TIMEOUT_MS_MAX) {
+    throw new RangeError(`the timeout of ${label} must be between 1 ms and ${TIMEOUT_MS_MAX / 60_000} minutes. To wait longer, use step.sleep or step.waitFor`);
+  }
+  const backoff = duration("backoff");
+  return { retries, backoff, maxBackoff: given.maxBackoff === undefined ? Math.max(backoff, MAX_BACKOFF_MS_DEFAULT) : duration("maxBackoff"), timeout };
+}
+
+/**
+ * Returns the time at which a wait that starts now would end. A negative delay is valid, because every replay computes
+ * an expression such as `deadline - Date.now()` again.
+ *
+ * @param {unknown} delay A duration or a date.
+ * @param {string} subject
+ */
+export function wakeTime(delay, subject) {
+  const now = Date.now();
+  const duration = delay instanceof Date ? delay.getTime() - now : delay;
+  return Math.min(now + millisecondsOf(typeof duration === "number" ? Math.max(duration, 0) : duration, subject), Number.MAX_SAFE_INTEGER);
+}
+
+/**
+ * @param {unknown} options The options of `step.waitFor`.
+ * @param {string} label
+ */
+export function timeoutTime(options, label) {
+  const { timeout = Infinity } = checkedOptions(options ?? {}, ["timeout"], label);
+  return timeout === Infinity ? undefined : wakeTime(timeout, `the timeout of ${label}`);
+}

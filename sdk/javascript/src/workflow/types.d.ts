@@ -1,0 +1,114 @@
+// The public types of `@shardloom/guest/workflow`.
+
+import { Durable, type Duration, type StandardSchema } from "../class/types.js";
+
+export interface StepOptions {
+  /** The number of attempts after the first. The default is 5, and `Infinity` is allowed. */
+  retries?: number;
+  /** The delay before the first retry, which doubles for each further one. The default is 1 second. */
+  backoff?: Duration;
+  /** The longest delay between attempts. The default is 5 minutes, or `backoff` if that is longer. */
+  maxBackoff?: Duration;
+  /** The time after which an attempt fails. The default is 10 minutes, and the maximum is 14 minutes. */
+  timeout?: Duration;
+}
+
+/** The first parameter of `run`. `Signals` maps the names of signals to their values. Await each step before the next. */
+export interface Step<Signals extends object = Record<string, unknown>> {
+  /**
+   * Runs `body` until it succeeds, and stores its result, which must be JSON. The result and the body's writes commit
+   * exactly once. Throws a `StepError` if the body throws a `Failure` or has no retries left.
+   */
+  do<Result>(name: string, body: () => Result): Promise<Awaited<Result>>;
+  do<Result>(name: string, options: StepOptions, body: () => Result): Promise<Awaited<Result>>;
+  /** Pauses the run for a duration, or until a date. */
+  sleep(name: string, duration: Duration | Date): Promise<void>;
+  /** Returns the value of the oldest signal with this name, and waits for one if there is none. */
+  waitFor<Name extends keyof Signals & string>(name: Name, options?: { timeout?: never }): Promise<Signals[Name]>;
+  /** Returns undefined if no signal arrives within the timeout. */
+  waitFor<Name extends keyof Signals & string>(name: Name, options: { timeout?: Duration | Date | undefined }): Promise<Signals[Name] | undefined>;
+  /** An idempotency key for the running step's requests. It is the same in all attempts, and unique to the step. */
+  readonly key: string;
+  /** The number of the running attempt, from 1. An attempt that a failover aborts is repeated with the same number. */
+  readonly attempt: number;
+}
+
+/** A step in the journal. Times are Unix milliseconds. */
+export interface StepStatus {
+  index: number;
+  name: string;
+  /** The number of earlier steps with the same name. */
+  count: number;
+  kind: "do" | "sleep" | "wait";
+  status: "running" | "retrying" | "sleeping" | "waiting" | "completed" | "failed" | "cancelled";
+  attempts: number;
+  startedAt: number;
+  finishedAt?: number;
+  /** The time of the next attempt, the end of a sleep, or the timeout of a wait. */
+  wakeAt?: number;
+  /** The error of the last attempt. */
+  error?: string;
+  timedOut?: boolean;
+  /** The number of attempts that were not counted, because the node had no free connection. */
+  deferrals?: number;
+}
+
+/** The data of the event `status`. Times are Unix milliseconds. */
+export interface RunSummary<Result = unknown> {
+  id: string;
+  status: "running" | "sleeping" | "waiting" | "completed" | "failed" | "cancelled";
+  startedAt: number;
+  updatedAt: number;
+  /** The current step of an unfinished run. */
+  step?: StepStatus;
+  result?: Result;
+  /** The error of a failed run, or the reason for a cancellation. */
+  error?: string;
+}
+
+export interface RunStatus<Result = unknown> extends RunSummary<Result> {
+  steps: StepStatus[];
+  /** True if the run is stalled because its timer is a dead letter. */
+  deadLetter?: boolean;
+}
+
+/** A step has failed permanently. Catch it in `run` to compensate for earlier steps. */
+export class StepError extends Error {
+  private constructor();
+  /** The step's name. */
+  readonly step: string;
+  /** The error of the last attempt, as text. */
+  readonly reason: string;
+}
+
+type InputOf<Run> = Run extends (step: never, ...input: infer Input) => unknown ? Input : never;
+type ResultOf<Run> = Run extends (...args: never) => infer Result ? Awaited<Result> : never;
+type SignalsOf<Run> = Run extends (step: infer First, ...input: never) => unknown ? (First extends Step<infer Signals> ? Signals : object) : never;
+/** The value can be omitted if its default, `true`, has the right type. */
+type SignalArguments<Signals> = {
+  [Name in keyof Signals & string]: true extends Signals[Name] ? [name: Name, value?: Signals[Name]] : [name: Name, value: Signals[Name]];
+}[keyof Signals & string];
+
+/** The base class of workflows. Each key has one run. `Events` maps the names of the class's own events to their data. */
+export abstract class Workflow<Events extends object = object> extends Durable<Events & { status: RunSummary }, "run"> {
+  /** Validates the arguments of `start`, with one schema for each. */
+  static input?: readonly StandardSchema[];
+  /** Validates signals, with one schema for each name. Other names are then rejected. */
+  static signals?: Readonly<Record<string, StandardSchema>>;
+  /** The time after which a finished run's object is erased. By default, it is kept. */
+  static retention?: Duration;
+
+  /** The workflow's code. It is replayed in every turn, so do all reads, writes and requests inside `step.do`. */
+  abstract run(step: never, ...input: never[]): unknown;
+
+  /** Starts the run. Does nothing if it has started with equal input, and fails with a conflict for other input. */
+  start(...input: InputOf<this["run"]>): RunStatus<ResultOf<this["run"]>>;
+  /** Stores a signal until `step.waitFor` takes it. The default value is `true`. Returns false if the run has finished. */
+  signal(...signal: SignalArguments<SignalsOf<this["run"]>>): boolean;
+  /** Ends the run, and interrupts its running step. Returns false if the run has already finished. */
+  cancel(reason?: string): boolean;
+  /** Returns null before `start`. Subscribers get the event `status` after each change, and the class's own events. */
+  status(): RunStatus<ResultOf<this["run"]>> | null;
+}
+
+export {};
