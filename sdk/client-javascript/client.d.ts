@@ -1,3 +1,14 @@
+import type { ObjectOptions, RemoteObject, UntypedClass } from "./object.js";
+
+export type {
+  Jsonified,
+  MethodOptions,
+  ObjectOptions,
+  RemoteObject,
+  Subscription,
+  SubscriptionUpdate,
+} from "./object.js";
+
 /** What became of a call: it did not run; it ran and nothing of it remains; nobody knows. */
 export type Executed = "no" | "rolled-back" | "unknown";
 
@@ -57,6 +68,8 @@ export interface CallOptions {
   /** Milliseconds that the call may take, all tries together; 10,000 unless set. */
   timeout?: number;
   headers?: Record<string, string>;
+  /** Stops waiting, and rejects with the signal's reason. A call that has started may still commit. */
+  signal?: AbortSignal | undefined;
 }
 
 export type AskOptions = Omit<CallOptions, "idempotencyKey">;
@@ -165,6 +178,8 @@ export class Socket implements AsyncIterableIterator<SocketUpdate> {
 /** Calls through several nodes: it stays with one while that answers. */
 export class Client {
   constructor(servers: string | readonly string[], options?: ClientOptions);
+  /** Returns a proxy for one object of a class. It sends nothing until a method is called. */
+  object<Class = UntypedClass>(workload: string, key: string, options?: ObjectOptions): RemoteObject<Class>;
   /** Makes one call. Rejects with a CallError where there is no reply by the deadline. */
   call(
     workload: string,

@@ -10,6 +10,9 @@
 
 import { forQuery, fromNetworkError, fromResponse, retryAfter, toError } from "./errors.js";
 import { Feed } from "./feed.js";
+import { watchNode } from "./liveness.js";
+import { objectProxy } from "./object.js";
+import { sleep } from "./reconnect.js";
 import { Socket } from "./socket.js";
 import { TokenSource, TokenTimeout, tokenFailure, withToken } from "./token.js";
 import { callTarget, componentTarget, nodeOrigin } from "./urls.js";
@@ -37,6 +40,10 @@ const BACKOFF_MS = 50;
 const BACKOFF_MS_MAX = 1000;
 /** With less than this left there is no other try: it could hardly end, and would leave doubt. */
 const TRY_MS_MIN = 50;
+/** The deadline of a call that uses the workload's timeout, which is at most 15 minutes. */
+const WORKLOAD_TIMEOUT_MS_MAX = 15 * 60_000 + TIMEOUT_MS;
+/** The longest delay that timers support. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
 const DECODER = new TextDecoder("utf-8", { fatal: true });
 
 /** What the workload answered, and who it was. */
@@ -84,15 +91,24 @@ export class Client {
     this.#WebSocket = WebSocket;
   }
 
-  async call(workload, key, method = "", body = "", { idempotencyKey, timeout = TIMEOUT_MS, headers = {} } = {}) {
+  object(workload, key, options = {}) {
+    const call = (method, body, callOptions) => this.#call(workload, key, method, body, callOptions);
+    return objectProxy({ client: this, workload, key, call }, options);
+  }
+
+  async call(workload, key, method = "", body = "", { timeout = TIMEOUT_MS, ...options } = {}) {
+    return this.#call(workload, key, method, body, { ...options, timeout });
+  }
+
+  #call(workload, key, method, body, { idempotencyKey, timeout, headers = {}, signal }) {
     const sent = new Headers(headers);
     if (idempotencyKey !== undefined) sent.set("idempotency-key", idempotencyKey);
-    const request = { method: "POST", body, headers: sent };
+    const request = { method: "POST", body, headers: sent, signal };
     return this.#send(callTarget(workload, key, method), request, timeout, idempotencyKey);
   }
 
-  async ask(workload, key, method = "", { timeout = TIMEOUT_MS, headers = {} } = {}) {
-    const request = { method: "GET", headers: new Headers(headers), cache: "no-store" };
+  async ask(workload, key, method = "", { timeout = TIMEOUT_MS, headers = {}, signal } = {}) {
+    const request = { method: "GET", headers: new Headers(headers), cache: "no-store", signal };
     return this.#send(callTarget(workload, key, method), request, timeout);
   }
 
@@ -117,23 +133,36 @@ export class Client {
     return { urls: nodes.map((node) => node + target), token: this.#token };
   }
 
+  /** Without a timeout, the node applies the workload's timeout to each attempt. */
   async #send(target, request, timeout, idempotencyKey) {
-    const deadline = performance.now() + timeout;
+    const { signal } = request;
+    const hasTimeout = timeout !== undefined;
+    const deadline = performance.now() + Math.min(timeout ?? WORKLOAD_TIMEOUT_MS_MAX, TIMER_MS_MAX);
+    let retryDeadline = hasTimeout ? deadline : performance.now() + TIMEOUT_MS;
     let doubt = false;
     let refusals = 0;
     const tokens = new TokenSource(this.#token, request.headers);
     let token;
     let needsToken = true;
     for (let tries = 1; ; tries++) {
+      signal?.throwIfAborted();
       try {
-        if (needsToken) token = await tokens.get(deadline - performance.now());
+        if (needsToken) token = await tokens.get(retryDeadline - performance.now(), signal);
       } catch (error) {
+        signal?.throwIfAborted();
         throw doubt || error instanceof TokenTimeout ? toError(tokenFailure(error), doubt, tries) : error;
       }
       const at = this.#current;
       const authorized = { ...request, headers: withToken(request.headers, token) };
-      const { reply, error: met, waitMin } = await exchange(this.#nodes[at] + target, authorized, deadline);
+      // Abandoning a hung node helps only if the call can be repeated on a node that has not been tried.
+      const watch = idempotencyKey !== undefined && tries < this.#nodes.length ? watchNode(this.#nodes[at]) : undefined;
+      const attempt = exchange(this.#nodes[at] + target, authorized, { deadline, hasTimeout, hung: watch?.signal });
+      const { reply, error: met, waitMin } = await attempt.finally(watch?.stop);
       if (reply) return new Reply(reply.body, reply.headers, tries);
+      signal?.throwIfAborted();
+      // A long call can lose its connection or its owner at any time, and then needs time for its retries.
+      const wasCutOff = met.executed === "unknown" && met.code !== "deadline-exceeded";
+      if (!hasTimeout && wasCutOff) retryDeadline = Math.min(performance.now() + TIMEOUT_MS, deadline);
       const error = request.method === "GET" ? forQuery(met) : met;
       doubt ||= error.executed === "unknown";
       // A node replays a stored reply only for the same credentials, so keep the token of an attempt in doubt.
@@ -141,34 +170,43 @@ export class Client {
       const isSafe = error.executed !== "unknown" || idempotencyKey !== undefined;
       const mayHelp = error.status === 401 ? tokens.rejected() : error.executed === "unknown";
       const again = error.retryable || (isSafe && mayHelp);
-      if (!again) throw toError(error, doubt, tries);
+      if (!again || (!hasTimeout && error.code === "deadline-exceeded")) throw toError(error, doubt, tries);
       this.#current = (at + 1) % this.#nodes.length;
       refusals = error.code === "unreachable" ? refusals + 1 : 0;
-      const left = deadline - performance.now();
+      const left = retryDeadline - performance.now();
       let wait = Math.random() * Math.min(BACKOFF_MS * 2 ** tries, BACKOFF_MS_MAX, Math.max(left, 0));
       // What the node asks for is heeded if there is time for it.
       if (waitMin < left) wait = Math.max(wait, waitMin);
       // Another node may take the call at once; only after a whole round there is something to wait for.
       if (refusals > 0 && refusals < this.#nodes.length) wait = 0;
       if (tries === this.#triesMax || wait >= left - TRY_MS_MIN) throw toError(error, doubt, tries);
-      await new Promise((done) => setTimeout(done, wait));
+      await sleep(wait, signal ?? new AbortController().signal);
     }
   }
 }
 
 /** Tries once: a reply, or an error and the milliseconds that the node wants to be left alone. */
-async function exchange(url, request, deadline) {
+async function exchange(url, request, { deadline, hasTimeout, hung }) {
   const left = Math.max(1, Math.floor(deadline - performance.now()));
-  request.headers.set("shardloom-timeout-ms", String(Math.max(1, Math.floor(left * NODE_SHARE))));
+  if (hasTimeout) request.headers.set("shardloom-timeout-ms", String(Math.max(1, Math.floor(left * NODE_SHARE))));
   const { origin } = new URL(url);
   let response;
   let content;
+  // `AbortSignal.any` would leak with a long-lived signal, and lets Node.js collect a timeout signal before it fires.
+  const stop = new AbortController();
+  const abort = ({ target }) => stop.abort(target.reason);
+  const timer = setTimeout(() => stop.abort(new DOMException("The operation was aborted due to timeout", "TimeoutError")), left);
+  const signals = [request.signal, hung].filter(Boolean);
+  for (const signal of signals) signal.addEventListener("abort", abort);
   try {
-    const signal = AbortSignal.timeout(left);
-    response = await fetch(url, { ...request, signal, redirect: "manual" });
+    request.signal?.throwIfAborted();
+    response = await fetch(url, { ...request, signal: stop.signal, redirect: "manual" });
     content = new Uint8Array(await response.arrayBuffer());
   } catch (error) {
     return { error: fromNetworkError(origin, error, response !== undefined), waitMin: 0 };
+  } finally {
+    clearTimeout(timer);
+    for (const signal of signals) signal.removeEventListener("abort", abort);
   }
   if (response.status === 200) return { reply: { body: content, headers: response.headers } };
   return { error: fromResponse(origin, response, content), waitMin: retryAfter(response.headers) };

@@ -99,7 +99,11 @@ export function fromNetworkError(origin, error, wasConnected) {
   const outer = /** @type {SystemError} */ (error);
   const inner = /** @type {SystemError | undefined} */ (outer.cause) ?? outer;
   const code = inner.code ?? inner.errors?.[0]?.code ?? "";
-  const detail = `${origin}: ${inner.message || outer.message || code}`;
+  // A browser reports a request that CORS blocked like any other network error.
+  const page = globalThis.location?.origin ?? origin;
+  const mayBeCors = !wasConnected && page !== origin && error instanceof TypeError;
+  const advice = mayBeCors ? `; check that the node is running, and was started with \`--origin ${page}\`` : "";
+  const detail = `${origin}: ${inner.message || outer.message || code}${advice}`;
   return !wasConnected && UNREACHABLE.has(code)
     ? { code: "unreachable", detail, executed: "no", retryable: true }
     : { code: "no-answer", detail, executed: "unknown", retryable: false };

@@ -109,7 +109,7 @@ export function rejection(origin, response, body) {
  * @param {AbortSignal} signal
  * @returns {Promise<void>}
  */
-function sleep(ms, signal) {
+export function sleep(ms, signal) {
   return new Promise((resolve) => {
     const wake = () => {
       clearTimeout(timer);

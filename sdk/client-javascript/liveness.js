@@ -1,0 +1,36 @@
+// Distinguishes a long call from a node that hangs, by probing the node while the call waits.
+
+/** Interval between probes, and the timeout of each. A hung node is detected within a call's default timeout. */
+const PROBE_MS = 5000;
+
+/**
+ * Probes a node until `stop` is called. `signal` is aborted if the node does not respond.
+ * @param {string} origin
+ */
+export function watchNode(origin) {
+  const hung = new AbortController();
+  const stopped = new AbortController();
+  let timer = setTimeout(probe, PROBE_MS);
+
+  async function probe() {
+    const timeout = AbortSignal.timeout(PROBE_MS);
+    try {
+      // Any response will do, so the page does not need permission to read it.
+      const signal = AbortSignal.any([timeout, stopped.signal]);
+      const response = await fetch(`${origin}/healthz`, { mode: "no-cors", cache: "no-store", signal });
+      await response.body?.cancel();
+    } catch {
+      // A node that is shutting down refuses new connections, but still finishes its calls.
+      if (timeout.aborted) return hung.abort(new Error("the node stopped responding"));
+    }
+    if (!stopped.signal.aborted) timer = setTimeout(probe, PROBE_MS);
+  }
+
+  return {
+    signal: hung.signal,
+    stop() {
+      clearTimeout(timer);
+      stopped.abort();
+    },
+  };
+}

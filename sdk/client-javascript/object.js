@@ -1,0 +1,106 @@
+// The proxy behind `client.object`, which turns method calls into requests. `object.d.ts` has its types.
+
+import { encodeArguments } from "./arguments.js";
+import { toError } from "./errors.js";
+import { Subscription } from "./subscription.js";
+
+/** Size of a generated idempotency key. With 32 hex digits, a retry gets the stored reply even with a new token. */
+const IDEMPOTENCY_KEY_BYTES = 16;
+/** Properties that `await`, `JSON.stringify` and UI frameworks probe for. A method would make them send requests. */
+const NOT_A_METHOD = /^(then$|toJSON$|\$|__)/;
+
+/** @import { Client, ConnectOptions, Reply } from "./client.js" */
+/** @import { MethodOptions, ObjectOptions } from "./object.js" */
+
+/**
+ * One object, and the client's functions that reach it.
+ * @typedef {object} Target
+ * @property {Client} client
+ * @property {string} workload
+ * @property {string} key
+ * @property {(method: string, body: string, options: MethodOptions) => Promise<Reply>} call
+ */
+
+/**
+ * @param {Target} target
+ * @param {ObjectOptions} options
+ */
+export function objectProxy(target, options) {
+  const { client, workload, key } = target;
+  if (typeof workload !== "string" || !["string", "number"].includes(typeof key)) {
+    throw new TypeError('an object needs a workload and a key, as in client.object("chat", "lobby")');
+  }
+  if ("idempotencyKey" in options) {
+    throw new TypeError("an idempotency key identifies one call: use object.METHOD.with({ idempotencyKey })(...)");
+  }
+  const { headers, signal } = options;
+  const members = Object.freeze({
+    [Symbol.toStringTag]: `${workload}/${key}`,
+    /** @param {ConnectOptions} [own] */
+    $connect: (own = {}) => client.connect(workload, key, "", merge({ headers, signal }, own)),
+  });
+  /** @type {Map<string, unknown>} */
+  const methods = new Map();
+  return new Proxy(members, {
+    get(_, name) {
+      if (typeof name === "symbol" || name in members || NOT_A_METHOD.test(name)) return Reflect.get(members, name);
+      if (!methods.has(name)) methods.set(name, remoteMethod(target, name, options));
+      return methods.get(name);
+    },
+  });
+}
+
+/**
+ * @param {Target} target
+ * @param {string} name
+ * @param {MethodOptions} options
+ * @returns {(...values: unknown[]) => Promise<unknown>}
+ */
+function remoteMethod(target, name, options) {
+  const { timeout } = options;
+  if (timeout !== undefined && !(typeof timeout === "number" && timeout > 0)) {
+    throw new TypeError(`timeout must be a positive number of milliseconds, not ${JSON.stringify(timeout)}`);
+  }
+  /** @param {unknown[]} values */
+  async function call(...values) {
+    const idempotencyKey = options.idempotencyKey ?? randomKey();
+    const reply = await target.call(name, encodeArguments(name, values), { ...options, idempotencyKey });
+    try {
+      return reply.body.length === 0 ? undefined : reply.json();
+    } catch (cause) {
+      const detail = `the result of ${name} is not JSON: use client.call for a handler that is not a class`;
+      throw toError({ code: "bad-answer", detail, executed: "unknown", retryable: false, cause }, true, reply.tries);
+    }
+  }
+  return Object.assign(call, {
+    /** @param {MethodOptions} own */
+    with: (own) => remoteMethod(target, name, merge(options, own)),
+    /** @param {unknown[]} values */
+    subscribe(...values) {
+      const args = encodeArguments(name, values);
+      const params = args === "[]" ? undefined : { args };
+      return new Subscription(target.client.follow(target.workload, target.key, name, { ...options, params }));
+    },
+  });
+}
+
+/**
+ * Lays options over others. Headers are combined, and either signal aborts.
+ * @template {ObjectOptions} Options
+ * @param {ObjectOptions} outer
+ * @param {Options} inner
+ * @returns {Options}
+ */
+function merge(outer, inner) {
+  const headers = new Headers(outer.headers);
+  new Headers(inner.headers).forEach((value, name) => headers.set(name, value));
+  const signal = outer.signal && inner.signal ? AbortSignal.any([outer.signal, inner.signal]) : (inner.signal ?? outer.signal);
+  const given = Object.entries(inner).filter(([, value]) => value !== undefined);
+  return { ...inner, ...outer, ...Object.fromEntries(given), headers: Object.fromEntries(headers), signal };
+}
+
+/** Avoids `crypto.randomUUID`, which a page that is served over plain HTTP does not have. */
+function randomKey() {
+  const bytes = crypto.getRandomValues(new Uint8Array(IDEMPOTENCY_KEY_BYTES));
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
