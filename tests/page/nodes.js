@@ -116,6 +116,11 @@ export class Nodes {
     });
   }
 
+  /** Returns a node's process ID. */
+  pid(/** @type {number} */ index) {
+    return this.#processes[index]?.pid;
+  }
+
   /** Kills one, as a power cut would. */
   async kill(/** @type {number} */ index) {
     const process = this.#processes[index];

@@ -12,6 +12,8 @@ const STALL_MS = 2000;
 export class Clock {
   /** Milliseconds since the start of the call. */
   elapsed = 0;
+  /** The longest time that the call may wait, in milliseconds. */
+  limit = ELAPSED_MAX;
   /** @type {Set<{ due: number, complete(): void }>} */
   #waits = new Set();
   /** @type {(error: Error) => void} */
@@ -50,7 +52,10 @@ export class Clock {
   #advance() {
     const [next] = [...this.#waits].sort((one, other) => one.due - other.due);
     if (next === undefined) return;
-    if (next.due > ELAPSED_MAX) return this.#expire(new Error(`the call is still waiting after ${ELAPSED_MAX / 60_000} minutes`));
+    if (next.due > this.limit) {
+      const advice = this.limit < ELAPSED_MAX ? ': raise the limit with static settings = { timeout: "15m" }, or use a timer' : "";
+      return this.#expire(new Error(`the call is still waiting after ${this.limit === 60_000 ? "a minute" : `${this.limit / 60_000} minutes`}${advice}`));
+    }
     this.#waits.delete(next);
     this.elapsed = next.due;
     next.complete();

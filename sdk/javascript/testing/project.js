@@ -1,4 +1,4 @@
-// Reads the one project setting that the SDK applies itself, instead of the test host.
+// Reads the project settings that the SDK applies itself, instead of the test host.
 
 /// <reference types="node" />
 
@@ -6,14 +6,32 @@ import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 
 /**
- * Returns whether the nearest `shardloom.toml` at or above a directory sets `stream = true`.
+ * Returns the text of the nearest `shardloom.toml` at or above a directory, or an empty string.
  *
  * @param {string} start
- * @returns {boolean}
+ * @returns {string}
  */
-export function projectStreams(start) {
+function projectText(start) {
   const directory = resolve(start);
   const file = join(directory, "shardloom.toml");
-  if (existsSync(file)) return /^\s*(deploy\.)?stream\s*=\s*true\b/m.test(readFileSync(file, "utf8"));
-  return dirname(directory) !== directory && projectStreams(dirname(directory));
+  if (existsSync(file)) return readFileSync(file, "utf8");
+  return dirname(directory) === directory ? "" : projectText(dirname(directory));
+}
+
+/**
+ * Returns whether the project sets `stream = true`.
+ *
+ * @param {string} start
+ */
+export function projectStreams(start) {
+  return /^\s*(deploy\.)?stream\s*=\s*true\b/m.test(projectText(start));
+}
+
+/**
+ * Returns the project's `timeout`, if it has one.
+ *
+ * @param {string} start
+ */
+export function projectTimeout(start) {
+  return /^\s*(?:deploy\.)?timeout\s*=\s*["']([^"']+)/m.exec(projectText(start))?.[1];
 }

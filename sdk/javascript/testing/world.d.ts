@@ -1,7 +1,10 @@
 import type { Bytes, Handler as HttpHandler } from "../src/http.js";
-import type { AsyncHandler, Handler } from "../src/index.js";
+import type { AnyDurable, AsyncHandler, Duration, Handler } from "../src/index.js";
 import type { AskError } from "../src/questions.js";
 import type { Timer } from "../src/timers.js";
+import type { ClientOptions, TestObject } from "./object-types.js";
+
+export type { ClientOptions, ConnectOptions, TestEvent, TestObject, TestSocket } from "./object-types.js";
 
 type HeaderList = Record<string, string> | [string, string][];
 
@@ -93,6 +96,8 @@ export const world: {
   reset(): void;
   /** The values that the last call has seen, in order. */
   values(): { bucket: string | undefined; key: string; value: Uint8Array }[];
+  /** Returns a stub for one object of a class. Using another class afterwards is like deploying a new version. */
+  object<T extends AnyDurable>(Class: new () => T, key: string, options?: ClientOptions): TestObject<T>;
   /** Makes one call as the host does: all of its writes are kept, or none. A Refusal is thrown. */
   call(
     handler: Handler,
@@ -130,13 +135,13 @@ export const world: {
     },
   ): Promise<Response>;
   /**
-   * Lets time pass, in milliseconds, and makes the calls of the timers that become due meanwhile, in their order. Gives how they have ended.
+   * Lets time pass, in milliseconds or as in "10m", and makes the calls of the timers that become due meanwhile, in their order. Gives how they have ended.
    * Values whose time has come are gone.
    *
    * One that was refused, or has a status of 4xx, is set aside as on a node, unless it runs again and again; one of 5xx is tried again
    * after a pause.
    */
-  advance(milliseconds: number): Promise<(Reply | Refusal | Response)[]>;
+  advance(duration: Duration): Promise<(Reply | Refusal | Response)[]>;
   /** The messages that were sent and not yet carried out, in order, with those for other workloads. */
   messages(): Message[];
   /**

@@ -6,16 +6,20 @@ import { setImmediate as nextTask } from "node:timers/promises";
 
 import { bytesOf } from "../src/bytes.js";
 import { beginCall } from "../src/call.js";
+import { millisecondsOf } from "../src/class/duration.js";
+import { LOST_FIELD } from "../src/class/lost-fields.js";
 import { context } from "../src/context.js";
 import { headerPairs } from "../src/header-pairs.js";
 import { decode, encode } from "../src/utf8.js";
 import { wellFormed, wrapHandler, wrapResource } from "../src/well-formed.js";
 import { Bucket, CLOSED } from "./buckets.js";
+import { ClassHost } from "./class-host.js";
 import { Clock } from "./clock.js";
 import { current } from "./current.js";
 import { asGuest } from "./guest.js";
 import { Hosts } from "./hosts.js";
 import { Fields, Request, incoming, outgoing } from "./http.js";
+import { testObject } from "./object.js";
 import { Declined, ask, rows, text } from "./pipe.js";
 import { projectStreams } from "./project.js";
 import { Attempts, Workloads, answerOf, failureOf } from "./questions.js";
@@ -54,7 +58,20 @@ class World {
       },
     };
     this.expiring = { set: (bucket, key, value, after) => void this.write("set-for", bucket, key, value, BigInt(after)) };
-    this.erasing = { erase: () => void change("erase") };
+    const droppingInstance = (word) => () => {
+      change(word);
+      if (this.underWay) this.underWay.dropsInstance = true;
+    };
+    this.erasing = { erase: droppingInstance("erase") };
+    this.transaction = { discard: droppingInstance("discard") };
+    this.sockets = {
+      send: (id, { tag, val }) => void change("socket-send", id, tag, val),
+      broadcast: ({ tag, val }, except) => void change("socket-broadcast", tag, val, ...except),
+      close: (id, code, reason) => void change("socket-close", id, code, reason),
+      attach: (id, data) => void change("socket-attach", id, data),
+      attachment: (id) => ask("socket-attachment", id)[0] ?? null,
+      list: (after, limit) => rows(2, "sockets", after, limit).map(([id, attachment]) => ({ id: text(id), attachment })),
+    };
     this.asking = { ask: (workload, key, method, body) => this.answerTo(workload, key, method, body) };
     const publishing = (suffix) => ({
       publish: (topic, data) => void change(`publish${suffix}`, topic, data),
@@ -67,7 +84,12 @@ class World {
     this.tellingBytes = publishing("-binary");
     this.waiting = { waitFor: (nanoseconds) => this.underWay.clock.waitFor(nanoseconds) };
     this.info = { current: () => ({ ...this.place }) };
-    this.logging = { log: (level, context, message) => void this.logged.push({ level, context, message }) };
+    this.logging = {
+      log: (level, context, message) => {
+        this.logged.push({ level, context, message });
+        if (context === LOST_FIELD) process.emitWarning(message);
+      },
+    };
     this.keyvalue = {
       open: (name) => new Bucket(name, () => this.full, () => this.underWay?.isClosed),
       increment: (bucket, key, delta) => bucket.increment(key, delta),
@@ -103,6 +125,7 @@ class World {
     this.unreadable = undefined;
     this.logged = [];
     this.hosts = new Hosts();
+    this.classes = new ClassHost(this);
     this.workloads = new Workloads();
     /** What followers were told, and the test has not read. */
     this.heard = [];
@@ -127,6 +150,11 @@ class World {
       if (bucket !== undefined) found.set(bucket, (found.get(bucket) ?? new Map()).set(key, value));
     }
     return { rows: found };
+  }
+
+  /** Returns a stub for one object of a class. */
+  object(Class, key, options = {}) {
+    return testObject(this, Class, key, options);
   }
 
   /** Makes one call as the host does: all of its writes are kept, or none. */
@@ -163,11 +191,13 @@ class World {
   }
 
   /** Lets time pass, and makes the calls of the timers that become due meanwhile, in their order. */
-  advance(milliseconds) {
+  advance(duration) {
+    const milliseconds = typeof duration === "string" ? millisecondsOf(duration, "the argument of world.advance") : duration;
     return this.inTurn(async () => {
       const [until, ended] = [BigInt(this.now() + Math.round(milliseconds)), []];
       for (let call; (call = this.beginStored("next-timer", until)); ) {
         ended.push(await this.callers.get(`${call.key}\0${call.from}`)(call));
+        await this.classes.settle();
       }
       return ended;
     });
@@ -184,6 +214,7 @@ class World {
           throw new Error(`messages are still pending after ${CALLS_MAX} calls: ${call.method} for ${call.key} is next`);
         }
         ended.push(await this.callers.get(call.key)(call));
+        await this.classes.settle();
       }
       return ended;
     });
@@ -368,6 +399,7 @@ class World {
       const unanswered = asking ? undefined : this.workloads.takeUnanswered();
       ask("end", unanswered ? "raised" : how);
       if (unanswered) throw unanswered;
+      if (how === "done") underWay.onCommit?.();
     };
   }
 
@@ -385,6 +417,7 @@ class World {
     for (const [key, kind, topic, data] of rows(4, "told")) {
       const bytes = data ?? new Uint8Array();
       const payload = text(kind).startsWith("binary-") ? { data: Buffer.from(bytes).toString("base64"), bytes } : { data: text(bytes) };
+      if (text(kind) === "recheck" && text(topic) === "*") this.classes.rechecks.add(text(key));
       this.heard.push({ key: text(key), kind: text(kind), topic: text(topic), ...payload });
     }
     return this.heard;

@@ -1,11 +1,18 @@
-// Counts greetings: `shardloom call NAME ada --body Hello` returns the greeting and Ada's count.
+// A durable counter. Each key is a separate object with its own state, and each call is a transaction.
 
-import { Invalid, serve, state, text } from "@shardloom/guest";
+import { call, Durable, Invalid, query } from "@shardloom/guest";
 
-export const handler = serve((request) => {
-  const greeting = request.text();
-  if (greeting === "") throw new Invalid("the body must be a greeting");
-  const count = (state.getJson(request.key) ?? 0) + 1;
-  state.setJson(request.key, count);
-  return text(`${greeting}, ${request.key} (greeted ${count} times)\n`);
-});
+export default class Counter extends Durable {
+  /** @param {number} amount */
+  @call add(amount) {
+    if (!Number.isInteger(amount)) throw new Invalid("the amount must be an integer");
+    const count = this.count() + amount;
+    this.state.set("count", count);
+    return count;
+  }
+
+  /** @returns {number} */
+  @query count() {
+    return this.state.get("count") ?? 0;
+  }
+}

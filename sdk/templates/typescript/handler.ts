@@ -1,17 +1,16 @@
-// Counts greetings: `shardloom call NAME ada --body Hello` returns the greeting and Ada's count.
+// A durable counter. Each key is a separate object with its own state, and each call is a transaction.
 
-import { Invalid, serve, state, text } from "@shardloom/guest";
+import { call, Durable, Invalid, query } from "@shardloom/guest";
 
-interface Greetings {
-  count: number;
-  last: string;
+export default class Counter extends Durable {
+  @call add(amount: number) {
+    if (!Number.isInteger(amount)) throw new Invalid("the amount must be an integer");
+    const count = this.count() + amount;
+    this.state.set("count", count);
+    return count;
+  }
+
+  @query count() {
+    return this.state.get<number>("count") ?? 0;
+  }
 }
-
-export const handler = serve((request) => {
-  const greeting = request.text();
-  if (greeting === "") throw new Invalid("the body must be a greeting");
-  const before = state.getJson<Greetings>(request.key);
-  const greetings: Greetings = { count: (before?.count ?? 0) + 1, last: greeting };
-  state.setJson(request.key, greetings);
-  return text(`${greeting}, ${request.key} (greeted ${greetings.count} times)\n`);
-});

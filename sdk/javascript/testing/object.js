@@ -1,0 +1,99 @@
+// The stub that `world.object` returns. `object-types.d.ts` documents it.
+
+import { encodeArguments, parseOptional } from "../src/class/encoding.js";
+import { headerPairs } from "../src/header-pairs.js";
+import { encode } from "../src/utf8.js";
+import { wellFormed } from "../src/well-formed.js";
+import { definitionOf } from "./class-host.js";
+import { ask, rows, text } from "./pipe.js";
+import { TestSocket } from "./socket.js";
+
+/** @typedef {import("./object-types.js").ClientOptions} ClientOptions */
+
+/**
+ * Returns the headers that a node would pass on and add.
+ *
+ * @param {ClientOptions} options
+ * @returns {[string, string][]}
+ */
+function headersOf({ caller, headers = {} }) {
+  /** @type {[string, string][]} */
+  const pairs = headerPairs(headers).map(([name, value]) => [name.toLowerCase(), value]);
+  return pairs.filter(([name]) => !name.startsWith("shardloom-")).concat(caller === undefined ? [] : [["shardloom-caller", caller]]);
+}
+
+/** @param {Uint8Array} bytes */
+function jsonOrBytes(bytes) {
+  try {
+    return JSON.parse(text(bytes));
+  } catch {
+    return bytes;
+  }
+}
+
+/**
+ * @param {import("./class-host.js").WorldInternals} world
+ * @param {Function} Class
+ * @param {string} key
+ * @param {ClientOptions} options
+ */
+export function testObject(world, Class, key, options) {
+  const { settings } = definitionOf(Class);
+  if (typeof key !== "string") throw new TypeError('world.object expects a class and a key, as in world.object(Room, "lobby")');
+
+  /** @type {<T>(work: () => Promise<T>) => Promise<T>} The class is deployed on use, so that a stub survives `world.reset()`. */
+  const inTurn = (work) =>
+    world.inTurn(async () => {
+      world.classes.deploy(Class);
+      const result = await work();
+      await world.classes.settle();
+      return result;
+    });
+
+  /** @type {(method: string, values: unknown[]) => Promise<unknown>} */
+  async function call(method, values) {
+    const request = wellFormed({ key, method, headers: headersOf(options), body: encode(encodeArguments(values, method)) });
+    return inTurn(async () => {
+      if (settings.interrupting.includes(method)) {
+        await world.classes.start("question", { ...request, headers: [...request.headers, ["shardloom-interrupt", "check"]] });
+      }
+      return parseOptional((await world.classes.start("begin", request)).body);
+    });
+  }
+
+  const controls = {
+    /** @param {import("./object-types.js").ConnectOptions} given */
+    $connect({ params = {}, ...own } = {}) {
+      const headers = headersOf({ ...options, ...own });
+      headers.push(["shardloom-params", String(new URLSearchParams(params))]);
+      return inTurn(async () => {
+        const socket = new TestSocket(world, key, headers);
+        await socket.open();
+        return socket;
+      });
+    },
+
+    $events() {
+      const heard = world.hear();
+      const own = heard.filter((told) => told.key === key && (told.kind === "event" || told.kind === "hint"));
+      heard.splice(0, heard.length, ...heard.filter((told) => !own.includes(told)));
+      return own.map(({ kind, topic, data }) => ({ name: topic, data: JSON.parse(data), ...(kind === "hint" && { ephemeral: true }) }));
+    },
+
+    $state() {
+      world.classes.deploy(Class);
+      world.begin("question", key, "");
+      const values = rows(3, "values").filter(([bucket]) => !bucket);
+      ask("end", "raised");
+      return Object.fromEntries(values.map(([, name, value]) => [text(name), jsonOrBytes(value)]));
+    },
+
+    $evict: () => world.classes.evict(key),
+  };
+  return new Proxy(controls, {
+    get(_, name) {
+      if (typeof name !== "string" || name === "then" || name in controls) return Reflect.get(controls, name);
+      return (/** @type {unknown[]} */ ...values) => call(name, values);
+    },
+  });
+}
