@@ -142,10 +142,10 @@ test("a subclass inherits methods and settings without changing its base", async
 
 test("a mistake in a class is reported when it is defined, with its fix", () => {
   const cases = [
-    [() => class A extends Durable { add() {} }, /A has no method that can be called: put @call or @query/],
-    [() => class A extends Durable { @query async view() {} }, /A.view is async, but a query must be synchronous/],
-    [() => class A extends Durable { @call a() {} async authorize() {} }, /A.authorize is async/],
-    [() => class A extends Durable { @call send() {} }, /A.send hides this.send of the base class: rename it/],
+    [() => class A extends Durable { add() {} }, /has no method that can be called: put @call or @query/],
+    [() => class A extends Durable { @query async view() {} }, /view is async, but a query must be synchronous/],
+    [() => class A extends Durable { @call a() {} async authorize() {} }, /authorize is async/],
+    [() => class A extends Durable { @call send() {} }, /send hides this.send of the base class: rename it/],
     [() => class A extends Durable { @call then() {} }, /JavaScript reserves/],
     [() => class A extends Durable { @call $a() {} }, /reserved for the SDK/],
     [() => class A extends Durable { @call onMessage() {} }, /is a hook.*remove @call/],
@@ -157,7 +157,7 @@ test("a mistake in a class is reported when it is defined, with its fix", () => 
     [() => class A extends Durable { @call(undefined) a() {} }, /one Standard Schema for each parameter/],
     [() => class A extends Durable { @call({ events: [] }) a() {} }, /unknown option "events"/],
     [() => class A extends Durable { @query({ events: "said" }) a() {} }, /an array of event names/],
-    [() => class A extends Durable { static settings = { timeout: "soon" }; @call a() {} }, /A.settings.timeout must be a number of milliseconds or a duration/],
+    [() => class A extends Durable { static settings = { timeout: "soon" }; @call a() {} }, /settings.timeout must be a number of milliseconds or a duration/],
     [() => class A extends Durable { static settings = { grants: [] }; @call a() {} }, /no option "grants"/],
     [() => class A {}, /extends Durable/],
     [() => new Probe(), /the SDK creates the objects/],

@@ -92,7 +92,7 @@ export function testObject(world, Class, key, options) {
   };
   return new Proxy(controls, {
     get(_, name) {
-      if (typeof name !== "string" || name === "then" || name in controls) return Reflect.get(controls, name);
+      if (typeof name !== "string" || name === "then" || Object.hasOwn(controls, name)) return Reflect.get(controls, name);
       return (/** @type {unknown[]} */ ...values) => call(name, values);
     },
   });

@@ -70,14 +70,16 @@ class Socket {
    */
   #cache(text, value) {
     const cached = (this.#cached = { text, value });
-    this.#session.defer(() => {
-      if (this.#cached !== cached) return;
-      this.#cached = undefined;
-      const changed = attachmentOf(value);
-      if (changed === text) return;
-      this.#session.beforeWrite("socket");
-      host.attach(this.id, changed);
-    });
+    this.#session.defer(() => this.#cached === cached && this.#store());
+  }
+
+  #store() {
+    const cached = this.#cached;
+    this.#cached = undefined;
+    const changed = attachmentOf(cached?.value);
+    if (cached === undefined || changed === cached.text) return;
+    this.#session.beforeWrite("socket");
+    host.attach(this.id, changed);
   }
 
   /** @param {unknown} data */
@@ -92,7 +94,10 @@ class Socket {
    */
   close(code, reason) {
     this.#session.beforeWrite("socket");
+    this.#store();
+    const attachment = host.attachment(this.id);
     host.close(this.id, code, reason);
+    this.#final ??= attachment;
   }
 }
 

@@ -186,10 +186,15 @@ export default class Probe extends Durable<{ changed: number; progress: string }
   onMessage(socket: Member, data: string | Uint8Array) {
     socket.data.messages++;
     if (data === "reject" || data === "trap") end(data);
-    else if (data === "kick") socket.close(4001, "kicked");
+    else if (data === "kick") this.kick(socket);
     else if (data === "who") return this.sockets.list<Member["data"]>().map((member) => member.data.name).sort();
     else if (data === "others") this.sockets.broadcast(data, { except: socket });
     else this.sockets.broadcast(data);
+  }
+
+  private kick(socket: Member) {
+    socket.close(4001, "kicked");
+    this.state.set("kicked", socket.data.name);
   }
 
   onClose(socket: Member) {

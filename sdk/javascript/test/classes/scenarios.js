@@ -69,7 +69,7 @@ export function classScenarios(host) {
 
   test("clients reach only @call and @query methods", async () => {
     const probe = host.probe("reach");
-    for (const name of ["scratch", "authorize", "onConnect", "onClose", "erase", "send", "constructor", "__proto__", "hasOwnProperty", ""]) {
+    for (const name of ["kick", "scratch", "authorize", "onConnect", "onClose", "erase", "send", "constructor", "__proto__", "hasOwnProperty", ""]) {
       await assert.rejects(probe[name](), { tag: "invalid", message: /Probe has no public method/ }, name);
     }
     await assert.rejects(probe.note("client", "x"), ({ tag }) => ["invalid", "forbidden"].includes(tag));
@@ -155,7 +155,7 @@ export function classScenarios(host) {
     assert.deepEqual(await nextJson(watcher), ["watcher"]);
     // Each list has one entry: the socket's committed messages.
     assert.deepEqual(await left(), [[1], [0], [0], [2]]);
-    assert.equal(await probe.read("left/mallory"), undefined);
+    assert.deepEqual([await probe.read("left/mallory"), await probe.read("kicked")], [undefined, "kick"]);
     await probe.forget();
     assert.equal((await watcher.closed()).code, 1012);
     assert.equal(await probe.read("left/watcher"), undefined);
