@@ -10,6 +10,9 @@ use crate::host::{Host, Level, Place};
 use crate::sender::{HEADER, Origin, Sender};
 use crate::socket::{FRAME_HEADER, Frame, PARAMS_HEADER, find_param};
 
+/// The header in which the node identifies an authenticated caller.
+pub(crate) const CALLER_HEADER: &str = "shardloom-caller";
+
 /// The input of a call.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Request {

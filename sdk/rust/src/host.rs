@@ -145,6 +145,22 @@ pub(crate) trait Host {
     #[cfg(not(target_arch = "wasm32"))]
     fn sleep(&self, duration: Duration);
 
+    /// Drops the call's changes so far.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn discard(&self);
+
+    /// Returns the socket operations.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn sockets(&self) -> &dyn SocketHost;
+
+    /// Replaces the resident object of `key`, and returns the previous one.
+    #[cfg(not(target_arch = "wasm32"))]
+    fn swap_resident(
+        &self,
+        key: &str,
+        object: Option<Box<dyn std::any::Any>>,
+    ) -> Option<Box<dyn std::any::Any>>;
+
     /// Returns where the handler is running.
     fn place(&self) -> Place;
 
@@ -153,4 +169,26 @@ pub(crate) trait Host {
 
     /// Writes a line to the log.
     fn log(&self, level: Level, context: &str, message: &str);
+}
+
+/// The host side of `wit/sockets.wit`. A component calls it without dynamic dispatch, so it imports only the
+/// functions that it uses.
+pub(crate) trait SocketHost {
+    /// Sends a message to one socket.
+    fn send_frame(&self, id: &str, payload: crate::Payload) -> Result<(), StateError>;
+
+    /// Sends a message to every socket whose ID is not in `except`.
+    fn broadcast(&self, payload: crate::Payload, except: &[String]) -> Result<(), StateError>;
+
+    /// Closes a socket after the messages that were sent before.
+    fn close(&self, id: &str, code: u16, reason: &str) -> Result<(), StateError>;
+
+    /// Replaces a socket's attachment.
+    fn attach(&self, id: &str, data: &[u8]) -> Result<(), StateError>;
+
+    /// Reads a socket's attachment. Returns `None` if the socket is not open.
+    fn attachment(&self, id: &str) -> Option<Vec<u8>>;
+
+    /// Reads one page of IDs and attachments, ordered by ID.
+    fn list(&self, after: Option<&str>, sockets_max: u32) -> Vec<(String, Vec<u8>)>;
 }

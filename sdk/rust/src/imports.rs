@@ -1,6 +1,7 @@
 //! The component's imports and exports, as defined in `wit/`. This module exists only on WebAssembly.
 
 pub(crate) mod http;
+pub(crate) mod sockets;
 
 use std::rc::Rc;
 use std::sync::Once;
@@ -16,7 +17,7 @@ use crate::{AskError, Call, Dates, Due, Failure, Handler, State, Timer};
 pub mod bindings {
     wit_bindgen::generate!({
         path: "wit",
-        world: "shard-handler-timed-sending",
+        world: "shard-handler-class-sending",
         generate_all,
         pub_export_macro: true,
         default_bindings_module: "shardloom_guest::imports::bindings",
@@ -25,7 +26,7 @@ pub mod bindings {
 
 use bindings::exports::shardloom::shard::handler;
 use bindings::shardloom::shard::{
-    binary_feed, calendar, erasure, expiry, feed, messages, questions, shard_info, store, timers,
+    binary_feed, calendar, erasure, expiry, feed, messages, questions, shard_info, store, timers, transaction,
 };
 use bindings::wasi::{config, logging::logging};
 
@@ -159,6 +160,11 @@ pub(crate) fn erase() -> Result<(), StateError> {
         store::StoreError::TooLarge(message) => StateError::Invalid(message),
         error => from_store_error(error),
     })
+}
+
+/// Drops the call's changes so far.
+pub(crate) fn discard() {
+    transaction::discard();
 }
 
 /// Queries an object of `workload`, which defaults to the current one.

@@ -1,7 +1,31 @@
-//! Write Shardloom shard handlers in plain Rust.
+//! Write Shardloom objects in plain Rust.
 //!
-//! A handler is a function that takes a call and the state, and returns a reply or a failure. [`handler!`]
-//! exports it from a component:
+//! A workload is one class, and each key is one object of it. [`durable`] turns an `impl` block into a class,
+//! and [`testing`] runs it natively, in an ordinary `#[test]`:
+//!
+//! ```
+//! use shardloom_guest::{Context, Failure, Item, durable};
+//!
+//! const COUNT: Item<i64> = Item::new("count");
+//!
+//! struct Counter;
+//!
+//! #[durable]
+//! impl Counter {
+//!     #[call]
+//!     fn add(cx: &mut Context<Self>, amount: i64) -> Result<i64, Failure> {
+//!         let count = COUNT.get(cx.state)?.unwrap_or(0) + amount;
+//!         COUNT.set(cx.state, &count)?;
+//!         Ok(count)
+//!     }
+//! }
+//!
+//! let world = shardloom_guest::testing::World::<Counter>::new();
+//! assert_eq!(world.object("apples").add(2), Ok(2));
+//! ```
+//!
+//! A class is built on a handler: a function that takes a call and the state, and returns a reply or a failure.
+//! To work with raw bytes and headers, export one with [`handler!`] instead:
 //!
 //! ```
 //! use shardloom_guest::{Call, Failure, Reply, State};
@@ -17,30 +41,19 @@
 //! }
 //! ```
 //!
-//! [`testing`] runs a handler natively, in an ordinary `#[test]`:
-//!
-//! ```
-//! # use shardloom_guest::{Call, Failure, Reply, State};
-//! # fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
-//! #     state.set(call.key(), call.body())?;
-//! #     Ok(Reply::empty())
-//! # }
-//! let mut shard = shardloom_guest::testing::Shard::new(handle);
-//! shard.call("apple", "put", "red").unwrap();
-//! assert_eq!(shard.value("apple").as_deref(), Some(&b"red"[..]));
-//! ```
-//!
 //! The crate depends on `wit/` and on no other part of Shardloom. In reading order:
 //!
+//! - [`durable`], [`remote`] and [`Context`] define classes, and [`class`] dispatches their requests.
 //! - [`Call`], [`Reply`] and [`Failure`] are a handler's input and results.
-//! - [`State`] and [`Map`] store data.
+//! - [`State`], [`Item`] and [`Map`] store data.
 //! - [`Timers`] schedules calls, [`Messages`] sends one-way calls, and [`Questions`] sends queries.
-//! - [`Feed`] publishes events to subscribers.
+//! - [`Feed`] publishes events to subscribers, and [`Sockets`] sends messages to WebSockets.
 //! - [`http`] sends requests to other servers.
-//! - [`testing`] runs a handler in unit tests.
+//! - [`testing`] runs a class or a handler in unit tests.
 //! - `host` abstracts over a node and the test host, and `imports` implements it for a node.
 
 mod call;
+pub mod class;
 mod failure;
 mod feed;
 mod host;
@@ -48,13 +61,16 @@ pub mod http;
 #[cfg(target_arch = "wasm32")]
 #[doc(hidden)]
 pub mod imports;
+mod item;
 mod map;
 mod messages;
+mod payload;
 mod queries;
 mod query_error;
 mod reply;
 mod sender;
 mod socket;
+mod sockets;
 mod state;
 mod state_error;
 #[cfg(not(target_arch = "wasm32"))]
@@ -64,16 +80,65 @@ mod timers;
 mod waiting;
 
 pub use call::Call;
+pub use class::Context;
 pub use failure::Failure;
 pub use feed::Feed;
 pub use host::{Level, Place, Row};
+pub use item::Item;
 pub use map::{Key, Map};
 pub use messages::Messages;
+pub use payload::{FromPayload, HookReply, Payload};
 pub use queries::Questions;
 pub use query_error::AskError;
 pub use reply::Reply;
 pub use sender::{Origin, Sender};
+/// The README describes the options, the methods' signatures and the hooks.
+///
+/// Fields last for one call, unless the class is `resident`. Changing them in another class does not compile:
+///
+/// ```compile_fail,E0080
+/// struct Counter(u64);
+///
+/// #[shardloom_guest::durable]
+/// impl Counter {
+///     fn new() -> Self {
+///         Counter(0)
+///     }
+///
+///     #[call]
+///     fn add(&mut self) {
+///         self.0 += 1;
+///     }
+/// }
+/// ```
+///
+pub use shardloom_guest_macros::durable;
+/// ```
+/// use shardloom_guest::{Context, Failure, durable, remote};
+///
+/// #[remote]
+/// trait Mail {
+///     #[call]
+///     fn deliver(text: &str);
+///     #[query(name = "unreadCount")]
+///     fn unread_count() -> u32;
+/// }
+///
+/// struct Account;
+///
+/// #[durable]
+/// impl Account {
+///     #[call]
+///     fn welcome(cx: &mut Context<Self>) -> Result<u32, Failure> {
+///         cx.send_to::<Mail>("mail", cx.key()).deliver("Welcome")?;
+///         Ok(cx.query_of::<Mail>("mail", cx.key()).unread_count()?)
+///     }
+/// }
+/// ```
+///
+pub use shardloom_guest_macros::remote;
 pub use socket::Frame;
+pub use sockets::{Socket, Sockets};
 pub use state::{Rows, State};
 pub use state_error::StateError;
 pub use timer::{Dates, Due, Timer};

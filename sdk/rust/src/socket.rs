@@ -22,6 +22,14 @@ impl Frame {
             _ => None,
         }
     }
+
+    /// Returns the value of [`FRAME_HEADER`].
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Frame::Text => "text",
+            Frame::Binary => "binary",
+        }
+    }
 }
 
 /// Returns the first well-formed parameter with this name in a URL's query.

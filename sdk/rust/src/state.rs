@@ -11,6 +11,7 @@ use crate::feed::Feed;
 use crate::host::{Host, Row};
 use crate::messages::Messages;
 use crate::queries::Questions;
+use crate::sockets::Sockets;
 use crate::state_error::StateError;
 use crate::timers::Timers;
 
@@ -64,6 +65,21 @@ impl State {
     /// Returns a handle for publishing to the subscribers of the call's object.
     pub fn feed(&mut self) -> Feed<'_> {
         Feed::new(&self.host)
+    }
+
+    /// Returns a handle for the WebSockets of the call's object.
+    pub fn sockets(&self) -> Sockets {
+        Sockets::new(&self.host)
+    }
+
+    /// Drops everything that the call has changed so far: values, timers, messages, events, socket messages and
+    /// a requested erasure. The call continues, and its later changes commit as usual. Ephemeral events and
+    /// HTTP requests have already left.
+    pub fn discard(&mut self) {
+        #[cfg(target_arch = "wasm32")]
+        crate::imports::discard();
+        #[cfg(not(target_arch = "wasm32"))]
+        self.host.discard();
     }
 
     /// Returns the value of `key`, or `None` if there is none.

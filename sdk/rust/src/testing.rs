@@ -1,9 +1,10 @@
-//! Tests a handler without a cluster. The test host, `shardloom world`, simulates one shard with the same
-//! rules as a node.
+//! Tests a class or a handler without a cluster. The test host, `shardloom test-host`, simulates one shard with
+//! the same rules as a node.
 //!
-//! In reading order: [`Shard`] is the test API, [`Bounds`] holds a call's limits, and [`Told`] is a
-//! notification to subscribers. `host` forwards the handler's imports to the test host process, `pipe` is the
-//! connection to that process, `query_mocks` mocks other workloads, and `http_mocks` mocks servers.
+//! In reading order: [`World`] tests a class, with a [`TestSocket`] for each WebSocket, and `session` runs its
+//! requests. [`Shard`] tests a handler, [`Bounds`] holds a call's limits, and [`Told`] is a notification to
+//! subscribers. `host` forwards the handler's imports to the test host process, `pipe` is the connection to that
+//! process, `query_mocks` mocks other workloads, and `http_mocks` mocks servers.
 
 mod host;
 mod http_mocks;
@@ -11,6 +12,9 @@ mod limits;
 mod notification;
 mod pipe;
 mod query_mocks;
+mod session;
+mod test_socket;
+mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;
@@ -19,8 +23,13 @@ use std::time::Duration;
 pub use http_mocks::{MockResponse, SentRequest};
 pub use limits::Bounds;
 pub use notification::{Told, ToldKind};
+pub use test_socket::TestSocket;
+#[doc(hidden)]
+pub use world::ObjectHandle;
+pub use world::{Object, Testable, World};
 
 use crate::call::Request;
+use crate::class::RESIDENT_HEADER;
 use crate::host::{Host, Level, Place, Row};
 use crate::sender::{HEADER, Sender};
 use crate::timer::Timer;
@@ -84,12 +93,14 @@ pub struct Shard {
     host: Rc<TestHost>,
     /// Limits set by the test. If `None`, writes use the project's limits.
     limits: Option<Bounds>,
+    /// Set for a resident class.
+    is_resident: bool,
 }
 
 impl Shard {
     /// Creates an empty shard.
     pub fn new(handler: Handler) -> Shard {
-        Shard { host: Rc::new(TestHost::start(handler)), limits: None }
+        Shard { host: Rc::new(TestHost::start(handler)), limits: None, is_resident: false }
     }
 
     /// Adds a setting, like `shardloom deploy --config`.
@@ -186,7 +197,7 @@ impl Shard {
         body: impl AsRef<[u8]>,
     ) -> Result<Reply, Failure> {
         self.host.command("begin", &[key, method]);
-        self.run(request(key, method, headers, body.as_ref()))
+        self.run_call(request(key, method, headers, body.as_ref()))
     }
 
     /// Queries the handler, like a client's `GET`.
@@ -218,7 +229,19 @@ impl Shard {
         self.run(request(key, method, headers, body.as_ref()))
     }
 
-    /// Runs the handler for a call that the test host has started.
+    /// Like [`Shard::run`], for a request that is not a query. It keeps a resident object as a node would.
+    fn run_call(&mut self, mut request: Request) -> Result<Reply, Failure> {
+        request.headers.extend(self.is_resident.then(|| (RESIDENT_HEADER.to_owned(), "true".to_owned())));
+        let key = request.key.clone();
+        self.host.is_resident_stale.set(false);
+        let result = self.run(request);
+        if self.host.is_resident_stale.get() {
+            self.host.swap_resident(&key, None);
+        }
+        result
+    }
+
+    /// Runs the handler for a call or query that the test host has started.
     fn run(&mut self, request: Request) -> Result<Reply, Failure> {
         let outcome = catch_unwind(AssertUnwindSafe(|| {
             self.host.handle(request).inspect(|reply| self.limits.unwrap_or_default().check_reply(reply))
@@ -231,7 +254,7 @@ impl Shard {
     fn run_timer_or_message(&mut self, response: ResponseValues) -> Option<Result<Reply, Failure>> {
         let [key, method, body, sender] = response.try_into().ok()?;
         let headers = vec![(HEADER.to_owned(), text(&sender))];
-        Some(self.run(Request { key: text(&key), method: text(&method), headers, body: body? }))
+        Some(self.run_call(Request { key: text(&key), method: text(&method), headers, body: body? }))
     }
 
     /// Sets the test host's write limits. `None` restores the project's limits.

@@ -1,5 +1,6 @@
 //! The host implementation for tests. Each import sends one line to `shardloom world`.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,12 +12,12 @@ use super::http_mocks::HttpMocks;
 use super::pipe::{Argument, Pipe, ResponseValues, text};
 use super::query_mocks::{QueryMocks, to_query_result};
 use crate::call::Request;
-use crate::host::{Host, Level, Place, Row};
+use crate::host::{Host, Level, Place, Row, SocketHost};
 use crate::http::{FetchError, PreparedRequest, Response};
 use crate::sender::HEADER;
 use crate::state_error::StateError;
 use crate::timer::{Dates, Due, Timer};
-use crate::{AskError, Call, Failure, Handler, Reply, State};
+use crate::{AskError, Call, Failure, Handler, Payload, Reply, State};
 
 /// The [`Host`] of a handler under test.
 #[derive(Debug)]
@@ -29,6 +30,10 @@ pub(super) struct TestHost {
     pub(super) config: RefCell<BTreeMap<String, String>>,
     pub(super) place: RefCell<Place>,
     pub(super) log_lines: RefCell<Vec<Line>>,
+    /// The resident objects, by key.
+    pub(super) residents: RefCell<BTreeMap<String, Box<dyn Any>>>,
+    /// Set if the current call has erased its object or discarded changes.
+    pub(super) is_resident_stale: Cell<bool>,
 }
 
 impl TestHost {
@@ -36,7 +41,19 @@ impl TestHost {
     pub(super) fn start(handler: Handler) -> TestHost {
         let (query_mocks, http_mocks, slept, config, place, log_lines) = Default::default();
         let pipe = RefCell::new(Pipe::open());
-        let host = TestHost { pipe, handler, query_mocks, http_mocks, slept, config, place, log_lines };
+        let (residents, is_resident_stale) = Default::default();
+        let host = TestHost {
+            pipe,
+            handler,
+            query_mocks,
+            http_mocks,
+            slept,
+            config,
+            place,
+            log_lines,
+            residents,
+            is_resident_stale,
+        };
         let project = host.command("reset", &[]);
         host.place.borrow_mut().workload = text(&project[0]);
         host.config.borrow_mut().extend(project[1..].chunks(2).map(|pair| (text(&pair[0]), text(&pair[1]))));
@@ -117,6 +134,7 @@ impl Host for TestHost {
     }
 
     fn erase(&self) -> Result<(), StateError> {
+        self.is_resident_stale.set(true);
         match self.try_command("erase", &[]) {
             Err(StateError::TooLarge(message)) => Err(StateError::Invalid(message)),
             result => result.map(drop),
@@ -227,6 +245,23 @@ impl Host for TestHost {
         self.slept.set(self.slept.get().saturating_add(duration));
     }
 
+    fn discard(&self) {
+        self.is_resident_stale.set(true);
+        self.command("discard", &[]);
+    }
+
+    fn sockets(&self) -> &dyn SocketHost {
+        self
+    }
+
+    fn swap_resident(&self, key: &str, object: Option<Box<dyn Any>>) -> Option<Box<dyn Any>> {
+        let mut residents = self.residents.borrow_mut();
+        match object {
+            Some(object) => residents.insert(key.to_owned(), object),
+            None => residents.remove(key),
+        }
+    }
+
     fn place(&self) -> Place {
         self.place.borrow().clone()
     }
@@ -238,5 +273,37 @@ impl Host for TestHost {
     fn log(&self, level: Level, context: &str, message: &str) {
         let line = Line { level, context: context.to_owned(), message: message.to_owned() };
         self.log_lines.borrow_mut().push(line);
+    }
+}
+
+impl SocketHost for TestHost {
+    fn send_frame(&self, id: &str, payload: Payload) -> Result<(), StateError> {
+        let args = [text_arg(id), text_arg(payload.frame().name()), Some(payload.as_bytes())];
+        self.try_command("socket-send", &args).map(drop)
+    }
+
+    fn broadcast(&self, payload: Payload, except: &[String]) -> Result<(), StateError> {
+        let mut args = vec![text_arg(payload.frame().name()), Some(payload.as_bytes())];
+        args.extend(except.iter().map(|id| text_arg(id)));
+        self.try_command("socket-broadcast", &args).map(drop)
+    }
+
+    fn close(&self, id: &str, code: u16, reason: &str) -> Result<(), StateError> {
+        self.try_command("socket-close", &[text_arg(id), text_arg(&code.to_string()), text_arg(reason)])
+            .map(drop)
+    }
+
+    fn attach(&self, id: &str, data: &[u8]) -> Result<(), StateError> {
+        self.try_command("socket-attach", &[text_arg(id), Some(data)]).map(drop)
+    }
+
+    fn attachment(&self, id: &str) -> Option<Vec<u8>> {
+        self.command("socket-attachment", &[id]).pop().flatten()
+    }
+
+    fn list(&self, after: Option<&str>, sockets_max: u32) -> Vec<(String, Vec<u8>)> {
+        let limit = sockets_max.to_string();
+        let response = self.infallible_command("sockets", &[after.and_then(text_arg), text_arg(&limit)]);
+        response.chunks(2).map(|row| (text(&row[0]), row[1].clone().unwrap_or_default())).collect()
     }
 }

@@ -1,5 +1,8 @@
-//! Tests of the SDK's public API, on `shardloom world`.
+//! Tests of the SDK's public API, on the test host.
 
+mod classes;
 mod feed;
 mod http;
 mod queries;
+mod resident;
+mod sockets;

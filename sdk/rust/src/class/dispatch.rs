@@ -1,0 +1,133 @@
+//! Routes a request to a method or socket hook, and enforces access.
+
+use std::any::Any;
+
+use super::arguments::Arguments;
+use super::context::Context;
+use super::{Class, Hook, Method, MethodKind};
+use crate::sender::HEADER;
+use crate::socket::PARAMS_HEADER;
+use crate::{Call, Failure, Reply, State};
+
+pub(crate) const HOOK_HEADER: &str = "shardloom-socket";
+pub(crate) const INTERRUPT_HEADER: &str = "shardloom-interrupt";
+pub(crate) const RESIDENT_HEADER: &str = "shardloom-resident";
+
+/// The name that `authorize` receives for a socket connection.
+const CONNECT: &str = "on_connect";
+
+/// The [`Handler`](crate::Handler) of a class.
+///
+/// # Errors
+/// Returns the method's failure, `invalid` for an unknown method or wrong arguments, and `failed` if
+/// `authorize` returns false.
+pub fn handle<C: Class>(call: &Call, state: &mut State) -> Result<Reply, Failure> {
+    let is_resident = call.header(RESIDENT_HEADER) == Some("true");
+    // A failed call does not put the object back, because its fields may reflect writes that were rolled back.
+    let cached = if is_resident { swap_resident(call, None) } else { None };
+    let mut slot = cached.and_then(|object| object.downcast::<C>().ok()).map(|object| *object);
+    let cx = &mut Context::new(call, state);
+    let reply = match call.header(HOOK_HEADER) {
+        Some(hook) if call.method().is_empty() => run_hook(&mut slot, cx, hook),
+        _ => run_method(&mut slot, cx),
+    }?;
+    if let Some(object) = slot.filter(|_| is_resident) {
+        swap_resident(call, Some(Box::new(object)));
+    }
+    Ok(reply)
+}
+
+/// Returns the object, and constructs it on first use.
+pub fn instance<'a, C: Class>(slot: &'a mut Option<C>, cx: &Context<'_, C>) -> Result<&'a mut C, Failure> {
+    match slot {
+        Some(object) => Ok(object),
+        None => Ok(slot.insert(C::__create(cx)?)),
+    }
+}
+
+/// Returns whether the node only wants to know if an interrupting call would be accepted.
+pub fn is_interrupt_check(call: &Call) -> bool {
+    call.header(INTERRUPT_HEADER) == Some("check")
+}
+
+fn run_method<C: Class>(slot: &mut Option<C>, cx: &mut Context<'_, C>) -> Result<Reply, Failure> {
+    let call = cx.call;
+    let method = find_method(C::METHODS, call)?;
+    if !matches!(origin(call), "timer" | "message" | "question") {
+        authorize(slot, cx, method.name)?;
+    }
+    // A subscription has no body.
+    let is_subscription = method.kind == MethodKind::Query && call.body().is_empty();
+    let parameter = is_subscription.then(|| call.param("args")).flatten();
+    let text = parameter.as_ref().map_or(call.body(), String::as_bytes);
+    let reply = C::__invoke(slot, cx, &mut Arguments::new(method.name, text))?;
+    Ok(if method.events.is_empty() { reply } else { reply.header("shardloom-feed", method.events) })
+}
+
+/// Returns the method that a request may run. To a client, an internal method looks like a missing one.
+fn find_method<'a>(methods: &'a [Method], call: &Call) -> Result<&'a Method, Failure> {
+    let is_public = |method: &&Method| method.kind != MethodKind::Internal;
+    let method = methods.iter().find(|method| method.name == call.method());
+    let Some(method) =
+        method.filter(|method| is_public(method) || matches!(origin(call), "timer" | "message"))
+    else {
+        let names: Vec<&str> = methods.iter().filter(is_public).map(|method| method.name).collect();
+        return Err(call.no_such_method(&names));
+    };
+    let needs_query = origin(call) == "question" || call.header(HOOK_HEADER) == Some("authorize");
+    if needs_query && method.kind != MethodKind::Query {
+        let name = method.name;
+        return Err(Failure::Invalid(format!(
+            "{name} is not a query: only a #[query] can be queried or subscribed to"
+        )));
+    }
+    Ok(method)
+}
+
+fn run_hook<C: Class>(slot: &mut Option<C>, cx: &mut Context<'_, C>, hook: &str) -> Result<Reply, Failure> {
+    let call = cx.call;
+    let hook = match hook {
+        // A socket can outlive the version that accepted it.
+        "close" if !C::HAS_SOCKET_HOOKS => return Ok(Reply::empty()),
+        _ if !C::HAS_SOCKET_HOOKS => {
+            let message = "this class does not accept WebSockets: add on_connect, on_message or on_close";
+            return Err(Failure::invalid(message));
+        }
+        "authorize" => {
+            return authorize(slot, cx, CONNECT).map(|()| Reply::empty().header(HOOK_HEADER, "hooks"));
+        }
+        "connect" => authorize(slot, cx, CONNECT).map(|()| Hook::Connect)?,
+        "message" => Hook::Message,
+        "close" => Hook::Close,
+        other => return Err(Failure::Invalid(format!("unknown socket hook: {other}"))),
+    };
+    let id = call.header(HEADER).and_then(|from| from.strip_prefix("socket ")).unwrap_or_default();
+    let attachment = if hook == Hook::Close { call.body() } else { &[] };
+    let socket = cx.sockets().for_hook(id, attachment, call.header(PARAMS_HEADER).unwrap_or_default());
+    C::__hook(slot, cx, hook, &socket)
+}
+
+fn authorize<C: Class>(slot: &mut Option<C>, cx: &Context<'_, C>, method: &str) -> Result<(), Failure> {
+    match C::__authorize(slot, cx, method)? {
+        true => Ok(()),
+        false if method == CONNECT => Err(Failure::failed("not authorized to connect")),
+        false => Err(Failure::Failed(format!("not authorized to call {method}"))),
+    }
+}
+
+/// Returns the first word of `shardloom-from`, which is empty for a client.
+fn origin(call: &Call) -> &str {
+    call.header(HEADER).and_then(|from| from.split(' ').next()).unwrap_or_default()
+}
+
+/// Replaces the resident object. The node gives each one an instance of its own, so a component holds only one.
+#[cfg(target_arch = "wasm32")]
+fn swap_resident(_: &Call, object: Option<Box<dyn Any>>) -> Option<Box<dyn Any>> {
+    thread_local!(static RESIDENT: std::cell::Cell<Option<Box<dyn Any>>> = const { std::cell::Cell::new(None) });
+    RESIDENT.replace(object)
+}
+
+#[cfg(not(target_arch = "wasm32"))]
+fn swap_resident(call: &Call, object: Option<Box<dyn Any>>) -> Option<Box<dyn Any>> {
+    call.host.swap_resident(call.key(), object)
+}
