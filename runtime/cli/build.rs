@@ -1,4 +1,4 @@
-//! Lists the WIT and SDK files that `shardloom new` copies into a project.
+//! Lists the templates, SDKs and WIT files that `shardloom new` copies into a project.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -13,17 +13,26 @@ struct FileSet {
     includes: fn(&str) -> bool,
 }
 
-const FILE_SETS: [FileSet; 6] = [
+/// Files and directories that a build or a test run may leave in an SDK or a template.
+const GENERATED: [&str; 5] = ["__pycache__", "node_modules", "target", "Cargo.lock", "package-lock.json"];
+
+const FILE_SETS: [FileSet; 11] = [
+    FileSet { constant: "TEMPLATES", directory: "sdk/templates", includes: |name| name != "tsconfig.json" },
     FileSet { constant: "WIT", directory: "wit", includes: |name| name != "README.md" },
     FileSet {
         constant: "RUST",
         directory: "sdk/rust",
-        includes: |name| ["Cargo.toml", "README.md", "src", "tests"].contains(&name),
+        includes: |name| ["Cargo.toml", "README.md", "macros", "src", "tests"].contains(&name),
     },
     FileSet {
         constant: "JAVASCRIPT",
         directory: "sdk/javascript",
         includes: |name| ["README.md", "package.json", "bin", "src", "testing", "wit"].contains(&name),
+    },
+    FileSet {
+        constant: "JAVASCRIPT_CLIENT",
+        directory: "sdk/client-javascript",
+        includes: |name| name != "test",
     },
     FileSet {
         constant: "PYTHON",
@@ -34,12 +43,26 @@ const FILE_SETS: [FileSet; 6] = [
         },
     },
     FileSet {
+        constant: "PYTHON_PLACEMENT",
+        directory: "sdk/python",
+        includes: |name| {
+            name.starts_with("shardloom_placement_")
+                || ["shardloom_componentize.py", "shardloom_late.py", "shardloom_weigher.py"].contains(&name)
+        },
+    },
+    FileSet {
         constant: "C",
         directory: "sdk/c",
         includes: |name| {
             name.ends_with(".h") && !["shardloom_shard_function.h", "shardloom_weigher.h"].contains(&name)
         },
     },
+    FileSet {
+        constant: "C_SHARD_FUNCTION",
+        directory: "sdk/c",
+        includes: |name| name == "shardloom_shard_function.h",
+    },
+    FileSet { constant: "C_WEIGHER", directory: "sdk/c", includes: |name| name == "shardloom_weigher.h" },
     FileSet {
         constant: "GO",
         directory: "sdk/go",
@@ -50,6 +73,8 @@ const FILE_SETS: [FileSet; 6] = [
 fn main() -> io::Result<()> {
     let variable = |name| env::var_os(name).map(PathBuf::from).ok_or_else(|| io::Error::other(name));
     let repository = variable("CARGO_MANIFEST_DIR")?.join("../..");
+    // No file refers to a new template, so only its parent directory changes.
+    println!("cargo::rerun-if-changed=../../sdk/templates");
     let mut source = String::new();
     for FileSet { constant, directory, includes } in FILE_SETS {
         let _ = writeln!(source, "pub(super) const {constant}: &[EmbeddedFile] = &[");
@@ -71,11 +96,13 @@ fn main() -> io::Result<()> {
     fs::write(variable("OUT_DIR")?.join("embedded.rs"), source)
 }
 
-/// Returns the sorted names in a directory, without hidden files and Python's caches.
+/// Returns the sorted names in a directory, without hidden and generated files.
 fn names(directory: &Path) -> io::Result<Vec<String>> {
     let entries = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let mut names = entries.collect::<io::Result<Vec<String>>>()?;
-    names.retain(|name| !name.starts_with('.') && name != "__pycache__");
+    names.retain(|name| {
+        !name.starts_with('.') && !name.ends_with(".wasm") && !GENERATED.contains(&name.as_str())
+    });
     names.sort();
     Ok(names)
 }

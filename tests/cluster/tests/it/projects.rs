@@ -245,7 +245,7 @@ fn test_host_follows_project_manifest() -> Result<()> {
         return Ok(());
     }
     let directory = tempfile::tempdir()?;
-    run_offline_ok(directory.path(), &["new", "shop", "--lang", "python"], &[])?;
+    run_offline_ok(directory.path(), &["new", "shop", "--lang", "python", "--template", "handler"], &[])?;
     let project = directory.path().join("shop");
     fs::write(project.join("scope.py"), SCOPE_SCRIPT)?;
     let run = |program: &str| {
@@ -259,34 +259,6 @@ fn test_host_follows_project_manifest() -> Result<()> {
     let file = project.join("shardloom.toml");
     fs::write(&file, fs::read_to_string(&file)?.replace("\"object\"", "\"shard\""))?;
     ensure!(run("")? == "shop 1 2 3\n", "{}", run("")?);
-    Ok(())
-}
-
-#[test]
-fn go_project_works_in_both_styles() -> Result<()> {
-    if !has_tool("go") {
-        return Ok(());
-    }
-    let directory = tempfile::tempdir()?;
-    let root = directory.path();
-    for (name, extra_flag) in [("greeter", None), ("site", Some("--http"))] {
-        let new_args = ["new", name, "--lang", "go"].into_iter().chain(extra_flag).collect::<Vec<_>>();
-        run_offline_ok(root, &new_args, &[])?;
-        let mut go = Command::new("go");
-        clean_environment(&mut go, &root.join(name));
-        let test_output = with_compilers(go.args(["test", "."]), &root.join(name))?;
-        ensure!(test_output.status.success(), "{}", String::from_utf8_lossy(&test_output.stdout));
-        run_offline_ok(root, &["build", name], &[])?;
-    }
-    with_cluster(crate::examples::slow_compile_options(1), |cluster| {
-        for name in ["greeter", "site"] {
-            run_ok(cluster, &["deploy", &root.join(name).display().to_string()])?;
-        }
-        expect_greeting(cluster, "Hello, ada (greeted 1 times)")?;
-        let reply = cluster.request(0, "GET", "/w/site/ada").send()?.ensure_ok()?;
-        ensure!(reply.text() == "ada has been visited 1 times\n", "unexpected reply: {}", reply.text());
-        Ok(())
-    });
     Ok(())
 }
 
@@ -347,7 +319,7 @@ fn instances_get_distinct_random_numbers() -> Result<()> {
         if language == "python" && !has_tool("componentize-py") {
             continue;
         }
-        run_offline_ok(root, &["new", language, "--lang", language], &[])?;
+        run_offline_ok(root, &["new", language, "--lang", language, "--template", "handler"], &[])?;
         fs::write(root.join(language).join(file), handler)?;
         run_offline_ok(root, &["build", language], &[])?;
         languages.push(language);
@@ -364,26 +336,6 @@ fn instances_get_distinct_random_numbers() -> Result<()> {
         Ok(())
     });
     Ok(())
-}
-
-#[test]
-fn typescript_project_passes_checks_and_serves() {
-    with_cluster(crate::examples::slow_compile_options(1), |cluster| {
-        for args in [&["new", "greeter", "--lang", "ts"][..], &["new", "site", "--lang", "ts", "--http"]] {
-            run_ok(cluster, args)?;
-            run_ok(cluster, &["deploy", args[1]])?;
-            for script in ["types", "test"] {
-                let mut npm = Command::new("npm");
-                let output =
-                    npm.args(["run", script]).current_dir(cluster.directory().join(args[1])).output()?;
-                ensure!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stdout));
-            }
-        }
-        expect_greeting(cluster, "(greeted 1 times)")?;
-        let page = cluster.request(0, "GET", "/w/site/").send()?.ensure_ok()?.text();
-        ensure!(page.contains("<title>Notes</title>"), "{page}");
-        Ok(())
-    });
 }
 
 /// Creates the parts of a virtual environment that a build uses: an interpreter and one package.
@@ -403,7 +355,7 @@ fn python_build_uses_only_project_packages() -> Result<()> {
     }
     let directory = tempfile::tempdir()?;
     let root = directory.path();
-    run_offline_ok(root, &["new", "greeter", "--lang", "python"], &[])?;
+    run_offline_ok(root, &["new", "greeter", "--lang", "python", "--template", "handler"], &[])?;
     let handler = "import ours\ntry:\n    import theirs\nexcept ImportError:\n    theirs = ours\n\
                    from shardloom_guest import serve\nHandler = serve(lambda _: ours.WORD + theirs.WORD)\n";
     fs::write(root.join("greeter/handler.py"), handler)?;

@@ -2,7 +2,7 @@
 
 mod embedded;
 mod files;
-mod placement;
+mod template;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -18,54 +18,66 @@ use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::project::{Language, PROJECT_FILE, Project, ProjectKind, check_name};
 use embedded::WIT;
-use files::{ProjectFile, files};
+use files::files;
+use template::{Files, README, Template};
+
+/// The command that runs a workload during development.
+const DEV_COMMAND: &str = "shardloom dev --watch";
+/// The commands in a template's README that try out the deployed workload start with one of these.
+const TRIAL_PREFIXES: [&str; 3] = ["shardloom call ", "shardloom workflow ", "curl "];
 
 /// Create a project from a template.
 ///
-/// The project contains a working handler, shard function or weigher that you can build and use.
+/// The project contains a working workload, shard function or weigher, its tests, and the SDK. TypeScript and
+/// JavaScript projects also contain the client library, `@shardloom/client`.
+///
+/// Go and C have only the `handler` and `http` templates. Rust has all templates except `workflow`.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  shardloom new greeter --lang ts
-  shardloom new site --lang ts --http
-  shardloom new counter --lang rust
+  shardloom new counter
+  shardloom new chat --template chat
+  shardloom new orders --lang python --template workflow
+  shardloom new site --lang rust --template http
   shardloom new by-tenant --lang python --kind shard-function
   shardloom new by-cost --lang go --kind weigher")]
 pub struct New {
     /// Name of the project and of its new directory. A workload is deployed under this name.
     name: String,
     /// Programming language.
-    #[arg(long, alias = "language", value_name = "LANGUAGE")]
+    #[arg(long, alias = "language", value_name = "LANGUAGE", default_value = "typescript")]
     lang: Language,
+    /// Starter application of a workload. Defaults to `counter`, or to `handler` in Go and C.
+    #[arg(long)]
+    template: Option<Template>,
     /// Kind of component.
     #[arg(long, value_enum, default_value_t)]
     kind: ProjectKind,
-    /// Create a `wasi:http` component instead of a shard handler.
-    #[arg(long)]
+    /// Same as `--template http`.
+    #[arg(long, conflicts_with = "template")]
     http: bool,
 }
 
 impl New {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         check_name(&self.name)?;
-        let is_workload = self.kind == ProjectKind::Workload;
-        if self.http && !is_workload {
-            bail!("--http applies only to a workload, not to a {}", self.kind);
-        }
+        let template = self.template()?;
         let directory = PathBuf::from(&self.name);
         if directory.exists() {
             bail!("{} already exists; choose another name. Nothing was written", directory.display());
         }
-        let key_from = self.http.then_some(KeyFrom::Path(1));
+        let is_http = template == Some(Template::Http);
+        let key_from = is_http.then_some(KeyFrom::Path(1));
         // Most applications want object scope. Users who need multi-key transactions can remove the line.
-        let state_scope = is_workload.then_some(StateScope::Object);
+        let state_scope = template.map(|_| StateScope::Object);
         let deploy = DeployOptions { key_from, state_scope, ..DeployOptions::default() };
         let project = Project { name: self.name.clone(), kind: self.kind, language: self.lang, deploy };
+        let files = files(&project, template)?;
         // Write to a sibling directory and rename it, so that creation is atomic.
         let staging_dir = tempfile::Builder::new()
             .prefix(".shardloom-new-")
             .tempdir_in(".")
             .context("cannot create a project in the current directory")?;
-        write(staging_dir.path(), &project, self.http)?;
+        write(staging_dir.path(), &project, &files)?;
         fs::set_permissions(staging_dir.path(), fs::Permissions::from_mode(0o755))
             .context("cannot set the permissions of the project directory")?;
         fs::rename(staging_dir.path(), &directory).with_context(|| directory.display().to_string())?;
@@ -76,24 +88,67 @@ impl New {
             "directory": self.name,
             "language": language,
             "typescript": typescript,
-            "http": self.http,
+            "http": is_http,
             "kind": self.kind,
+            "template": template,
         });
-        global.output().print(&reply, || {
-            format!(
-                "Created {1} project {0}. Next steps:\n  shardloom build {0}\n  {2}\nSee {0}/README.md for \
-                 details.\n",
-                self.name,
-                self.lang,
-                self.kind.usage(&self.name)
-            )
-        })
+        global.output().print(&reply, || next_steps(&project, template, &files))
+    }
+
+    /// Returns the template of a workload, or `None` for another kind.
+    fn template(&self) -> anyhow::Result<Option<Template>> {
+        let requested = self.template.or(self.http.then_some(Template::Http));
+        if self.kind != ProjectKind::Workload {
+            if requested.is_some() {
+                let flag = if self.http { "--http" } else { "--template" };
+                bail!("{flag} applies only to a workload, not to a {}", self.kind);
+            }
+            return Ok(None);
+        }
+        let template = requested.unwrap_or(Template::default_for(self.lang));
+        template.check_exists(self.lang)?;
+        Ok(Some(template))
     }
 }
 
-fn write(directory: &Path, project: &Project, http: bool) -> anyhow::Result<()> {
-    for ProjectFile { path, text } in files(project, http) {
-        write_file(&directory.join(path), &text)?;
+fn next_steps(project: &Project, template: Option<Template>, files: &Files) -> String {
+    let Project { name, language, kind, .. } = project;
+    let steps = match template {
+        None => format!(". Next steps:\n  shardloom build {name}\n  {}\n", kind.usage(name)),
+        Some(template) => format!(
+            " from the {template} template.\n\
+             Run it on a local cluster, or deploy it to an existing one with `{}`:\n  \
+             {DEV_COMMAND} {name}{}\n\
+             Then, in another terminal:\n{}",
+            kind.usage(name),
+            dev_flags(files),
+            trial_commands(files).map(|command| format!("  {command}\n")).collect::<String>()
+        ),
+    };
+    format!("Created {language} project {name}{steps}See {name}/README.md for details.\n")
+}
+
+/// Returns the flags that the README adds to [`DEV_COMMAND`], with a leading space.
+fn dev_flags(files: &Files) -> &str {
+    let mut flags = readme_commands(files).filter_map(|command| command.strip_prefix(DEV_COMMAND));
+    flags.find(|flags| flags.starts_with(" --")).unwrap_or_default()
+}
+
+/// Returns the README's commands that try out the workload.
+fn trial_commands(files: &Files) -> impl Iterator<Item = &str> {
+    readme_commands(files).filter(|command| TRIAL_PREFIXES.iter().any(|prefix| command.starts_with(prefix)))
+}
+
+/// Returns the lines of the README's code blocks, without prompts.
+fn readme_commands(files: &Files) -> impl Iterator<Item = &str> {
+    let readme = files.get(README).map_or("", String::as_str);
+    let lines = readme.split("```").skip(1).step_by(2).flat_map(str::lines);
+    lines.map(|line| line.strip_prefix("$ ").unwrap_or(line))
+}
+
+fn write(directory: &Path, project: &Project, files: &Files) -> anyhow::Result<()> {
+    for (path, text) in files {
+        write_file(&directory.join(path), text)?;
     }
     let commands = match project.kind {
         ProjectKind::Workload => "`shardloom build` and `shardloom deploy`",
@@ -118,29 +173,45 @@ fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use clap::ValueEnum;
+
     use super::*;
 
+    fn project(kind: ProjectKind, language: Language) -> Project {
+        Project { name: "greeter".into(), kind, language, deploy: DeployOptions::default() }
+    }
+
     #[test]
-    fn writes_valid_project_without_duplicates() {
-        for &language in <Language as clap::ValueEnum>::value_variants() {
-            let kinds = <ProjectKind as clap::ValueEnum>::value_variants();
-            for (kind, http) in kinds.iter().map(|&kind| (kind, false)).chain([(ProjectKind::Workload, true)])
-            {
-                let directory = tempfile::tempdir().unwrap();
-                let project =
-                    Project { name: "greeter".into(), kind, language, deploy: DeployOptions::default() };
-                write(directory.path(), &project, http).unwrap();
+    fn writes_valid_projects() {
+        for &language in Language::value_variants() {
+            let templates = Template::value_variants().iter().filter(|it| it.exists_for(language));
+            let workloads = templates.map(|&template| (ProjectKind::Workload, Some(template)));
+            let others = [(ProjectKind::ShardFunction, None), (ProjectKind::Weigher, None)];
+            for (kind, template) in workloads.chain(others) {
+                let (directory, project) = (tempfile::tempdir().unwrap(), project(kind, language));
+                let files = files(&project, template).unwrap();
+                write(directory.path(), &project, &files).unwrap();
                 assert_eq!(Project::open(directory.path()).unwrap(), project);
-                let mut paths: Vec<String> =
-                    files(&project, http).into_iter().map(|file| file.path).collect();
-                let count = paths.len();
-                paths.sort();
-                paths.dedup();
-                assert_eq!(paths.len(), count, "{language}");
-                let readme = fs::read_to_string(directory.path().join("README.md")).unwrap();
+                let readme = fs::read_to_string(directory.path().join(README)).unwrap();
                 assert!(readme.contains("greeter") && !readme.contains("{name}"), "{readme}");
-                assert!(kind == ProjectKind::Workload || !readme.contains('{'), "{readme}");
+                match template {
+                    Some(_) => assert!(trial_commands(&files).next().is_some(), "no command in {readme}"),
+                    None => assert!(!readme.contains('{'), "{readme}"),
+                }
+                if let Some(manifest) = files.get("package.json") {
+                    assert!(manifest.contains("file:shardloom-client"), "{manifest}");
+                    assert!(!files["shardloom-client/package.json"].contains("devDependencies"));
+                }
             }
         }
+    }
+
+    #[test]
+    fn next_steps_come_from_code_blocks() {
+        let readme = "curl is optional.\n```sh\nshardloom dev --watch --origin o\nshardloom call a b\n```\n\
+                      shardloom call is a command.\n```console\n$ curl a\n1\n```\n";
+        let files = Files::from([(README.into(), readme.into())]);
+        assert_eq!(trial_commands(&files).collect::<Vec<_>>(), ["shardloom call a b", "curl a"]);
+        assert_eq!(dev_flags(&files), " --origin o");
     }
 }
