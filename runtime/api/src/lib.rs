@@ -18,7 +18,7 @@
 //! - By topic: [`access`], [`audit`], [`backup`], [`calls`], [`certificates`], [`components`], [`events`],
 //!   [`health`], [`load`], [`logs`], [`messages`], [`moves`], [`nodes`], [`operations`], [`location`],
 //!   [`plan`], [`repair`], [`restore`], [`secrets`], [`settings`], [`shards`], [`status`], [`timers`],
-//!   [`tolerance`], [`traffic`], [`weigher`], [`why`], [`workloads`].
+//!   [`tolerance`], [`traffic`], [`weigher`], [`why`], [`workflows`], [`workloads`].
 
 pub mod access;
 pub mod audit;
@@ -58,6 +58,7 @@ pub mod tolerance;
 pub mod traffic;
 pub mod weigher;
 pub mod why;
+pub mod workflows;
 pub mod workloads;
 
 pub use code::Code;

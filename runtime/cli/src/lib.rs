@@ -33,6 +33,7 @@ mod prompt;
 mod refresh;
 mod request;
 mod shard_work;
+mod shell;
 mod slow_request;
 mod source;
 mod table;

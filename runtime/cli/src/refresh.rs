@@ -21,12 +21,14 @@ const CLEAR_BELOW: &str = "\x1b[J";
 pub(crate) enum PollResult {
     /// The JSON output and the human-readable output.
     Success(Value, String),
+    /// Like `Success`, and ends the loop.
+    Final(Value, String),
     /// The reason for the failure.
     Failed(String),
 }
 
-/// Calls `poll` at each interval and prints the result, until interrupted. JSON output has one value per
-/// line. A failed poll does not end the loop.
+/// Calls `poll` at each interval and prints the result, until it is final or the command is interrupted.
+/// JSON output has one value per line. A failed poll does not end the loop.
 pub(crate) fn refresh_loop(
     output: &Output,
     interval: Duration,
@@ -35,6 +37,15 @@ pub(crate) fn refresh_loop(
 ) -> anyhow::Result<()> {
     loop {
         match poll() {
+            PollResult::Final(value, _) if output.is_json() => {
+                return output.print_bytes(format!("{value}\n").as_bytes());
+            }
+            PollResult::Final(value, text) => {
+                if terminal::size().is_some() {
+                    output.print_bytes(format!("{CURSOR_HOME}{CLEAR_BELOW}").as_bytes())?;
+                }
+                return output.print_colored(&value, || text, line_style);
+            }
             PollResult::Success(value, _) if output.is_json() => {
                 output.print_bytes(format!("{value}\n").as_bytes())?
             }

@@ -85,6 +85,14 @@ impl Table {
     }
 }
 
+/// Shortens a text to `chars_max` characters and an ellipsis, if it is longer.
+pub(crate) fn truncate(text: &str, chars_max: usize) -> String {
+    match text.char_indices().nth(chars_max) {
+        Some((offset, _)) => format!("{}...", &text[..offset]),
+        None => text.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

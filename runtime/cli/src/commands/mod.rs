@@ -10,6 +10,7 @@ mod develop;
 mod monitor;
 mod objects;
 mod placement;
+mod workflow;
 
 use clap::Subcommand;
 
@@ -40,6 +41,7 @@ pub enum Command {
     State(objects::state::State),
     #[command(alias = "ask")]
     Query(calls::query::Query),
+    Workflow(workflow::Workflow),
     Erase(objects::erase::Erase),
     ToObjects(data::to_objects::ToObjects),
     Timers(objects::timers::Timers),
@@ -91,6 +93,7 @@ impl Command {
             Command::Objects(objects) => objects.run(global),
             Command::State(state) => state.run(global),
             Command::Query(query) => query.run(global),
+            Command::Workflow(workflow) => workflow.run(global),
             Command::Erase(erase) => erase.run(global),
             Command::ToObjects(to_objects) => to_objects.run(global),
             Command::Timers(timers) => timers.run(global),

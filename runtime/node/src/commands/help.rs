@@ -6,7 +6,7 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 9] = [
     ("Develop", &["new", "build", "dev", "inspect", "test-host"]),
     ("Deploy workloads", &["deploy", "promote", "rollback", "undeploy", "workloads", "secrets"]),
-    ("Call workloads", &["call", "send", "query", "bench"]),
+    ("Call workloads", &["call", "send", "query", "workflow", "bench"]),
     ("Manage objects", &["objects", "state", "erase", "timers", "messages", "pause", "resume", "to-objects"]),
     ("Monitor", &["status", "health", "top", "logs", "events", "audit"]),
     ("Manage the cluster", &["node", "nodes", "endpoints", "settings", "step-down"]),

@@ -119,12 +119,24 @@ fn first_object(
 /// Returns a page of an object's rows, reflecting all writes acknowledged before the request. Fails if the
 /// workload does not exist or uses shard scope, or if the shard is not being served.
 pub async fn rows(server: &NodeServer, name: &str, query: RowsQuery) -> Result<Rows, Problem> {
+    let after = query.after.as_deref().map(unescape).transpose()?;
+    let (rows, is_full) = stored_rows(server, name, &query.key, after).await?;
+    let next = rows.last().filter(|_| is_full).map(|row| escape(&row.key));
+    Ok(Rows { rows: rows.iter().map(to_api_row).collect(), next })
+}
+
+/// Like [`rows`], but returns the rows as they are stored, and whether the page is full.
+pub(super) async fn stored_rows(
+    server: &NodeServer,
+    name: &str,
+    key: &str,
+    after: Option<Vec<u8>>,
+) -> Result<(Vec<StateRow>, bool), Problem> {
     let workload = object_scoped_workload(server, name)?;
-    object_key::check(&query.key)?;
+    object_key::check(key)?;
     let view = server.cluster.view();
-    let shard = server.router.shard_for_key(&view, &workload, &query.key).await?;
-    let start_after = query.after.as_deref().map(unescape).transpose()?;
-    let params = ObjectRowsRequest { workload: name.to_owned(), key: query.key, shard, after: start_after };
+    let shard = server.router.shard_for_key(&view, &workload, key).await?;
+    let params = ObjectRowsRequest { workload: name.to_owned(), key: key.to_owned(), shard, after };
     let rows = match view.map.owner(shard) {
         Some(owner) if owner == view.this_node => local_rows(server, &params).await,
         Some(owner) => {
@@ -144,8 +156,7 @@ pub async fn rows(server: &NodeServer, name: &str, query: RowsQuery) -> Result<R
     check_not_restoring(&server.cluster.view(), name)?;
     let is_full = rows.len() == ROWS_MAX
         || rows.iter().map(|row| row.key.len() + row.value.len()).sum::<usize>() >= ROWS_BYTES;
-    let next = rows.last().filter(|_| is_full).map(|row| escape(&row.key));
-    Ok(Rows { rows: rows.iter().map(to_api_row).collect(), next })
+    Ok((rows, is_full))
 }
 
 /// Returns an object's rows, keyed relative to the object. Fails unless this node serves the shard.

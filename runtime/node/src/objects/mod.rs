@@ -4,6 +4,7 @@
 //! - [`timers`] fires timers, [`messages`] delivers messages, and [`live`] handles queries, feeds and
 //!   WebSockets.
 //! - [`inspect`] reads and edits an object's state. [`paging`] builds lists that span all shards.
+//! - [`workflows`] decodes the rows of workflow runs for the CLI and the dashboard.
 //! - [`erasure_notices`] makes the other nodes drop their records of an erased object.
 
 pub(crate) mod bytes_as_text;
@@ -14,3 +15,4 @@ pub mod live;
 pub mod messages;
 pub mod paging;
 pub mod timers;
+pub mod workflows;

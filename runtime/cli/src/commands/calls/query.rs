@@ -7,7 +7,7 @@ use anyhow::{bail, ensure};
 use clap::Args;
 use shardloom_api::objects::{AskLine, AskQuery, QUERY_ALL};
 
-use super::call::read_body_arg;
+use super::invocation::{Invocation, InvocationArgs};
 use crate::client::{LONG_TIMEOUT, OutgoingRequest};
 use crate::global::Global;
 
@@ -18,27 +18,27 @@ const IDLE_TIMEOUT: Duration = LONG_TIMEOUT;
 ///
 /// Prints one line of JSON for each non-empty reply, then a line with the number of objects queried. The
 /// method must not write. Exits with 1 if any object or shard fails to reply.
+///
+/// For a `wasi:http` component, the method is the request path. To query one object, use `shardloom call`.
 #[derive(Args)]
-#[command(after_help = "Example:
-  shardloom query boards --method summary")]
+#[command(after_help = "Examples:
+  shardloom query counter count
+  shardloom query carts holds tea --prefix customer-7
+  shardloom query boards summary --body @filter.txt")]
 pub struct Query {
     /// Workload name.
     workload: String,
-    /// Method to call, or the request path for a `wasi:http` component.
-    #[arg(long, default_value = "", hide_default_value = true)]
-    method: String,
+    #[command(flatten)]
+    invocation: InvocationArgs,
     /// Query only objects whose keys start with this prefix.
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
-    /// Request body: literal text, `@FILE`, or `-` for standard input.
-    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT|@FILE|-")]
-    body: String,
 }
 
 impl Query {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let (body, query) =
-            (read_body_arg(&self.body)?, AskQuery { method: self.method, prefix: self.prefix });
+        let Invocation { method, body } = self.invocation.read()?;
+        let query = AskQuery { method, prefix: self.prefix };
         let mut lines = ResultWriter { out: io::stdout(), line: Vec::new(), errors: 0, unanswered: None };
         global.client()?.stream(
             OutgoingRequest::for_endpoint(&QUERY_ALL, &self.workload, &query).body(&body),

@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value, json};
 use shardloom_api::Code;
-use shardloom_api::endpoint::encode_segment;
 use shardloom_api::messages::SEND;
 use ureq::http::Method;
 
-use super::call::read_body_arg;
+use super::invocation::InvocationArgs;
 use crate::client::{ClientError, LONG_TIMEOUT, OutgoingRequest, RawResponse};
 use crate::global::Global;
 use crate::output;
@@ -34,23 +33,20 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// the shard's replicas has written the message to disk.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  shardloom send billing ada --method charge --body 30
-  shardloom send billing ada --method charge --body 30 --wait")]
+  shardloom send billing ada charge 30
+  shardloom send billing ada charge 30 --wait
+  shardloom send photos ada resize --body @photo.jpg")]
 pub struct SendMessage {
     /// Workload name.
     workload: String,
     /// Key that receives the message.
     key: String,
+    #[command(flatten)]
+    invocation: InvocationArgs,
     /// File with a caller token, for workloads deployed with `--callers`. If you omit this flag and the
     /// workload requires a token, the token saved by `shardloom login` is used.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// Method to call.
-    #[arg(long, default_value = "", hide_default_value = true)]
-    method: String,
-    /// Message body: literal text, `@FILE`, or `-` for standard input.
-    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT|@FILE|-")]
-    body: String,
     /// Wait until the message is processed, and print the reply body.
     #[arg(long)]
     wait: bool,
@@ -60,17 +56,11 @@ impl SendMessage {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.caller_client(self.token_file.as_deref())?;
         let output = global.output();
-        let path = SEND.path.replace("{workload}", &encode_segment(&self.workload));
-        let path = path.replace("{key}", &encode_segment(&self.key));
-        let path = if self.method.is_empty() {
-            path
-        } else {
-            format!("{path}?method={}", encode_segment(&self.method))
-        };
-        let body = read_body_arg(&self.body)?;
-        let response = client.send(
-            OutgoingRequest::new(Method::POST, path).body(&body).deadline(LONG_TIMEOUT).token_on_challenge(),
-        )?;
+        let invocation = self.invocation.read()?;
+        let request =
+            OutgoingRequest::new(Method::POST, invocation.target(SEND.path, &self.workload, &self.key));
+        let response =
+            client.send(request.body(&invocation.body).deadline(LONG_TIMEOUT).token_on_challenge())?;
         let location = response.header("location").to_owned();
         if !self.wait {
             let response: Value = serde_json::from_slice(&response.body)?;

@@ -5,7 +5,7 @@ use shardloom_api::objects::{EDIT_ROWS, ROWS, RowChange, RowPatch, RowsQuery};
 
 use crate::client::LONG_TIMEOUT;
 use crate::global::Global;
-use crate::table::{Align, Table};
+use crate::table::{Align, Table, truncate};
 
 /// Values in the table are truncated to this many characters.
 const VALUE_CHARS_MAX: usize = 80;
@@ -58,7 +58,11 @@ impl State {
             let mut table =
                 Table::new(&[("BUCKET", Align::Left), ("KEY", Align::Left), ("VALUE", Align::Left)]);
             for row in &response.value.rows {
-                table.row([row.bucket.clone().unwrap_or_default(), row.key.clone(), truncate(&row.value)]);
+                table.row([
+                    row.bucket.clone().unwrap_or_default(),
+                    row.key.clone(),
+                    truncate(&row.value, VALUE_CHARS_MAX),
+                ]);
             }
             let next = response
                 .value
@@ -78,12 +82,5 @@ impl State {
         let request = RowPatch { key: self.key.clone(), changes: set.chain(deletions).collect() };
         let response = global.client()?.request(&EDIT_ROWS, &self.workload, &(), &request, LONG_TIMEOUT)?;
         global.output().print(&response.json, || format!("changed {} row(s)\n", response.value.changes))
-    }
-}
-
-fn truncate(value: &str) -> String {
-    match value.char_indices().nth(VALUE_CHARS_MAX) {
-        Some((offset, _)) => format!("{}...", &value[..offset]),
-        None => value.to_owned(),
     }
 }

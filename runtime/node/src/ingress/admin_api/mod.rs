@@ -28,4 +28,5 @@ pub mod timers;
 pub mod traffic;
 pub mod weigher;
 pub mod why;
+pub mod workflows;
 pub mod workloads;

@@ -16,6 +16,7 @@ use shardloom_protocol::peer::VersionCount;
 use shardloom_protocol::workload::WorkloadSpec;
 
 use super::status::format_node_ids;
+use crate::access::AuthorizedAction;
 use crate::ingress::admin_request::{AdminRequest, redact_values};
 use crate::objects::inspect;
 use crate::operate::deploy::{self, FunctionChoice, Rollout};
@@ -183,13 +184,17 @@ pub async fn objects(
 pub async fn rows(server: Arc<NodeServer>, request: AdminRequest<RowsQuery>) -> Result<Rows, Problem> {
     let (name, key, is_first) = (request.parameter, request.query.key.clone(), request.query.after.is_none());
     let rows = inspect::rows(&server, &name, request.query).await?;
-    let audit_message = is_first
-        .then(|| server.audited_reads.message_for(&request.authorization.author().to_string(), &name, &key))
-        .flatten();
-    if let Some(action) = audit_message {
-        server.cluster.record_audit(&request.authorization, action, None, None).await;
+    if is_first {
+        audit_read(&server, &request.authorization, &name, &key).await;
     }
     Ok(rows)
+}
+
+/// Records in the audit log that an operator has read an object's state.
+pub(super) async fn audit_read(server: &NodeServer, authorization: &AuthorizedAction, name: &str, key: &str) {
+    if let Some(action) = server.audited_reads.message_for(&authorization.author().to_string(), name, key) {
+        server.cluster.record_audit(authorization, action, None, None).await;
+    }
 }
 
 /// `POST /v1/workloads/{name}/rows`

@@ -1,0 +1,174 @@
+//! Workflow runs: a read-only view of the rows that the SDKs' workflow libraries store in an object.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use shardloom_control::TokenRole::Admin;
+
+use crate::endpoint::EndpointScope::Workload;
+use crate::endpoint::{Endpoint, Verb};
+use crate::string_enum::string_enum;
+use crate::timers::Timer;
+
+/// Lists the runs of a workload.
+pub const LIST: Endpoint<WorkflowListQuery, (), WorkflowRuns> = Endpoint::new(
+    Verb::Get,
+    "/v1/workloads/{name}/workflows",
+    Admin,
+    Workload,
+    "List a workload's workflow runs, ordered by key",
+);
+/// Shows one run.
+pub const SHOW: Endpoint<WorkflowQuery, (), WorkflowDetails> = Endpoint::new(
+    Verb::Get,
+    "/v1/workloads/{name}/workflow",
+    Admin,
+    Workload,
+    "Show a workflow run and its steps",
+);
+
+/// Filters and pagination for listing runs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct WorkflowListQuery {
+    /// Return only runs whose keys have this prefix.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub prefix: String,
+    /// Return only runs with this status.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status: Option<WorkflowStatus>,
+    /// Return only runs after this key. Pass `next` from the previous page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// The maximum number of results, up to 1,000.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<usize>,
+}
+
+/// A page of runs. A request examines at most 1,000 objects, so even an empty page can have a `next`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct WorkflowRuns {
+    /// The runs, ordered by key.
+    pub runs: Vec<WorkflowRun>,
+    /// The value to pass as `after` for the next page. Null on the last page.
+    pub next: Option<String>,
+    /// The number of shards that could not be read. Their runs are not listed.
+    pub unknown_shards: usize,
+}
+
+/// The run to show.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct WorkflowQuery {
+    /// The run's key.
+    pub key: String,
+    /// Also return the input, the result and the values of signals. Such a read is recorded in the audit log.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub values: bool,
+}
+
+/// A workflow run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct WorkflowRun {
+    /// The key of the run's object.
+    pub key: String,
+    /// The random ID that the run got when it started.
+    pub id: String,
+    /// The run's status.
+    pub status: WorkflowStatus,
+    /// The start time, in milliseconds since the Unix epoch.
+    pub started_unix_ms: Option<u64>,
+    /// The time of the last change, in milliseconds since the Unix epoch.
+    pub updated_unix_ms: Option<u64>,
+    /// The error of a failed run, or the reason for a cancellation.
+    pub error: Option<String>,
+}
+
+/// A run with its steps.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct WorkflowDetails {
+    /// The run itself.
+    pub run: WorkflowRun,
+    /// The steps, in the order in which they were first reached.
+    pub steps: Vec<WorkflowStep>,
+    /// The signals that no step has taken yet, ordered by name and arrival.
+    pub signals: Vec<WorkflowSignal>,
+    /// The timer of an unfinished run's next turn. If it has no due time, the turn is a dead letter.
+    pub timer: Option<Timer>,
+    /// Whether the run is unfinished and the workload's timers are paused.
+    pub is_paused: bool,
+    /// The arguments of `start`. Null unless `values` is set.
+    pub input: Option<Value>,
+    /// The run's result. Null unless `values` is set and the run has returned a value.
+    pub result: Option<Value>,
+}
+
+/// A step of a run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct WorkflowStep {
+    /// The step's name. For a `wait`, the name of its signal.
+    pub name: String,
+    /// The number of earlier steps with the same name.
+    pub count: u32,
+    /// The kind of step: `do`, `sleep` or `wait`.
+    pub kind: String,
+    /// The step's status.
+    pub status: WorkflowStatus,
+    /// The number of attempts of a `do` that have started.
+    pub attempts: u32,
+    /// The start time, in milliseconds since the Unix epoch.
+    pub started_unix_ms: Option<u64>,
+    /// The time at which the step finished.
+    pub finished_unix_ms: Option<u64>,
+    /// The time of an unfinished step's next attempt, end of sleep, or timeout.
+    pub wake_unix_ms: Option<u64>,
+    /// Whether a `wait` completed without its signal.
+    pub timed_out: bool,
+    /// The error of the last attempt.
+    pub error: Option<String>,
+}
+
+/// A pending signal.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct WorkflowSignal {
+    /// The signal's name.
+    pub name: String,
+    /// The signal's value. Null unless `values` is set.
+    pub value: Option<Value>,
+}
+
+string_enum! {
+    /// The status of a run or a step.
+    WorkflowStatus {
+        /// Executing a step. A run also has this status between attempts.
+        Running = "running",
+        /// Backing off after a failed attempt. Only a step has this status.
+        Retrying = "retrying",
+        /// Waiting for a time.
+        Sleeping = "sleeping",
+        /// Waiting for a signal.
+        Waiting = "waiting",
+        /// Finished successfully.
+        Completed = "completed",
+        /// Finished with an error.
+        Failed = "failed",
+        /// Stopped before it finished.
+        Cancelled = "cancelled",
+    }
+}
+
+impl WorkflowStatus {
+    /// The statuses that a run can have.
+    pub const OF_RUNS: [WorkflowStatus; 6] =
+        [Self::Running, Self::Sleeping, Self::Waiting, Self::Completed, Self::Failed, Self::Cancelled];
+
+    /// Returns whether the status is final.
+    pub fn is_finished(self) -> bool {
+        matches!(self, Self::Completed | Self::Failed | Self::Cancelled)
+    }
+}

@@ -1,0 +1,31 @@
+//! The endpoints that list and show workflow runs.
+
+use std::sync::Arc;
+
+use shardloom_api::workflows::{WorkflowDetails, WorkflowListQuery, WorkflowQuery, WorkflowRuns};
+
+use super::workloads::audit_read;
+use crate::ingress::admin_request::AdminRequest;
+use crate::objects::workflows;
+use crate::problem::Problem;
+use crate::server::NodeServer;
+
+/// `GET /v1/workloads/{name}/workflows`
+pub async fn list(
+    server: Arc<NodeServer>,
+    request: AdminRequest<WorkflowListQuery>,
+) -> Result<WorkflowRuns, Problem> {
+    workflows::list(&server, &request.parameter, request.query).await
+}
+
+/// `GET /v1/workloads/{name}/workflow?key=KEY`
+pub async fn show(
+    server: Arc<NodeServer>,
+    request: AdminRequest<WorkflowQuery>,
+) -> Result<WorkflowDetails, Problem> {
+    let details = workflows::show(&server, &request.parameter, &request.query).await?;
+    if request.query.values {
+        audit_read(&server, &request.authorization, &request.parameter, &request.query.key).await;
+    }
+    Ok(details)
+}
