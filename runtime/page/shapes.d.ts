@@ -30,3 +30,5 @@ export type Timers = Schemas["Timers"];
 export type Message = Schemas["Message"];
 export type Messages = Schemas["Messages"];
 export type Objects = Schemas["Objects"];
+export type WorkflowDetails = Schemas["WorkflowDetails"];
+export type WorkflowStep = Schemas["WorkflowStep"];

@@ -7,6 +7,7 @@ import { command } from "./doing.js";
 import { beginning, cell, fill, list, make, say, table } from "./dom.js";
 import { waitingRows } from "./given-up-part.js";
 import { ago, count, latency, moment, quoted, segment } from "./words.js";
+import { workflowPart } from "./workflow-part.js";
 
 /** @import { LastCall, ObjectPlace, Objects, Rows } from '../shapes.js' */
 
@@ -109,9 +110,14 @@ export function objectView(place, signal) {
  */
 function parts(name, key, signal) {
   const calls = placePart(name, key, signal);
+  const workflow = workflowPart(name, key, signal);
   return [
+    workflow.element,
     calls.element,
-    callPart(name, key, calls.show),
+    callPart(name, key, () => {
+      calls.show();
+      workflow.refresh();
+    }),
     statePart(name, key, signal),
     waitingPart(name, key, signal),
   ];

@@ -57,6 +57,7 @@ pub const FILES: &[File] = files![
     "version-card.js",
     "why-panel.js",
     "words.js",
+    "workflow-part.js",
     "workloads-view.js",
 ];
 

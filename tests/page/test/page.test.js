@@ -289,6 +289,63 @@ describe("the page", { skip, timeout: 300_000 }, () => {
     await page.close();
   });
 
+  test("a workflow run shows its steps as text, and refreshes until it finishes", async () => {
+    await nodes.command("deploy", guest("timed"), "--name", "orders", "--state-scope", "object");
+    /** Writes a run's rows as the workflow library does. */
+    const write = (/** @type {Record<string, unknown>} */ rows) =>
+      nodes.ask("POST", "/v1/workloads/orders/rows", {
+        key: "o1",
+        changes: Object.entries(rows).map(([row, value]) => ({
+          key: `$workflow/${row}`,
+          value: JSON.stringify(value).replaceAll("\\", "\\\\"),
+        })),
+      });
+    const reads = async () => (await nodes.command("audit")).split('read "o1" in orders').length - 1;
+    const run = { id: "r", status: "running", startedAt: Date.now(), updatedAt: Date.now() };
+    const step = { name: MARKUP, count: 0, kind: "do", status: "retrying", attempts: 2, startedAt: 1_000 };
+    await write({ run, input: [MARKUP], "step/0000": { ...step, error: MARKUP }, "signal/a/b/000000": true });
+
+    const page = await visit("object/orders/o1", { context: { viewport: { width: 390, height: 844 } } });
+    const card = page.locator(".workflow");
+    const cells = (/** @type {string} */ column) => card.locator(`td[data-head=${column}]`).allTextContents();
+    await card.getByText("Status: running.").waitFor();
+    await card.getByText("Pending signals: a/b").waitFor();
+    const shown = await Promise.all(["Step", "Status", "Attempts", "Error"].map(cells));
+    assert.deepEqual(shown, [[MARKUP], ["retrying"], ["2"], [MARKUP]]);
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
+
+    // The guest rejects `refuse`, which dead-letters the timer at once.
+    await nodes.command("call", "orders", "o1", "set", "--body", "$workflow +0 refuse 1");
+    await card.getByText("The turn was dead-lettered").waitFor();
+    await card.getByText("shardloom timers orders o1 --run '$workflow'").waitFor();
+    await card.getByRole("button", { name: "Retry turn" }).click();
+    await page.getByText("Timer $workflow triggered.").waitFor();
+
+    await write({
+      run: { ...run, status: "completed" },
+      result: "shipped",
+      "step/0000": { ...step, status: "completed", attempts: 3, finishedAt: 1_250 },
+      "step/0001": { ...step, count: 1, kind: "wait", status: "completed", attempts: 0, timedOut: true },
+    });
+    await card.getByText("Status: completed.").waitFor();
+    assert.deepEqual(await cells("Status"), ["completed", "timed out"]);
+    assert.deepEqual(await cells("Duration"), ["250 ms", "–"]);
+    assert.equal(await card.getByText("dead-lettered").count(), 0);
+    assert.equal(await reads(), 0);
+
+    await card.getByRole("button", { name: "Load input and result" }).click();
+    assert.equal(await card.getByLabel("Result").textContent(), '"shipped"');
+    assert.deepEqual(JSON.parse(String(await card.getByLabel("Input").textContent())), [MARKUP]);
+    await until("the audit entry", async () => (await reads()) === 1);
+    assert.equal(await page.locator("main img, main b").count(), 0);
+
+    const notRun = page.waitForResponse((response) => response.url().includes("/workflow?key=o2"));
+    await go(page, "object/orders/o2");
+    await (await notRun).finished();
+    assert.equal(await card.isVisible(), false);
+    await page.close();
+  });
+
   test("the log of a workload comes from all nodes, as it is written", async () => {
     await nodes.command("deploy", guest("faulty"));
     const page = await visit("workloads/faulty");
