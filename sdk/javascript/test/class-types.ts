@@ -1,6 +1,7 @@
 // Never run: `npm run types` checks that each marked line fails to compile, and that all others compile.
 
 import { call, Durable, internal, query, type Socket, type StandardSchema } from "../src/index.js";
+import { world } from "../testing/world.js";
 
 declare const text: StandardSchema<string>;
 declare const integer: StandardSchema<number>;
@@ -117,4 +118,21 @@ export class Room extends Durable<{ said: Line; cleared: undefined }> {
 
   // @ts-expect-error Only a method can be decorated.
   @call field = () => {};
+}
+
+export async function inTests() {
+  const room = world.object(Room, "lobby");
+  const lines: Line[] = await room.history();
+  const texts: string[] = room.$events().flatMap((event) => (event.name === "said" ? [event.data.text] : []));
+  // @ts-expect-error A wrong argument.
+  await room.say(1, 1);
+  // @ts-expect-error An unknown method.
+  await room.shout("hi");
+  // @ts-expect-error A private internal method.
+  await room.remind(1);
+  // @ts-expect-error A hook.
+  await room.onMessage;
+  // @ts-expect-error An unknown event.
+  room.$events().filter((event) => event.name === "sad");
+  return [lines, texts];
 }

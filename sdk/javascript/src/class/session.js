@@ -49,13 +49,12 @@ export class Session {
    * @param {string} [name] The row's key or the timer's name.
    */
   beforeWrite(kind, name) {
-    if (this.invocation === undefined) this.current();
+    this.current();
     if (this.reader !== undefined) {
       throw new Error(`${this.reader} is read-only, but it or the constructor tried to write (${kind}): move the write to a @call method`);
     }
     const { reservedPrefix } = this.definition;
     if (reservedPrefix !== undefined && name?.startsWith(reservedPrefix)) throw new TypeError(`names that start with ${reservedPrefix} are reserved for the SDK: rename "${name}"`);
-    this.guard?.();
   }
 
   /**
