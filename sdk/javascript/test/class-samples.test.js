@@ -1,8 +1,7 @@
-// The classes of the guide, the README and the templates: their types check, and they behave as described.
+// The classes of the guide and the README behave as described. `pages.test.js` checks their types.
 
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, beforeEach, test } from "node:test";
@@ -24,24 +23,6 @@ const sample = async (name) => (await import(pathToFileURL(join(project, `${name
 
 beforeEach(() => world.reset());
 after(() => rmSync(project, { recursive: true, force: true }));
-
-test("the types of the samples and the chat template check", () => {
-  cpSync(join(TEMPLATES, "typescript-chat"), join(project, "chat"), { recursive: true });
-  cpSync(join(TEMPLATES, "typescript/tsconfig.json"), join(project, "tsconfig.json"));
-  mkdirSync(join(project, "node_modules/@shardloom"), { recursive: true });
-  symlinkSync(SDK, join(project, "node_modules/@shardloom/guest"));
-  symlinkSync(join(SDK, "node_modules/@types"), join(project, "node_modules/@types"));
-  const { status, stdout } = spawnSync(join(SDK, "node_modules/.bin/tsc"), ["--project", project], { encoding: "utf8" });
-  assert.equal(status, 0, stdout);
-});
-
-test("the tests of the JavaScript and chat templates pass", () => {
-  for (const path of ["javascript/handler.test.js", "javascript-chat/handler.test.js", "typescript-chat/handler.test.ts"]) {
-    const [template, file] = path.split("/");
-    const { status, stdout, stderr } = spawnSync(process.execPath, ["--import", join(SDK, "testing/register.js"), file], { cwd: join(TEMPLATES, template), encoding: "utf8" });
-    assert.equal(status, 0, stdout + stderr);
-  }
-});
 
 test("the guide shows the counter of a new project", () => {
   assert.ok(readFileSync(join(TEMPLATES, "typescript/handler.ts"), "utf8").endsWith(readFileSync(join(project, "Counter.ts"), "utf8")));

@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 const SDK = fileURLToPath(new URL("..", import.meta.url));
 const project = mkdtempSync(join(tmpdir(), "shardloom-"));
 
-for (const [name, page] of [["sdk", "README.md"]]) {
+for (const [name, page] of [["sdk", "README.md"], ["classes", "../../docs/guides/classes.md"]]) {
   const samples = [...readFileSync(join(SDK, page), "utf8").matchAll(/```ts\n([^]*?)```/g)];
   assert.ok(samples.length > 0, `${page} shows no TypeScript`);
   samples.forEach(([, source], at) => writeFileSync(join(project, `${name}-${at}.ts`), source));
@@ -20,7 +20,7 @@ for (const [name, page] of [["sdk", "README.md"]]) {
 after(() => rmSync(project, { recursive: true, force: true }));
 
 test("the types of all samples and of new projects check", () => {
-  for (const name of ["typescript", "typescript-http"]) cpSync(join(SDK, "../templates", name), join(project, name), { recursive: true });
+  for (const name of ["typescript", "typescript-chat", "typescript-http"]) cpSync(join(SDK, "../templates", name), join(project, name), { recursive: true });
   cpSync(join(SDK, "../templates/typescript/tsconfig.json"), join(project, "tsconfig.json"));
   mkdirSync(join(project, "node_modules/@shardloom"), { recursive: true });
   symlinkSync(SDK, join(project, "node_modules/@shardloom/guest"));
@@ -32,8 +32,8 @@ test("the types of all samples and of new projects check", () => {
 });
 
 test("the tests of new projects pass", () => {
-  for (const name of ["typescript", "typescript-http"]) {
-    const words = ["--import", join(SDK, "testing/register.js"), "handler.test.ts"];
+  for (const name of ["javascript", "javascript-chat", "typescript", "typescript-chat", "typescript-http"]) {
+    const words = ["--import", join(SDK, "testing/register.js"), `handler.test.${name.startsWith("java") ? "js" : "ts"}`];
     const { status, stdout, stderr } = spawnSync(process.execPath, words, { cwd: join(SDK, "../templates", name), encoding: "utf8" });
     assert.equal(status, 0, stdout + stderr);
   }

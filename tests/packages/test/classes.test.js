@@ -83,8 +83,8 @@ for (const via of ["timer", "message"]) {
 test("a client's message is authorized, and cannot reach an internal method", async () => {
   const send = (method, body) => fetch(node.url(`/v1/send/probe/sent?method=${method}`), { method: "POST", body });
   assert.equal((await send("note", '["client", "x"]')).status, 403);
-  assert.ok((await send("forbidden", "")).ok);
-  await until("the dead letter", async () => /not authorized to call forbidden/.test(await node.cluster.command("messages", "probe", "sent", "--json")));
+  const reply = await fetch(node.url(`${(await send("forbidden", "")).headers.get("location")}?wait_ms=20000`));
+  assert.match(await reply.text(), /not authorized to call forbidden/);
 });
 
 test("a deploy through the HTTP API has the settings of the class", async () => {

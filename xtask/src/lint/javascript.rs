@@ -12,6 +12,8 @@ use crate::javascript_guest;
 
 /// The dashboard's types are generated from a built node, so `cargo xtask test` checks them.
 const DASHBOARD: &str = "runtime/page/";
+/// A template's own `tsconfig.json` finds the SDK only in a new project, so all use this directory's.
+const TEMPLATES: &str = "sdk/templates/";
 
 pub(super) fn check(root: &Path, files: &[&str]) -> Result<Vec<String>> {
     javascript_guest::install_packages(&config(""))?;
@@ -24,7 +26,11 @@ pub(super) fn check(root: &Path, files: &[&str]) -> Result<Vec<String>> {
         if let Some(package) = enclosing(root, file, "package-lock.json") {
             javascript_guest::install_packages(&package)?;
         }
-        let project = enclosing(root, file, "tsconfig.json").unwrap_or_else(|| config(""));
+        let project = if file.starts_with(TEMPLATES) {
+            root.join(TEMPLATES)
+        } else {
+            enclosing(root, file, "tsconfig.json").unwrap_or_else(|| config(""))
+        };
         projects.entry(project).or_default().push(file);
     }
     for (project, files) in projects {

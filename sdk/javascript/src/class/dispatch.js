@@ -130,8 +130,10 @@ function runMethod(session, invocation) {
   const isQuery = method.kind === "query";
   session.reader = isQuery ? `the query ${method.name}` : invocation.isInterruptCheck ? "authorize" : undefined;
   if (from === "" || !/^(timer|message|question)/.test(from)) authorize(session, invocation, method.name);
-  const text = request.body.length > 0 ? decode(request.body) : isQuery ? (invocation.params.args ?? "[]") : "[]";
-  const given = parseArguments(text);
+  /** @type {unknown[]} */
+  let given = [];
+  if (request.body.length > 0) given = parseArguments(decode(request.body));
+  else if (isQuery && invocation.query !== "") given = parseArguments(invocation.params.args ?? "");
   const values = method.schemas === undefined ? given : validate(method.name, method.schemas, given);
   if (!(values instanceof Promise)) return invoke(session, invocation, method, values);
   if (isQuery) throw new TypeError(`a schema of ${method.name} is asynchronous, but a query must be synchronous`);

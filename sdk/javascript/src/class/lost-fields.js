@@ -1,6 +1,8 @@
 // Warns when a class that is not resident keeps data in a field, such as `count = 0`, where it needs state.
 
-import { log } from "../log.js";
+/// <reference path="../world.d.ts" />
+
+import { log } from "wasi:logging/logging@0.1.0-draft";
 
 /** The context of the log entry. */
 export const LOST_FIELD = "lost-field";
@@ -27,6 +29,6 @@ export function watchFields(session, object, fields) {
     const changed = fields.find((field, index) => initial[index] != null && !Object.is(initial[index], summaryOf(object[field])));
     if (changed === undefined) return;
     warned.add(definition);
-    log.warn(`the change to ${definition.name}.${changed} is lost, because fields last for one call: store the value with this.state.set()`, LOST_FIELD);
+    log("warn", LOST_FIELD, `the change to ${definition.name}.${changed} is lost, because fields last for one call: store the value with this.state.set()`);
   });
 }
