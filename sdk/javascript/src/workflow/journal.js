@@ -101,7 +101,7 @@ export function writeRun(run) {
 /** @param {number | undefined} time The time of the next turn, or undefined if only a signal can cause one. */
 export function scheduleTurn(time) {
   if (time === undefined) timers.cancel(PREFIX);
-  else timers.set(PREFIX, { at: time }, TURN_METHOD);
+  else timers.set(PREFIX, time > Date.now() ? { at: time } : { after: 0 }, TURN_METHOD);
 }
 
 /**
