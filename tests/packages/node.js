@@ -18,9 +18,9 @@ export class TestNode {
     this.cluster = cluster;
   }
 
-  /** Starts a single node whose workloads may be granted access to loopback addresses. */
-  static async start() {
-    return new TestNode(await Nodes.start(1, ["--set", "http.loopback_grants=true"]));
+  /** Starts a cluster whose workloads may be granted access to loopback addresses. Requests go to its first node. */
+  static async start(nodes = 1) {
+    return new TestNode(await Nodes.start(nodes, ["--set", "http.loopback_grants=true"]));
   }
 
   /**

@@ -77,7 +77,7 @@ async function simulate(seed, totals) {
     const [outcome, value] = [random.pick(OUTCOMES), ++lastValue];
     bodies.push({ id, key: step.key, attempt: step.attempt, time: Date.now(), outcome, value });
     self.state.set("effects", [...(self.state.get("effects") ?? []), value]);
-    self.timer(`effect ${value}`, "100w").status();
+    self.timer(`effect ${value}`, "100w").cancel();
     if (random.chance(0.5)) await new Promise((resolve) => setTimeout(resolve, 5));
     self.send("other", "key").effect(value);
     self.publish("effect", value);

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 
-/** @typedef {{ method: string, path: string, headers: import("node:http").IncomingHttpHeaders, body: string }} Recorded */
+/** @typedef {{ method: string, path: string, headers: import("node:http").IncomingHttpHeaders, body: string, abortedAt?: number }} Recorded */
 /** @typedef {import("node:http").ServerResponse} Response */
 
 /** @param {(request: Recorded, response: Response) => unknown} respond */
@@ -14,6 +14,7 @@ export async function startMock(respond) {
   const server = createServer({ noDelay: true }, async (incoming, response) => {
     const request = { method: incoming.method, path: incoming.url, headers: incoming.headers, body: await text(incoming) };
     requests.push(request);
+    response.on("close", () => response.writableEnded || (request.abortedAt = performance.now()));
     await respond(request, response);
   });
   await once(server.listen(0, "127.0.0.1"), "listening");

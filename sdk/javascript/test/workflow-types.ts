@@ -1,0 +1,65 @@
+// Never run: `npm run types` checks that each marked line fails to compile, and that all others compile.
+
+import { Durable, type StandardSchema } from "../src/index.js";
+import { type Step, StepError, Workflow } from "../src/workflow/types.js";
+import type { TestObject } from "../testing/object-types.js";
+
+declare const text: StandardSchema<string>;
+
+class Order extends Workflow<{ packed: { boxes: number } }> {
+  static input = [text];
+  static retention = "30d";
+
+  async run(step: Step<{ approved: boolean; address: { city: string } }>, item: string, count = 1) {
+    const boxes: number = await step.do("pack", { retries: 2, timeout: "1m" }, async () => count);
+    await step.do("announce", () => this.publish("packed", { boxes }));
+    const { city } = await step.waitFor("address");
+    // @ts-expect-error A wait with a timeout can return undefined.
+    void (await step.waitFor("address", { timeout: "1d" })).city;
+    // @ts-expect-error There is no such signal.
+    await step.waitFor("aproved");
+    // @ts-expect-error There is no such option.
+    await step.do("pack", { retry: 2 }, () => 1);
+    // @ts-expect-error There is no such event.
+    await step.do("announce", () => this.hint("paked", { boxes }));
+    await step.sleep("pause", new Date()).catch((error: unknown) => error instanceof StepError && error.step);
+    return { item, city };
+  }
+}
+
+class Untyped extends Workflow {
+  run(step: Step) {
+    return step.waitFor("anything");
+  }
+}
+
+// @ts-expect-error A workflow needs `run`.
+export class Empty extends Workflow {}
+
+export class Shop extends Durable {
+  order() {
+    this.send<Order>("orders", "1").start("tea");
+    // @ts-expect-error The input has another type.
+    this.send<Order>("orders", "1").start(1);
+  }
+}
+
+export async function use(order: TestObject<Order>, untyped: TestObject<Untyped>): Promise<string | undefined> {
+  await order.start("tea", 2);
+  await order.signal("approved");
+  await order.signal("address", { city: "Oslo" });
+  await untyped.start();
+  await untyped.signal("anything", [1]);
+  await untyped.signal("anything");
+  // @ts-expect-error The input is missing.
+  await order.start();
+  // @ts-expect-error There is no such signal.
+  await order.signal("aproved");
+  // @ts-expect-error This signal needs a value.
+  await order.signal("address");
+  // @ts-expect-error The value has another type.
+  await order.signal("approved", "yes");
+  // @ts-expect-error Only the library calls `run`.
+  void order.run;
+  return (await order.status())?.result?.city;
+}
