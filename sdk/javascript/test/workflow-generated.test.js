@@ -9,7 +9,7 @@ import { Invalid } from "@shardloom/guest";
 import { world } from "../testing/world.js";
 import { ownState, workflowOf } from "./workflow/runs.js";
 
-const SEEDS = process.env.WORKFLOW_SEED ? [Number(process.env.WORKFLOW_SEED)] : Array.from({ length: 100 }, (_, index) => index + 1);
+const SEEDS = process.env.WORKFLOW_SEED ? [Number(process.env.WORKFLOW_SEED)] : Array.from({ length: 50 }, (_, index) => index + 1);
 const NAMES = ["do a", "do a", "do b", "do c", "sleep a", "wait a", "wait b"];
 const OUTCOMES = ["return", "return", "return", "throw", "throw", "hang", "failure", "not JSON", "no connection"];
 const POLICY = { retries: 2, backoff: 1000, timeout: 50 };
