@@ -1,6 +1,6 @@
 // A subscription to a class's query: a feed whose data is parsed as JSON.
 
-import { toError } from "./errors.js";
+import { BadCall, toError } from "./errors.js";
 
 export class Subscription {
   #feed;
@@ -19,7 +19,7 @@ export class Subscription {
   }
 
   async next() {
-    const result = await this.#feed.next();
+    const result = await this.#feed.next().catch(explain);
     if (result.done || typeof result.value.data !== "string") return result;
     const { data, topic } = result.value;
     try {
@@ -38,4 +38,15 @@ export class Subscription {
   [Symbol.asyncIterator]() {
     return this;
   }
+}
+
+/**
+ * Rewords the node's error for a query without events, which names a header that a class never sets itself.
+ * @param {BadCall & import("./errors.js").Failure} error
+ * @returns {never}
+ */
+function explain(error) {
+  if (!(error instanceof BadCall) || !error.detail.includes("shardloom-feed")) throw error;
+  const detail = 'the method does not allow subscriptions: declare it with @query({ events: ["NAME"] })';
+  throw toError({ ...error, detail }, false, 1);
 }
