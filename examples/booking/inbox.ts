@@ -1,21 +1,20 @@
-// A person's inbox: the reminders that rooms have sent, the latest first.
+// A person's inbox: the reminders that rooms have sent, latest first.
 
-import { bucket, HttpError, type Request, type Response } from "@shardloom/guest/http";
+import { Durable, internal, query } from "@shardloom/guest";
 
-import { followed, tell } from "./followed.ts";
-import { slotOf } from "./slot.ts";
+export type Reminder = { room: string; begins: string; ends: string };
 
-type Reminder = { room: string; begins: string; ends: string };
-
+/** Older reminders are dropped, so that an inbox does not grow forever. */
 const REMINDERS_MAX = 20;
 
-export function inbox(key: string, request: Request): Response | void {
-  const inboxes = bucket("inboxes");
-  const reminders = (inboxes.getJson(key) ?? []) as Reminder[];
-  if (request.method === "GET") return followed(reminders);
-  if (!request.sender) throw new HttpError(403, "only rooms can send reminders");
-  const { begins, ends } = slotOf(request);
-  const all = [{ room: request.sender.key, begins, ends }, ...reminders].slice(0, REMINDERS_MAX);
-  inboxes.setJson(key, all);
-  tell(all);
+export default class Inbox extends Durable<{ changed: Reminder[] }> {
+  @query({ events: ["changed"] }) reminders() {
+    return this.state.get<Reminder[]>("reminders") ?? [];
+  }
+
+  @internal remind(reminder: Reminder) {
+    const reminders = [reminder, ...this.reminders()].slice(0, REMINDERS_MAX);
+    this.state.set("reminders", reminders);
+    this.publish("changed", reminders);
+  }
 }

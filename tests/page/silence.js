@@ -1,4 +1,4 @@
-// Measures for how long the pages of the examples show nothing new when their object's owner is killed.
+// Measures for how long the page of the booking example shows nothing new when the room's owner is killed.
 //
 // `npm run silence -- [RUNS] [DIRECTORY]`. Each run has a cluster of its own; every other one kills the leader. The
 // directory gets screenshots.
@@ -6,26 +6,24 @@
 import { loadavg } from "node:os";
 import { join } from "node:path";
 
+import { countHolds, startBooking } from "./booking.js";
 import { start } from "./browser.js";
-import { board, booking } from "./examples.js";
-import { Nodes, guest } from "./nodes.js";
+import { servePage } from "./page-server.js";
 import { MOVE_EVERY_MS, VISITORS, Visit } from "./visit.js";
 
 /** @import { Page } from 'playwright-core' */
-/** @import { Example } from './examples.js' */
 
 const [runs = "4", pictures] = process.argv.slice(2);
 
 /**
  * Has a page note when it shows another move. Gives what reads those times.
  *
- * @param {Example} example
  * @param {Page} page
  * @returns {Promise<() => Promise<number[]>>}
  */
-async function watch(example, page) {
+async function watch(page) {
   const noted = await page.evaluateHandle(`{
-    const [times, count] = [[], ${String(example.count).replace(/^count/, "function")}];
+    const [times, count] = [[], ${countHolds}];
     let last;
     new MutationObserver(() => {
       const shown = ${JSON.stringify(VISITORS)}.map(count).join();
@@ -43,25 +41,21 @@ function longest(/** @type {number[]} */ times) {
   return Number((Math.max(...gaps) / 1000).toFixed(2));
 }
 
-/**
- * @param {Example} example
- * @param {number} run
- */
-async function measure(example, run) {
-  const [nodes, visit] = [await Nodes.start(3), new Visit(example)];
+/** @param {number} run */
+async function measure(run) {
+  const [nodes, visit] = [await startBooking(server.origin), new Visit(server.origin)];
   const picture = async (/** @type {string} */ when) => {
     if (!pictures) return;
     for (const [at, page] of visit.pages.entries())
-      await page.screenshot({ path: join(pictures, `${example.name}-${VISITORS[at]}-${when}.png`) });
+      await page.screenshot({ path: join(pictures, `${VISITORS[at]}-${when}.png`) });
   };
   try {
-    await nodes.command("deploy", guest(example.name), ...example.flags);
     const status = await nodes.ask("GET", "/v1/status");
     const { name } = status.nodes.find((/** @type {any} */ node) => node.role === "leader");
     const leader = Number(name.replace("node-", "")) - 1;
     const owner = (leader + (run % 2)) % 3;
     await visit.enter(nodes, owner, browsers);
-    const readers = await Promise.all(visit.pages.map((page) => watch(example, page)));
+    const readers = await Promise.all(visit.pages.map((page) => watch(page)));
     visit.move();
     await visit.seeMore(10);
     const killed = Date.now();
@@ -74,11 +68,10 @@ async function measure(example, run) {
     const [ada = [], bob = []] = await Promise.all(readers.map((read) => read()));
     const around = (/** @type {number[]} */ times) => times.slice(times.findLastIndex((time) => time < killed));
     return {
-      example: example.name,
       killed: owner === leader ? "leader" : "other",
       before: longest(ada.filter((time) => time < killed).slice(1)),
       "surviving node": longest(around(ada)),
-      "killed node, by proxy": longest(around(bob)),
+      "killed node": longest(around(bob)),
       load: Number(loadavg()[0]?.toFixed(1)),
     };
   } finally {
@@ -88,12 +81,13 @@ async function measure(example, run) {
 }
 
 const browsers = await Promise.all(VISITORS.map(start));
+const server = await servePage("booking");
 try {
   const rows = [];
-  for (const example of [board, booking])
-    for (let run = 0; run < Number(runs); run += 1) rows.push(await measure(example, run));
+  for (let run = 0; run < Number(runs); run += 1) rows.push(await measure(run));
   console.log(`The longest time without a new move, in seconds. Each visitor moves every ${MOVE_EVERY_MS} ms.`);
   console.table(rows);
 } finally {
   await Promise.all(browsers.map((browser) => browser.close()));
+  await server.close();
 }

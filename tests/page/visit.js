@@ -1,13 +1,12 @@
 // Two visitors who use one object of an example, each in a browser of their own, while its owner is killed.
 
+import { countHolds, hold } from "./booking.js";
 import { until } from "./nodes.js";
-import { proxy } from "./proxy.js";
 
 /** @import { Browser, Page } from 'playwright-core' */
-/** @import { Example } from './examples.js' */
 /** @import { Nodes } from './nodes.js' */
 
-/** Ada is connected to a node that survives, Bob to the owner, through a proxy that fails over. */
+/** Ada is connected to a node that survives, Bob to the owner, so his client has to fail over. */
 export const VISITORS = ["ada", "bob"];
 /** The time between two moves of a visitor. */
 export const MOVE_EVERY_MS = 200;
@@ -24,15 +23,15 @@ export class Visit {
   object = "";
   /** @type {(() => unknown)[]} */
   #closing = [];
-  #example;
+  #origin;
   #moves = VISITORS.map(() => 0);
   #isMoving = false;
   /** @type {Promise<unknown>} */
   #moving = Promise.resolve();
 
-  /** @param {Example} example */
-  constructor(example) {
-    this.#example = example;
+  /** @param {string} origin The page's origin. */
+  constructor(origin) {
+    this.#origin = origin;
   }
 
   /**
@@ -46,17 +45,12 @@ export class Visit {
     let tried = 0;
     this.object = await until("an object of that node", async () => {
       const name = `o${(tried += 1)}`;
-      const { method, path } = this.#example.object(name);
-      const { headers } = await fetch(nodes.url(owner, path), { method });
+      const { headers } = await fetch(nodes.url(owner, `/v1/call/rooms/${name}?method=summary`));
       return headers.get("shardloom-node-http") === new URL(nodes.url(owner)).host ? name : undefined;
     });
-    const front = await proxy([nodes.url(owner), nodes.url((owner + 2) % 3)]);
-    this.#closing.push(front.close);
-    this.urls = [nodes.url((owner + 1) % 3), front.url];
+    this.urls = [nodes.url((owner + 1) % 3), `${nodes.url(owner)},${nodes.url((owner + 2) % 3)}`];
     for (const [index, browser] of browsers.entries()) {
-      const page = await this.open(browser, index);
-      await this.#example.enter(page, this.object, String(VISITORS[index]));
-      this.pages.push(page);
+      this.pages.push(await this.open(browser, index, String(VISITORS[index])));
     }
   }
 
@@ -65,13 +59,17 @@ export class Visit {
    *
    * @param {Browser} browser
    * @param {number} visitor
+   * @param {string} name
    */
-  async open(browser, visitor) {
+  async open(browser, visitor, name) {
     const page = await browser.newPage();
     this.#closing.push(() => page.close());
     page.on("pageerror", (error) => this.faults.push(String(error)));
-    await page.goto(this.urls[visitor] + this.#example.page(this.object));
+    await page.goto(`${this.#origin}/?nodes=${this.urls[visitor]}`);
     page.on("framenavigated", () => this.faults.push("a page was loaded again"));
+    await page.getByLabel("Room", { exact: true }).fill(this.object);
+    await page.getByLabel("Your name").fill(name);
+    await page.getByLabel("Your name").blur();
     return page;
   }
 
@@ -82,7 +80,7 @@ export class Visit {
       for (let made = 0; this.#isMoving && made < MOVES_MAX; made += 1) {
         const next = new Promise((go) => setTimeout(go, MOVE_EVERY_MS));
         this.#moves[visitor] = made + 1;
-        await page.evaluate(this.#example.move, made * VISITORS.length + visitor);
+        await page.evaluate(hold, made * VISITORS.length + visitor);
         await next;
       }
     });
@@ -108,7 +106,7 @@ export class Visit {
 
   /** How many moves of each visitor a page shows. */
   counts(/** @type {Page} */ page) {
-    return Promise.all(VISITORS.map((visitor) => page.evaluate(this.#example.count, visitor)));
+    return Promise.all(VISITORS.map((visitor) => page.evaluate(countHolds, visitor)));
   }
 
   async end() {

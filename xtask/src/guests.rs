@@ -65,9 +65,12 @@ const C_EXAMPLES: [(&str, &str); 1] = [("rate-limiter", "limiter.c")];
 /// The Python examples: a directory in `examples/` and its module.
 const PYTHON_EXAMPLES: [(&str, &str); 1] = [("leaderboard", "leaderboard.py")];
 
-/// The JavaScript examples: a directory in `examples/` and its module.
-const JAVASCRIPT_EXAMPLES: [(&str, &str); 3] =
-    [("board", "board.ts"), ("booking", "booking.ts"), ("session-store", "sessions.js")];
+/// The JavaScript examples: a component's name and its module in `examples/`.
+const JAVASCRIPT_EXAMPLES: [(&str, &str); 3] = [
+    ("inboxes", "booking/inbox.ts"),
+    ("rooms", "booking/room.ts"),
+    ("session-store", "session-store/sessions.js"),
+];
 
 /// Build the guests, to target/guests.
 #[derive(clap::Args)]
@@ -124,7 +127,7 @@ fn build_other_languages() -> Result<Vec<PathBuf>> {
         guests.extend(build_example(name, out, |out| python_guest::build(&module, out))?);
     }
     for (name, module) in JAVASCRIPT_EXAMPLES {
-        let module = repository().join("examples").join(name).join(module);
+        let module = repository().join("examples").join(module);
         let out = components.join(format!("{name}.wasm"));
         guests.extend(build_example(name, out, |out| javascript_guest::build(&module, out))?);
     }
@@ -137,10 +140,10 @@ fn build_example(
     out: PathBuf,
     build: impl FnOnce(&Path) -> Result<BuildStatus>,
 ) -> Result<Option<PathBuf>> {
-    match build(&out).with_context(|| format!("building examples/{name}"))? {
+    match build(&out).with_context(|| format!("building the example {name}"))? {
         BuildStatus::Component => Ok(Some(out)),
         BuildStatus::Missing(reason) => {
-            eprintln!("examples/{name} is left out: {reason}");
+            eprintln!("the example {name} is left out: {reason}");
             Ok(None)
         }
     }

@@ -137,7 +137,7 @@ fn test_npm_packages() -> Result<()> {
         eprintln!("the tests of npm packages are skipped: npm is not installed");
         return Ok(());
     }
-    for package in ["sdk/javascript", "tests/packages", "examples/agent"] {
+    for package in ["sdk/javascript", "tests/packages", "examples/agent", "examples/editor"] {
         javascript_guest::install_packages(&wasm_target::repository().join(package))?;
     }
     let npm = step::program("npm", ["--prefix", "tests/packages", "test", "--silent"]);
@@ -181,8 +181,10 @@ fn test_other_languages(include_all: bool) -> Result<()> {
     if wasm_target::succeeds(Command::new("npm").arg("--version")) {
         // The examples use the SDK's TypeScript compiler and bundler.
         javascript_guest::install_packages(&sdk.join("javascript"))?;
-        javascript_guest::install_packages(&wasm_target::repository().join("examples/agent"))?;
-        let quick = ["client-javascript", "../examples/agent", "../examples/board", "../examples/booking"];
+        for package in ["examples/agent", "examples/editor"] {
+            javascript_guest::install_packages(&wasm_target::repository().join(package))?;
+        }
+        let quick = ["client-javascript", "../examples/agent", "../examples/booking", "../examples/editor"];
         for directory in quick.into_iter().chain(include_all.then_some("javascript")) {
             let mut tests = test_command("npm");
             wasm_target::run(tests.current_dir(sdk.join(directory)).args(["test", "--silent"]))?;

@@ -60,8 +60,9 @@ fn every_guest_has_a_test() {
     // takes longer than this whole suite, and not every build machine has Node.js. The client is tested
     // against a cluster.
     let examples = [
-        "board",
+        "agent",
         "booking",
+        "editor",
         "inventory",
         "leaderboard",
         "rate-limiter",

@@ -75,22 +75,12 @@ fn inventory_matches_readme() {
 
 #[test]
 fn booking_matches_readme() {
-    if let Err(error) = artefacts::guest("booking") {
+    if let Err(error) = artefacts::guest("rooms") {
         let _ =
             writeln!(std::io::stderr(), "skipped, it was not built for want of Node.js with npm: {error:#}");
         return;
     }
     with_cluster(slow_compile_options(3), |cluster| run_readme_within(cluster, "booking", VISIBLE_TIMEOUT));
-}
-
-#[test]
-fn board_matches_readme() {
-    if let Err(error) = artefacts::guest("board") {
-        let _ =
-            writeln!(std::io::stderr(), "skipped, it was not built for want of Node.js with npm: {error:#}");
-        return;
-    }
-    with_cluster(slow_compile_options(3), |cluster| run_readme(cluster, "board"));
 }
 
 /// Returns options with long compile timeouts. A component that embeds an interpreter takes minutes to

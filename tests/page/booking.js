@@ -1,0 +1,36 @@
+// Drives the page of `examples/booking`. `hold` and `countHolds` run in the page.
+
+import { Nodes, guest } from "./nodes.js";
+
+/**
+ * Starts three nodes that allow the page's origin, and deploys the example.
+ * @param {string} origin
+ */
+export async function startBooking(origin) {
+  const nodes = await Nodes.start(3, ["--origin", origin]);
+  try {
+    await nodes.command("deploy", guest("inboxes"));
+    await nodes.command("deploy", guest("rooms"), "--grant", "call:inboxes");
+    return nodes;
+  } catch (error) {
+    await nodes.end();
+    throw error;
+  }
+}
+
+/**
+ * Holds a slot.
+ * @param {number} turn Each turn has a different day.
+ */
+export function hold(turn) {
+  const form = /** @type {HTMLFormElement} */ (document.forms[0]);
+  const day = new Date(Date.UTC(2040, 0, 1 + turn)).toISOString().slice(0, 10);
+  [form.begins.value, form.ends.value] = [`${day}T09:00`, `${day}T10:00`];
+  form.requestSubmit();
+}
+
+/** @param {string} visitor */
+export function countHolds(visitor) {
+  const rows = Array.from(document.querySelectorAll("#bookings span"));
+  return rows.filter((row) => row.textContent?.endsWith(`held by ${visitor}`)).length;
+}
