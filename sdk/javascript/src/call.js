@@ -50,6 +50,8 @@ export function startWait(nanoseconds) {
 
 export class Call {
   hasEnded = false;
+  /** @type {(() => void) | undefined} Runs before each `fetch`, and throws to forbid it. */
+  requestGuard;
   /** The number of host operations in flight. */
   #pending = 0;
   /** @type {Set<() => void>} */

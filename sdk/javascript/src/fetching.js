@@ -26,6 +26,7 @@ const CONTENT_CODINGS = new Map([["gzip", "gzip"], ["x-gzip", "gzip"], ["deflate
 
 export function fetch(input, init = undefined) {
   expectCall("requests can be sent");
+  currentCall()?.requestGuard?.();
   // Failures arrive when the caller is no longer on the stack.
   return fetched(currentCall(), input, init, new Error().stack);
 }

@@ -11,7 +11,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { world } from "../testing/world.js";
 
 const SDK = fileURLToPath(new URL("..", import.meta.url));
-const GUIDES = ["handlers", "state", "timers", "messages", "queries", "feeds", "websockets", "requests", "auth", "erasing", "http", "testing"];
+const GUIDES = ["handlers", "state", "timers", "messages", "queries", "feeds", "websockets", "requests", "auth", "erasing", "http", "testing", "workflows"];
 const PAGES = ["README", "docs/start/tutorial", "docs/concepts/objects", ...GUIDES.map((name) => `docs/guides/${name}`)];
 const project = mkdtempSync(join(tmpdir(), "shardloom-"));
 
@@ -134,6 +134,22 @@ test("the assistant forwards each token, and stores the answer", async () => {
   const assistant = await object("requests-0", "ada");
   await assistant.ask("Hello");
   assert.deepEqual([assistant.$events().map(({ data }) => data), await assistant.answer()], [["Good ", "morning"], "Good morning"]);
+});
+
+test("a trip releases its hotel if the flight is sold out", async () => {
+  for (const path of ["book", "release"]) world.answers(`https://hotel.example.com/${path}`);
+  world.answers("https://air.example.com/book", { status: 409 });
+  const trip = await object("workflows-2", "t1");
+  await trip.start();
+  await world.advance(0);
+  assert.deepEqual((await trip.status()).steps.map(({ status }) => status), ["completed", "failed", "completed"]);
+});
+
+test("an aborted order is cancelled and marked in one call", async () => {
+  const order = await object("workflows-3", "o1");
+  await order.start("tea");
+  await order.abort();
+  assert.deepEqual([(await order.status()).status, order.$state()["needs refund"]], ["cancelled", true]);
 });
 
 test("only its owner can change a profile", async () => {

@@ -309,6 +309,7 @@ describe("misuse", () => {
     "a hint": (self) => self.hint("e", 1),
     "an erasure": (self) => self.erase(),
     "a broadcast": (self) => self.sockets.broadcast("a"),
+    "a request": () => fetch(API),
     "the status": (self) => self.status(),
     "step.key": (_, step) => step.key,
   };

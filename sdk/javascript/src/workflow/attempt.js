@@ -1,18 +1,13 @@
 // One attempt of a step's body, and the decision what happens to the step after it.
 
-import { described } from "../described.js";
-import { log } from "../log.js";
 import { discard } from "../transaction.js";
 import { clearTimeout, setTimeout } from "../web/timeouts.js";
-import { errorText, isConnectionLimit, isPermanent } from "./errors.js";
+import { errorText, isConnectionLimit, isPermanent, logFailure } from "./errors.js";
 import { finishStep, writeOutput, writeStep } from "./journal.js";
 import { DEFERRALS_MAX, encodeValue } from "./limits.js";
 
 /** @typedef {import("./journal.js").StepRecord} StepRecord */
 /** @typedef {import("./options.js").RetryPolicy} RetryPolicy */
-
-/** The context of the library's log entries. */
-export const LOG_CONTEXT = "workflow";
 
 export class Attempt {
   /** True while the body runs, and so may use the object. A body that has timed out can outlive that. */
@@ -81,7 +76,7 @@ export class Attempt {
     this.abandon();
     const { step } = this;
     const { retries, backoff, maxBackoff } = this.#policy;
-    log.warn(`attempt ${step.attempts} of step "${step.name}" of ${JSON.stringify(this.#session.key)} failed: ${described(error)}`, LOG_CONTEXT);
+    logFailure(`attempt ${step.attempts} of step "${step.name}" of ${JSON.stringify(this.#session.key)}`, error);
     step.error = errorText(error);
     const deferrals = step.deferrals ?? 0;
     let delay = backoff;

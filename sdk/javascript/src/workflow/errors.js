@@ -1,6 +1,8 @@
 // The errors of steps, and their form in the journal.
 
+import { described } from "../described.js";
 import { Failure } from "../failure.js";
+import { log } from "../log.js";
 import { wellFormed } from "../well-formed.js";
 import { ERROR_CHARACTERS_MAX } from "./limits.js";
 
@@ -32,6 +34,16 @@ export function errorText(error) {
   }
   // The cut can split a surrogate pair, which other JSON parsers would reject.
   return wellFormed(text.slice(0, ERROR_CHARACTERS_MAX));
+}
+
+/**
+ * Logs an error with its stack and causes, which the journal does not store.
+ *
+ * @param {string} subject
+ * @param {unknown} error
+ */
+export function logFailure(subject, error) {
+  log.warn?.(`${subject} failed: ${described(error)}`, "workflow");
 }
 
 /**

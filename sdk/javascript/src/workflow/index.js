@@ -4,10 +4,10 @@ import { declarationsOf, declareMethods } from "../class/decorators.js";
 import { CHECK, RESERVED_PREFIX } from "../class/definition.js";
 import { Durable, sessionOf } from "../class/durable.js";
 import { millisecondsOf } from "../class/duration.js";
+import { encodeArguments } from "../class/encoding.js";
 import { validate } from "../class/validation.js";
 import { erase } from "../erasure.js";
 import { Conflict, Invalid, NotFound } from "../failure.js";
-import { decode } from "../utf8.js";
 import { crypto } from "../web/crypto.js";
 import { errorText } from "./errors.js";
 import * as journal from "./journal.js";
@@ -78,8 +78,8 @@ export class Workflow extends Durable {
   start(...input) {
     this.#beforeChange("start");
     return validated("start", this.#statics.input, input, (values) => {
-      // JSON has no undefined, and a default parameter of `run` must still apply.
-      const json = encodeValue(values.slice(0, values.findLastIndex((value) => value !== undefined) + 1), "the input of start");
+      const copy = JSON.parse(encodeArguments(values, "start"));
+      const json = encodeValue(copy, "the input of start");
       let run = journal.readRun();
       if (run === undefined) {
         const now = Date.now();
@@ -87,7 +87,7 @@ export class Workflow extends Durable {
         journal.writeInput(json);
         journal.writeRun(run);
         journal.scheduleTurn(now);
-      } else if (canonical(journal.readInput()) !== canonical(JSON.parse(decode(json) ?? ""))) {
+      } else if (canonical(journal.readInput()) !== canonical(copy)) {
         throw new Conflict(`${JSON.stringify(this.key)} already has a run with other input: use another key, or erase the object first`);
       }
       return journal.statusOf(run);

@@ -24,6 +24,9 @@ const SIGNAL_DIGITS = 6;
 /** @type {(number: number, digits?: number) => string} */
 const padded = (number, digits = INDEX_DIGITS) => String(number).padStart(digits, "0");
 
+/** @param {string | Uint8Array} prefix */
+const rowsUnder = (prefix) => state.scan(Object({ prefix }));
+
 /** @param {{ status: string }} record A run or a step. */
 export const isFinished = ({ status }) => status === "completed" || status === "failed" || status === "cancelled";
 
@@ -49,7 +52,7 @@ export const writeOutput = (index, json) => state.set(OUTPUTS + padded(index), j
 const readStep = (index) => ({ index, ...state.getJson(STEPS + padded(index)) });
 
 /** @returns {StepRecord[]} The steps, whose indexes have no gaps. */
-export const readSteps = () => Array.from(state.scan({ prefix: STEPS }), (row, index) => ({ index, ...row.json() }));
+export const readSteps = () => Array.from(rowsUnder(STEPS), (row, index) => ({ index, ...row.json() }));
 
 /** @param {StepRecord} step */
 export function writeStep({ index, ...row }) {
@@ -113,7 +116,7 @@ export function scheduleTurn(time) {
  */
 export function finishRun(run, end, retention) {
   for (const step of readSteps()) if (!isFinished(step)) finishStep(step, "cancelled");
-  for (const { key } of [...state.scan({ prefix: SIGNALS })]) state.delete(key);
+  for (const { key } of [...rowsUnder(SIGNALS)]) state.delete(key);
   delete run.stepIndex;
   writeRun(Object.assign(run, end));
   scheduleTurn(retention === undefined ? undefined : Date.now() + retention);
@@ -126,13 +129,13 @@ export function finishRun(run, end, retention) {
  */
 function* signalsNamed(name) {
   const prefix = encode(`${SIGNALS}${name}/`);
-  for (const row of state.scan({ prefix })) {
+  for (const row of rowsUnder(prefix)) {
     // The prefix also matches longer names, such as "order/paid" for "order".
     if (row.key.length === prefix.length + SIGNAL_DIGITS) yield row;
   }
 }
 
-export const countSignals = () => [...state.scan({ prefix: SIGNALS })].length;
+export const countSignals = () => [...rowsUnder(SIGNALS)].length;
 
 /**
  * @param {string} name

@@ -1,10 +1,9 @@
 // One turn of a run: replays `run` from the journal, executes at most one step body, and schedules the next turn.
 
-import { described } from "../described.js";
+import { currentCall } from "../call.js";
 import { Failed } from "../failure.js";
-import { log } from "../log.js";
-import { Attempt, LOG_CONTEXT } from "./attempt.js";
-import { StepError, errorText } from "./errors.js";
+import { Attempt } from "./attempt.js";
+import { StepError, errorText, logFailure } from "./errors.js";
 import * as journal from "./journal.js";
 import { STEPS_MAX, encodeValue } from "./limits.js";
 import { checkedName, policyOf, timeoutTime, wakeTime } from "./options.js";
@@ -62,6 +61,8 @@ export class Turn {
   async execute(run, retention) {
     const input = journal.readInput();
     this.#session.guard = () => this.#expectBody("the object's state, timers, messages, queries, events and sockets");
+    const call = currentCall();
+    if (call !== undefined) call.requestGuard = () => this.#expectBody("fetch");
     await new Promise((resolve) => {
       this.#onOutcome = () => resolve(undefined);
       new Promise((start) => start(run(this.#stepApi(), ...input))).then(
@@ -86,6 +87,7 @@ export class Turn {
   /**
    * @param {Outcome} outcome
    * @param {number | undefined} retention
+   * @returns {void}
    */
   #store(outcome, retention) {
     if ("rejection" in outcome) throw outcome.rejection;
@@ -97,7 +99,7 @@ export class Turn {
       return journal.scheduleTurn(until);
     }
     if ("error" in outcome) {
-      log.warn(`the run of ${JSON.stringify(this.#session.key)} failed: ${described(outcome.error)}`, LOG_CONTEXT);
+      logFailure(`the run of ${JSON.stringify(this.#session.key)}`, outcome.error);
       return journal.finishRun(this.#run, { status: "failed", error: errorText(outcome.error) }, retention);
     }
     let json;
