@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import json
 import os
 import sys
 from importlib import import_module
@@ -20,7 +21,7 @@ from shardloom_preload import preload
 PROJECT = "/0"
 
 
-def load(name: str, warnings: str) -> ModuleType:
+def load(name: str, warnings: str, settings: str | None = None) -> ModuleType:
     """Gives the handler's module. Warnings go to a file, since the compiler shows what is printed only where it fails."""
 
     def tell(warning: str) -> None:
@@ -30,6 +31,8 @@ def load(name: str, warnings: str) -> ModuleType:
     shardloom_locale.install(lambda: True)
     top.watch(tell)
     handler = import_module(name)
+    if settings is not None:
+        handler = _export_class(handler, settings)
     applications = getattr(sys.modules.get("shardloom_http.gateway"), "applications", [])
     if applications and "django.core.handlers.wsgi" in sys.modules:
         _begin_django()
@@ -49,6 +52,23 @@ def load(name: str, warnings: str) -> ModuleType:
     gc.collect()
     gc.freeze()
     return handler
+
+
+def _export_class(module: ModuleType, settings: str) -> ModuleType:
+    """Returns a module whose `Handler` runs the class, and writes the class's settings to a file."""
+    from shardloom_guest import Durable, serve
+    from shardloom_guest.classes.discovery import find_class
+    from shardloom_guest.classes.dispatch import Dispatcher
+
+    explicit = vars(module).get("Handler")
+    if isinstance(explicit, type) and not issubclass(explicit, Durable):
+        return module
+    dispatcher = Dispatcher(explicit if isinstance(explicit, type) else find_class(module))
+    with open(settings, "w", encoding="utf-8") as file:
+        json.dump(dispatcher.definition.settings, file)
+    exports = ModuleType(module.__name__)
+    vars(exports)["Handler"] = serve(dispatcher)
+    return exports
 
 
 def _keep_for_frameworks() -> None:

@@ -33,6 +33,11 @@ MORE = {
         "-sending": {"shardloom_http.fetch"},
     },
 }
+#: Imports that need the interfaces of classes.
+CLASS_IMPORTS = {
+    f"shardloom_guest.{name}" for name in ["*", "Durable", "Event", "Socket", "call", "internal", "query", "workflow"]
+}
+CLASS_WORLD = "shard-handler-class"
 #: Worlds of which there is one that more hosts have, without a log.
 COMMON = {"http-proxy": "http-proxy-common", "http-proxy-sending": "http-proxy-common-sending"}
 #: What a module imports that writes to the log.
@@ -41,7 +46,7 @@ LOG = {"shardloom_log", "shardloom_http", "shardloom_http.log", "shardloom_http.
 ENTRY = "shardloom_entry"
 ENTRY_SOURCE = """import sys
 from shardloom_building import load
-sys.modules[__name__] = load({!r}, __file__ + ".warnings")
+sys.modules[__name__] = load({!r}, __file__ + ".warnings", __file__ + ".settings" if {} else None)
 """
 
 
@@ -60,8 +65,11 @@ def world_of(handler: Path) -> str:
                 names |= {one.asname or one.name for one in imported}
     modules = modules_of(handler)
     found = [world for name, world in WORLDS.items() if name in names]
+    has_class = modules & CLASS_IMPORTS or (not found and "shardloom_guest" in modules)
+    if has_class and "http-proxy" not in found:
+        return CLASS_WORLD + ("-sending" if modules & MORE["shard-handler"]["-sending"] else "")
     if len(found) != 1:
-        raise SystemExit(f"{handler}: the module must define {' or '.join(WORLDS)}")
+        raise SystemExit(f"{handler}: the module must define a subclass of Durable, {' or '.join(WORLDS)}")
     world = found[0] + "".join(more for more, users in MORE[found[0]].items() if modules & users)
     return world if world not in COMMON or logs(handler) else COMMON[world]
 
@@ -112,7 +120,7 @@ def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: 
     """Builds one handler, and tells what the build warns of."""
     places = [handler.parent, HERE, *paths]
     with tempfile.TemporaryDirectory() as work:
-        Path(work, f"{ENTRY}.py").write_text(ENTRY_SOURCE.format(handler.stem))
+        Path(work, f"{ENTRY}.py").write_text(ENTRY_SOURCE.format(handler.stem, world.startswith(CLASS_WORLD)))
         command = [tool(), "-d", str(wit), "-w", world, "componentize"]
         for path in [*places, work]:
             command += ["-p", str(path)]
@@ -121,6 +129,11 @@ def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: 
         finally:
             for warnings in Path(work).glob(f"{ENTRY}.py.warnings"):
                 print(located(warnings.read_text("utf-8"), places), end="", file=sys.stderr)
+        for settings in Path(work).glob(f"{ENTRY}.py.settings"):
+            # Placement projects have this file without the rest of the SDK.
+            from shardloom_settings_section import append_settings
+
+            append_settings(out, settings.read_bytes())
     print(f"{out}: {out.stat().st_size} bytes")
 
 
@@ -170,7 +183,7 @@ def tool() -> str:
 def main() -> None:
     """Reads the command line."""
     parser = argparse.ArgumentParser(description="Build a component from a Python handler.")
-    parser.add_argument("handler", type=Path, help="the module that defines Handler or IncomingHandler")
+    parser.add_argument("handler", type=Path, help="the module that defines a class, Handler or IncomingHandler")
     parser.add_argument("-o", "--out", type=Path, required=True, help="the output file")
     parser.add_argument("--wit", type=Path, default=HERE.parent.parent / "wit", help="the WIT directory")
     parser.add_argument("-p", "--path", type=Path, action="append", default=[], help="an extra module directory")

@@ -44,7 +44,7 @@ class _Selector:
         return [waiters[index] for index in ready if index < len(waiters)]
 
 
-class _EventLoop(asyncio.BaseEventLoop):
+class EventLoop(asyncio.BaseEventLoop):
     """Implements the three hooks of asyncio's own loop, which provides tasks, timers and cancellation."""
 
     def __init__(self) -> None:
@@ -73,7 +73,7 @@ class _EventLoop(asyncio.BaseEventLoop):
 
 async def wait_until_ready(pollable: Any) -> None:
     loop = asyncio.get_running_loop()
-    if not isinstance(loop, _EventLoop):
+    if not isinstance(loop, EventLoop):
         raise RuntimeError("aiofetch works only in an `async def` handler")
     future = loop.create_future()
     loop.selector.pollables[future] = pollable
@@ -89,7 +89,7 @@ def run(awaitable: Awaitable[T]) -> T:
         # Only tests get here: they run a handler's query inside its task, and loops cannot nest.
         with futures.ThreadPoolExecutor(1) as executor:
             return executor.submit(lambda: run(awaitable)).result()
-    loop = _EventLoop()
+    loop = EventLoop()
     try:
         return loop.run_until_complete(awaitable)
     finally:
@@ -100,7 +100,7 @@ def run(awaitable: Awaitable[T]) -> T:
             loop.close()
 
 
-def _cancel_tasks(loop: _EventLoop) -> None:
+def _cancel_tasks(loop: EventLoop) -> None:
     while tasks := asyncio.all_tasks(loop):
         for task in tasks:
             task.cancel()

@@ -1,9 +1,10 @@
 """Tests of handlers without a cluster: import it before the handler and `shardloom_guest`.
 
     from shardloom_testing import world
-    import leaderboard
+    import handler
 
-    reply = world.call(leaderboard.Handler, "monday", "submit", '{"player": "ada", "score": 3}')
+    count = world.object(handler.Counter, "ada").add(3)     # a class
+    reply = world.call(handler.Handler, "ada", "add", "3")  # a `Handler`
 
 Of a component of wasi:http, import the module that has `IncomingHandler`, and ask it:
 
@@ -21,10 +22,10 @@ The state is kept by `shardloom world`, by the rules of a cluster and what the p
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 from urllib.parse import unquote
 
 import shardloom_start
@@ -39,13 +40,20 @@ from shardloom_testing_imports import Host, Level, Place, Reply, Request, UnderW
 from shardloom_testing_pipe import Declined, Value, pipe, text
 from shardloom_testing_project import project_streams
 from shardloom_testing_questions import CODES, Asked, NoAnswer, answer_of
+from shardloom_testing_sockets import ClientSocket
 from shardloom_text import bytes_of
 from shardloom_top import unwatched
 
 if TYPE_CHECKING:
+    from shardloom_guest import Durable
+    from shardloom_guest.classes.events import Publisher
+    from shardloom_testing_objects import Objects
     from shardloom_timers import Timer
 
-__all__ = ["Asked", "Level", "Message", "Place", "Refused", "Reply", "Response", "Told", "World", "world"]
+T = TypeVar("T")
+D = TypeVar("D", bound="Durable")
+
+__all__ = ["Asked", "ClientSocket", "Level", "Message", "Place", "Refused", "Reply", "Response", "Told", "World", "world"]
 
 #: The most calls that one `deliver` makes: messages that always send others would keep a test from ending.
 CALLS_MAX = 10_000
@@ -103,6 +111,48 @@ class World(Host):
         shardloom_start.end()
         name, *config = map(text, pipe.ask("reset"))
         self.__dict__.update(Host(dict(zip(config[::2], config[1::2])), Place(workload=name)).__dict__)
+        self._objects: Objects | None = None
+        #: Feed entries that `events` or `hints` has read from the test host, and `told` has not returned.
+        self._untold: list[Told] = []
+        #: Feed entries that `events` and `hints` have not returned, by key, kind and topic.
+        self._unread: dict[tuple[str, str, str], list[str | bytes]] = {}
+
+    def object(self, cls: type[D], key: str, *, caller: str | None = None) -> D:
+        """Returns a stub with the methods of a class, as a client sees them. A rejection is raised as Refused.
+
+        `caller` is the value of `self.caller`. Using another class replaces the first, like a deploy.
+        """
+        # It imports the bindings that this module installs.
+        from shardloom_testing_objects import Objects
+
+        self._objects = self._objects or Objects(self)
+        return cast(D, self._objects.stub(cls, key, caller))
+
+    def connect(self, stub: Durable, params: Mapping[str, str] | None = None) -> ClientSocket:
+        """Opens a WebSocket to an object, with URL parameters. A rejection is raised as Refused."""
+        return self._objects_of_test().connect(stub, params or {})
+
+    def evict(self, stub: Durable) -> None:
+        """Drops the memory of a resident object, as a node can at any time."""
+        self._objects_of_test().evict(stub)
+
+    def events(self, event: Publisher[T]) -> list[T]:
+        """Returns the data of an object's event since the last request for it: `world.events(room.said)`."""
+        return self._take(event, "event")
+
+    def hints(self, event: Publisher[T]) -> list[T]:
+        """Like `events`, for ephemeral events."""
+        return self._take(event, "hint")
+
+    def _take(self, event: Publisher[T], kind: str) -> list[T]:
+        self._read_feed()
+        entries = self._unread.pop((event.context.key, kind, event.event.name), [])
+        return [event.event.decode(str(data)) for data in entries]
+
+    def _objects_of_test(self) -> Objects:
+        if self._objects is None:
+            raise AssertionError("expected a stub from `world.object`, created after the last `world.reset()`")
+        return self._objects
 
     @property
     def rows(self) -> Values:
@@ -305,10 +355,16 @@ class World(Host):
 
     def told(self) -> list[Told]:
         """What calls have published, hinted and rechecked since the last `told`, in its order."""
-        return [
-            Told(text(key), text(kind), text(topic), (data or b"") if text(kind).startswith("binary-") else text(data))
-            for key, kind, topic, data in pipe.rows(4, "told")
-        ]
+        self._read_feed()
+        told, self._untold = self._untold, []
+        return told
+
+    def _read_feed(self) -> None:
+        for key, kind, topic, data in pipe.rows(4, "told"):
+            is_binary = text(kind).startswith("binary-")
+            told = Told(text(key), text(kind), text(topic), (data or b"") if is_binary else text(data))
+            self._untold.append(told)
+            self._unread.setdefault((told.key, told.kind, told.topic), []).append(told.data)
 
     @contextmanager
     def _turn(self, under_way: UnderWay) -> Iterator[Turn]:
@@ -337,7 +393,10 @@ class World(Host):
 
     def _carry_out(self, call: list[bytes | None], timer: str | None) -> Any:
         key, method, body, sender = call
-        return self._callers[text(key), timer](text(key), text(method), body or b"", text(sender))
+        outcome = self._callers[text(key), timer](text(key), text(method), body or b"", text(sender))
+        if self._objects:
+            self._objects.update_sockets()
+        return outcome
 
     def _ask_by_name(self, word: str, *values: Value) -> list[bytes | None]:
         """Begins a call, under the name that the workload has by now."""

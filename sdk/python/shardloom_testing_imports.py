@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextvars import Context
 from dataclasses import dataclass, field
 from enum import Enum
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import shardloom_testing_fetch as other
@@ -216,6 +216,8 @@ def _module(name: str, **content: Any) -> ModuleType:
 
 def install(world: Host) -> None:
     """Puts the world where the bindings would be; each import asks the world anew, since `reset` changes it."""
+    if getattr(sys.modules.get("shardloom_detached"), "is_detached", False):
+        raise ImportError("import shardloom_testing before the handler and shardloom_guest")
     _module("componentize_py_types", Err=Err, Ok=Ok)
     failures = {f"Failure_{name}": case for name, case in FAILURES.items()}
     handler = _module("wit_world.exports.handler", Request=Request, Reply=Reply, **failures)
@@ -294,12 +296,31 @@ def install(world: Host) -> None:
         questions=questions,
         feed=feed,
         binary_feed=binary_feed,
+        sockets=_sockets(world),
+        transaction=_module("wit_world.imports.transaction", discard=lambda: pipe.ask("discard")),
         shard_info=info,
         logging=logging,
         wasi_config_store=settings,
         **_http(world),
     )
     _module("wit_world", exports=exports, imports=imports)
+
+
+def _sockets(world: Host) -> ModuleType:
+    text_frame, binary_frame = (type(kind, (Case,), {}) for kind in ["text", "binary"])
+    return _module(
+        "wit_world.imports.sockets",
+        Frame_Text=text_frame,
+        Frame_Binary=binary_frame,
+        send=lambda id, frame: world._tell("socket-send", id, type(frame).__name__, frame.value),
+        broadcast=lambda frame, omit: world._tell("socket-broadcast", type(frame).__name__, frame.value, *omit),
+        close=lambda id, code, reason: world._tell("socket-close", id, str(code), reason),
+        attach=lambda id, data: world._tell("socket-attach", id, _bytes(data)),
+        attachment=lambda id: next(iter(pipe.ask("socket-attachment", id)), None),
+        list=lambda after, limit: [
+            SimpleNamespace(id=text(id), attachment=data) for id, data in pipe.rows(2, "sockets", after, limit)
+        ],
+    )
 
 
 def _http(world: Host) -> dict[str, ModuleType]:

@@ -16,6 +16,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from shardloom_detached import is_detached
 from shardloom_wasi_http import opener
 from shardloom_wasi_http.client import Client
 from shardloom_wasi_http.exchange import Reply, close_responses, describe
@@ -44,5 +45,6 @@ put = partial(request, "PUT")
 patch = partial(request, "PATCH")
 delete = partial(request, "DELETE")
 
-opener.install()
+if not is_detached:
+    opener.install()
 call_cleanups.append(close_responses)

@@ -1,15 +1,15 @@
-"""Counts greetings: `shardloom call NAME ada --body Hello` returns the greeting and Ada's count."""
+"""A counter. Each key is one object, with its own state."""
 
-from shardloom_guest import Invalid, Reply, Request, serve, state, text_reply
-
-
-def answer(request: Request) -> Reply:
-    greeting = request.text()
-    if not greeting:
-        raise Invalid("the body must be a greeting")
-    count = state.get_json(request.key, 0) + 1
-    state.set_json(request.key, count)
-    return text_reply(f"{greeting}, {request.key} (greeted {count} times)\n")
+from shardloom_guest import Durable, call, query
 
 
-Handler = serve(answer)
+class Counter(Durable):
+    @call
+    def add(self, amount: int) -> int:
+        count = self.count() + amount
+        self.state.set("count", count)
+        return count
+
+    @query
+    def count(self) -> int:
+        return self.state.get("count", 0)

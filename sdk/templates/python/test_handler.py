@@ -1,20 +1,23 @@
-"""Tests the handler without a cluster. Run with `python3 -m unittest test_handler`."""
+"""Tests the class without a cluster. Run with `python3 -m unittest test_handler`."""
 
 import unittest
 
 from shardloom_testing import Refused, world
 
-from handler import Handler
+# isort: split
+from handler import Counter
 
 
-class HandlerTest(unittest.TestCase):
-    def test_counts_valid_greetings(self) -> None:
+class CounterTest(unittest.TestCase):
+    def setUp(self) -> None:
         world.reset()
-        world.call(Handler, "ada", "", "Hello")
-        with self.assertRaises(Refused):
-            world.call(Handler, "ada", "", "")
-        self.assertEqual(world.call(Handler, "ada", "", "Hi").body, b"Hi, ada (greeted 2 times)\n")
 
+    def test_each_key_has_its_own_count(self) -> None:
+        ada = world.object(Counter, "ada")
+        self.assertEqual(ada.add(2), 2)
+        self.assertEqual(ada.add(3), 5)
+        self.assertEqual(world.object(Counter, "bob").count(), 0)
 
-if __name__ == "__main__":
-    unittest.main()
+    def test_rejects_a_non_integer(self) -> None:
+        with self.assertRaisesRegex(Refused, "expected an integer"):
+            world.object(Counter, "ada").add(1.5)  # type: ignore[arg-type]

@@ -1,0 +1,54 @@
+"""Converts Python values to and from JSON text."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections.abc import Mapping
+from datetime import date, time
+from enum import Enum
+from typing import Any, NoReturn
+
+#: Classes whose JSON form is their text. They are named, so that a component imports only those it uses.
+TEXT_CLASSES = {("decimal", "Decimal"), ("uuid", "UUID")}
+
+
+def _plain(value: Any) -> Any:
+    """Converts one level of a value that `json` cannot encode."""
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, (date, time)):
+        return value.isoformat()
+    if isinstance(value, Mapping):
+        return dict(value)
+    if isinstance(value, (set, frozenset)):
+        # The order of a set differs between builds.
+        return sorted(value, key=_encoder.encode)
+    if (type(value).__module__, type(value).__name__) in TEXT_CLASSES:
+        return str(value)
+    fix = "encode it as Base64" if isinstance(value, bytes) else "use a dataclass, dict, list, str or number"
+    raise TypeError(f"it contains a value of type {type(value).__name__}; {fix}")
+
+
+def _reject_constant(name: str) -> NoReturn:
+    raise ValueError(f"{name} is not a JSON value")
+
+
+_encoder = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False, default=_plain)
+_decoder = json.JSONDecoder(parse_constant=_reject_constant)
+
+
+def encode(value: object, subject: str) -> bytes:
+    """Returns UTF-8 JSON. `subject` names the value in the TypeError for one that has no JSON form."""
+    try:
+        # An unpaired surrogate becomes an escape, as in JavaScript.
+        return _encoder.encode(value).encode("utf-8", "backslashreplace")
+    except (TypeError, ValueError) as error:
+        raise TypeError(f"{subject} is not JSON: {error}") from None
+
+
+def decode(data: bytes) -> Any:
+    """Parses UTF-8 JSON, or raises ValueError."""
+    return _decoder.decode(data.decode())

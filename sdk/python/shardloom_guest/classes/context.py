@@ -1,0 +1,73 @@
+"""Limits an instance's access to the host to the call that it is running."""
+
+from __future__ import annotations
+
+from types import CoroutineType
+from typing import Any
+
+from ..request import Request
+
+#: The attribute of an instance that holds its `Context`.
+CONTEXT = "_shardloom_context"
+
+
+class Context:
+    """The link between one instance and its calls. Every operation of the instance checks it first."""
+
+    def __init__(self, key: str, reserved_prefix: str | None = None) -> None:
+        self.key = key
+        #: The start of the state keys and timer names that belong to a library, and are hidden from the
+        #: class.
+        self.reserved_prefix = reserved_prefix
+        #: None between calls, so that a leaked reference cannot act in another object's transaction.
+        self.request: Request | None = None
+        #: The code that is running, if it may not write.
+        self.read_only: str | None = None
+        #: The reason that all operations are rejected at the moment.
+        self.blocked: str | None = None
+        self.has_written = False
+        #: Whether the fields may differ from the state, so that a resident instance must be dropped.
+        self.is_stale = False
+        #: The coroutines of the exposed methods that the call has invoked.
+        self.coroutines: list[CoroutineType[Any, Any, Any]] = []
+        #: The `socket.data` values that the call has read, with their stored JSON, by socket ID.
+        self.socket_data: dict[str, tuple[Any, bytes]] = {}
+
+    def is_reserved(self, name: str) -> bool:
+        return self.reserved_prefix is not None and name.startswith(self.reserved_prefix)
+
+    def check_name(self, name: str, subject: str) -> str:
+        """Checks a state key or timer name that the class is about to change."""
+        if not isinstance(name, str):
+            raise TypeError(f"{subject} must be a string, got {type(name).__name__}")
+        if self.is_reserved(name):
+            raise ValueError(
+                f"{subject} cannot start with {self.reserved_prefix}, which is reserved: {name!r}"
+            )
+        return name
+
+    def current(self, operation: str) -> Request:
+        if self.request is None:
+            raise RuntimeError(f"{operation} was used after its call ended: do not keep `self` between calls")
+        return self.request
+
+    def check_read(self, operation: str) -> None:
+        self.current(operation)
+        if self.blocked:
+            raise RuntimeError(f"{operation} {self.blocked}")
+
+    def check_write(self, operation: str) -> None:
+        self.check_read(operation)
+        if self.read_only:
+            raise RuntimeError(
+                f"{operation} is not allowed in {self.read_only}, which is read-only: use a @call"
+            )
+        self.has_written = True
+
+
+def context_of(instance: Any) -> Context:
+    context: Context | None = vars(instance).get(CONTEXT)
+    if context is None:
+        name = type(instance).__name__
+        raise RuntimeError(f"only the runtime can create a {name}: in a test, use world.object({name}, KEY)")
+    return context

@@ -1,0 +1,17 @@
+"""Workflows: classes whose `run` method survives failures, because each step's result is stored.
+
+    class Order(Workflow):
+        async def run(self, step: Step, item: str) -> None:
+            await step.do("charge", lambda: charge(item, step.key))
+            await step.sleep("cool-off", "1d")
+
+`docs/design/workflows.md` specifies the rows and turns. In reading order: `base` has the public methods,
+`step` the steps, `turn` replays a run, `tasks` stops its coroutines, and `journal` stores it.
+"""
+
+from .base import Workflow
+from .journal import RunStatus, StepStatus
+from .step import Step
+from .turn import StepError
+
+__all__ = ["RunStatus", "Step", "StepError", "StepStatus", "Workflow"]

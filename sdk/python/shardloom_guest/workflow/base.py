@@ -1,0 +1,202 @@
+"""The base class of workflows."""
+
+from __future__ import annotations
+
+import inspect
+import uuid
+from collections.abc import Callable, Mapping
+from typing import Any, ClassVar, ParamSpec, Protocol, cast
+
+from .. import state
+from ..classes.codec import decode, encode
+from ..classes.context import context_of
+from ..classes.durable import Durable
+from ..classes.duration import Duration, duration_ms
+from ..classes.events import Event
+from ..classes.methods import Exposure, call, expose, query
+from ..classes.signature import Arguments, Signature
+from ..failure import Conflict, Invalid, NotFound
+from .journal import INPUT, STATUS_EVENT, TIMER, TURN_METHOD, Journal, RunStatus, now_ms
+from .step import Step, check_name
+from .turn import VALUE_BYTES_MAX, Turn
+
+P = ParamSpec("P")
+
+#: Pending signals per run, and bytes of JSON in each. Each `signal` counts them, and the last turn deletes
+#: them.
+SIGNALS_MAX = 100
+SIGNAL_BYTES_MAX = 64 << 10
+#: Parsing a token stream takes CPU time, and so does replay. A step can change 1,000 rows besides the
+#: journal.
+LIMITS = {"deadline_ms": 30_000, "changes": 2000}
+
+
+class _Runnable(Protocol[P]):
+    """Gives `start` the parameters of `run`."""
+
+    def run(self, step: Step, /, *args: P.args, **kwargs: P.kwargs) -> Any: ...
+
+
+class _StartSignature(Signature):
+    """Validates the arguments of `run`, but leaves them as JSON values, which `start` stores."""
+
+    def read_arguments(self, body: bytes) -> Arguments:
+        super().read_arguments(body)
+        values = decode(body or b"[]")
+        return (values if isinstance(values, list) else [values]), {}
+
+
+class Workflow(Durable, timeout="15m", limits=LIMITS):
+    """Each key is one run. A subclass defines `async def run(self, step, ...)`."""
+
+    #: Published whenever the run's status or current step changes.
+    status_changed = Event[RunStatus](STATUS_EVENT)
+
+    _shardloom_reserved_prefix = TIMER
+    _shardloom_retention_ms: ClassVar[int | None] = None
+    _shardloom_run: ClassVar[Signature]
+
+    def __init_subclass__(
+        cls,
+        *,
+        retention: Duration | None = None,
+        timeout: Duration | None = None,
+        limits: Mapping[str, int] | None = None,
+        **unknown: None,
+    ) -> None:
+        """`retention` erases a run that long after it has finished. By default, it stays."""
+        if "resident" in unknown:
+            raise TypeError(f"{cls.__name__}: a workflow cannot be resident, because each turn replays `run`")
+        super().__init_subclass__(timeout=timeout, limits=limits, **unknown)
+        if retention is not None:
+            cls._shardloom_retention_ms = duration_ms(retention, "retention")
+
+    async def run(self, step: Step, /, *args: Any, **kwargs: Any) -> Any:
+        """The workflow.
+
+        It is replayed for each step, so it must depend only on its input and step results.
+        """
+        raise NotImplementedError
+
+    @call
+    def start(self: _Runnable[P], /, *args: P.args, **kwargs: P.kwargs) -> RunStatus:
+        """Starts the run with the arguments of `run`.
+
+        Repeating it has no effect; other input is a Conflict.
+        """
+        workflow = cast(Workflow, self)
+        journal = workflow._shardloom_journal("start", writes=True)
+        data = workflow._shardloom_run.write_arguments(args, kwargs)
+        if journal:
+            if not _is_equal(decode(state.get(INPUT) or b"[]"), decode(data)):
+                raise Conflict(f'the run "{workflow.key}" was already started with other input')
+            return journal.status()
+        if len(data) > VALUE_BYTES_MAX:
+            raise Invalid(f"the input is {len(data)} bytes of JSON; the limit is {VALUE_BYTES_MAX}")
+        now = now_ms()
+        journal = Journal(
+            {"id": str(uuid.uuid4()), "status": "running", "startedAt": now, "updatedAt": now}, None
+        )
+        state.set(INPUT, data)
+        journal.write_run()
+        journal.wake_now()
+        return journal.status()
+
+    @call
+    def signal(self, name: str, value: Any = True) -> bool:
+        """Queues a value for `step.wait_for(name)`. Returns false if the run has finished."""
+        journal = self._shardloom_started("signal")
+        data = encode(value, f'the signal "{name}"')
+        try:
+            check_name(name, "signal")
+        except ValueError as error:
+            raise Invalid(str(error)) from None
+        if len(data) > SIGNAL_BYTES_MAX:
+            raise Invalid(f"the signal is {len(data)} bytes of JSON; the limit is {SIGNAL_BYTES_MAX}")
+        if journal.is_finished:
+            return False
+        if len(journal.signals()) >= SIGNALS_MAX:
+            raise Conflict(f"the run already has {SIGNALS_MAX} pending signals")
+        journal.add_signal(name, data)
+        # After a deploy, the code may wait for another name than the journal shows.
+        if journal.run["status"] == "waiting":
+            journal.wake_now()
+        return True
+
+    @call(interrupts=True)
+    def cancel(self, reason: str | None = None) -> bool:
+        """Stops the run, even during a step, whose writes are discarded. Returns false if it had finished."""
+        journal = self._shardloom_started("cancel")
+        if journal.is_finished:
+            return False
+        journal.finish("cancelled", error=reason)
+        return True
+
+    @query(events="*")
+    def status(self) -> RunStatus | None:
+        """Returns None before `start`. A subscriber gets all events of the class."""
+        journal = self._shardloom_journal("status", writes=False)
+        return journal.status() if journal else None
+
+    def _shardloom_turn(self) -> None:
+        journal = self._shardloom_journal("a turn", writes=True)
+        if journal is None:
+            return
+        if journal.is_finished:
+            if self._shardloom_retention_ms is not None:
+                self.erase()
+            return
+        signature = self._shardloom_run
+        args, kwargs = signature.read_arguments(state.get(INPUT) or b"")
+        turn = Turn(context_of(self), journal)
+        try:
+            turn.execute(lambda: self.run(Step(turn), *args, **kwargs), signature.write_result)
+        finally:
+            context_of(self).blocked = None
+
+    expose(_shardloom_turn, Exposure("internal", name=TURN_METHOD))
+
+    def _shardloom_journal(self, operation: str, writes: bool) -> Journal | None:
+        context = context_of(self)
+        if (
+            context.request
+            and context.request.method == TURN_METHOD
+            and operation in ("start", "signal", "cancel")
+        ):
+            raise RuntimeError(
+                f"a run cannot call its own {operation}: use `self.send`, or return from `run`"
+            )
+        (context.check_write if writes else context.check_read)(operation)
+        return Journal.load(self._shardloom_retention_ms)
+
+    def _shardloom_started(self, operation: str) -> Journal:
+        journal = self._shardloom_journal(operation, writes=True)
+        if journal is None:
+            raise NotFound(f'the run "{self.key}" has not been started')
+        return journal
+
+    @classmethod
+    def _shardloom_signature(cls, name: str, function: Callable[..., Any]) -> Signature:
+        if name != "start":
+            return Signature(name, function)
+        run = cls.run
+        # A decorated `run` is not a coroutine function.
+        if (
+            run is Workflow.run
+            or not inspect.iscoroutinefunction(run)
+            or len(inspect.signature(run).parameters) < 2
+        ):
+            raise TypeError("a workflow must define `async def run(self, step, ...)`, without a decorator")
+        cls._shardloom_run = Signature("run", run, skip=2)
+        if function is not Workflow.start:
+            return Signature(name, function)
+        return _StartSignature(name, run, skip=2, returns=RunStatus)
+
+
+def _is_equal(first: Any, second: Any) -> bool:
+    """Compares JSON values. Unlike `==`, it distinguishes `true` from 1."""
+    if isinstance(first, list) and isinstance(second, list):
+        return len(first) == len(second) and all(map(_is_equal, first, second))
+    if isinstance(first, dict) and isinstance(second, dict):
+        return first.keys() == second.keys() and all(_is_equal(first[key], second[key]) for key in first)
+    return bool(first == second) and isinstance(first, bool) == isinstance(second, bool)

@@ -1,0 +1,81 @@
+"""Runs the coroutines of a turn, and disposes of them without effects.
+
+Python cannot free a suspended coroutine without running its `except`, `finally` and `with` blocks. They
+therefore run at a chosen point, while the host's functions are blocked, and their outcome is ignored.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import warnings
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppress
+from io import StringIO
+from typing import Any
+
+from shardloom_event_loop import EventLoop
+
+from ..classes.host_block import EFFECTS, blocked
+
+
+@contextmanager
+def turn_loop() -> Iterator[asyncio.AbstractEventLoop]:
+    """Provides an event loop, and abandons its remaining tasks at the end."""
+    loop = EventLoop()
+    loop.set_task_factory(_create_task)
+    # An abandoned task is not an error.
+    loop.set_exception_handler(lambda *_: None)
+    # Only an async test has a running loop.
+    outer = asyncio._get_running_loop()
+    asyncio._set_running_loop(None)
+    try:
+        yield loop
+    finally:
+        with _without_effects():
+            # Without a running loop and task, asyncio's functions would raise instead of suspending, and a
+            # retry loop around them would never end.
+            asyncio._set_running_loop(loop)
+            for task in asyncio.all_tasks(loop):
+                asyncio._enter_task(loop, task)
+                _close([task])
+                asyncio._leave_task(loop, task)
+            # Any task that is left was created just now, and has not started.
+            _close(asyncio.all_tasks(loop))
+            loop.close()
+        asyncio._set_running_loop(outer)
+
+
+def abandon_tasks(keep: set[asyncio.Task[Any]]) -> None:
+    """Stops all other tasks for good. Unlike cancellation, this cannot be caught and ignored."""
+    with _without_effects():
+        _close(asyncio.all_tasks() - keep)
+        # Their cleanup code may have created more.
+        _close(asyncio.all_tasks() - keep)
+
+
+def _create_task(loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> asyncio.Task[Any]:
+    return asyncio.Task(_own([coroutine]), loop=loop, **options)
+
+
+async def _own(holder: list[Any]) -> Any:
+    """Holds the only reference to a coroutine, so that closing frees it even if it ignores GeneratorExit."""
+    return await holder.pop()
+
+
+def _close(tasks: Iterable[asyncio.Task[Any]]) -> None:
+    for task in tasks:
+        with suppress(BaseException):
+            task.get_coro().close()
+
+
+@contextmanager
+def _without_effects() -> Iterator[None]:
+    hook, sys.unraisablehook = sys.unraisablehook, lambda _: None
+    try:
+        with blocked(EFFECTS, "the workflow is suspended"), warnings.catch_warnings():
+            warnings.simplefilter("ignore")
+            with redirect_stdout(StringIO()), redirect_stderr(StringIO()):
+                yield
+    finally:
+        sys.unraisablehook = hook

@@ -1,0 +1,358 @@
+"""One turn of a run: replays the journal, executes at most one step body, and suspends or finishes."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import sys
+from collections import Counter
+from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, NoReturn, TypeVar
+from urllib.parse import quote
+
+import shardloom_log as log
+from wit_world.imports import transaction
+
+from .. import state
+from ..classes.context import Context
+from ..classes.sockets import store_socket_data
+from ..failure import Failed, Failure
+from ..questions import AskError
+from .journal import ERROR_CHARS_MAX, Journal, RunState, StepKind, StepStatus, now_ms
+from .tasks import abandon_tasks, turn_loop
+
+T = TypeVar("T")
+
+#: Steps per run. Each turn replays all earlier steps.
+STEPS_MAX = 1000
+#: Bytes of JSON in the input, a step's result or the run's result. Each turn parses them again.
+VALUE_BYTES_MAX = 1 << 20
+#: Attempts of a step that are not counted because the node had no free connection. A limit ends the step.
+DEFERRALS_MAX = 20
+
+OUTSIDE_STEP = "is not allowed in `run` outside a step, because `run` is replayed: move it into `step.do`"
+
+
+class StepError(Exception):
+    """A step has failed for good. `run` can catch this to compensate."""
+
+    def __init__(self, step: str, reason: str) -> None:
+        super().__init__(f'step "{step}" failed: {reason}')
+        #: The step's name.
+        self.step = step
+        #: The error of its last attempt, such as `ValueError: no stock`.
+        self.reason = reason
+
+
+@dataclass(frozen=True)
+class RetryPolicy:
+    retries: int
+    backoff_ms: int
+    max_backoff_ms: int
+    timeout_ms: int
+
+
+class _Suspension(Exception):
+    """Ends the turn. It never reaches the workflow's code."""
+
+    def __init__(self, step: StepStatus, status: RunState, wake_at: int | None) -> None:
+        self.step, self.status, self.wake_at = step, status, wake_at
+
+
+class Turn:
+    _loop: asyncio.AbstractEventLoop
+    _ended: asyncio.Future[None]
+
+    def __init__(self, context: Context, journal: Journal) -> None:
+        self._context = context
+        self._journal = journal
+        self._rows = {(row["name"], row["count"]): row for row in journal.steps}
+        self._counts: Counter[str] = Counter()
+        #: The name of the step that has started and not finished.
+        self._unfinished: str | None = None
+        #: The step whose body is running.
+        self._running: StepStatus | None = None
+        self._has_written_step = False
+        #: Stores the turn's outcome, after the workflow's code is gone.
+        self._conclude: Callable[[], None] | None = None
+        self._is_suspended = False
+        #: Whether the outcome is final, and the remaining coroutines are being closed.
+        self._is_closed = False
+        #: The coroutine of the last step, which `run` may not have awaited.
+        self._coroutine: Coroutine[Any, Any, Any] | None = None
+
+    def execute(self, run: Callable[[], Awaitable[Any]], encode_result: Callable[[Any], bytes]) -> None:
+        self._context.blocked = OUTSIDE_STEP
+        with turn_loop() as self._loop:
+            self._ended = self._loop.create_future()
+            self._loop.create_task(self._replay(run, encode_result))
+            try:
+                self._loop.run_until_complete(self._ended)
+            finally:
+                self._is_closed = True
+                self._context.blocked = OUTSIDE_STEP
+        if self._coroutine:
+            self._coroutine.close()
+        if self._running:
+            self._discard()
+        assert self._conclude
+        self._conclude()
+
+    async def _replay(self, run: Callable[[], Awaitable[Any]], encode_result: Callable[[Any], bytes]) -> None:
+        try:
+            result = check_size(encode_result(await run()), "the result of run")
+        except (Exception, asyncio.CancelledError) as error:
+            if not self._conclude:
+                log.warn(f"the run failed: {_trace(error)}")
+                self._end(partial(self._journal.finish, "failed", error=_describe(error)))
+            return
+        if self._conclude:
+            return
+        if self._unfinished is None:
+            self._end(partial(self._journal.finish, "completed", result=result))
+        else:
+            self._fail(f'run returned before the step "{self._unfinished}" finished: `await` every step')
+
+    def start(
+        self,
+        name: str,
+        kind: StepKind,
+        advance: Callable[[StepStatus], Awaitable[None]],
+        read: Callable[[bytes | None], T],
+    ) -> Awaitable[T]:
+        """Starts a step immediately, so that overlapping steps are detected in a replay too.
+
+        `advance` acts on an unfinished row. `read` converts the output.
+        """
+        identity = name, self._counts[name]
+        if self._unfinished is not None:
+            self._fail(
+                f'the step "{name}" started before "{self._unfinished}" finished: '
+                "`await` one step at a time, and do not nest steps"
+            )
+        elif identity not in self._rows and len(self._rows) >= STEPS_MAX:
+            self._fail(f"a run can have at most {STEPS_MAX} steps: continue in a new run")
+        self._counts[name] += 1
+        self._unfinished = name
+        if self._conclude or self._is_closed:
+            return self._loop.create_future()
+        self._coroutine = self._step(identity, kind, advance, read)
+        return self._coroutine
+
+    async def _step(
+        self,
+        identity: tuple[str, int],
+        kind: StepKind,
+        advance: Callable[[StepStatus], Awaitable[None]],
+        read: Callable[[bytes | None], T],
+    ) -> T:
+        if self._conclude:
+            await self._never()
+        row = self._rows.get(identity) or self._new_row(*identity, kind)
+        try:
+            if row["kind"] != kind:
+                self._require_clean_turn(row)
+                raise Failed(
+                    f'the step "{row["name"]}" is a {kind} in this version, but a {row["kind"]} in the '
+                    "journal: rename the step, or roll back the deploy"
+                )
+            if row["status"] not in ("completed", "failed"):
+                await advance(row)
+        except _Suspension as suspension:
+            self._is_suspended = True
+            self._end(partial(self._journal.suspend, suspension.step, suspension.status, suspension.wake_at))
+        except Exception as error:
+            # The journal is at fault, so `run` must not see the error.
+            self._end(partial(_raise, error))
+        if self._conclude:
+            await self._never()
+        self._unfinished = None
+        if row["status"] == "failed":
+            raise StepError(row["name"], row.get("error", ""))
+        return read(self._journal.output(row))
+
+    async def do(
+        self, body: Callable[[], Any], encode: Callable[[Any], bytes], policy: RetryPolicy, row: StepStatus
+    ) -> None:
+        if row["attempts"] == 0 or row["status"] == "retrying":
+            if row.get("wakeAt", 0) > now_ms():
+                raise _Suspension(row, "running", row["wakeAt"])
+            row["status"] = "running"
+            row["attempts"] += 1
+            row.pop("wakeAt", None)
+            self._write(row)
+        self._require_clean_turn(row)
+        self._running, self._context.blocked = row, None
+        others = asyncio.all_tasks()
+        attempt = self._loop.create_task(_attempt(body, self._context))
+        await asyncio.wait([attempt], timeout=policy.timeout_ms / 1000)
+        if self._conclude:
+            return
+        self._context.blocked = OUTSIDE_STEP
+        abandon_tasks(keep=others)
+        self._running = None
+        timeout = TimeoutError(f"the attempt did not finish within {policy.timeout_ms} ms")
+        result, error = attempt.result() if attempt.done() else (None, timeout)
+        if error is not None:
+            self._record_failure(row, error, policy, is_final=_is_permanent(error))
+            return
+        try:
+            self._complete(row, check_size(encode(result), f'the result of the step "{row["name"]}"'))
+        except (TypeError, Failure) as invalid:
+            self._record_failure(row, invalid, policy, is_final=True)
+
+    async def sleep(self, wake_at: int, row: StepStatus) -> None:
+        is_new = "wakeAt" not in row
+        if row.setdefault("wakeAt", wake_at) <= now_ms():
+            self._complete(row, b"")
+            return
+        if is_new:
+            self._write(row)
+        raise _Suspension(row, "sleeping", row["wakeAt"])
+
+    async def wait(self, wake_at: int | None, row: StepStatus) -> None:
+        is_new = (row["name"], row["count"]) not in self._rows
+        if is_new and wake_at is not None:
+            row["wakeAt"] = wake_at
+        if signals := self._journal.signals(row["name"]):
+            state.delete(signals[0].key)
+            self._complete(row, signals[0].value)
+        elif "wakeAt" in row and row["wakeAt"] <= now_ms():
+            row["timedOut"] = True
+            self._complete(row, b"")
+        else:
+            if is_new:
+                self._write(row)
+            raise _Suspension(row, "waiting", row.get("wakeAt"))
+
+    def running(self, member: str) -> StepStatus:
+        if self._running is None:
+            raise RuntimeError(f"step.{member} is available only inside the body of `step.do`")
+        return self._running
+
+    def key(self) -> str:
+        row = self.running("key")
+        # The characters that JavaScript's encodeURIComponent keeps.
+        name = quote(row["name"], safe="!'()*")
+        return f"{self._journal.run['id']}:{name}:{row['count']}"
+
+    def _record_failure(
+        self, row: StepStatus, error: BaseException, policy: RetryPolicy, is_final: bool
+    ) -> None:
+        self._discard()
+        log.warn(f'attempt {row["attempts"]} of the step "{row["name"]}" failed: {_trace(error)}')
+        row["error"] = _describe(error)
+        if _is_connection_limit(error) and row.get("deferrals", 0) < DEFERRALS_MAX:
+            row["deferrals"] = row.get("deferrals", 0) + 1
+            row["attempts"] -= 1
+            delay = policy.backoff_ms
+        elif is_final or row["attempts"] > policy.retries:
+            row["status"] = "failed"
+            self._write(row)
+            return
+        else:
+            delay = min(policy.backoff_ms * 2 ** (row["attempts"] - 1), policy.max_backoff_ms)
+        row["status"], row["wakeAt"] = "retrying", now_ms() + delay
+        self._write(row)
+        raise _Suspension(row, "running", row["wakeAt"])
+
+    def _new_row(self, name: str, count: int, kind: StepKind) -> StepStatus:
+        return {
+            "index": len(self._rows),
+            "name": name,
+            "count": count,
+            "kind": kind,
+            "status": "running" if kind == "do" else "sleeping" if kind == "sleep" else "waiting",
+            "attempts": 0,
+            "startedAt": now_ms(),
+        }
+
+    def _complete(self, row: StepStatus, output: bytes) -> None:
+        if output:
+            self._journal.write_output(row, output)
+        row["status"] = "completed"
+        row.pop("error", None)
+        self._write(row)
+
+    def _write(self, row: StepStatus) -> None:
+        if (row["name"], row["count"]) not in self._rows:
+            self._rows[row["name"], row["count"]] = row
+            self._journal.steps.append(row)
+        self._journal.write_step(row)
+        self._has_written_step = True
+
+    def _require_clean_turn(self, row: StepStatus) -> None:
+        """Commits the journal's changes first, because a failed body or a rejection would discard them."""
+        if self._has_written_step:
+            raise _Suspension(row, "running", 0)
+
+    def _discard(self) -> None:
+        transaction.discard()
+        self._context.socket_data.clear()
+
+    def _end(self, conclude: Callable[[], None]) -> None:
+        """The first outcome counts."""
+        if self._conclude or self._is_closed:
+            return
+        self._conclude = conclude
+        if not self._ended.done():
+            self._ended.set_result(None)
+
+    def _fail(self, message: str) -> None:
+        """Fails the run without an exception that it could catch. This overrides a pending suspension."""
+        if self._is_suspended and not self._is_closed:
+            self._conclude, self._is_suspended = None, False
+        self._end(partial(self._journal.finish, "failed", error=f"Error: {message}"))
+
+    async def _never(self) -> None:
+        await self._loop.create_future()
+
+
+def check_size(data: bytes, subject: str) -> bytes:
+    if len(data) > VALUE_BYTES_MAX:
+        raise TypeError(f"{subject} is {len(data)} bytes of JSON; the limit is {VALUE_BYTES_MAX}")
+    return data
+
+
+async def _attempt(body: Callable[[], Any], context: Context) -> tuple[Any, BaseException | None]:
+    try:
+        result = body()
+        if inspect.isawaitable(result):
+            result = await result
+        store_socket_data(context)
+        return result, None
+    except (Exception, asyncio.CancelledError) as error:
+        return None, error
+
+
+def _raise(error: Exception) -> NoReturn:
+    raise error
+
+
+def _describe(error: BaseException) -> str:
+    return f"{type(error).__name__}: {error}"[:ERROR_CHARS_MAX]
+
+
+def _trace(error: BaseException) -> str:
+    return log.described(error) if isinstance(error, Exception) else _describe(error)
+
+
+def _is_permanent(error: BaseException) -> bool:
+    """Failed requests and queries are a `Failure` too, but another attempt may succeed."""
+    if isinstance(error, AskError):
+        return error.code != "failed"
+    # Importing FetchError would add wasi:http to every workflow.
+    fetch_error = getattr(sys.modules.get("shardloom_guest.fetch"), "FetchError", ())
+    return isinstance(error, Failure) and not isinstance(error, fetch_error)
+
+
+def _is_connection_limit(error: BaseException | None) -> bool:
+    seen = set()
+    while error is not None and id(error) not in seen:
+        if getattr(error, "code", None) == "connection-limit-reached":
+            return True
+        seen.add(id(error))
+        error = error.__cause__ or error.__context__
+    return False

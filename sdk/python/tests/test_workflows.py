@@ -1,0 +1,380 @@
+"""Workflows on the test host."""
+
+import asyncio
+import gc
+import json
+import unittest
+import weakref
+from dataclasses import dataclass
+
+# isort: off
+from shardloom_testing import Refused, world
+
+from shardloom_guest import Event, Invalid, call, fetch, query, state
+from shardloom_guest.workflow import Step, StepError, Workflow
+# isort: on
+
+URL = "https://api.example.com/x"
+
+
+@dataclass
+class Receipt:
+    cents: int
+
+
+def workflow(script, **settings):
+    """Deploys a workflow whose `run` is `script`, and returns the run with the key `r`."""
+
+    class Scripted(Workflow, **settings):
+        noted = Event[str]()
+        run = script
+
+        @call
+        def forget(self) -> None:
+            self.erase()
+
+        @query
+        def rows(self) -> dict:
+            return dict(self.state.items())
+
+    return world.object(Scripted, "r")
+
+
+def started(script, *args, **settings):
+    run = workflow(script, **settings)
+    run.start(*args)
+    world.advance(0)
+    return run
+
+
+def outcome(run):
+    status = run.status()
+    return status["status"], status.get("error", status.get("result"))
+
+
+class Base(unittest.TestCase):
+    def setUp(self):
+        world.reset()
+
+
+class Steps(Base):
+    def test_rows_and_events(self):
+        bodies = []
+
+        async def script(self, step: Step, order: Receipt, note: str = "") -> Receipt:
+            async def charge() -> Receipt:
+                bodies.append((step.key, json.loads(state.get("$workflow/step/0000"))["status"]))
+                return order
+
+            receipt = await step.do("pay now", charge)
+            await step.sleep("pause", "1m")
+            return Receipt(receipt.cents + await step.wait_for("tip", type=int))
+
+        run, start = started(script, Receipt(5)), round(world.now() * 1000)
+        self.assertEqual(run.status()["step"]["wakeAt"], start + 60_000)
+        world.advance(60)
+        run.signal("tip", 2)
+        world.advance(0)
+        id, end = run.status()["id"], start + 60_000
+        step = {"count": 0, "status": "completed", "attempts": 0, "startedAt": start, "finishedAt": end}
+        self.assertEqual(
+            {key.decode().removeprefix("$workflow/"): json.loads(value) for key, value in world.rows.items()},
+            {
+                "run": {"id": id, "status": "completed", "startedAt": start, "updatedAt": end},
+                "input": [{"cents": 5}],
+                "result": {"cents": 7},
+                "step/0000": {**step, "name": "pay now", "kind": "do", "attempts": 1, "finishedAt": start},
+                "output/0000": {"cents": 5},
+                "step/0001": {**step, "name": "pause", "kind": "sleep"},
+                "step/0002": {**step, "name": "tip", "kind": "wait", "startedAt": end},
+                "output/0002": 2,
+            },
+        )
+        self.assertEqual(bodies, [(f"{id}:pay%20now:0", "running")])
+        self.assertEqual(
+            [status["status"] for status in world.events(run.status_changed)],
+            ["running", "running", "sleeping", "waiting", "completed"],
+        )
+        self.assertEqual((world.timers("r"), run.rows()), ([], {}))
+
+    def test_failed_attempt_writes_nothing_and_keeps_its_key(self):
+        attempts = []
+
+        async def script(self, step):
+            async def flaky():
+                attempts.append((step.key, step.attempt, world.now() - start))
+                self.state.set(f"attempt {step.attempt}", True)
+                self.noted.publish(str(step.attempt))
+                self.send("mail", "ada").deliver(step.attempt)
+                await asyncio.sleep(0)
+                if step.attempt < 4:
+                    raise OSError("down")
+
+            await step.do("first", lambda: self.state.set("first", True))
+            await step.sleep("no time", -1)
+            await step.do("flaky", flaky, max_backoff=3)
+
+        start = world.now()
+        run = started(script)
+        self.assertEqual((run.status()["step"]["error"], run.rows()), ("OSError: down", {"first": True}))
+        world.advance(60)
+        key = attempts[0][0]
+        self.assertEqual(attempts, [(key, 1, 0), (key, 2, 1), (key, 3, 3), (key, 4, 6)])
+        self.assertEqual(run.rows(), {"first": True, "attempt 4": True})
+        self.assertEqual(
+            (world.events(run.noted), [sent.body for sent in world.messages()]), (["4"], [b"[4]"])
+        )
+
+    def test_permanent_failures_raise_step_error(self):
+        def reject():
+            raise Invalid("no stock")
+
+        async def stall():
+            while True:
+                try:
+                    await asyncio.sleep(3600)
+                except BaseException:
+                    pass
+
+        world.answers(URL, error="connection-timeout")
+
+        async def script(self, step):
+            errors = []
+            for body in [lambda: 1 / 0, lambda: fetch.get(URL), stall, reject, object, lambda: Receipt(1)]:
+                try:
+                    await step.do("try", body, retries=1, timeout="1ms")
+                except StepError as error:
+                    errors.append(error.reason.partition(":")[0])
+            return errors
+
+        run = started(script)
+        world.advance(60)
+        errors = ["ZeroDivisionError", "FetchError", "TimeoutError", "Invalid", "TypeError", "TypeError"]
+        self.assertEqual(outcome(run), ("completed", errors))
+        self.assertEqual([step["attempts"] for step in run.status()["steps"]], [2, 2, 2, 1, 1, 1])
+
+    def test_connection_limit_uses_no_attempt(self):
+        async def script(self, step):
+            return await step.do("get", lambda: fetch.get(URL).text(), retries=0)
+
+        world.answers(URL, error="connection-limit-reached")
+        run = started(script)
+        world.advance(2)
+        world.answers(URL, "ok")
+        world.advance(1)
+        [step] = run.status()["steps"]
+        self.assertEqual((outcome(run), step["attempts"], step["deferrals"]), (("completed", "ok"), 1, 3))
+
+    def test_signals_are_taken_in_order_or_time_out(self):
+        async def script(self, step):
+            return [await step.wait_for("a", timeout="1h") for _ in range(3)]
+
+        run = workflow(script)
+        run.start()
+        for name, value in [("a/000000", "other"), ("a", 0), ("a", False)]:
+            run.signal(name, value)
+        world.advance(3599)
+        self.assertEqual(outcome(run), ("waiting", None))
+        world.advance(1)
+        self.assertEqual(json.dumps(outcome(run)), '["completed", [0, false, null]]')
+        self.assertFalse([key for key in world.rows if b"signal" in key])
+
+
+class Methods(Base):
+    async def script(self, step, options: dict | None = None):
+        await step.do("key", lambda: self.state.set("key", step.key))
+        await step.wait_for("never")
+
+    def test_start_is_idempotent(self):
+        run = workflow(Methods.script)
+        self.assertIsNone(run.status())
+        with self.assertRaisesRegex(Refused, "^invalid: start: argument options"):
+            run.start(1)
+        self.assertEqual(run.start({"a": 1, "b": 2})["id"], run.start(options={"b": 2.0, "a": 1})["id"])
+        with self.assertRaisesRegex(Refused, "^conflict"):
+            run.start({"a": True, "b": 2})
+
+    def test_cancel(self):
+        with self.assertRaisesRegex(Refused, "^not-found"):
+            workflow(Methods.script).cancel()
+        run = started(Methods.script)
+        self.assertEqual([run.cancel("enough"), run.cancel(), run.signal("never")], [True, False, False])
+        self.assertEqual((outcome(run), world.timers("r")), (("cancelled", "enough"), []))
+        self.assertEqual([step["status"] for step in run.status()["steps"]], ["completed", "cancelled"])
+
+    def test_signal_limits(self):
+        run = started(Methods.script)
+        for name, value in [("", 1), ("x" * 129, 1), ("big", "x" * (64 << 10))]:
+            with self.assertRaisesRegex(Refused, "^invalid"):
+                run.signal(name, value)
+        for _ in range(100):
+            run.signal("other")
+        with self.assertRaisesRegex(Refused, "^conflict"):
+            run.signal("other")
+
+    def test_erased_run_gets_new_step_keys(self):
+        run = started(Methods.script)
+        first = run.rows()["key"]
+        run.forget()
+        self.assertNotEqual(started(Methods.script).rows()["key"], first)
+
+    def test_retention_erases_a_finished_run(self):
+        run = started(Methods.script, retention="1h")
+        run.cancel()
+        world.advance(3599)
+        self.assertIsNotNone(run.status())
+        world.advance(1)
+        self.assertIsNone(run.status())
+
+
+class Determinism(Base):
+    def assert_fails(self, script, message):
+        run = started(script)
+        status, error = outcome(run)
+        self.assertEqual((status, run.rows()), ("failed", {}))
+        self.assertIn(message, error)
+
+    def test_two_steps_at_once(self):
+        async def direct(self, step):
+            try:
+                await asyncio.gather(step.sleep("a", 1), step.wait_for("b"))
+            except BaseException:
+                return "caught"
+
+        async def in_tasks(self, step):
+            async def branch(name):
+                await step.do(name, lambda: None)
+
+            tasks = [asyncio.create_task(branch(name)) for name in "ab"]
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+
+        async def nested(self, step):
+            async def outer():
+                self.state.set("outer", 1)
+                await step.do("b", lambda: None)
+
+            await step.do("a", outer)
+
+        for script in [direct, in_tasks, nested]:
+            with self.subTest(script.__name__):
+                world.reset()
+                self.assert_fails(script, 'the step "b" started before "a" finished')
+
+    def test_step_without_await(self):
+        async def script(self, step):
+            step.do("a", lambda: None)
+
+        self.assert_fails(script, "`await` every step")
+
+    def test_state_outside_a_step(self):
+        async def script(self, step):
+            saved = self.state
+            await step.do("a", lambda: None)
+            saved.set("outside", 1)
+
+        self.assert_fails(script, "state.set is not allowed in `run` outside a step")
+
+    def test_old_code_meets_a_newer_journal(self):
+        async def new(self, step):
+            await step.do("added", lambda: "new")
+            await step.sleep("changed", "1m")
+            return "new"
+
+        async def old(self, step):
+            await step.do("old only", lambda: self.state.set("old", True))
+            await step.do("changed", lambda: None)
+
+        started(new)
+        run = workflow(old)
+        self.assertIn('the step "changed" is a do in this version', world.advance(60)[-1].text)
+        self.assertEqual((run.status()["deadLetter"], run.rows()), (True, {"old": True}))
+
+    def test_old_code_ignores_unknown_steps(self):
+        async def new(self, step):
+            await step.do("shared", lambda: "from new")
+            await step.sleep("added", "1m")
+
+        async def old(self, step):
+            return await step.do("shared", lambda: "from old")
+
+        started(new)
+        run = workflow(old)
+        world.advance(60)
+        self.assertEqual(outcome(run), ("completed", "from new"))
+
+
+class EndOfTurn(Base):
+    def test_except_cannot_intercept_it(self):
+        async def script(self, step):
+            try:
+                await step.sleep("pause", 1)
+                return await step.do("work", lambda: "done")
+            except Exception:
+                return "except Exception"
+            except:  # noqa: E722
+                return "bare except"
+
+        run = started(script)
+        self.assertEqual(outcome(run), ("sleeping", None))
+        world.advance(1)
+        self.assertEqual(outcome(run), ("completed", "done"))
+
+    def test_finally_has_effects_only_at_the_real_end(self):
+        world.answers(URL, "released")
+
+        async def script(self, step):
+            try:
+                await step.sleep("pause", 1)
+            finally:
+                try:
+                    state.set("cleanups", "ran")
+                finally:
+                    try:
+                        if world.now() == start:
+                            fetch.post(URL)
+                    finally:
+                        await step.do("release", lambda: fetch.post(URL).text())
+
+        start = world.now()
+        run = started(script)
+        self.assertEqual((world.fetched(), len(run.status()["steps"])), ([], 1))
+        self.assertNotIn(b"cleanups", world.rows)
+        world.advance(1)
+        self.assertEqual((outcome(run), len(world.fetched())), (("completed", None), 1))
+
+    def test_loop_with_bare_except_is_freed_within_its_turn(self):
+        locals_alive = weakref.WeakSet()
+
+        async def script(self, step):
+            async def stubborn():
+                marker = asyncio.Event()
+                locals_alive.add(marker)
+                while True:
+                    try:
+                        return await step.wait_for("go")
+                    except:  # noqa: E722
+                        continue
+
+            while True:
+                try:
+                    return await asyncio.create_task(stubborn())
+                except:  # noqa: E722
+                    continue
+
+        gc.disable()
+        self.addCleanup(gc.enable)
+        run = started(script)
+        self.assertEqual((outcome(run), len(locals_alive)), (("waiting", None), 0))
+        run.signal("go")
+        world.advance(0)
+        self.assertEqual(outcome(run), ("completed", True))
+
+
+class InAsyncTest(unittest.IsolatedAsyncioTestCase):
+    async def test_turn_runs_inside_another_loop(self):
+        async def script(self, step):
+            return await step.do("a", lambda: asyncio.sleep(0, "done"))
+
+        world.reset()
+        self.assertEqual(outcome(started(script)), ("completed", "done"))
+        await asyncio.sleep(0)
