@@ -135,7 +135,7 @@ fn step_table(steps: &[WorkflowStep]) -> Table {
         ("ATTEMPTS", Align::Right),
         ("STARTED", Align::Left),
         ("DURATION", Align::Right),
-        ("WAKES", Align::Left),
+        ("DUE", Align::Left),
         ("ERROR", Align::Left),
     ]);
     for step in steps {
