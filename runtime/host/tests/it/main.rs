@@ -25,7 +25,6 @@ mod faulty_weigher;
 mod favour_tenants;
 mod fixture;
 mod impure_shard_function;
-mod inventory;
 mod isolation;
 mod kv;
 mod kv_wasi;
@@ -56,9 +55,8 @@ fn every_guest_has_a_test() {
         let module = format!("\nmod {};\n", guest.replace('-', "_"));
         assert!(modules.contains(&module), "the guest {guest} needs a module here with its tests");
     }
-    // The Python and JavaScript examples keep their tests in their own directories, because compiling Python
-    // takes longer than this whole suite, and not every build machine has Node.js. The client is tested
-    // against a cluster.
+    // The examples that use an SDK keep their tests in their own directories, and run them on the test host.
+    // The client is tested against a cluster.
     let examples = [
         "agent",
         "booking",
