@@ -2,8 +2,8 @@
 //! convention of classes.
 //!
 //! Name [`Class`] and [`Interface`] in generic code, but do not implement them. In reading order: `dispatch`
-//! routes a request, `arguments` and `encoding` convert its values, `context` is a method's view of its object,
-//! and `interface` describes the generated stubs.
+//! routes a request, `arguments` and `encoding` convert its values, `context` is a method's view of its
+//! object, and `interface` describes the generated stubs.
 
 mod arguments;
 mod context;

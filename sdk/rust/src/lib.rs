@@ -24,8 +24,8 @@
 //! assert_eq!(world.object("apples").add(2), Ok(2));
 //! ```
 //!
-//! A class is built on a handler: a function that takes a call and the state, and returns a reply or a failure.
-//! To work with raw bytes and headers, export one with [`handler!`] instead:
+//! A class is built on a handler: a function that takes a call and the state, and returns a reply or a
+//! failure. To work with raw bytes and headers, export one with [`handler!`] instead:
 //!
 //! ```
 //! use shardloom_guest::{Call, Failure, Reply, State};
@@ -92,7 +92,7 @@ pub use queries::Questions;
 pub use query_error::AskError;
 pub use reply::Reply;
 pub use sender::{Origin, Sender};
-/// The README describes the options, the methods' signatures and the hooks.
+/// Defines a class. The README describes the options, the methods' signatures and the hooks.
 ///
 /// Fields last for one call, unless the class is `resident`. Changing them in another class does not compile:
 ///
@@ -113,6 +113,8 @@ pub use sender::{Origin, Sender};
 /// ```
 ///
 pub use shardloom_guest_macros::durable;
+/// Describes another workload's class.
+///
 /// ```
 /// use shardloom_guest::{Context, Failure, durable, remote};
 ///
@@ -137,6 +139,7 @@ pub use shardloom_guest_macros::durable;
 /// ```
 ///
 pub use shardloom_guest_macros::remote;
+pub use shardloom_guest_macros::{call, internal, query};
 pub use socket::Frame;
 pub use sockets::{Socket, Sockets};
 pub use state::{Rows, State};

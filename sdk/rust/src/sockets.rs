@@ -100,8 +100,8 @@ impl Socket {
         &self.id
     }
 
-    /// Returns a decoded URL parameter of the opening request. Only the socket that is passed to `on_connect` or
-    /// `on_message` has parameters.
+    /// Returns a decoded URL parameter of the opening request. Only the socket that is passed to `on_connect`
+    /// or `on_message` has parameters.
     pub fn param(&self, name: &str) -> Option<String> {
         find_param(&self.params, name)
     }

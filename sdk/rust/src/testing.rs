@@ -1,10 +1,10 @@
-//! Tests a class or a handler without a cluster. The test host, `shardloom test-host`, simulates one shard with
-//! the same rules as a node.
+//! Tests a class or a handler without a cluster. The test host, `shardloom test-host`, simulates one shard
+//! with the same rules as a node.
 //!
-//! In reading order: [`World`] tests a class, with a [`TestSocket`] for each WebSocket, and `session` runs its
-//! requests. [`Shard`] tests a handler, [`Bounds`] holds a call's limits, and [`Told`] is a notification to
-//! subscribers. `host` forwards the handler's imports to the test host process, `pipe` is the connection to that
-//! process, `query_mocks` mocks other workloads, and `http_mocks` mocks servers.
+//! In reading order: [`World`] tests a class, with a [`TestSocket`] for each WebSocket, and `session` runs
+//! its requests. [`Shard`] tests a handler, [`Bounds`] holds a call's limits, and [`Told`] is a notification
+//! to subscribers. `host` forwards the handler's imports to the test host process, `pipe` is the connection
+//! to that process, `query_mocks` mocks other workloads, and `http_mocks` mocks servers.
 
 mod host;
 mod http_mocks;

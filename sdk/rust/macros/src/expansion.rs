@@ -47,7 +47,7 @@ fn implement_class(class: &Class) -> TokenStream {
     let create = class.hook("new").map_or_else(|| quote!(Self {}), |new| new.call(&[]));
     let authorize = class.hooks.iter().filter(|hook| hook.ident == "authorize").map(|hook| {
         let (conditions, call) = (&hook.conditions, hook.call(&[quote!(__method)][..hook.parameters.len()]));
-        quote!(#(#conditions)* { let __is_allowed: bool = #call; return ::core::result::Result::Ok(__is_allowed); })
+        quote!(#(#conditions)* return ::core::result::Result::Ok(#call);)
     });
     let hook_arms = class.hooks.iter().filter_map(run_hook);
     let sdk = quote!(::shardloom_guest);

@@ -92,6 +92,11 @@ impl Function {
             Type::ImplTrait(ty) => {
                 return Err(Error::new_spanned(ty, "an argument is deserialized, so name its type"));
             }
+            ty if has_nested_reference(ty) => {
+                let message =
+                    "only a whole argument can be a reference: use an owned type, such as `Option<String>`";
+                return Err(Error::new_spanned(ty, message));
+            }
             ty => {
                 let ident = match &*typed.pat {
                     Pat::Ident(pattern) => pattern.ident.clone(),
@@ -148,6 +153,12 @@ pub(crate) fn owned(referent: &Type) -> Type {
         Type::Path(path) if path.path.is_ident("str") => parse_quote!(::std::string::String),
         other => other.clone(),
     }
+}
+
+/// Returns whether a type borrows inside, like `Option<&str>`. JSON escapes make such a borrow impossible.
+fn has_nested_reference(ty: &Type) -> bool {
+    let owned_part = if let Type::Reference(reference) = ty { &reference.elem } else { ty };
+    quote!(#owned_part).to_string().contains('&')
 }
 
 /// Returns the last segment of a type's path.

@@ -33,3 +33,27 @@ pub fn durable(options: TokenStream, item: TokenStream) -> TokenStream {
 pub fn remote(options: TokenStream, item: TokenStream) -> TokenStream {
     remote::expand(options.into(), item.into()).unwrap_or_else(syn::Error::into_compile_error).into()
 }
+
+/// Marks a method that clients, timers and messages can call. `#[durable]` reads it, so it needs no import.
+#[proc_macro_attribute]
+pub fn call(_: TokenStream, item: TokenStream) -> TokenStream {
+    reject_outside_class(item)
+}
+
+/// Marks a read-only method. `#[durable]` reads it, so it needs no import.
+#[proc_macro_attribute]
+pub fn query(_: TokenStream, item: TokenStream) -> TokenStream {
+    reject_outside_class(item)
+}
+
+/// Marks a method that only timers and messages can call. `#[durable]` reads it, so it needs no import.
+#[proc_macro_attribute]
+pub fn internal(_: TokenStream, item: TokenStream) -> TokenStream {
+    reject_outside_class(item)
+}
+
+/// `#[durable]` removes the attributes of its methods, so one that is expanded is outside of a class.
+fn reject_outside_class(item: TokenStream) -> TokenStream {
+    let error = quote::quote!(::core::compile_error!("put `#[durable]` on the `impl` block of this method"););
+    [error.into(), item].into_iter().collect()
+}

@@ -1,7 +1,7 @@
 //! Generates stubs: structs that have a class's methods or events, and encode each use as a request.
 //!
-//! Their serde bounds are written with `for<'__a>`, which defers the check until a stub method is used. A class
-//! that never sends a type therefore does not need to implement `Serialize` for it.
+//! Their serde bounds are written with `for<'__a>`, which defers the check until a stub method is used. A
+//! class that never sends a type therefore does not need to implement `Serialize` for it.
 
 use proc_macro2::{Group, Ident, TokenStream, TokenTree};
 use quote::{ToTokens, format_ident, quote};
@@ -42,13 +42,13 @@ impl Stubs<'_> {
             #[must_use = "call one of the class's methods"]
             pub struct #calls<__F>(__F);
 
-            #[allow(dead_code, clippy::all, clippy::pedantic)]
+            #[allow(dead_code, private_interfaces, private_bounds, clippy::all, clippy::pedantic)]
             impl<__F: #sdk::class::CallSink> #calls<__F> { #(#call_methods)* }
 
             #[must_use = "call one of the class's queries"]
             pub struct #queries<__F>(__F);
 
-            #[allow(dead_code, clippy::all, clippy::pedantic)]
+            #[allow(dead_code, private_interfaces, private_bounds, clippy::all, clippy::pedantic)]
             impl<__F: #sdk::class::QuerySink> #queries<__F> { #(#query_methods)* }
 
             impl #sdk::class::Interface for #ty {
@@ -81,7 +81,7 @@ impl Stubs<'_> {
             #[must_use = "call one of the class's events"]
             pub struct #stub<__F>(__F);
 
-            #[allow(dead_code, private_interfaces, clippy::all, clippy::pedantic)]
+            #[allow(dead_code, private_interfaces, private_bounds, clippy::all, clippy::pedantic)]
             impl<__F: #sdk::class::CallSink> #stub<__F> { #(#methods)* }
 
             impl #sdk::class::Publisher for #ty {
@@ -140,8 +140,8 @@ impl Stubs<'_> {
         format_ident!("{}{role}Stub", self.ident, span = proc_macro2::Span::call_site())
     }
 
-    /// Returns a stub method's signature up to its return type, the bounds of its arguments, and the expression
-    /// that encodes them.
+    /// Returns a stub method's signature up to its return type, the bounds of its arguments, and the
+    /// expression that encodes them.
     fn parts(&self, method: &Method, receiver: &TokenStream) -> (TokenStream, TokenStream, TokenStream) {
         let Method { visibility, function, .. } = method;
         let (ident, conditions) = (&function.ident, &function.conditions);

@@ -138,6 +138,13 @@ fn rejects_wrong_attributes() {
 fn rejects_wrong_signatures() {
     check_method_error(
         quote!(
+            #[call]
+            fn say(text: Option<&str>) {}
+        ),
+        "use an owned type",
+    );
+    check_method_error(
+        quote!(
             #[query]
             async fn say() {}
         ),

@@ -23,7 +23,8 @@ const CONNECT: &str = "on_connect";
 /// `authorize` returns false.
 pub fn handle<C: Class>(call: &Call, state: &mut State) -> Result<Reply, Failure> {
     let is_resident = call.header(RESIDENT_HEADER) == Some("true");
-    // A failed call does not put the object back, because its fields may reflect writes that were rolled back.
+    // A failed call does not put the object back, because its fields may reflect writes that were rolled
+    // back.
     let cached = if is_resident { swap_resident(call, None) } else { None };
     let mut slot = cached.and_then(|object| object.downcast::<C>().ok()).map(|object| *object);
     let cx = &mut Context::new(call, state);
@@ -120,10 +121,13 @@ fn origin(call: &Call) -> &str {
     call.header(HEADER).and_then(|from| from.split(' ').next()).unwrap_or_default()
 }
 
-/// Replaces the resident object. The node gives each one an instance of its own, so a component holds only one.
+/// Replaces the resident object. The node gives each one an instance of its own, so a component holds only
+/// one.
 #[cfg(target_arch = "wasm32")]
 fn swap_resident(_: &Call, object: Option<Box<dyn Any>>) -> Option<Box<dyn Any>> {
-    thread_local!(static RESIDENT: std::cell::Cell<Option<Box<dyn Any>>> = const { std::cell::Cell::new(None) });
+    use std::cell::Cell;
+
+    thread_local!(static RESIDENT: Cell<Option<Box<dyn Any>>> = const { Cell::new(None) });
     RESIDENT.replace(object)
 }
 

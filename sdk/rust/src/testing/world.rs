@@ -40,7 +40,8 @@ pub type Object<C> = <C as Testable>::Object;
 /// The objects of a class on the test host, as one client sees them.
 ///
 /// The class's declared settings and the project's `shardloom.toml` apply. Requests go through the same JSON
-/// encoding and `authorize` as on a cluster. A panic in a method rolls back its call, and then fails the test.
+/// encoding and `authorize` as on a cluster. A panic in a method rolls back its call, and then fails the
+/// test.
 pub struct World<C> {
     session: Rc<RefCell<Session>>,
     headers: Headers,
@@ -103,7 +104,8 @@ impl<C: Testable> World<C> {
         C::__event_log(self.handle(key, ToldKind::Hint))
     }
 
-    /// Opens a WebSocket to an object. `params` is the URL's query string, such as `name=Ada`, and may be empty.
+    /// Opens a WebSocket to an object. `params` is the URL's query string, such as `name=Ada`, and may be
+    /// empty.
     ///
     /// # Errors
     /// Returns the failure of `authorize` or `on_connect`.
@@ -132,8 +134,8 @@ impl<C: Testable> World<C> {
         self.shard().host.residents.take();
     }
 
-    /// Returns the underlying shard, for raw requests, pending messages, timers and logs. Drop it before the next
-    /// use of the world.
+    /// Returns the underlying shard, for raw requests, pending messages, timers and logs. Drop it before the
+    /// next use of the world.
     pub fn shard(&self) -> RefMut<'_, Shard> {
         RefMut::map(self.session.borrow_mut(), |session| &mut session.shard)
     }

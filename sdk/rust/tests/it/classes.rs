@@ -60,7 +60,12 @@ impl Account {
     }
 
     #[call]
-    fn pay(&mut self, cx: &mut Context<Self>, to: &str, Change { amount }: Change) -> Result<i64, Failure> {
+    pub(crate) fn pay(
+        &mut self,
+        cx: &mut Context<Self>,
+        to: &str,
+        Change { amount }: Change,
+    ) -> Result<i64, Failure> {
         self.deposit(cx, -amount, None)?;
         cx.send(to).credit(amount)?;
         Ok(cx.query(to).balance()?)
