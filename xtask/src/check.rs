@@ -32,8 +32,8 @@ impl Check {
         let standalone = [
             "guests/Cargo.toml",
             "tests/fuzz/driver/Cargo.toml",
-            "examples/inventory/Cargo.toml",
             "examples/url-shortener/Cargo.toml",
+            "sdk/rust/conformance-class/Cargo.toml",
             "sdk/rust/conformance-http/Cargo.toml",
         ];
         for manifest in standalone.iter().chain(&SDK_MANIFESTS) {

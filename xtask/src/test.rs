@@ -14,8 +14,14 @@ use crate::{
     package_checks, parallel, python_guest, step, wasm_target,
 };
 
-/// The guest SDK and its conformance guest. They are outside the workspace, because guest authors copy them.
-pub(crate) const SDK_MANIFESTS: [&str; 2] = ["sdk/rust/Cargo.toml", "sdk/rust/conformance/Cargo.toml"];
+/// The guest SDK and the guests that are tested with it. They are outside the workspace, because guest
+/// authors copy them.
+pub(crate) const SDK_MANIFESTS: [&str; 4] = [
+    "sdk/rust/Cargo.toml",
+    "sdk/rust/macros/Cargo.toml",
+    "sdk/rust/conformance/Cargo.toml",
+    "examples/inventory/Cargo.toml",
+];
 
 /// Their target directory. It is inside `target`, so that their dependencies are cached with everything else.
 pub(crate) const SDK_TARGET: &str = "target/sdk";
@@ -55,7 +61,7 @@ impl Test {
         times.measure("conformance, SDKs, examples and doc tests", || {
             // The first needs the most CPU time. The second mostly waits for short single-threaded programs.
             parallel::join(
-                || conformance::build_and_test(&toolchain),
+                || conformance::build_and_test(&toolchain, self.all),
                 || rust_sdk_and_docs().and_then(|()| test_other_languages(self.all)),
             )
         })?;

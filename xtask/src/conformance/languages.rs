@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
+use super::classes;
 use super::style::WorkloadStyle;
 use crate::guest_build::BuildStatus;
 use crate::wasm_target::{Toolchain, repository};
@@ -16,6 +17,15 @@ pub(super) struct Language {
     /// The path of a guest's sources, relative to `sdk/`.
     sources: fn(WorkloadStyle) -> &'static str,
     build: fn(WorkloadStyle, &Toolchain, &Path) -> Result<GuestBuild>,
+}
+
+/// A language whose SDK has classes.
+pub(super) struct ClassLanguage {
+    pub(super) name: &'static str,
+    /// The path of the class's sources, relative to `sdk/`.
+    source: &'static str,
+    /// Builds the sources into a component.
+    build: fn(&Toolchain, &Path, &Path) -> Result<BuildStatus>,
 }
 
 /// The result of building a conformance guest.
@@ -33,6 +43,27 @@ pub(super) const LANGUAGES: [Language; 5] = [
     Language { name: "go", sources: go_source, build: go },
 ];
 
+pub(super) const CLASS_LANGUAGES: [ClassLanguage; 3] = [
+    ClassLanguage {
+        name: "rust",
+        source: "rust/conformance-class",
+        build: |toolchain, source, _| {
+            guests::build_workspace(toolchain, source, &[&classes::workload("rust")])
+                .map(|_| BuildStatus::Component)
+        },
+    },
+    ClassLanguage {
+        name: "javascript",
+        source: "javascript/conformance/class.ts",
+        build: |_, source, component| javascript_guest::build(source, component),
+    },
+    ClassLanguage {
+        name: "python",
+        source: "python/conformance/conformance_class.py",
+        build: |_, source, component| python_guest::build(source, component),
+    },
+];
+
 /// The languages whose guests are single files, with their file extensions.
 const SINGLE_FILE_GUESTS: [(&str, &str); 3] = [("c", ".c"), ("javascript", ".ts"), ("python", ".py")];
 
@@ -44,11 +75,18 @@ impl Language {
     }
 }
 
+impl ClassLanguage {
+    pub(super) fn build(&self, toolchain: &Toolchain) -> Result<GuestBuild> {
+        let path = repository().join("target/guests").join(format!("{}.wasm", classes::workload(self.name)));
+        Ok(to_guest_build((self.build)(toolchain, &repository().join("sdk").join(self.source), &path)?, path))
+    }
+}
+
 /// Fails if a guest exists that is not listed, because it would never be built or tested.
 pub(super) fn check_list() -> Result<()> {
     let is_known = |name: &str| {
         let sources = LANGUAGES.iter().flat_map(|language| WorkloadStyle::ALL.map(language.sources));
-        sources.into_iter().any(|source| source == name)
+        sources.chain(CLASS_LANGUAGES.map(|language| language.source)).any(|source| source == name)
     };
     for (language, extension) in SINGLE_FILE_GUESTS {
         let directory = repository().join("sdk").join(language).join("conformance");

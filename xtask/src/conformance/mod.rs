@@ -1,13 +1,16 @@
 //! `cargo xtask conformance`: builds the same guest in every SDK language and in both styles, and runs one
-//! test suite against all of them.
+//! test suite against all of them. A second suite does the same for one class in each language that has
+//! classes.
 //!
-//! `sdk/CONFORMANCE.md` specifies the guest. A language whose tools are missing is skipped, with a hint on
+//! `sdk/CONFORMANCE.md` specifies the guests. A language whose tools are missing is skipped, with a hint on
 //! how to install them. If the tools are present, a failed build is an error.
 
 mod cases;
+mod classes;
 mod client;
 mod languages;
 mod live;
+mod results;
 mod socket;
 mod style;
 mod subscriber;
@@ -22,8 +25,10 @@ use shardloom_harness::cluster::{Cluster, ClusterOptions};
 use shardloom_harness::{artefacts, cluster};
 
 use self::cases::{CASES, ConformanceCase, HANDLER_CASES};
+use self::classes::ClassGuest;
 use self::client::HandlerClient;
-use self::languages::{GuestBuild, LANGUAGES};
+use self::languages::{CLASS_LANGUAGES, GuestBuild, LANGUAGES};
+use self::results::{Column, Table};
 use self::style::WorkloadStyle;
 use crate::wasm_target::Toolchain;
 use crate::{step, wasm_target};
@@ -37,6 +42,9 @@ pub(crate) struct Conformance {
     /// Fail where a language's tools are missing, too.
     #[arg(long)]
     all: bool,
+    /// Run only the suite for classes.
+    #[arg(long)]
+    classes: bool,
 }
 
 impl Conformance {
@@ -52,18 +60,18 @@ impl Conformance {
         }
         let is_selected =
             |name: &str| self.language.is_empty() || self.language.iter().any(|selected| selected == name);
-        let (guests, missing) = build(&toolchain, is_selected)?;
-        if let (true, Some(missing)) = (self.all, missing) {
+        let guests = build(&toolchain, |name| !self.classes && is_selected(name), is_selected)?;
+        if let (true, Some(missing)) = (self.all, &guests.missing) {
             bail!("{missing}");
         }
-        run_suite(&guests)
+        run_suites(&guests)
     }
 }
 
-/// Builds the guests in every language whose tools are installed, and runs the suite against them.
-pub(crate) fn build_and_test(toolchain: &Toolchain) -> Result<()> {
-    let (guests, _) = build(toolchain, |_| true)?;
-    run_suite(&guests)
+/// Builds the guests in every language whose tools are installed, and runs the suites against them. The
+/// Python class takes long to build and compile, so it needs `include_all`.
+pub(crate) fn build_and_test(toolchain: &Toolchain, include_all: bool) -> Result<()> {
+    run_suites(&build(toolchain, |_| true, |name| include_all || name != "python")?)
 }
 
 /// A built conformance guest.
@@ -73,34 +81,74 @@ struct ConformanceGuest {
     component: PathBuf,
 }
 
-/// The built guests, and the missing tools of the last skipped language, which are also printed.
-type BuiltGuests = (Vec<ConformanceGuest>, Option<String>);
+#[derive(Default)]
+struct BuiltGuests {
+    handlers: Vec<ConformanceGuest>,
+    classes: Vec<ClassGuest>,
+    /// The missing tools of the last skipped language.
+    missing: Option<String>,
+}
 
-fn build(toolchain: &Toolchain, is_selected: impl Fn(&str) -> bool) -> Result<BuiltGuests> {
-    languages::check_list()?;
-    let (mut guests, mut missing) = (Vec::new(), None);
-    for language in LANGUAGES.iter().filter(|language| is_selected(language.name)) {
-        for style in WorkloadStyle::ALL {
-            let describe = || format!("the guest in {} ({})", language.name, style.name());
-            match language.build(style, toolchain).with_context(describe)? {
-                GuestBuild::Component(component) => {
-                    guests.push(ConformanceGuest { language: language.name, style, component })
-                }
-                GuestBuild::Missing(describe) => {
-                    eprintln!("{} ({}) is left out: {describe}", language.name, style.name());
-                    missing = Some(format!("{}: {describe}", language.name));
-                }
+impl BuiltGuests {
+    /// Returns the component of a build. If its tools are missing, prints and records that instead.
+    fn component(
+        &mut self,
+        language: &str,
+        style: &str,
+        build: Result<GuestBuild>,
+    ) -> Result<Option<PathBuf>> {
+        match build.with_context(|| format!("the guest in {language} ({style})"))? {
+            GuestBuild::Component(component) => Ok(Some(component)),
+            GuestBuild::Missing(tools) => {
+                eprintln!("{language} ({style}) is left out: {tools}");
+                self.missing = Some(format!("{language}: {tools}"));
+                Ok(None)
             }
         }
     }
-    Ok((guests, missing))
 }
 
-fn run_suite(guests: &[ConformanceGuest]) -> Result<()> {
+fn build(
+    toolchain: &Toolchain,
+    includes_handlers: impl Fn(&str) -> bool,
+    includes_class: impl Fn(&str) -> bool,
+) -> Result<BuiltGuests> {
+    languages::check_list()?;
+    let mut guests = BuiltGuests::default();
+    for language in LANGUAGES.iter().filter(|language| includes_handlers(language.name)) {
+        for style in WorkloadStyle::ALL {
+            if let Some(component) =
+                guests.component(language.name, style.name(), language.build(style, toolchain))?
+            {
+                guests.handlers.push(ConformanceGuest { language: language.name, style, component });
+            }
+        }
+    }
+    for language in CLASS_LANGUAGES.iter().filter(|language| includes_class(language.name)) {
+        if let Some(component) = guests.component(language.name, "class", language.build(toolchain))? {
+            guests.classes.push(ClassGuest { language: language.name, component });
+        }
+    }
+    Ok(guests)
+}
+
+fn run_suites(guests: &BuiltGuests) -> Result<()> {
     // Use one shard, so that a scan returns everything that the suite has written.
     let mut options = ClusterOptions { shards: 1, ..ClusterOptions::new(3)? };
     options.flags.extend(["--set", "http.loopback_grants=true"].map(str::to_owned));
     let cluster = Cluster::start_with(options)?;
+    let tables = [run_handlers(&cluster, &guests.handlers)?, classes::run(&cluster, &guests.classes)?];
+    tables.iter().for_each(Table::print);
+    let results = || tables.iter().flat_map(Table::results);
+    let failure_count = results().filter(|result| result.is_err()).count();
+    if failure_count > 0 {
+        eprintln!("{}", cluster.logs());
+        bail!("{failure_count} of {} failed", results().count());
+    }
+    Ok(())
+}
+
+fn run_handlers(cluster: &Cluster, guests: &[ConformanceGuest]) -> Result<Table> {
     let mut columns = Vec::new();
     for ConformanceGuest { language, style, component } in guests {
         let workload = style.workload(language);
@@ -115,45 +163,16 @@ fn run_suite(guests: &[ConformanceGuest]) -> Result<()> {
             }
             cluster.cli(&deploy).with_context(|| format!("{name}: deploy"))?;
         }
-        let client = HandlerClient { cluster: &cluster, workload, object_workload: objects, style: *style };
-        columns.push(cases_of(*style).map(|case| (case.check)(&client)).collect::<Vec<_>>());
+        let client = HandlerClient { cluster, workload, object_workload: objects, style: *style };
+        let results = cases_of(*style).map(|case| (case.check)(&client)).collect();
+        columns.push(Column { language, style: style.name(), results });
     }
-    print_results(guests, &columns);
-    let failure_count = columns.iter().flatten().filter(|result| result.is_err()).count();
-    if failure_count > 0 {
-        eprintln!("{}", cluster.logs());
-        bail!("{failure_count} of {} failed", columns.iter().flatten().count());
-    }
-    Ok(())
+    Ok(Table { cases: cases_of(WorkloadStyle::ShardHandler).map(|case| case.name).collect(), columns })
 }
 
 /// Returns the cases of a style. Those of a shard handler extend those of an HTTP component.
 fn cases_of(style: WorkloadStyle) -> impl Iterator<Item = ConformanceCase> {
     CASES.into_iter().chain(HANDLER_CASES.into_iter().filter(move |_| style == WorkloadStyle::ShardHandler))
-}
-
-/// Prints the results as a table with one column per guest.
-fn print_results(guests: &[ConformanceGuest], columns: &[Vec<Result<()>>]) {
-    let all_cases = || cases_of(WorkloadStyle::ShardHandler);
-    let width = all_cases().map(|case| case.name.len()).max().unwrap_or_default();
-    let format_row = |cells: Vec<&str>| cells.iter().map(|cell| format!("  {cell:10}")).collect::<String>();
-    println!("{:width$}{}", "", format_row(guests.iter().map(|guest| guest.language).collect()));
-    println!("{:width$}{}", "", format_row(guests.iter().map(|guest| guest.style.name()).collect()));
-    for (row, case) in all_cases().enumerate() {
-        let cells = columns.iter().map(|column| match column.get(row) {
-            Some(Ok(())) => "ok",
-            Some(Err(_)) => "FAILED",
-            None => "-",
-        });
-        println!("{:width$}{}", case.name, format_row(cells.collect()));
-    }
-    for (guest, column) in guests.iter().zip(columns) {
-        for (case, result) in all_cases().zip(column) {
-            if let Err(error) = result {
-                println!("{} ({}), {}: {error:#}", guest.language, guest.style.name(), case.name);
-            }
-        }
-    }
 }
 
 /// The time that a guest's log line may take to reach a reader.

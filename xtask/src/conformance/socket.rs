@@ -3,26 +3,35 @@
 use std::net::TcpStream;
 
 use anyhow::{Result, anyhow, ensure};
+use shardloom_harness::cluster::Cluster;
 use shardloom_harness::http::REPLY_TIMEOUT;
 use tokio_tungstenite::tungstenite::{self, Message, WebSocket};
 
 use super::client::HandlerClient;
 
-/// A WebSocket to the method `socket`, which subscribes to all topics.
+/// A WebSocket client.
 pub(super) struct SocketClient(WebSocket<TcpStream>);
 
 impl SocketClient {
-    /// Connects, and checks that the opening query received the URL parameter.
-    pub(super) fn open(client: &HandlerClient<'_>, key: &str) -> Result<Self> {
-        let node = client.cluster.node(1).addresses.http;
-        let path = client.style.path(&client.workload, key, "socket");
+    /// Connects through another node than the one that takes the calls.
+    pub(super) fn connect(cluster: &Cluster, path: &str) -> Result<Self> {
+        let node = cluster.node(1).addresses.http;
         let stream = TcpStream::connect_timeout(&node, REPLY_TIMEOUT)?;
         stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
-        let url = format!("ws://{node}{path}&other=1&name=gr%C3%BCn+%26");
-        let mut socket =
-            SocketClient(tungstenite::client(url, stream).map_err(|error| anyhow!("{error}"))?.0);
+        let handshake = tungstenite::client(format!("ws://{node}{path}"), stream);
+        Ok(SocketClient(handshake.map_err(|error| anyhow!("{error}"))?.0))
+    }
+
+    /// Connects to a handler's method `socket`, and checks that the opening query received the URL parameter.
+    pub(super) fn open(client: &HandlerClient<'_>, key: &str) -> Result<Self> {
+        let path = client.style.path(&client.workload, key, "socket") + "&other=1&name=gr%C3%BCn+%26";
+        let mut socket = SocketClient::connect(client.cluster, &path)?;
         socket.expect(&Message::text("none grün &"))?;
         Ok(socket)
+    }
+
+    pub(super) fn send(&mut self, message: Message) -> Result<()> {
+        Ok(self.0.send(message)?)
     }
 
     /// Waits for the next message, and checks its frame type and data.
@@ -40,9 +49,9 @@ impl SocketClient {
 /// The handler sees each message's frame type, and the URL parameters.
 pub(super) fn messages(client: &HandlerClient<'_>) -> Result<()> {
     let mut socket = SocketClient::open(client, "socket")?;
-    socket.0.send(Message::text("a"))?;
+    socket.send(Message::text("a"))?;
     socket.expect(&Message::text("text grün &"))?;
-    socket.0.send(Message::binary("a"))?;
+    socket.send(Message::binary("a"))?;
     socket.expect(&Message::binary("binary grün &"))
 }
 
