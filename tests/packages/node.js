@@ -18,9 +18,13 @@ export class TestNode {
     this.cluster = cluster;
   }
 
-  /** Starts a cluster whose workloads may be granted access to loopback addresses. Requests go to its first node. */
-  static async start(nodes = 1) {
-    return new TestNode(await Nodes.start(nodes, ["--set", "http.loopback_grants=true"]));
+  /**
+   * Starts a cluster whose workloads may be granted access to loopback addresses. Requests go to its first node.
+   *
+   * @param {string[]} flags of `shardloom node`
+   */
+  static async start(nodes = 1, flags = []) {
+    return new TestNode(await Nodes.start(nodes, ["--set", "http.loopback_grants=true", ...flags]));
   }
 
   /**

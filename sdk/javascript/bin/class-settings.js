@@ -9,6 +9,9 @@ import { marker } from "../src/entry/description.js";
 const SECTION = "shardloom-settings";
 /** The global in which `tolerant` collects the errors that it skips. */
 const SKIPPED = "globalThis.__shardloomSkipped";
+const NEEDS_DEPLOYMENT = "decorators and settings cannot depend on configuration values. Without those, top-level code failed with";
+/** Code that fails the build, and names a skipped statement's error as a likely cause. */
+const RETHROW = `if (${SKIPPED}) error.message += " (${NEEDS_DEPLOYMENT} " + ${SKIPPED} + ")"; throw error`;
 
 /**
  * Returns the description that `leaveDescription` left in a component, if there is one.
@@ -56,9 +59,7 @@ export function tolerant(script) {
     const canSkip = statement.type === "VariableDeclaration" ? statement.kind === "var" : statement.type.endsWith("Statement");
     if (!canSkip) continue;
     const isEssential = /^(__decorateElement\(|__publicField\(\w+, "settings"|var [\w$]+ = handlerOf\d*\()/.test(source);
-    const recover = isEssential
-      ? `throw ${SKIPPED} ? new Error("the class cannot be defined without the deployment's configuration: " + error.message + " (after: " + ${SKIPPED} + "). Read the configuration inside methods") : error`
-      : `${SKIPPED} ??= String(error)`;
+    const recover = isEssential ? RETHROW : `${SKIPPED} ??= String(error)`;
     result += `${script.slice(copied, statement.start)}try{${source}}catch(error){${recover}}`;
     copied = statement.end;
   }

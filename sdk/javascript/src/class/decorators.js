@@ -59,7 +59,8 @@ function declarationOf(kind, given, label) {
   const known = OPTIONS[kind];
   for (const name of Object.keys(options)) {
     if (known.includes(name)) continue;
-    throw new TypeError(`${label}: unknown option "${name}" (${known.length > 0 ? `the only option is "${known}"` : "there are no options"}). For an object parameter, pass a schema such as z.object({ ... })`);
+    const valid = known.length > 0 ? `the only option is "${known}"` : "there are no options";
+    throw new TypeError(`${label}: unknown option "${name}" (${valid}). For an object parameter, pass a schema such as z.object({ ... })`);
   }
   const { events } = Object(options);
   if (events !== undefined && events !== "*" && !(Array.isArray(events) && events.every((name) => typeof name === "string" && /^[^\s,]+$/.test(name)))) {

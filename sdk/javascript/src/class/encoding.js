@@ -48,6 +48,13 @@ function expectJson(value, subject, path, parents) {
 }
 
 /**
+ * Returns whether JSON text could come from a Map, a Set or a promise, from bytes, from NaN, or from a Date.
+ *
+ * @param {string} text
+ */
+const mayBeLossy = (text) => text.includes("{}") || text.includes('{"0":') || text.includes("null") || text.includes('Z"');
+
+/**
  * Serializes a value, and rejects one that would not come back as it was.
  *
  * @param {unknown} value
@@ -62,10 +69,8 @@ export function stringify(value, subject) {
     expectJson(value, subject, "", []);
     throw error;
   }
-  // Walking a value is slow in an interpreter. It is needed only if the text has the trace of a Map, a Set or a promise,
-  // of bytes, of NaN, or of a Date.
-  const isSuspect = typeof value === "object" ? text === undefined || text.includes("{}") || text.includes('{"0":') || text.includes("null") || text.includes('Z"') : text === undefined || text === "null";
-  if (isSuspect) expectJson(value, subject, "", []);
+  // Walking a value is slow in an interpreter, so the text is checked first.
+  if (text === undefined || (typeof value === "object" ? mayBeLossy(text) : text === "null")) expectJson(value, subject, "", []);
   return text;
 }
 

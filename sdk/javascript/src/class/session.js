@@ -30,7 +30,8 @@ export class Session {
   /** Returns the running call, or throws if it has ended. */
   current() {
     if (this.invocation === undefined) {
-      throw new Error(`this ${this.definition.name} was used after its call ended: await all work before returning, and do not keep \`this\`, its state or its sockets in a module variable`);
+      const advice = "await all work before returning, and do not keep `this`, its state or its sockets in a module variable";
+      throw new Error(`this ${this.definition.name} was used after its call ended: ${advice}`);
     }
     this.guard?.();
     return this.invocation;
@@ -54,7 +55,9 @@ export class Session {
       throw new Error(`${this.reader} is read-only, but it or the constructor tried to write (${kind}): move the write to a @call method`);
     }
     const { reservedPrefix } = this.definition;
-    if (reservedPrefix !== undefined && name?.startsWith(reservedPrefix)) throw new TypeError(`names that start with ${reservedPrefix} are reserved for the SDK: rename "${name}"`);
+    if (reservedPrefix !== undefined && name?.startsWith(reservedPrefix)) {
+      throw new TypeError(`names that start with ${reservedPrefix} are reserved for the SDK: rename "${name}"`);
+    }
   }
 
   /**

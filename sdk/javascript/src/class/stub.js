@@ -10,8 +10,11 @@ import { encodeArguments } from "./encoding.js";
  */
 export function stub(forward) {
   return new Proxy({}, {
-    // A stub must not look like a promise.
-    get: (_, name) => (typeof name !== "string" || name === "then" ? undefined : (/** @type {unknown[]} */ ...values) => forward(name, encodeArguments(values, name))),
+    get(_, name) {
+      // A stub must not look like a promise.
+      if (typeof name !== "string" || name === "then") return undefined;
+      return (/** @type {unknown[]} */ ...values) => forward(name, encodeArguments(values, name));
+    },
   });
 }
 

@@ -49,7 +49,8 @@ function outputsOf(name, results) {
  */
 export function validate(name, schemas, values) {
   if (values.length > schemas.length) {
-    throw new Invalid(`${name} takes at most ${schemas.length} argument${schemas.length === 1 ? "" : "s"}, got ${values.length}. To pass an array, put it inside the array of arguments`);
+    const limit = `${schemas.length} argument${schemas.length === 1 ? "" : "s"}`;
+    throw new Invalid(`${name} takes at most ${limit}, got ${values.length}. To pass an array, put it inside the array of arguments`);
   }
   const results = schemas.map((schema, index) => validateOne(schema, values[index]));
   if (!results.some((result) => result instanceof Promise)) return outputsOf(name, /** @type {Result[]} */ (results));
