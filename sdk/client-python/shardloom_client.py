@@ -22,7 +22,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Literal
+from typing import Any, Literal, TypeVar, overload
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from shardloom_errors import (
@@ -44,6 +44,7 @@ from shardloom_errors import (
     typed,
 )
 from shardloom_feed import Feed, NoFeed, Source, Stop, Update
+from shardloom_object import EventUpdate, ObjectStub, StateUpdate, Subscription, Target, subscribe, with_options
 from shardloom_reconnect import TemporaryError, authorized, rejection
 from shardloom_socket import BUFFER_BYTES, Socket, SocketRequest
 from shardloom_socket_state import SocketUpdate
@@ -54,6 +55,7 @@ __all__ = [
     "CallError",
     "Client",
     "Conflict",
+    "EventUpdate",
     "Executed",
     "Failed",
     "Feed",
@@ -66,10 +68,16 @@ __all__ = [
     "Reply",
     "Socket",
     "SocketUpdate",
+    "StateUpdate",
+    "Subscription",
     "Token",
     "Unavailable",
     "Update",
+    "subscribe",
+    "with_options",
 ]
+
+T = TypeVar("T")
 
 #: URL parameters. For a shard handler, the names `method` and `key` are reserved.
 Params = Mapping[str, str] | Iterable[tuple[str, str]]
@@ -339,6 +347,39 @@ class Client:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    # Defined last, because it hides the built-in `object` from the annotations after it.
+    @overload
+    def object(
+        self,
+        cls: type[T],
+        workload: str,
+        key: str,
+        /,
+        *,
+        headers: Mapping[str, str] | None = None,
+        timeout: float | None = None,
+    ) -> T: ...
+    @overload
+    def object(
+        self, workload: str, key: str, /, *, headers: Mapping[str, str] | None = None, timeout: float | None = None
+    ) -> Any: ...
+    def object(self, *address: Any, headers: Mapping[str, str] | None = None, timeout: float | None = None) -> Any:
+        """Returns a stub with an object's methods. Each call has an idempotency key, so it is retried safely.
+
+        With a Python class, arguments and results have its types, and `timeout` defaults to its declared one.
+        """
+        match address:
+            case str(workload), str(key):
+                definition = None
+            case cls, str(workload), str(key) if hasattr(cls, "_shardloom_definition"):
+                definition = cls._shardloom_definition()
+            case _:
+                raise TypeError("expected an optional subclass of Durable, then a workload and a key as strings")
+        if timeout is None:
+            declared_ms = definition and definition.settings.get("timeout_ms")
+            timeout = declared_ms / 1000 if declared_ms else TIMEOUT_S
+        return ObjectStub(Target(self, workload, key, definition, headers or {}, timeout))
 
 
 @dataclass(frozen=True)

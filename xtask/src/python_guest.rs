@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 
+use crate::client_packages::WEBSOCKETS;
 use crate::guest_build::{self, BuildStatus};
 use crate::wasm_target::{repository, run, succeeds, tools};
 
@@ -14,6 +15,9 @@ const COMPONENTIZE_PY: &str = "componentize-py==0.25.1";
 
 /// The packages that the SDK's tests serve and import.
 const PACKAGES: [&str; 3] = ["django==5.2.20", "flask==3.1.3", "tzdata==2025.2"];
+
+/// The type checker, which the linter and the SDK's type test run.
+pub(crate) const MYPY: &str = "mypy==2.5.0";
 
 /// Builds a component from a module, unless it is newer than all its sources.
 pub(crate) fn build(module: &Path, out: &Path) -> Result<BuildStatus> {
@@ -44,8 +48,13 @@ pub(crate) fn test(program: &Path) -> Result<()> {
         if !packages.join("flask").exists() {
             install(&PACKAGES, &packages)?;
         }
+        let test_tools = tools()?.join([MYPY, WEBSOCKETS].join("+"));
+        if !test_tools.join("mypy").exists() {
+            install(&[MYPY, WEBSOCKETS], &test_tools)?;
+        }
         programs.push(compiler.join("bin"));
-        tests.env("PYTHONPATH", std::env::join_paths([compiler, packages]).context("the path of modules")?);
+        let modules = std::env::join_paths([compiler, packages, test_tools]);
+        tests.env("PYTHONPATH", modules.context("the path of modules")?);
     } else {
         eprintln!("the tests with Flask are left out: pip is not here");
     }

@@ -20,7 +20,7 @@ def handler_of(source: str, name: str = "IncomingHandler") -> Any:
 
 def shown_in(section: str) -> str:
     """The first sample of a section of the README."""
-    _, part = (SDK / "README.md").read_text().split(f"\n## {section}\n")
+    _, part = "".join((SDK / page).read_text() for page in ["README.md", "HANDLERS.md"]).split(f"\n## {section}\n", 1)
     found = re.search(r"```python\n(.*?)```", part, re.DOTALL)
     assert found is not None
     return found[1]
@@ -73,16 +73,35 @@ class Samples(unittest.TestCase):
             world.call(handler, "bob", "receive", "30")
 
     def test_tokens_are_streamed_in_the_readmes_sample(self) -> None:
-        handler = handler_of(shown_in("Outbound HTTP requests"), "Handler")
+        assistant = world.object(handler_of(shown_in("Outbound HTTP requests"), "Assistant"), "ada")
         world.answers("https://api.example.com/chat", [b"Hel", b"lo"])
-        self.assertEqual(world.call(handler, "ada", "chat", "Hi").body, b"Hello")
-        self.assertEqual([told.data for told in world.told()], [b"Hel", b"lo"])
+        assistant.ask("Hi")
+        self.assertEqual((world.hints(assistant.progress), assistant.answer()), (["Hel", "Hello"], "Hello"))
 
     def test_prices_are_gathered_in_the_readmes_sample(self) -> None:
-        handler = handler_of(shown_in("Async handlers"), "Handler")
+        cart = world.object(handler_of(shown_in("Async methods"), "Cart"), "ada")
         world.answers("https://api.example.com/prices/tea", "3")
         world.answers("https://api.example.com/prices/milk", "2")
-        self.assertEqual(world.call(handler, "ada", "total", '["tea", "milk"]').body, b"5")
+        self.assertEqual(cart.total(["tea", "milk"]), 5)
+
+    def test_the_readmes_test_passes_on_its_class(self) -> None:
+        test = shown_in("Testing").replace("from handler import Hold, Table", shown_in("Classes"))
+        handler_of(test, "test_a_hold_expires")()
+
+    def test_sockets_in_the_readmes_sample(self) -> None:
+        room = world.object(handler_of(shown_in("WebSockets"), "Room"), "lobby")
+        ada, bob = world.connect(room), world.connect(room, {"name": "bob"})
+        bob.send("hi")
+        bob.close()
+        self.assertEqual((ada.received(), bob.received()), (["1 online", "hi", "bob left"], ["2 online"]))
+
+    def test_workflow_in_the_readmes_sample(self) -> None:
+        signup = world.object(handler_of(shown_in("Workflows"), "Signup"), "ada")
+        world.answers("https://mail.example.com/send")
+        signup.start("ada@example.com")
+        signup.signal("confirmed")
+        world.advance(0)
+        self.assertEqual((signup.status()["result"], len(world.fetched())), (True, 1))
 
     def test_a_body_is_sent_back_as_it_comes_in_the_readmes_sample(self) -> None:
         handler = handler_of(shown_in("Streaming"))

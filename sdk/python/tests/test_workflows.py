@@ -274,6 +274,15 @@ class Determinism(Base):
 
         self.assert_fails(script, "state.set is not allowed in `run` outside a step")
 
+    def test_request_outside_a_step(self):
+        async def script(self, step):
+            await step.do("a", lambda: fetch.get(URL).status)
+            fetch.get(URL)
+
+        world.answers(URL)
+        self.assert_fails(script, "an HTTP request is not allowed in `run` outside a step")
+        self.assertEqual(len(world.fetched()), 1)
+
     def test_old_code_meets_a_newer_journal(self):
         async def new(self, step):
             await step.do("added", lambda: "new")

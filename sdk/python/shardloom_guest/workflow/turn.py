@@ -7,6 +7,7 @@ import inspect
 import sys
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, NoReturn, TypeVar
@@ -17,6 +18,7 @@ from wit_world.imports import transaction
 
 from .. import state
 from ..classes.context import Context
+from ..classes.host_block import REQUESTS, blocked
 from ..classes.sockets import store_socket_data
 from ..failure import Failed, Failure
 from ..questions import AskError
@@ -74,6 +76,7 @@ class Turn:
         self._unfinished: str | None = None
         #: The step whose body is running.
         self._running: StepStatus | None = None
+        self._request_block = ExitStack()
         self._has_written_step = False
         #: Stores the turn's outcome, after the workflow's code is gone.
         self._conclude: Callable[[], None] | None = None
@@ -84,8 +87,8 @@ class Turn:
         self._coroutine: Coroutine[Any, Any, Any] | None = None
 
     def execute(self, run: Callable[[], Awaitable[Any]], encode_result: Callable[[Any], bytes]) -> None:
-        self._context.blocked = OUTSIDE_STEP
-        with turn_loop() as self._loop:
+        self._leave_body()
+        with self._request_block, turn_loop() as self._loop:
             self._ended = self._loop.create_future()
             self._loop.create_task(self._replay(run, encode_result))
             try:
@@ -185,12 +188,13 @@ class Turn:
             self._write(row)
         self._require_clean_turn(row)
         self._running, self._context.blocked = row, None
+        self._request_block.close()
         others = asyncio.all_tasks()
         attempt = self._loop.create_task(_attempt(body, self._context))
         await asyncio.wait([attempt], timeout=policy.timeout_ms / 1000)
         if self._conclude:
             return
-        self._context.blocked = OUTSIDE_STEP
+        self._leave_body()
         abandon_tasks(keep=others)
         self._running = None
         timeout = TimeoutError(f"the attempt did not finish within {policy.timeout_ms} ms")
@@ -226,6 +230,10 @@ class Turn:
             if is_new:
                 self._write(row)
             raise _Suspension(row, "waiting", row.get("wakeAt"))
+
+    def _leave_body(self) -> None:
+        self._context.blocked = OUTSIDE_STEP
+        self._request_block.enter_context(blocked(REQUESTS, f"an HTTP request {OUTSIDE_STEP}"))
 
     def running(self, member: str) -> StepStatus:
         if self._running is None:

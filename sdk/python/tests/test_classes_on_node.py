@@ -1,0 +1,219 @@
+"""A class and a workflow on a real node, through the Python client."""
+
+import os
+import queue
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, redirect_stdout
+from datetime import datetime, timezone
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from importlib.util import find_spec
+from io import StringIO
+from pathlib import Path
+
+# isort: off
+import shardloom_testing  # noqa: F401 - other tests in this process need it before the SDK
+from shardloom_componentize import HERE, componentize, tool, world_of
+
+CLASSES = Path(__file__).with_name("classes")
+sys.path += [str(CLASSES), str(HERE.parent / "client-python")]
+
+from job import Job  # noqa: E402
+from room import Line, Room  # noqa: E402
+from shardloom_client import BadCall, CallError, Client, Conflict, Invalid, subscribe, with_options  # noqa: E402
+# isort: on
+
+PROGRAM = os.environ.get("SHARDLOOM_BIN", "shardloom")
+#: Seconds to wait for anything that should happen immediately.
+DEADLINE_S = 60
+
+resources = ExitStack()
+client: Client
+server_url: str
+
+
+def setUpModule():
+    global client, server_url
+    try:
+        tool()
+    except SystemExit as missing:
+        raise unittest.SkipTest(str(missing)) from None
+    if find_spec("websockets") is None:
+        raise unittest.SkipTest("pip install websockets")
+    unittest.addModuleCleanup(resources.close)
+    data = resources.enter_context(tempfile.TemporaryDirectory())
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    command = [PROGRAM, "dev", "--nodes", "1", "--shards", "4", "--http-port", str(port), "--data", data]
+    node = resources.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
+    resources.callback(node.kill)
+    if not any("serves" in line for line in node.stdout):
+        raise AssertionError("the node did not start")
+    server_url = f"http://127.0.0.1:{port}"
+    client = resources.enter_context(Client(server_url))
+
+
+def deploy(name, *flags):
+    with tempfile.TemporaryDirectory() as work, redirect_stdout(StringIO()):
+        source, component = CLASSES / f"{name}.py", Path(work, f"{name}.wasm")
+        componentize(source, component, HERE.parent.parent / "wit", [], world_of(source))
+        command = [PROGRAM, "deploy", str(component), "--server", server_url, *flags]
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+
+
+@contextmanager
+def subscribed(query, *args):
+    """Subscribes, and ends the subscription at the deadline."""
+    with subscribe(query, *args) as updates:
+        deadline = threading.Timer(DEADLINE_S, updates.close)
+        deadline.start()
+        try:
+            yield updates
+        finally:
+            deadline.cancel()
+
+
+def next_data(updates, topic):
+    return next(update.data for update in updates if update.kind != "state" and update.topic == topic)
+
+
+def next_message(connection):
+    while (update := connection.receive(DEADLINE_S)).kind == "open":
+        pass
+    return update.data if update.kind == "message" else (update.code, update.reason)
+
+
+class Class(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        deploy("room")
+
+    def setUp(self):
+        self.key = self.id()
+        self.room = client.object(Room, "room", self.key)
+
+    def test_resident_memory_never_shows_uncommitted_data(self):
+        first = Line("one", datetime(2030, 1, 1, tzinfo=timezone.utc))
+        self.assertEqual([self.room.say(first), self.room.say(line=Line("two"))], [1, 2])
+        self.assertEqual(client.object(Room, "room", "other").say(Line("other")), 1)
+        with self.assertRaises(Conflict):
+            self.room.say(Line("fail"))
+        self.assertEqual(self.room.say(Line("three")), 1)
+        self.assertEqual(self.room.history(), [first, Line("two"), Line("three")])
+
+    def test_rejections(self):
+        untyped = client.object("room", self.key)
+        with self.assertRaisesRegex(Invalid, r"argument line\.text: expected a string"):
+            untyped.say({"text": 1})
+        with self.assertRaisesRegex(Invalid, "no public method"):
+            untyped.on_close()
+        with self.assertRaises(CallError) as internal:
+            untyped.forward("x")
+        # The node rejected it, so the declared settings have arrived.
+        self.assertEqual(internal.exception.executed, "no")
+
+    def test_idempotency_key(self):
+        say = with_options(self.room.say, idempotency_key="once")
+        self.assertEqual([say(Line("a")), say(Line("a")), self.room.say(Line("a"))], [1, 1, 2])
+
+    def test_timer_query_message_and_subscription(self):
+        self.room.say(Line("skipped"))
+        with subscribed(self.room.history, 1) as updates:
+            self.assertEqual(next(updates).data, [])
+            self.room.schedule("late")
+            self.assertEqual(next_data(updates, "said"), Line("late after 1"))
+
+    def test_calls_do_not_interleave_and_queries_do_not_wait(self):
+        with subscribed(self.room.history) as updates, ThreadPoolExecutor() as threads:
+            next(updates)
+            slow = threads.submit(self.room.say_slowly, "slow")
+            next_data(updates, "waiting")
+            self.assertIn(len(self.room.history()), [0, 2])
+            self.room.say(Line("next"))
+            slow.result()
+        self.assertEqual(
+            [line.text for line in self.room.history()], ["slow started", "slow finished", "next"]
+        )
+
+    def test_sockets(self):
+        self.room.say(Line("earlier"))
+        with client.connect("room", self.key, params={"name": "ada"}) as ada:
+            self.assertEqual(next_message(ada), "1")
+            with client.connect("room", self.key, params={"name": "bob"}) as bob:
+                self.assertEqual(next_message(bob), "1")
+                for data in ["text", b"bytes"]:
+                    bob.send(data)
+                    self.assertEqual([next_message(ada), next_message(bob)], [data, data])
+            self.assertEqual(next_message(ada), "bob left")
+            ada.send("leave")
+            self.assertEqual(next_message(ada), (4000, "bye"))
+
+
+class Model(BaseHTTPRequestHandler):
+    """Streams a reply. It stalls after the first chunk of a path's first request."""
+
+    keys = {}
+    disconnects = queue.Queue()
+
+    def do_GET(self):
+        keys = self.keys.setdefault(self.path, [])
+        keys.append(self.headers["idempotency-key"])
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b"Hel")
+        if len(keys) == 1:
+            self.rfile.read(1)
+            self.disconnects.put(self.path)
+        else:
+            self.wfile.write(b"lo")
+
+    def log_message(self, *_):
+        pass
+
+
+class Workflow(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        model = resources.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Model))
+        threading.Thread(target=model.serve_forever).start()
+        resources.callback(model.shutdown)
+        cls.url = f"http://127.0.0.1:{model.server_port}"
+        deploy("job", "--grant", "http:127.0.0.1")
+
+    def test_retry_after_a_timeout_then_sleep_and_signal(self):
+        job = client.object(Job, "job", "retried")
+        with subscribed(job.status) as updates:
+            self.assertIsNone(next(updates).data)
+            id = job.start(f"{self.url}/retried", timeout=3)["id"]
+            while next_data(updates, "status")["status"] != "waiting":
+                pass
+            job.signal("suffix", "world")
+            while "result" not in (status := next_data(updates, "status")):
+                pass
+        self.assertEqual((status["result"], job.rows()), ("Hello world", ["attempt 2", "cleaned"]))
+        self.assertEqual(Model.keys["/retried"], [f"{id}:stream:0"] * 2)
+        self.assertEqual(Model.disconnects.get(timeout=DEADLINE_S), "/retried")
+
+    def test_cancel_interrupts_a_step(self):
+        job = client.object(Job, "job", "cancelled", timeout=DEADLINE_S)
+        with subscribed(job.status) as updates:
+            next(updates)
+            job.start(f"{self.url}/cancelled")
+            self.assertEqual(next_data(updates, "token"), "Hel")
+        self.assertEqual(job.status()["step"]["status"], "running")
+        self.assertTrue(job.cancel("enough"))
+        status = job.status()
+        self.assertEqual((status["status"], status["error"], job.rows()), ("cancelled", "enough", []))
+        self.assertEqual(Model.disconnects.get(timeout=DEADLINE_S), "/cancelled")
+
+    def test_query_without_events_has_no_subscription(self):
+        with (
+            self.assertRaisesRegex(BadCall, r"@query\(events="),
+            subscribed(client.object("job", "x").rows) as rows,
+        ):
+            next(rows)
