@@ -114,13 +114,15 @@ pub(super) fn authorization(client: &ClassClient<'_>) -> Result<()> {
 
 /// Fields last between one object's calls, until a call does not commit. Queries do not see them.
 pub(super) fn resident_fields(client: &ClassClient<'_>) -> Result<()> {
-    for kind in [r#"["conflict"]"#, r#"["bug"]"#] {
-        client.expect("resident/a", "visit", "", "1")?;
-        client.expect("resident/a", "visit", "", "2")?;
-        client.expect("resident/a", "visits", "", "0")?;
-        client.expect(&format!("resident/{kind}"), "visit", "", "1")?;
-        client.expect("resident/a", "visit", "", "3")?;
-        ensure!(client.call("resident/a", "fail", kind)?.status >= 400, "fail succeeded");
-    }
-    client.expect("resident/a", "visit", "", "1")
+    client.in_one_epoch("resident", |key| {
+        for kind in [r#"["conflict"]"#, r#"["bug"]"#] {
+            client.expect(key, "visit", "", "1")?;
+            client.expect(key, "visit", "", "2")?;
+            client.expect(key, "visits", "", "0")?;
+            client.expect(&format!("{key}/{kind}"), "visit", "", "1")?;
+            client.expect(key, "visit", "", "3")?;
+            ensure!(client.call(key, "fail", kind)?.status >= 400, "fail succeeded");
+        }
+        client.expect(key, "visit", "", "1")
+    })
 }

@@ -8,6 +8,9 @@ use shardloom_harness::http::{REPLY_TIMEOUT, Reply, call_path};
 use crate::conformance::style::{Rejection, WorkloadStyle};
 use crate::conformance::subscriber::FeedSubscriber;
 
+/// Attempts of a case that needs a stable owner. A busy machine rarely disturbs more than one.
+const ATTEMPTS_MAX: usize = 3;
+
 pub(super) struct ClassClient<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) workload: String,
@@ -72,6 +75,19 @@ impl ClassClient<'_> {
     /// empty.
     pub(super) fn subscribe(&self, key: &str, method: &str, params: &str) -> Result<FeedSubscriber> {
         FeedSubscriber::open(self.cluster.node(1).addresses.http, &(self.path(key, method) + params))
+    }
+
+    /// Runs a case that a new epoch would disturb, because that drops resident objects and retries calls. If
+    /// the case fails and the epoch has changed, it runs again. `check` receives a fresh key each time.
+    pub(super) fn in_one_epoch(&self, name: &str, check: impl Fn(&str) -> Result<()>) -> Result<()> {
+        let owner = || anyhow::Ok(self.call(name, "visit", "")?.owner_and_epoch());
+        for attempt in 1..ATTEMPTS_MAX {
+            let (before, result) = (owner()?, check(&format!("{name}/{attempt}")));
+            if result.is_ok() || owner()? == before {
+                return result;
+            }
+        }
+        check(&format!("{name}/{ATTEMPTS_MAX}"))
     }
 
     /// Returns the deployed workload as the HTTP API describes it.

@@ -54,19 +54,21 @@ pub(super) fn subscriptions(client: &ClassClient<'_>) -> Result<()> {
 
 /// An interrupt aborts the waiting call, whose retry sees the new state. An invalid one aborts nothing.
 pub(super) fn interrupts(client: &ClassClient<'_>) -> Result<()> {
-    let mut subscriber = client.subscribe("busy", "total", "")?;
-    expect_event(&mut subscriber, "state", "0")?;
-    thread::scope(|scope| {
-        let blocked = scope.spawn(|| client.expect("busy", "block", "", r#""enough""#));
-        expect_event(&mut subscriber, "blocked", r#""busy""#)?;
-        client.expect("busy", "total", "", "0").context("a query beside the waiting call")?;
-        client.expect_rejection("busy", "stop", "[7]", Rejection::Invalid, "")?;
-        client.expect("busy", "stop", r#"["enough"]"#, "")?;
-        // A retry before the valid interrupt would have sent `blocked` again.
-        expect_event(&mut subscriber, "stopped", r#""enough""#)?;
-        blocked.join().map_err(|_| anyhow!("the blocked caller panicked"))?
-    })?;
-    client.expect("busy", "total", "", "0")
+    client.in_one_epoch("busy", |key| {
+        let mut subscriber = client.subscribe(key, "total", "")?;
+        expect_event(&mut subscriber, "state", "0")?;
+        thread::scope(|scope| {
+            let blocked = scope.spawn(|| client.expect(key, "block", "", r#""enough""#));
+            expect_event(&mut subscriber, "blocked", &json!(key).to_string())?;
+            client.expect(key, "total", "", "0").context("a query beside the waiting call")?;
+            client.expect_rejection(key, "stop", "[7]", Rejection::Invalid, "")?;
+            client.expect(key, "stop", r#"["enough"]"#, "")?;
+            // A retry before the valid interrupt would have sent `blocked` again.
+            expect_event(&mut subscriber, "stopped", r#""enough""#)?;
+            blocked.join().map_err(|_| anyhow!("the blocked caller panicked"))?
+        })?;
+        client.expect(key, "total", "", "0")
+    })
 }
 
 fn expect_event(subscriber: &mut FeedSubscriber, topic: &str, data: &str) -> Result<()> {
