@@ -7,6 +7,8 @@ from urllib.parse import unquote
 
 #: The header that says who calls, if that is no client.
 HEADER = "shardloom-from"
+#: The header that the node sets to `true` in every query.
+QUERY_HEADER = "shardloom-query"
 #: The header with the frame type of a WebSocket message or of its reply.
 FRAME_HEADER = "shardloom-frame"
 #: The header with the percent-encoded URL parameters of a feed or WebSocket.

@@ -33,7 +33,7 @@ import shardloom_testing_clock as clock
 import shardloom_testing_guest as guest
 import shardloom_testing_http as http
 import shardloom_testing_imports as imports
-from shardloom_sender import HEADER, Sender
+from shardloom_sender import HEADER, QUERY_HEADER, Sender
 from shardloom_testing_fetch import Answer, Fetched
 from shardloom_testing_http import Err, Response, Values
 from shardloom_testing_imports import Host, Level, Place, Reply, Request, UnderWay
@@ -59,6 +59,7 @@ __all__ = ["Asked", "ClientSocket", "Level", "Message", "Place", "Refused", "Rep
 CALLS_MAX = 10_000
 #: Timers that are read at once.
 PAGE_TIMERS = 1000
+QUERY = QUERY_HEADER, "true"
 
 
 class Refused(AssertionError):
@@ -174,12 +175,12 @@ class World(Host):
     def ask(self, handler: type, key: str, method: str = "", headers: dict[str, str] | list[tuple[str, str]] | None = None) -> Reply:
         """Puts a question, as a client's GET does. A refusal is raised as Refused, and a handler that writes fails the test."""
         self._ask_by_name("question", key, method)
-        return self._handle(handler, Request(key, method, _pairs(headers), b""))
+        return self._handle(handler, Request(key, method, [*_pairs(headers), QUERY], b""))
 
     def _handle(self, handler: type, request: Request) -> Reply:
-        def carry_out(key: str, method: str, body: bytes, sender: str) -> Reply | Refused:
+        def carry_out(key: str, method: str, body: bytes, sender: str, *headers: tuple[str, str]) -> Reply | Refused:
             try:
-                return self._handle(handler, Request(key, method, [(HEADER, sender)], body))
+                return self._handle(handler, Request(key, method, [(HEADER, sender), *headers], body))
             except Refused as refused:
                 return refused
 
@@ -189,7 +190,7 @@ class World(Host):
             suspended, cleanups[:] = cleanups[:], []
             self.hosts.closed = True
             try:
-                reply = carry_out(key, method, body, asker)
+                reply = carry_out(key, method, body, asker, QUERY)
             except Exception as error:
                 return NoAnswer("failed", str(error))
             finally:
@@ -229,7 +230,7 @@ class World(Host):
         """
         if key is None:
             key = unquote([*target.partition("?")[0].split("/"), ""][1])
-        incoming = http.IncomingRequest(_pairs(headers), iter(_parts(body)), method, target, tls)
+        incoming = http.IncomingRequest([*_pairs(headers), *([QUERY] if question else [])], iter(_parts(body)), method, target, tls)
         self._ask_by_name("question" if question else "begin", key, method)
         return self._answer(handler, key, incoming, 500, project_streams() if stream is None else stream, parts_max)
 
@@ -410,7 +411,7 @@ class World(Host):
 def _incoming(verb: str, method: str, body: bytes, sender: str) -> http.IncomingRequest:
     """The request that a timer, a message or a handler's question is to a component of wasi:http."""
     path = method if method.startswith("/") else f"/{method}"
-    return http.IncomingRequest([(HEADER, sender)], iter([body]), verb, path, tls=False)
+    return http.IncomingRequest([(HEADER, sender), *([QUERY] if verb == "GET" else [])], iter([body]), verb, path, tls=False)
 
 
 def _pairs(headers: dict[str, str] | list[tuple[str, str]] | None) -> list[tuple[str, str]]:

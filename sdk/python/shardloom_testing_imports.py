@@ -337,6 +337,7 @@ def _http(world: Host) -> dict[str, ModuleType]:
         ResponseOutparam=http.ResponseOutparam,
         OutgoingRequest=other.OutgoingRequest,
         RequestOptions=other.RequestOptions,
+        ErrorCode_ConnectionLimitReached=lambda: other.error_code("connection-limit-reached"),
         http_error_code=lambda error: error,
         **http.CASES,
     )

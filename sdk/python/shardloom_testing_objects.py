@@ -17,7 +17,7 @@ from shardloom_guest.classes.events import Publisher
 from shardloom_guest.classes.signature import UntypedSignature
 from shardloom_guest.classes.sockets import HOOK_HEADER
 from shardloom_sender import FRAME_HEADER, HEADER, PARAMS_HEADER
-from shardloom_testing import Refused, World
+from shardloom_testing import QUERY, Refused, World
 from shardloom_testing_imports import Reply, Request
 from shardloom_testing_pipe import pipe, text
 from shardloom_testing_sockets import INTERNAL_ERROR, POLICY_VIOLATION, ClientSocket
@@ -147,6 +147,8 @@ class Objects:
 
     def _run(self, command: str, request: Request) -> Reply:
         self._world._ask_by_name(command, request.key, request.method)
+        if command == "question":
+            request.headers = [*request.headers, QUERY]
         return self._world._handle(self._handler, request)
 
     def _dispatch(self, request: GuestRequest) -> GuestReply:

@@ -17,10 +17,25 @@ from shardloom_time import MILLISECONDS_MAX, milliseconds
 from wit_world.imports import outgoing_handler, types
 
 from .body import BODY, Body, Headers, Message
-from .waiting import Wait
+from .slots import SLOTS, slots
+from .waiting import Wait, block
 from .wire import Chunks, Parts, error_name, fields_of, headers_of, write
 
 METHODS = {"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "TRACE"}
+#: Methods whose requests have a length even without a body, because some servers require one.
+BODY_METHODS = {"PATCH", "POST", "PUT"}
+#: Headers that describe the connection, which belongs to the node. They are dropped.
+CONNECTION_HEADERS = {
+    "connection",
+    "host",
+    "http2-settings",
+    "keep-alive",
+    "proxy-authenticate",
+    "proxy-authorization",
+    "proxy-connection",
+    "transfer-encoding",
+    "upgrade",
+}
 #: The characters that need no percent-encoding, besides letters and digits.
 PATH_SAFE = "/%:@!$&'()*+,;=~"
 QUERY_SAFE = f"{PATH_SAFE}?"
@@ -29,8 +44,8 @@ ADVICE = {
     "HTTP-request-denied": "the workload has no grant for this host: deploy with `--grant http:{host}`",
     "destination-IP-prohibited": "components cannot connect to the local machine or to cluster nodes",
     "connection-limit-reached": (
-        "timed out waiting for a request slot: read or close each streamed response, "
-        "or raise the node's limits.outgoing_requests_max"
+        f"no request slot is free: an instance has {SLOTS}, so read or close each streamed response; "
+        "if the node is busy, raise its limits.outgoing_requests_max"
     ),
 }
 
@@ -119,17 +134,39 @@ async def exchange(
 ) -> Reply:
     """Sends a request and waits for the response headers."""
     target = target_of(url)
-    if isinstance(body, bytes) and body:
+    headers = [pair for pair in headers if pair[0].lower() not in CONNECTION_HEADERS]
+    if isinstance(body, Reply) and Body.content(body).cached is None:
+        body = body.parts()
+    if isinstance(body, bytes) and (body or method in BODY_METHODS):
         # Some servers reject chunked bodies.
         headers = [pair for pair in headers if pair[0].lower() != "content-length"]
         headers.append(("content-length", str(len(body))))
     host = target.netloc.encode("idna").decode()
-    request = _request(method, target, host, headers)
+    fail = partial(to_exception, host)
+    if not (slots.take() if wait is block else await slots.wait_and_take()):
+        raise fail(types.ErrorCode_ConnectionLimitReached())
+    try:
+        response = await _response(_request(method, target, host, headers), body, timeout, fail, wait)
+    except BaseException:
+        slots.release()
+        raise
+    chunks = Parts(response, fail, on_release=slots.release)
+    _response_bodies.add(chunks)
+    return Reply(url, response.status(), headers_of(response), chunks, wait, chunks)
+
+
+async def _response(
+    request: types.OutgoingRequest,
+    body: bytes | Chunks,
+    timeout: float | timedelta | None,
+    fail: Callable[[Any], Exception],
+    wait: Wait,
+) -> types.IncomingResponse:
     outgoing_body = request.body() if body else None
     try:
         future = outgoing_handler.handle(request, _options(timeout))
     except Err as error:
-        raise to_exception(host, error.value) from None
+        raise fail(error.value) from None
     with future:
         if outgoing_body is not None:
             await _send(outgoing_body, body, wait)
@@ -137,13 +174,11 @@ async def exchange(
             await wait(pollable)
         match future.get():
             case Ok(Ok(response)):
-                chunks = Parts(response, partial(to_exception, host))
-                _response_bodies.add(chunks)
-                return Reply(url, response.status(), headers_of(response), chunks, wait, chunks)
+                return response
             case Ok(Err(code)):
-                raise to_exception(host, code)
+                raise fail(code)
             case _:
-                raise to_exception(host, types.ErrorCode_InternalError("the response was already consumed"))
+                raise fail(types.ErrorCode_InternalError("the response was already consumed"))
 
 
 def close_responses() -> None:

@@ -13,9 +13,6 @@ from .exchange import Reply, describe, exchange
 from .waiting import block, run_blocking
 from .wire import error_name
 
-#: Headers that the node or `exchange` sets.
-RESERVED_HEADERS = {"connection", "content-length", "host", "transfer-encoding"}
-
 
 class Handler(library.AbstractHTTPHandler):
     """Opens http and https URLs."""
@@ -23,7 +20,7 @@ class Handler(library.AbstractHTTPHandler):
     http_request = https_request = library.AbstractHTTPHandler.do_request_
 
     def http_open(self, request: library.Request) -> Response:
-        headers = [pair for pair in request.header_items() if pair[0].lower() not in RESERVED_HEADERS]
+        headers = [pair for pair in request.header_items() if pair[0].lower() != "content-length"]
         # The default timeout is a sentinel object.
         timeout = request.timeout if isinstance(request.timeout, (int, float)) else None
         method, body = request.get_method(), _body(request.data)

@@ -13,7 +13,7 @@ from shardloom_text import bytes_of
 from wit_world.imports import streams, types
 
 from .body import Headers
-from .waiting import Wait
+from .waiting import Wait, block
 
 #: Maximum bytes per read, which bounds the memory of one chunk.
 READ_BYTES = 1 << 16
@@ -29,10 +29,29 @@ def headers_of(message: types.IncomingRequest | types.IncomingResponse) -> Heade
 
 def fields_of(headers: Headers, owner: str) -> types.Fields:
     """Converts headers for the host. `owner` names the message in errors."""
+    pairs = [(name, _header_value(name, value)) for name, value in headers]
     try:
-        return types.Fields.from_list([(name, value.encode()) for name, value in headers])
+        return types.Fields.from_list(pairs)
     except Err as error:
-        raise ValueError(f"a header of {owner} was rejected: {type(error.value).__name__}") from None
+        cause = type(error.value).__name__
+        name = next((f" ({pair[0]})" for pair in pairs if not _is_accepted(pair)), "")
+        raise ValueError(f"a header of {owner} was rejected: {cause}{name}") from None
+
+
+def _header_value(name: str, value: object) -> bytes:
+    if isinstance(value, bytes):
+        return value
+    if not isinstance(value, (str, int, float)):
+        raise TypeError(f"the header {name} must be a string or a number, got {type(value).__name__}")
+    return str(value).encode()
+
+
+def _is_accepted(header: tuple[str, bytes]) -> bool:
+    try:
+        with types.Fields.from_list([header]):
+            return True
+    except Err:
+        return False
 
 
 class Parts(Iterator[bytes]):
@@ -42,6 +61,7 @@ class Parts(Iterator[bytes]):
         self,
         message: types.IncomingRequest | types.IncomingResponse,
         to_exception: Callable[[types.ErrorCode], Exception],
+        on_release: Callable[[], None] | None = None,
     ) -> None:
         self._message = message
         self._to_exception = to_exception
@@ -51,6 +71,8 @@ class Parts(Iterator[bytes]):
         self._waiting_tasks = 0
         # Dropping a resource before its children traps, and the garbage collector keeps no order.
         self._resources = ExitStack()
+        if on_release:
+            self._resources.callback(on_release)
         self._resources.enter_context(message)
         self._release = weakref.finalize(self, self._resources.close)
 
@@ -64,22 +86,31 @@ class Parts(Iterator[bytes]):
         """Returns the next chunk, or no bytes at the end."""
         while not self._has_ended:
             # Waiting first lets other tasks run between the chunks of a fast stream.
-            self._waiting_tasks += 1
-            try:
-                with self._open().subscribe() as pollable:
-                    await wait(pollable)
-            finally:
-                self._waiting_tasks -= 1
-                if self._is_closed or self._has_ended:
-                    self._release_if_idle()
+            await self._wait_for_data(wait)
             if not self._has_ended and (chunk := self._use(lambda stream: stream.read(READ_BYTES))):
                 return bytes(chunk)
         return b""
 
-    def splice(self, output: streams.OutputStream) -> None:
+    async def splice(self, output: streams.OutputStream, wait: Wait) -> None:
         """Forwards the rest in the host, without copying it into the component's memory."""
         while not self._has_ended:
-            self._use(lambda stream: output.blocking_splice(stream, READ_BYTES))
+            if wait is not block:
+                # Other tasks run meanwhile, and the splice below does not have to block.
+                await self._wait_for_data(wait)
+                with output.subscribe() as pollable:
+                    await wait(pollable)
+            if not self._has_ended:
+                self._use(lambda stream: output.blocking_splice(stream, READ_BYTES))
+
+    async def _wait_for_data(self, wait: Wait) -> None:
+        self._waiting_tasks += 1
+        try:
+            with self._open().subscribe() as pollable:
+                await wait(pollable)
+        finally:
+            self._waiting_tasks -= 1
+            if self._is_closed or self._has_ended:
+                self._release_if_idle()
 
     def close(self) -> None:
         self._is_closed = True
@@ -143,7 +174,7 @@ def _decode(value: bytes) -> str:
 
 async def _write_chunks(stream: streams.OutputStream, chunks: Chunks, wait: Wait) -> None:
     if isinstance(chunks, Parts):
-        chunks.splice(stream)
+        await chunks.splice(stream, wait)
     elif isinstance(chunks, Iterator):
         for chunk in chunks:
             if not await _write_chunk(stream, bytes_of(chunk), wait):

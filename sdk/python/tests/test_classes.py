@@ -218,7 +218,7 @@ class Reachability(Base):
         self.assertEqual(world.call(self.handler, "ada", "stop", "[0]").body, b"")
         self.assertEqual(world.told()[0].data, '{"amount":2,"note":""}')
         with self.assertRaisesRegex(Refused, "stop is not a query"):
-            world.ask(self.handler, "ada", "stop", {"shardloom-socket": "authorize"})
+            world.ask(self.handler, "ada", "stop")
 
 
 class Isolation(Base):

@@ -160,7 +160,26 @@ class Model(BaseHTTPRequestHandler):
     keys = {}
     disconnects = queue.Queue()
 
+    def do_POST(self):
+        """Returns the size of the body, which must have a length or be chunked."""
+        if self.headers["transfer-encoding"]:
+            size = 0
+            while length := int(self.rfile.readline(), 16):
+                size += len(self.rfile.read(length + 2)) - 2
+            self.rfile.readline()
+        else:
+            size = len(self.rfile.read(int(self.headers["content-length"])))
+        self.respond(str(size).encode())
+
+    def respond(self, body):
+        self.send_response(200)
+        self.send_header("content-length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
     def do_GET(self):
+        if self.path.startswith("/bytes/"):
+            return self.respond(bytes(int(self.path.removeprefix("/bytes/"))))
         keys = self.keys.setdefault(self.path, [])
         keys.append(self.headers["idempotency-key"])
         self.send_response(200)
@@ -176,10 +195,14 @@ class Model(BaseHTTPRequestHandler):
         pass
 
 
+class Server(ThreadingHTTPServer):
+    request_queue_size = 128
+
+
 class Workflow(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        model = resources.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Model))
+        model = resources.enter_context(Server(("127.0.0.1", 0), Model))
         threading.Thread(target=model.serve_forever).start()
         resources.callback(model.shutdown)
         cls.url = f"http://127.0.0.1:{model.server_port}"
@@ -210,6 +233,15 @@ class Workflow(unittest.TestCase):
         status = job.status()
         self.assertEqual((status["status"], status["error"], job.rows()), ("cancelled", "enough", []))
         self.assertEqual(Model.disconnects.get(timeout=DEADLINE_S), "/cancelled")
+
+    def test_a_thousand_concurrent_requests_and_sleeps(self):
+        self.assertEqual(client.object(Job, "job", "many").fan_out(f"{self.url}/bytes/2", 1000), 1000)
+
+    def test_forwarded_response_stays_out_of_memory(self):
+        size = 80 << 20
+        self.assertEqual(
+            client.object(Job, "job", "large").forward(f"{self.url}/bytes/{size}", self.url), size
+        )
 
     def test_query_without_events_has_no_subscription(self):
         with (

@@ -4,6 +4,8 @@ import asyncio
 import unittest
 import urllib.request
 from collections.abc import AsyncIterator
+from functools import partial
+from unittest import mock
 
 # isort: off
 from shardloom_testing import Refused, world
@@ -57,6 +59,77 @@ class Blocking(unittest.TestCase):
 
         world.answers(URL, "one")
         self.assertEqual(world.call(serve(handle), "k").body, b"one")
+
+
+class Slots(unittest.TestCase):
+    def setUp(self) -> None:
+        world.reset()
+        world.answers(URL, "ok")
+
+    def test_requests_wait_before_they_reach_the_host(self) -> None:
+        async def handle(_: Request) -> str:
+            streams = [asyncio.create_task(aiofetch.get(URL, stream=True)) for _ in range(300)]
+            await asyncio.wait(streams[:63])
+            self.assertEqual(len(world.fetched()), 63)
+            # The tasks do not hold up a blocking request.
+            self.assertEqual(fetch.get(URL).body, b"ok")
+            # A task that is cancelled after it was woken passes its slot on.
+            for stream in streams[:62]:
+                stream.result().close()
+            for stream in streams[63:125]:
+                stream.cancel()
+            return str(len([await (await stream).read() for stream in streams[125:]]))
+
+        for _ in range(2):
+            world.hosts.fetched.clear()
+            self.assertEqual(world.call(serve(handle), "k").body, b"175")
+
+    def test_failed_requests_free_their_slots(self) -> None:
+        async def handle(_: Request) -> str:
+            errors = await asyncio.gather(*(aiofetch.get(URL) for _ in range(200)), return_exceptions=True)
+            return str({error.code for error in errors})
+
+        world.answers(URL, error="connection-refused")
+        self.assertEqual(world.call(serve(handle), "k").body, b"{'connection-refused'}")
+
+    def test_unread_responses_are_reported(self) -> None:
+        for handle in [
+            lambda _: [fetch.get(URL, stream=True) for _ in range(65)],
+            lambda _: self.gather(aiofetch.get(URL, stream=True) for _ in range(64)),
+        ]:
+            with mock.patch("shardloom_wasi_http.slots.STALL_S_MAX", 0.01):
+                with self.assertRaisesRegex(
+                    Refused, "connection-limit-reached.*close each streamed response"
+                ):
+                    world.call(serve(handle), "k")
+
+    async def gather(self, requests) -> None:
+        await asyncio.gather(*requests)
+
+
+class Headers(unittest.TestCase):
+    def sent(self, send) -> dict[str, str]:
+        world.reset()
+        world.answers(URL)
+        world.call(serve(lambda _: send() and None), "k")
+        return dict(world.fetched()[0].headers)
+
+    def test_empty_post_has_a_length(self) -> None:
+        for send in [
+            lambda: fetch.post(URL),
+            lambda: urllib.request.urlopen(urllib.request.Request(URL, method="PUT")),
+        ]:
+            self.assertEqual(self.sent(send)["content-length"], "0")
+        self.assertNotIn("content-length", self.sent(lambda: fetch.get(URL)))
+
+    def test_connection_headers_are_dropped_and_numbers_are_text(self) -> None:
+        headers = self.sent(lambda: fetch.get(URL, headers={"Connection": "keep-alive", "x-count": 3}))
+        self.assertEqual(headers, {"x-count": "3", "user-agent": "shardloom"})
+
+    def test_error_names_the_header(self) -> None:
+        for name, value in [("x-line", "a\nb"), ("x y", "1"), ("x-none", None)]:
+            with self.assertRaisesRegex((ValueError, TypeError), name):
+                self.sent(partial(fetch.get, URL, headers={"accept": "*/*", name: value}))
 
 
 class Async(unittest.TestCase):

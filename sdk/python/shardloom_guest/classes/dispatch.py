@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 import shardloom_log as log
-from shardloom_sender import FRAME_HEADER, HEADER
+from shardloom_sender import FRAME_HEADER, HEADER, QUERY_HEADER
 
 from ..failure import Failed, Invalid
 from ..request import Reply, Request
@@ -60,9 +60,9 @@ class Dispatcher:
 
         if method.kind == "query" or is_check:
             return self._read(request, f"the query {method.name}", run)
-        if source == "question" or hook == "authorize":
+        if source == "question" or hook == "authorize" or request.header(QUERY_HEADER):
             raise Invalid(
-                f"{method.name} is not a query: only a method with @query can be queried or subscribed to"
+                f"{method.name} is not a query: call it with POST or a message, or declare it with @query"
             )
         return self._write(request, run)
 

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from shardloom_guest import Event, aiofetch, query
+from shardloom_guest import Event, aiofetch, call, fetch, query
 from shardloom_guest.workflow import Step, Workflow
 
 
@@ -28,6 +28,18 @@ class Job(Workflow):
             return "intercepted"
         finally:
             await step.do("cleanup", lambda: self.state.set("cleaned", True))
+
+    @call
+    async def fan_out(self, url: str, count: int) -> int:
+        """Not part of the run: more requests and sleeps than an instance has host resources."""
+        tasks = asyncio.gather(*(aiofetch.get(url) for _ in range(count)))
+        await asyncio.gather(*(asyncio.sleep(0.01) for _ in range(count)))
+        return fetch.post(url).json() + len(await tasks)
+
+    @call
+    async def forward(self, source: str, target: str) -> int:
+        """Not part of the run."""
+        return (await aiofetch.post(target, body=await aiofetch.get(source, stream=True))).json()
 
     @query
     def rows(self) -> list[str]:
