@@ -135,6 +135,7 @@ class Annotations(unittest.TestCase):
         self.assertEqual(world.call(handler, "k", "place", "[1, null]").body, b'"1 2 none"')
         for body, message in [
             ("", "the argument x is missing"),
+            (" \n", "the argument x is missing"),
             ('[1, 2, "a", 4]', "too many arguments"),
             ("[NaN]", "must be JSON"),
             (b"\xff", "must be JSON"),

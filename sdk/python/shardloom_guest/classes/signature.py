@@ -49,7 +49,7 @@ class Signature:
     def read_arguments(self, body: bytes) -> Arguments:
         """Parses and validates the body of a call. Raises Invalid."""
         try:
-            values = decode(body) if body else []
+            values = decode(body.strip() or b"[]")
         except (ValueError, RecursionError) as error:
             raise Invalid(f"the arguments of {self._name} must be JSON: {error}") from None
         return self.convert_arguments(values if type(values) is list else [values])

@@ -42,7 +42,7 @@ class _StartSignature(Signature):
 
     def read_arguments(self, body: bytes) -> Arguments:
         super().read_arguments(body)
-        values = decode(body or b"[]")
+        values = decode(body.strip() or b"[]")
         return (values if isinstance(values, list) else [values]), {}
 
 

@@ -340,11 +340,16 @@ def _raise(error: Exception) -> NoReturn:
 
 
 def _describe(error: BaseException) -> str:
-    return f"{type(error).__name__}: {error}"[:ERROR_CHARS_MAX]
+    return _well_formed(f"{type(error).__name__}: {error}"[:ERROR_CHARS_MAX])
 
 
 def _trace(error: BaseException) -> str:
-    return log.described(error) if isinstance(error, Exception) else _describe(error)
+    return _well_formed(log.described(error)) if isinstance(error, Exception) else _describe(error)
+
+
+def _well_formed(text: str) -> str:
+    """Replaces unpaired surrogates, which the log and other JSON parsers reject."""
+    return text.encode(errors="replace").decode()
 
 
 def _is_permanent(error: BaseException) -> bool:
