@@ -13,6 +13,9 @@ use crate::socket::{FRAME_HEADER, Frame, PARAMS_HEADER, find_param};
 /// The header in which the node identifies an authenticated caller.
 pub(crate) const CALLER_HEADER: &str = "shardloom-caller";
 
+/// The header with which the node marks a query.
+pub(crate) const QUERY_HEADER: &str = "shardloom-query";
+
 /// The input of a call.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Request {

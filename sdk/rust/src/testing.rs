@@ -28,7 +28,7 @@ pub use test_socket::TestSocket;
 pub use world::ObjectHandle;
 pub use world::{Object, Testable, World};
 
-use crate::call::Request;
+use crate::call::{QUERY_HEADER, Request};
 use crate::class::RESIDENT_HEADER;
 use crate::host::{Host, Level, Place, Row};
 use crate::sender::{HEADER, Sender};
@@ -225,8 +225,14 @@ impl Shard {
         headers: &[(&str, &str)],
         body: impl AsRef<[u8]>,
     ) -> Result<Reply, Failure> {
-        self.host.command("question", &[key, method]);
-        self.run(request(key, method, headers, body.as_ref()))
+        self.run_query(request(key, method, headers, body.as_ref()))
+    }
+
+    /// Starts and runs a client's query.
+    fn run_query(&mut self, mut request: Request) -> Result<Reply, Failure> {
+        self.host.command("question", &[&request.key, &request.method]);
+        request.headers.push((QUERY_HEADER.to_owned(), "true".to_owned()));
+        self.run(request)
     }
 
     /// Like [`Shard::run`], for a request that is not a query. It keeps a resident object as a node would.

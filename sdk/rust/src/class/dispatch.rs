@@ -5,6 +5,7 @@ use std::any::Any;
 use super::arguments::Arguments;
 use super::context::Context;
 use super::{Class, Hook, Method, MethodKind};
+use crate::call::QUERY_HEADER;
 use crate::sender::HEADER;
 use crate::socket::PARAMS_HEADER;
 use crate::{Call, Failure, Reply, State};
@@ -75,11 +76,13 @@ fn find_method<'a>(methods: &'a [Method], call: &Call) -> Result<&'a Method, Fai
         let names: Vec<&str> = methods.iter().filter(is_public).map(|method| method.name).collect();
         return Err(call.no_such_method(&names));
     };
-    let needs_query = origin(call) == "question" || call.header(HOOK_HEADER) == Some("authorize");
-    if needs_query && method.kind != MethodKind::Query {
+    if call.header(QUERY_HEADER) == Some("true")
+        && !is_interrupt_check(call)
+        && method.kind != MethodKind::Query
+    {
         let name = method.name;
         return Err(Failure::Invalid(format!(
-            "{name} is not a query: only a #[query] can be queried or subscribed to"
+            "{name} is not a query: send it as a call (POST), or mark it with #[query]"
         )));
     }
     Ok(method)

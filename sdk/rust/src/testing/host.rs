@@ -11,7 +11,7 @@ use super::Line;
 use super::http_mocks::HttpMocks;
 use super::pipe::{Argument, Pipe, ResponseValues, text};
 use super::query_mocks::{QueryMocks, to_query_result};
-use crate::call::Request;
+use crate::call::{QUERY_HEADER, Request};
 use crate::host::{Host, Level, Place, Row, SocketHost};
 use crate::http::{FetchError, PreparedRequest, Response};
 use crate::sender::HEADER;
@@ -207,7 +207,7 @@ impl Host for TestHost {
         let Some(origin @ Some(_)) = response.first() else {
             return self.query_mocks.borrow_mut().query(workload.unwrap_or_default(), key, method, body);
         };
-        let headers = vec![(HEADER.to_owned(), text(origin))];
+        let headers = vec![(HEADER.to_owned(), text(origin)), (QUERY_HEADER.to_owned(), "true".to_owned())];
         let request =
             Request { key: key.to_owned(), method: method.to_owned(), headers, body: body.to_vec() };
         self.http_mocks.borrow_mut().is_denied = true;

@@ -46,9 +46,9 @@ impl Session {
     /// Runs a client's call or query.
     pub(super) fn invoke(&mut self, kind: MethodKind, request: Request) -> Result<Reply, Failure> {
         match kind {
-            MethodKind::Query => return self.query(request),
+            MethodKind::Query => return self.shard.run_query(request),
             MethodKind::Interrupt => {
-                drop(self.query(with_header(request.clone(), INTERRUPT_HEADER, "check"))?)
+                drop(self.shard.run_query(with_header(request.clone(), INTERRUPT_HEADER, "check"))?)
             }
             MethodKind::Call | MethodKind::Internal => {}
         }
@@ -62,7 +62,7 @@ impl Session {
     pub(super) fn connect(&mut self, key: &str, headers: &Headers, params: &str) -> Result<String, Failure> {
         let opening = Request { headers: headers.clone(), ..request(key, "", &[], b"") };
         let opening = if params.is_empty() { opening } else { with_header(opening, PARAMS_HEADER, params) };
-        self.query(with_header(opening.clone(), HOOK_HEADER, "authorize"))?;
+        self.shard.run_query(with_header(opening.clone(), HOOK_HEADER, "authorize"))?;
         let id = text(&self.shard.host.command("begin-connect", &[key, ""])[0]);
         let connection =
             Connection { key: opening.key, headers: opening.headers, unread: Vec::new(), closure: None };
@@ -145,11 +145,6 @@ impl Session {
         if let Err(failure) = self.shard.run_call(Request { body, ..request }) {
             panic!("on_close failed, so a cluster would dead-letter it: {failure}");
         }
-    }
-
-    fn query(&mut self, request: Request) -> Result<Reply, Failure> {
-        self.shard.host.command("question", &[&request.key, &request.method]);
-        self.shard.run(request)
     }
 }
 

@@ -162,10 +162,12 @@ fn subscriptions_take_args_and_list_events() {
     assert_eq!(reply, Reply::json(&0).unwrap().header("shardloom-feed", "changed,noted"));
     let reply = request("times", &[("shardloom-params", "args=%5B2%5D")], "").unwrap();
     assert_eq!(reply, Reply::json(&0).unwrap().header("shardloom-feed", "*"));
-    assert!(matches!(
-        request("deposit", &[("shardloom-socket", "authorize")], "1"),
-        Err(Failure::Invalid(_))
-    ));
+}
+
+#[test]
+fn calls_cannot_be_queried() {
+    let failure = World::<Account>::new().shard().ask("ada", "deposit", "1").unwrap_err();
+    assert!(matches!(failure, Failure::Invalid(message) if message.contains("POST")));
 }
 
 #[test]
