@@ -8,12 +8,15 @@ from __future__ import annotations
 import dataclasses
 import json
 import math
+import operator
+import sys
 import types
 import typing
 from collections import abc
 from collections.abc import Callable
 from datetime import date, time
 from enum import Enum
+from functools import reduce
 from typing import Any, Literal, TypeVar, get_args, get_origin
 
 from .codec import TEXT_CLASSES, decode, encode
@@ -109,12 +112,29 @@ def read_json(data: bytes, convert: Converter, subject: str) -> Any:
 def type_hints(owner: Any) -> dict[str, Any]:
     """Resolves the annotations of a function or class."""
     try:
-        return typing.get_type_hints(owner, include_extras=True)
+        hints = typing.get_type_hints(owner, include_extras=True)
+        if sys.version_info < (3, 11):
+            module = sys.modules.get(owner.__module__)
+            names = getattr(owner, "__globals__", None) or getattr(module, "__dict__", {})
+            return {name: _resolve_strings(hint, names) for name, hint in hints.items()}
+        return hints
     except NameError as error:
         raise TypeError(
             f"{error}: annotations are used at run time, so define or import the type at the top level "
             "of the module, outside `if TYPE_CHECKING`"
         ) from None
+
+
+def _resolve_strings(hint: Any, names: dict[str, Any]) -> Any:
+    """Resolves forward references such as `list["Tree"]`, which Python 3.10 leaves as strings."""
+    if isinstance(hint, str):
+        return _resolve_strings(eval(hint, names), names)
+    if type(hint) is types.GenericAlias:
+        arguments = tuple(_resolve_strings(each, names) for each in get_args(hint))
+        return types.GenericAlias(get_origin(hint), arguments)
+    if get_origin(hint) in (typing.Union, types.UnionType):
+        return reduce(operator.or_, (_resolve_strings(each, names) for each in get_args(hint)))
+    return hint
 
 
 def unchanged(value: Any) -> Any:
