@@ -38,6 +38,7 @@ export default class Cases extends Workflow {
 
   private spin(step: Step) {
     return step.do("spin", () => {
+      console.log("spinning");
       for (;;) this.state.set("attempt", true);
     });
   }

@@ -80,6 +80,14 @@ describe("a workflow on a node", { timeout: 600_000 }, () => {
     assert.equal(await run.cancel(), true);
   });
 
+  it("cancels a step that computes without awaiting", async () => {
+    await node.cluster.command("deploy", component, "--name", "patient", "--limit", "deadline_ms=600000");
+    const run = await start("spin", "spin", "patient");
+    await until("the running step", async () => (await node.cluster.command("logs", "patient")).includes("spinning"));
+    assert.equal(await run.cancel.with({ timeout: 30_000 })(), true);
+    assert.deepEqual(await run.attempts(), []);
+  });
+
   it("stalls on a step of another kind, and resumes after a rollback (review case 11)", async () => {
     const run = await start("changed");
     await reached(run, "waiting");
