@@ -101,7 +101,9 @@ mod all {
 
 /// Creates a project that is named after its template, deploys and tests it, and follows the next steps.
 fn check(cluster: &Cluster, language: &str, template: &str, new: &[&str]) -> Result<()> {
-    let next_steps = cluster.cli(new)?;
+    let created = run(cluster, new)?;
+    ensure!(created.status.success(), "{new:?}: {created:?}");
+    let next_steps = String::from_utf8(created.stdout)?;
     run_ok(cluster, &["deploy", template])?;
     let test_command = match (language, template) {
         ("ts", _) => Some("npm test && npm run types"),
