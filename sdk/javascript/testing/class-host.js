@@ -15,6 +15,8 @@ import { drive } from "./steps.js";
 const IDLE_MS = 60_000;
 /** A node lets any call wait for about this many milliseconds, whatever the workload's timeout. */
 const WAIT_MS_MIN = 60_000;
+/** @type {[string, string]} A node adds it to every query. */
+export const QUERY_HEADER = ["shardloom-query", "true"];
 /** @type {Record<string, new (message: string) => Error>} */
 const FAILURES = { invalid: Invalid, "not-found": NotFound, conflict: Conflict, failed: Failed };
 
@@ -116,7 +118,7 @@ export class ClassHost {
   start(word, request) {
     const begin = () => this.#world.begin(word, request.key, request.method);
     begin();
-    return this.run(request, begin, word === "question");
+    return word === "begin" ? this.run(request, begin) : this.run({ ...request, headers: [...request.headers, QUERY_HEADER] }, begin, true);
   }
 
   /** Delivers committed frames, repeats authorizations, and runs the close hooks of closed sockets. */

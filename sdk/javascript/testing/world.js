@@ -13,7 +13,7 @@ import { headerPairs } from "../src/header-pairs.js";
 import { decode, encode } from "../src/utf8.js";
 import { wellFormed, wrapHandler, wrapResource } from "../src/well-formed.js";
 import { Bucket, CLOSED } from "./buckets.js";
-import { ClassHost } from "./class-host.js";
+import { ClassHost, QUERY_HEADER } from "./class-host.js";
 import { Clock } from "./clock.js";
 import { current } from "./current.js";
 import { asGuest } from "./guest.js";
@@ -164,7 +164,7 @@ class World {
 
   /** Puts a question, as a client's GET does. */
   ask(handler, key, method = "", headers = []) {
-    return this.start(handler, "question", { key, method, headers, body: new Uint8Array() });
+    return this.start(handler, "question", { key, method, headers: [...headerPairs(headers), QUERY_HEADER], body: new Uint8Array() });
   }
 
   /** Calls a shard handler. The result is a promise if the handler returns one, or if an earlier call is still running. */
@@ -473,7 +473,7 @@ function timers(key, after, limit, none) {
 const isRefusal = (error) => !(error instanceof Declined) && REFUSALS.includes(error?.tag);
 
 /** The headers of the call of a timer, a message or a handler's question. */
-const headersOf = (from) => [["shardloom-from", from]];
+const headersOf = (from) => [["shardloom-from", from], ...(from.startsWith("question") ? [QUERY_HEADER] : [])];
 
 /** The request that such a call is to a shard handler. */
 const callOf = ({ key, method, body, from }) => ({ key, method, headers: headersOf(from), body });

@@ -87,6 +87,12 @@ test("a client's message is authorized, and cannot reach an internal method", as
   assert.match(await reply.text(), /not authorized to call forbidden/);
 });
 
+test("a GET cannot run a method that may await", async () => {
+  const response = await fetch(node.url("/v1/call/probe/get?method=wait"));
+  assert.equal(response.status, 400);
+  assert.match(await response.text(), /Probe.wait is not a query: call it with POST/);
+});
+
 test("a deploy through the HTTP API has the settings of the class", async () => {
   const bytes = readFileSync(component.path);
   await node.cluster.ask("PUT", "/v1/workloads/bare", { component: createHash("sha256").update(bytes).digest("hex") });

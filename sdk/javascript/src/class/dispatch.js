@@ -83,14 +83,14 @@ function authorize(session, invocation, name) {
  * @param {Definition} definition
  * @param {Invocation} invocation
  */
-function methodOf(definition, { request, from, hook }) {
+function methodOf(definition, { request, from, isQuery, isInterruptCheck }) {
   const method = definition.methods.get(request.method);
   if (method === undefined || (method.kind === "internal" && !from.startsWith("timer") && !from.startsWith("message"))) {
     const known = definition.publicNames.length > 0 ? `: ${definition.publicNames.join(", ")}` : "";
     throw new Invalid(`${definition.name} has no public method ${JSON.stringify(request.method)}. Only methods with @call or @query are public${known}`);
   }
-  if (method.kind !== "query" && (hook === "authorize" || (from !== "" && from.startsWith("question")))) {
-    throw new Invalid(`${definition.name}.${method.name} is not a query: only a method with @query can be queried or subscribed to`);
+  if (method.kind !== "query" && isQuery && !isInterruptCheck) {
+    throw new Invalid(`${definition.name}.${method.name} is not a query: call it with POST, or give it @query to query it or subscribe to it`);
   }
   return method;
 }
@@ -133,7 +133,7 @@ function runMethod(session, invocation) {
   /** @type {unknown[]} */
   let given = [];
   if (request.body.length > 0) given = parseArguments(decode(request.body));
-  else if (isQuery && invocation.query !== "") given = parseArguments(invocation.params.args ?? "");
+  else if (isQuery && invocation.search !== "") given = parseArguments(invocation.params.args ?? "");
   const values = method.schemas === undefined ? given : validate(method.name, method.schemas, given);
   if (!(values instanceof Promise)) return invoke(session, invocation, method, values);
   if (isQuery) throw new TypeError(`a schema of ${method.name} is asynchronous, but a query must be synchronous`);

@@ -10,7 +10,8 @@ export class Invocation {
   /** @type {string | undefined} The value of `shardloom-socket`. */
   hook;
   /** The value of `shardloom-params`. */
-  query = "";
+  search = "";
+  isQuery = false;
   isResident = false;
   isInterruptCheck = false;
 
@@ -25,7 +26,8 @@ export class Invocation {
       if (!name.startsWith("shardloom-")) continue;
       if (name === "shardloom-from") this.from = header[1];
       else if (name === "shardloom-caller") this.caller = header[1];
-      else if (name === "shardloom-params") this.query = header[1];
+      else if (name === "shardloom-query") this.isQuery = header[1] === "true";
+      else if (name === "shardloom-params") this.search = header[1];
       else if (name === "shardloom-socket") this.hook = header[1];
       else if (name === "shardloom-resident") this.isResident = header[1] === "true";
       else if (name === "shardloom-interrupt") this.isInterruptCheck = header[1] === "check";
@@ -42,7 +44,7 @@ export class Invocation {
   get params() {
     /** @type {Record<string, string>} */
     const params = Object.create(null);
-    for (const pair of this.query.split("&")) {
+    for (const pair of this.search.split("&")) {
       const [name = "", ...value] = pair.replaceAll("+", " ").split("=");
       try {
         if (pair !== "") params[decodeURIComponent(name)] ??= decodeURIComponent(value.join("="));

@@ -82,7 +82,9 @@ export function classScenarios(host) {
     await host.probe("queried").add(4);
     const probe = host.probe("querying");
     assert.equal(await probe.countOf("queried"), 8);
-    for (const message of await probe.misuseQuery("queried")) assert.match(message, /^the query "(note|echo)" failed/);
+    const [internal, call] = await probe.misuseQuery("queried");
+    assert.match(internal, /^the query "note" failed/);
+    assert.match(call, /Probe.echo is not a query/);
   });
 
   test("a query can neither write nor wait", async () => {
