@@ -31,6 +31,7 @@ const RUST_GUESTS: [&str; 28] = [
     "log",
     "needs-clock",
     "posted",
+    "room",
     "scripted",
     "timed",
     "web-faulty",

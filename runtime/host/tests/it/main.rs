@@ -34,6 +34,7 @@ mod needs_clock;
 mod newer_wasm;
 mod posted;
 mod rate_limiter;
+mod room;
 mod scripted;
 mod shard_function_fuel;
 mod state;

@@ -17,13 +17,10 @@ use super::records::load_meter::SampleWindow;
 use super::records::loads::LoadCounter;
 use super::state_handles::{StateHandle, StateHandles};
 use super::task::abort::QueuedInterrupts;
+use super::task::instances::EVICTION_DIVISOR;
 use super::task::query_lock::ObjectLocks;
 use super::task::{QueuedCall, ShardTask, TaskContext};
 use crate::view::View;
-
-/// The reciprocal of the fraction of the limit to evict at once, so that not every new instance has to search
-/// for a victim.
-const EVICTION_DIVISOR: usize = 16;
 
 /// The number of calls between checks of total guest memory. Eviction scans every shard.
 const CALLS_PER_CHECK: u64 = 64;

@@ -15,6 +15,7 @@ use shardloom_cli::credentials::Credentials;
 use shardloom_cli::watch::ProjectWatcher;
 use shardloom_cli::{Global, descriptors, output, progress};
 use shardloom_cluster::ClusterError;
+use shardloom_protocol::origin::Origin;
 use shardloom_threads::CallRuntime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinError, JoinSet};
@@ -31,6 +32,8 @@ const NODES_MAX: u16 = 64;
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The polling interval while waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The origins of a developer's own web server, such as Vite.
+const LOCAL_ORIGINS: [&str; 3] = ["http://localhost:*", "http://127.0.0.1:*", "http://[::1]:*"];
 
 /// Run a local development cluster.
 ///
@@ -65,6 +68,11 @@ pub(super) struct Dev {
     /// Use this to run in a container or to connect from another device.
     #[arg(long, value_name = "IP", value_parser = parse_wildcard_address)]
     listen: Option<IpAddr>,
+    /// Another origin whose web pages may call workloads, such as `https://shop.example`. Can be repeated.
+    ///
+    /// Pages on `localhost` and on loopback addresses are always allowed, on any port.
+    #[arg(long, value_name = "ORIGIN")]
+    origin: Vec<Origin>,
     /// Build and deploy this project, and redeploy it when its source changes. DIR defaults to the current
     /// directory.
     #[arg(long, value_name = "DIR", num_args = 0..=1, default_missing_value = ".")]
@@ -131,7 +139,7 @@ impl Dev {
         for index in old_nodes.iter().copied() {
             let bootstrap = Bootstrap { shards: self.shards, ..Bootstrap::default() };
             let config = NodeConfig { bootstrap: (index == 1).then_some(bootstrap), ..home.config(index) };
-            cluster.start(index, self.with_listen_address(config));
+            cluster.start(index, self.with_client_access(config));
         }
 
         let token = cluster.wait("the first node's admin token", |_| {
@@ -153,10 +161,8 @@ impl Dev {
                 client.request(&JOIN_TOKEN, "", &(), &NewJoinToken::default(), SHORT_TIMEOUT)?.value.token;
             let addresses = old_nodes.iter().map(|index| home.config(*index).peer_address()).collect();
             let join = Join { addresses, token: join_token };
-            cluster.start(
-                index,
-                self.with_listen_address(NodeConfig { join: Some(join), ..home.config(index) }),
-            );
+            cluster
+                .start(index, self.with_client_access(NodeConfig { join: Some(join), ..home.config(index) }));
         }
         let status = cluster.wait("all nodes and shards to become ready", |running| {
             // Check each node directly, because a member counts as live shortly before it participates.
@@ -170,9 +176,11 @@ impl Dev {
         Ok((status, client))
     }
 
-    /// Exposes a node to clients on other machines, if `--listen` was given. Commands still reach it on
-    /// loopback.
-    fn with_listen_address(&self, mut config: NodeConfig) -> NodeConfig {
+    /// Exposes a node to local web pages, and to other machines if `--listen` was given. Commands still reach
+    /// it on loopback.
+    fn with_client_access(&self, mut config: NodeConfig) -> NodeConfig {
+        config.http.origins.extend(LOCAL_ORIGINS.map(str::to_owned));
+        config.http.origins.extend(self.origin.iter().map(Origin::to_string));
         if let Some(ip) = self.listen {
             config.advertise.http = Some(config.http_address());
             config.listen.http.set_ip(ip);

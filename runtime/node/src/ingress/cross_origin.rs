@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::HeaderValue;
 use tower::Layer;
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, Cors, CorsLayer, ExposeHeaders};
 
@@ -36,7 +35,7 @@ pub(super) fn check(
     if request.method().is_safe() || !is_public_api(public_paths, request.uri().path()) {
         return Ok(());
     }
-    if origins.iter().any(|allowed| allowed == ANY || allowed == origin) {
+    if origins.iter().any(|allowed| allowed == ANY || matches_origin(allowed, origin)) {
         return Ok(());
     }
     let is_same_origin = match text(SITE) {
@@ -52,6 +51,13 @@ pub(super) fn check(
     let message =
         "this origin is not allowed to call the cluster: allow it by starting the nodes with --origin";
     Err(Problem::new(Code::Forbidden, message))
+}
+
+/// Returns whether a page's origin is the configured one, whose port may be `*`.
+pub(super) fn matches_origin(allowed: &str, origin: &str) -> bool {
+    let Some(host) = allowed.strip_suffix(":*") else { return allowed == origin };
+    let is_port = |rest: &str| rest.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok());
+    origin.strip_prefix(host).is_some_and(|rest| rest.is_empty() || is_port(rest))
 }
 
 /// Returns whether a path belongs to an API endpoint that needs no token.
@@ -75,7 +81,12 @@ impl CorsRoutes {
         let allow_origin = match origins.iter().any(|origin| origin == ANY) {
             true => AllowOrigin::any(),
             false => {
-                AllowOrigin::list(origins.iter().filter_map(|origin| HeaderValue::from_str(origin).ok()))
+                let origins = origins.to_vec();
+                AllowOrigin::predicate(move |origin, _| {
+                    origin
+                        .to_str()
+                        .is_ok_and(|origin| origins.iter().any(|allowed| matches_origin(allowed, origin)))
+                })
             }
         };
         let layer = CorsLayer::new()
@@ -90,5 +101,22 @@ impl CorsRoutes {
     /// Returns whether CORS applies to this path.
     pub(super) fn applies_to(&self, path: &str) -> bool {
         is_public_api(&self.public_paths, path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wildcard_covers_only_the_port() {
+        for origin in ["http://localhost", "http://localhost:5173"] {
+            assert!(matches_origin("http://localhost:*", origin), "{origin}");
+        }
+        for origin in
+            ["http://localhost.example", "http://localhost:1.example", "https://localhost:1", "null"]
+        {
+            assert!(!matches_origin("http://localhost:*", origin), "{origin}");
+        }
     }
 }

@@ -56,6 +56,7 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
     let upload = async |name| client.upload(&guest(name)).await;
     let faulty = json!({ "component": upload("faulty").await });
     let posted_manifest = json!({ "component": upload("posted").await, "state_scope": "object" });
+    let room = json!({ "component": upload("room").await, "state_scope": "object" });
     let web = json!({ "component": upload("web-faulty").await, "http": { "key_from": "query:key" } });
     let http = |field: &str, value: &str| {
         let mut setting = json!({ "http": web["http"] });
@@ -103,6 +104,8 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
             Visible(get("/seen", &[("host", "NAME.example")]), "status=200"),
         ),
         host_only: case(&faulty, &json!({ "host_only": ["ok"] }), Visible(call("ok", ""), "forbidden")),
+        resident: case(&room, &json!({ "resident": true }), Visible(call("memory", ""), "resident=true")),
+        interrupting: case(&room, &json!({ "interrupting": ["stop"] }), Visible(call("stop", "deny"), "denied")),
         origins: SettingCase {
             without: case(&web, &json!({ "origins": ["https://page.example"] }), Rejected).with,
             with: web.clone(),

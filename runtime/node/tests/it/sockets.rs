@@ -58,7 +58,7 @@ impl Socket {
         }
     }
 
-    async fn next_message(&mut self) -> Message {
+    pub(crate) async fn next_message(&mut self) -> Message {
         loop {
             match timeout(WAIT_TIMEOUT, self.0.next()).await.expect("a message arrives").unwrap().unwrap() {
                 Message::Ping(_) => {}
@@ -68,7 +68,7 @@ impl Socket {
     }
 
     /// Returns the code and the reason of the next message, which must be a close frame.
-    async fn close_frame(&mut self) -> (u16, String) {
+    pub(crate) async fn close_frame(&mut self) -> (u16, String) {
         let Message::Close(Some(frame)) = self.next_message().await else { panic!("the socket is open") };
         (frame.code.into(), frame.reason.to_string())
     }

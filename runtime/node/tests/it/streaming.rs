@@ -63,6 +63,23 @@ async fn disconnect_stops_guest_on_remote_owner() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn handover_stops_a_guest_that_has_not_responded() {
+    let cluster = TestCluster::start_with(2, Limits::default(), long_timeouts()).await;
+    assert_eq!(deploy(&cluster.client(0), streamed()).await.status, 200);
+    let key = key_owned_by(&cluster, 0);
+    let mut caller = TcpStream::connect(cluster.address(0)).await.unwrap();
+    let head =
+        format!("POST /w/web-stream/count HTTP/1.1\r\nhost: x\r\nx-key: {key}\r\ncontent-length: 9\r\n\r\n1");
+    caller.write_all(head.as_bytes()).await.unwrap();
+    until("the guest runs", || cluster.server(0).metrics.instances.get() == 1).await;
+    cluster.hand_over(shard_of_str(&key, SHARDS), 1).await;
+    until("the guest has stopped", || cluster.server(0).metrics.instances.get() == 0).await;
+    let mut status = [0; 12];
+    caller.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 503");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn streaming_rejects_reuse_and_idempotency() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);

@@ -58,6 +58,7 @@ use super::slots::{QueueFull, ShardSlots};
 use super::start_guard::StartGuard;
 use super::state_handles::StateHandle;
 use super::task::instances::InstancePool;
+use super::task::residents::Residents;
 use super::task::{QueuedCall, TaskContext, state_deleted_problem};
 use crate::admission::KeyLimiter;
 use crate::cluster::ClusterClient;
@@ -444,7 +445,7 @@ impl CallRouter {
                 commit_latency: Arc::default(),
                 start_guard: Arc::clone(&self.start_guard),
                 instances: InstancePool::new(to_usize(self.limits.busy_objects_max)),
-                residents: Default::default(),
+                residents: Residents::new(to_usize(self.limits.instances_max)),
                 object_locks: Default::default(),
                 time: Arc::clone(&self.time),
                 follow_up: self.follow_up.clone(),

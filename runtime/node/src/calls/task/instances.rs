@@ -18,6 +18,10 @@ use crate::view::WorkloadRevision;
 /// How long an idle instance is retained: longer than the pauses of a workload that is in use.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The reciprocal of the fraction of the limit to evict at once, so that not every new instance has to search
+/// for a victim.
+pub const EVICTION_DIVISOR: usize = 16;
+
 /// This node's idle instances, and the permits for running calls, by workload.
 #[derive(Debug)]
 pub struct InstancePool<I> {

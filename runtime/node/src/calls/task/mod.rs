@@ -33,7 +33,7 @@ mod query;
 pub mod query_lock;
 mod reply;
 mod request_gate;
-mod residents;
+pub mod residents;
 mod row_edits;
 mod streamed;
 mod timer;

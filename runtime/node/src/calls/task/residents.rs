@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use super::instances::IDLE_TIMEOUT;
+use super::instances::{EVICTION_DIVISOR, IDLE_TIMEOUT};
 
 /// The conditions under which an instance was created. `S` is the handle to the shard's state.
 #[derive(Debug)]
@@ -43,38 +43,42 @@ type WorkloadResidents<I, S> = HashMap<String, Resident<I, S>>;
 /// This node's idle resident instances by workload. Dropping an instance is slow, so all methods do that
 /// after they unlock.
 #[derive(Debug)]
-pub struct Residents<I, S>(Mutex<HashMap<String, WorkloadResidents<I, S>>>);
-
-impl<I, S> Default for Residents<I, S> {
-    fn default() -> Residents<I, S> {
-        Residents(Mutex::default())
-    }
+pub struct Residents<I, S> {
+    workloads: Mutex<HashMap<String, WorkloadResidents<I, S>>>,
+    instances_max: usize,
 }
 
 impl<I, S> Residents<I, S> {
+    pub fn new(instances_max: usize) -> Residents<I, S> {
+        Residents { workloads: Mutex::default(), instances_max }
+    }
+
     /// Takes an object's instance. It is dropped instead if it has another residency.
     pub fn take(&self, workload: &str, key: &str, current: &Residency<S>) -> Option<I> {
-        let Resident { instance, residency, .. } = self.0.lock().get_mut(workload)?.remove(key)?;
+        let Resident { instance, residency, .. } = self.workloads.lock().get_mut(workload)?.remove(key)?;
         (residency.state.ptr_eq(&current.state) && residency.activation == current.activation)
             .then_some(instance)
     }
 
     /// Drops an object's instance.
     pub fn remove(&self, workload: &str, key: &str) {
-        let resident = self.0.lock().get_mut(workload).and_then(|residents| residents.remove(key));
+        let resident = self.workloads.lock().get_mut(workload).and_then(|residents| residents.remove(key));
         drop(resident);
     }
 
-    /// Stores an object's instance until its next call.
-    pub fn put(&self, workload: &str, key: &str, instance: I, residency: Residency<S>) {
+    /// Stores an object's instance until its next call. Returns the number of instances evicted for it.
+    pub fn put(&self, workload: &str, key: &str, instance: I, residency: Residency<S>) -> usize {
+        let evicted_count = if self.count() >= self.instances_max { self.evict(EVICTION_DIVISOR) } else { 0 };
         let resident = Resident { instance, residency, idle_since: Instant::now() };
-        let replaced = self.0.lock().entry(workload.to_owned()).or_default().insert(key.to_owned(), resident);
+        let replaced =
+            self.workloads.lock().entry(workload.to_owned()).or_default().insert(key.to_owned(), resident);
         drop(replaced);
+        evicted_count
     }
 
     /// Returns the number of stored instances.
     pub fn count(&self) -> usize {
-        self.0.lock().values().map(HashMap::len).sum()
+        self.workloads.lock().values().map(HashMap::len).sum()
     }
 
     /// Drops the instances that have been idle for long, or that can no longer be taken. `activation_of`
@@ -89,8 +93,13 @@ impl<I, S> Residents<I, S> {
 
     /// Drops the least recently used `1 / divisor` of the instances. Returns the number dropped.
     pub fn evict(&self, divisor: usize) -> usize {
-        let mut times: Vec<Instant> =
-            self.0.lock().values().flat_map(HashMap::values).map(|resident| resident.idle_since).collect();
+        let mut times: Vec<Instant> = self
+            .workloads
+            .lock()
+            .values()
+            .flat_map(HashMap::values)
+            .map(|resident| resident.idle_since)
+            .collect();
         let Some(last) = times.len().div_ceil(divisor).checked_sub(1) else { return 0 };
         let newest_evicted = *times.select_nth_unstable(last).1;
         self.drop_matching(|_, resident| resident.idle_since <= newest_evicted)
@@ -98,7 +107,7 @@ impl<I, S> Residents<I, S> {
 
     fn drop_matching(&self, matches: impl Fn(&str, &Resident<I, S>) -> bool) -> usize {
         let mut removed = Vec::new();
-        self.0.lock().retain(|workload, residents| {
+        self.workloads.lock().retain(|workload, residents| {
             removed.extend(residents.extract_if(|_, resident| matches(workload, resident)));
             !residents.is_empty()
         });
@@ -112,7 +121,7 @@ mod tests {
 
     #[test]
     fn instance_is_taken_only_under_its_residency() {
-        let (residents, state, other_state) = (Residents::default(), Arc::new(0), Arc::new(0));
+        let (residents, state, other_state) = (Residents::new(9), Arc::new(0), Arc::new(0));
         let cases = [
             ("a", &state, 1, true),
             ("b", &state, 1, false),
@@ -128,7 +137,7 @@ mod tests {
 
     #[test]
     fn evicts_oldest_and_prunes_outdated() {
-        let (residents, state, old_state) = (Residents::default(), Arc::new(0), Arc::new(0));
+        let (residents, state, old_state) = (Residents::new(9), Arc::new(0), Arc::new(0));
         for (key, state, activation) in
             [("a", &state, 2), ("b", &state, 2), ("c", &state, 1), ("d", &old_state, 2)]
         {

@@ -321,7 +321,9 @@ impl ShardTask {
         let Some(warm) = self.warm.take() else { return };
         let CallContext { workload, handle, .. } = cx;
         if warm.is_resident {
-            return self.context.residents.put(&workload.name, cx.key(), warm, cx.residency());
+            let evicted_count = self.context.residents.put(&workload.name, cx.key(), warm, cx.residency());
+            self.context.metrics.instances_evicted.inc_by(evicted_count as u64);
+            return;
         }
         let observed_state = ObservedState {
             shard_epoch: ShardEpoch { shard: self.shard, epoch: handle.epoch },

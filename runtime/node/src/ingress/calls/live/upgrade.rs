@@ -14,6 +14,7 @@ use super::socket;
 use super::subscription::{StoredRequest, Subscription};
 use crate::ingress::calls::{CallTarget, respond};
 use crate::ingress::connection::takeover::{SubscriberResponse, Takeover};
+use crate::ingress::cross_origin::matches_origin;
 use crate::ingress::forwarded::ForwardingInfo;
 use crate::ingress::hosts::authority_of;
 use crate::problem::{Code, Problem};
@@ -122,7 +123,7 @@ fn is_origin_allowed(server: &NodeServer, version: &Workload, request: &Request,
     // As in CORS, `*` does not cover requests with cookies.
     is_same_origin
         || allowed_origins.any(|allowed_origins| {
-            allowed_origins == origin
+            matches_origin(allowed_origins, origin)
                 || (allowed_origins == "*" && !request.headers().contains_key(header::COOKIE))
         })
 }
