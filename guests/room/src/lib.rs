@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use exports::shardloom::shard::handler::{Failure, Guest, Reply, Request};
 use shardloom::shard::sockets::{self, Frame};
 use shardloom::shard::{erasure, feed, store, timers, transaction};
-use wasi::clocks::monotonic_clock;
+use wasi::clocks0_2_0::monotonic_clock;
 
 wit_bindgen::generate!({ path: "../../wit", world: "shard-handler-class-sending", generate_all });
 

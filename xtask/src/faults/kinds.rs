@@ -80,10 +80,12 @@ pub(super) enum FaultKind {
     OnlyIdentity,
     /// Money is moved between accounts while nodes are hurt at random, and shards move.
     Bank,
+    /// TypeScript classes, sockets and workflows run during random faults, shard moves and rollbacks.
+    Classes,
 }
 
 impl FaultKind {
-    pub(super) const ALL: [FaultKind; 27] = [
+    pub(super) const ALL: [FaultKind; 28] = [
         FaultKind::KillOwner,
         FaultKind::KillLeader,
         FaultKind::KillBoth,
@@ -111,6 +113,7 @@ impl FaultKind {
         FaultKind::NoState,
         FaultKind::OnlyIdentity,
         FaultKind::Bank,
+        FaultKind::Classes,
     ];
 
     /// Returns whether calls through unaffected nodes may fail, which is only allowed if no majority remains.
@@ -170,7 +173,8 @@ impl FaultKind {
             | FaultKind::Terminate
             | FaultKind::KillAll
             | FaultKind::Delay
-            | FaultKind::Bank => return None,
+            | FaultKind::Bank
+            | FaultKind::Classes => return None,
         })
     }
 
@@ -181,7 +185,7 @@ impl FaultKind {
             FaultKind::KillBoth | FaultKind::KillAll => kill(cluster, victims, Duration::ZERO),
             FaultKind::HaltOwner | FaultKind::HaltLeader => pause(cluster, victims),
             FaultKind::Terminate => terminate(cluster, victims),
-            // The bank uses other kinds for its faults, and harness faults are not signals.
+            // A sequence uses other kinds for its faults, and harness faults are not signals.
             _ => Ok(()),
         }
     }

@@ -9,12 +9,13 @@
 //! - [`members`]: restarts a node with different flags, or removes it and joins it again.
 //! - [`terminal`]: simulated CLI users that run and interrupt commands. [`admin_load`] runs them together
 //!   with the operator.
-//! - [`bank`]: money transfers during many faults.
+//! - [`sequence`]: many random faults, under the load of [`bank`] or [`classes`].
 //! - [`prove`]: shows that a build with a broken guarantee is detected.
 //! - [`report`]: the printed results.
 
 mod admin_load;
 mod bank;
+mod classes;
 mod environment;
 mod kinds;
 mod members;
@@ -22,6 +23,7 @@ mod operator;
 mod prove;
 mod report;
 mod run;
+mod sequence;
 mod terminal;
 
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -54,7 +56,7 @@ pub(crate) struct Faults {
     /// How many shards the cluster has.
     #[arg(long, default_value_t = 256)]
     shards: u32,
-    /// How many faults the bank goes through.
+    /// The number of faults for the kinds `bank` and `classes`.
     #[arg(long, default_value_t = 50)]
     faults: usize,
     /// Decides what is called, and which node is hurt; left out, by chance. It is printed.
@@ -96,9 +98,9 @@ impl Faults {
             if kind.fault().is_some_and(|fault| !fault.is_supported()) {
                 continue;
             }
-            if self.upgrade && kind == FaultKind::Bank {
+            if self.upgrade && matches!(kind, FaultKind::Bank | FaultKind::Classes) {
                 eprintln!(
-                    "Bank is left out: its nodes go through many faults, and can be replaced in the first alone"
+                    "{kind:?} is left out: its nodes go through many faults, and can be replaced in the first alone"
                 );
                 continue;
             }
@@ -108,8 +110,9 @@ impl Faults {
             }
             outcomes.push(match kind {
                 FaultKind::Bank => {
-                    bank::run(self.cluster(kind, bank::NODES)?, self.faults, self.clients, seed)?
+                    bank::run(self.cluster(kind, sequence::NODES)?, self.faults, self.clients, seed)?
                 }
+                FaultKind::Classes => classes::run(self.cluster(kind, sequence::NODES)?, self.faults, seed)?,
                 kind => self.repeat(kind, seed)?,
             });
         }
@@ -125,7 +128,10 @@ impl Faults {
     /// Starts a cluster that supports this kind of fault.
     fn cluster(&self, kind: FaultKind, nodes: usize) -> Result<Cluster> {
         let binary = self.upgrade.then(artefacts::older_binary).transpose()?;
-        let options = ClusterOptions { shards: self.shards, binary, ..ClusterOptions::new(nodes)? };
+        let mut options = ClusterOptions { shards: self.shards, binary, ..ClusterOptions::new(nodes)? };
+        if kind == FaultKind::Classes {
+            options.flags.extend(classes::NODE_FLAGS.map(str::to_owned));
+        }
         let cluster = Cluster::start_with(match kind.fault() {
             Some(fault) => fault.configure(options)?,
             None => options,
