@@ -33,6 +33,9 @@ use crate::calls::state_handles::StateHandle;
 use crate::cluster::state::{ShardWriteError, to_changes};
 use crate::view::Workload;
 
+/// The header that tells a guest that it runs a query, whatever the method.
+const QUERY_HEADER: &str = "shardloom-query";
+
 /// How far a workload may exceed its quota on a shard before new feeds are rejected. Anyone who may query can
 /// create a feed.
 const FEEDS_BYTES_MAX: u64 = 256 << 20;
@@ -72,6 +75,7 @@ impl ShardTask {
         guest_request.purpose =
             if query_sender.is_some() { InvocationKind::ObjectQuery } else { InvocationKind::ClientQuery };
         guest_request.headers.extend(query_sender.map(|query_sender| (FROM_HEADER.to_owned(), query_sender)));
+        guest_request.headers.push((QUERY_HEADER.to_owned(), true.to_string()));
         let invocation = self.invoke(cx, warm, guest_request, view).await;
         let Some(GuestRun { warm, mut answer, writes }) = invocation else {
             return CallCompletion::without_writes(CallOutcome::NotRun, Position(0));
