@@ -72,6 +72,14 @@ impl wasip2::exports::http::incoming_handler::Guest for WebStream {
                 });
                 answer(outparam, |stream| write(stream, kept.concat().as_bytes()));
             }
+            "/unsent" => {
+                let length = Fields::from_list(&[("content-length".to_owned(), b"5".to_vec())]);
+                let response = OutgoingResponse::new(length.expect("the header is valid"));
+                response.set_status_code(query.parse().unwrap_or(200)).expect("the status is valid");
+                let body = response.body().expect("a response has one body");
+                ResponseOutparam::set(outparam, Ok(response));
+                let _ = OutgoingBody::finish(body, None);
+            }
             other => answer(outparam, |stream| write(stream, format!("nothing is at {other}").as_bytes())),
         }
     }

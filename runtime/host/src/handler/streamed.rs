@@ -81,6 +81,7 @@ impl HandlerInstance {
         let clock = guest.time_limiter.start(Some(deadline));
         let BodyStreams { body, parts, idle_max } = streams;
         let mut sink = ResponseSink {
+            has_no_body: request.method == http::Method::HEAD.as_str(),
             transaction: slot.clone(),
             clock: clock.clone(),
             limits: self.reply_limits,

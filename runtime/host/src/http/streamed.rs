@@ -38,6 +38,8 @@ pub(crate) struct ResponseSink {
     pub(crate) limits: ReplyLimits,
     pub(crate) parts: mpsc::Sender<BodyPart>,
     pub(crate) idle_max: Duration,
+    /// Whether the response may declare the length of a body that it does not send.
+    pub(crate) has_no_body: bool,
     /// The channel for the response head. `None` once the head has been sent.
     pub(crate) head: Option<oneshot::Sender<CallOutput>>,
 }
@@ -148,6 +150,7 @@ impl ResponseSink {
     /// Ends the transaction, and sends the response head together with the call's writes.
     fn send_head<B>(&mut self, response: http::Response<B>) -> Result<B, ResponseStreamError> {
         let (parts, body) = response.into_parts();
+        self.has_no_body |= parts.status == http::StatusCode::NOT_MODIFIED;
         let reply = self.limits.check(reply_from_head(parts)?).map_err(CallError::Limit)?;
         let transaction = self.transaction.close().filter(|_| reply.should_commit());
         self.clock.lift_deadline();
@@ -178,6 +181,7 @@ impl ResponseSink {
                     return Err(no_response_error(format!("{INCOMPLETE_BODY}: the component left it open")));
                 }
                 Some(None) => BodyPart::End,
+                Some(Some(Err(_))) if self.has_no_body => BodyPart::End,
                 Some(Some(Err(error))) => {
                     return Err(no_response_error(format!("{INCOMPLETE_BODY}: {error}")));
                 }

@@ -60,6 +60,7 @@ pub(crate) fn request(key: &str, method: &str, body: &str) -> Request {
         body: body.as_bytes().to_vec(),
         trailers: Vec::new(),
         purpose: Default::default(),
+        new_socket: None,
         http: None,
     }
 }

@@ -14,6 +14,7 @@ pub(crate) fn http_request(method: &str, path_and_query: &str, body: &str) -> Re
         body: body.as_bytes().to_vec(),
         trailers: Vec::new(),
         purpose: Default::default(),
+        new_socket: None,
         http: Some(HttpTarget {
             tls: false,
             authority: "shop.example:7080".to_owned(),

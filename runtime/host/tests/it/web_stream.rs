@@ -221,3 +221,13 @@ async fn deadline_applies_only_to_head() {
     let (result, ()) = tokio::join!(stream_task, read_task);
     assert_eq!(result, Err(ResponseStreamError::CallerDisconnected));
 }
+
+#[tokio::test]
+async fn only_bodiless_response_may_omit_its_declared_body() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
+    for (path, is_complete) in [("/unsent?304", true), ("/unsent?200", false)] {
+        let mut instance = fixture.instance("web-stream").await;
+        let response = run(&state, &mut instance, path, empty_body(), far_deadline(), |_| true).await;
+        assert_eq!((response.result.is_ok(), response.complete), (is_complete, is_complete), "{path}");
+    }
+}
