@@ -69,7 +69,8 @@ pub(crate) struct DeployOptions {
     #[arg(long)]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) resident: bool,
-    /// Let calls to this method abort the object's waiting call, which is retried afterwards. Can be repeated.
+    /// Let calls to this method abort the object's waiting call, which is retried afterwards. Can be
+    /// repeated.
     ///
     /// The method first runs as a query with the header `shardloom-interrupt: check`, and must then reply
     /// without writing to allow the interrupt. Requires a shard handler with object scope. A class declares

@@ -12,8 +12,6 @@
 
 mod frames;
 mod hooks;
-#[cfg(test)]
-mod tests;
 
 use std::ops::Range;
 
@@ -175,4 +173,20 @@ pub(crate) fn attachment(
 
 fn poll_timer(key: &str) -> TimerName<'_> {
     TimerName { key, name: SOCKETS }
+}
+
+#[cfg(test)]
+mod tests {
+    use shardloom_sharding::protocol::rules::AllRules;
+
+    use super::*;
+    use crate::memory::MemoryState;
+
+    #[test]
+    fn row_format_is_stable() {
+        let context = SocketContext { socket: SocketId(0x0102), node: NodeId(7), is_watched: false };
+        let row = watch(AllRules, &MemoryState::default(), "b7", context, "left", 0).unwrap().remove(0);
+        assert_eq!(row.key, [&b"\x0f\x09b7\0"[..], &[0; 14], &[1, 2]].concat());
+        assert_eq!(row.value.unwrap(), b"\x01\x07\x04left"[..]);
+    }
 }

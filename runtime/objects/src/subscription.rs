@@ -231,8 +231,8 @@ impl Subscriber {
         Subscriber { cursor, topics, partial_call: None, ephemeral_seen, frames: None }
     }
 
-    /// Makes this the subscriber of a socket with hooks. It receives nothing before the socket's connect hook,
-    /// and frames as well as events after it.
+    /// Makes this the subscriber of a socket with hooks. It receives nothing before the socket's connect
+    /// hook, and frames as well as events after it.
     pub fn select_socket(&mut self, socket: SocketId) {
         self.frames = Some(FrameFilter::new(socket));
     }

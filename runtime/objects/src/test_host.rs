@@ -3,6 +3,9 @@
 //! Rows are changed by the same functions that a node uses, but the test controls the timing. The clock is
 //! paused until the test asks for the next timer, and messages wait until it asks for the next message.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

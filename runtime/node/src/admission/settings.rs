@@ -13,7 +13,8 @@ const ORIGINS_MAX: usize = 64;
 /// The limit on a workload's interrupting methods, which are stored in the control log.
 const INTERRUPTING_MAX: usize = 64;
 
-/// Validates the `--host-only`, `--origin` and `--interrupting` options. The error is a message for the deployer.
+/// Validates the `--host-only`, `--origin` and `--interrupting` options. The error is a message for the
+/// deployer.
 pub fn validate_options(name: &str, spec: &WorkloadSpec) -> Result<(), String> {
     let (host_only, origins) = (&spec.host_only, &spec.origins);
     for (flag, count, max) in [

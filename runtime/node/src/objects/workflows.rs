@@ -61,8 +61,8 @@ struct RunReader<'a> {
     key: &'a str,
 }
 
-/// Returns a page of a workload's runs, and skips other objects. Fails like [`inspect::list`], and if a listed
-/// object cannot be read.
+/// Returns a page of a workload's runs, and skips other objects. Fails like [`inspect::list`], and if a
+/// listed object cannot be read.
 pub async fn list(
     server: &NodeServer,
     workload: &str,

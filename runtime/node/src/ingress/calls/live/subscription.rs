@@ -76,7 +76,8 @@ impl StoredRequest {
         ObjectName { workload: self.target.workload.clone(), key: self.target.key.clone() }
     }
 
-    /// Executes the request as the given kind of call, with additional headers. A WebSocket's call has a body.
+    /// Executes the request as the given kind of call, with additional headers. A WebSocket's call has a
+    /// body.
     pub(crate) async fn call(
         &self,
         kind: CallKind,

@@ -1,3 +1,5 @@
+//! Scripts of requests to the test host, with their expected replies.
+
 use shardloom_protocol::digest::Digest;
 
 use super::*;

@@ -1,25 +1,15 @@
+//! Checks random calls on sockets with hooks against a model.
+
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use shardloom_protocol::live::{CloseFrame, FeedEvent};
-use shardloom_protocol::workload::StateScope;
-use shardloom_sharding::protocol::rules::AllRules;
-use shardloom_sharding::timers::RunOutcome;
+use shardloom_sharding::ids::NodeId;
 
 use super::*;
-use crate::limits::WriteLimits;
-use crate::memory::MemoryState;
-use crate::test_host::TestHost;
+use crate::sockets::{FrameFilter, NewSocket, SocketOutput};
 
 const KEY: &str = "b7";
-
-#[test]
-fn row_format_is_stable() {
-    let context = SocketContext { socket: SocketId(0x0102), node: NodeId(7), is_watched: false };
-    let row = watch(AllRules, &MemoryState::default(), KEY, context, "left", 0).unwrap().remove(0);
-    assert_eq!(row.key, [&b"\x0f\x09b7\0"[..], &[0; 14], &[1, 2]].concat());
-    assert_eq!(row.value.unwrap(), b"\x01\x07\x04left"[..]);
-}
 
 #[derive(Clone, Copy, Debug)]
 enum Action {
