@@ -66,6 +66,9 @@ pub(super) fn invalid_requests(client: &ClassClient<'_>) -> Result<()> {
     for (method, body) in requests.chain([("pair", r#"["a", [1, "2"]]"#), ("times", "")]) {
         client.expect_rejection("invalid", method, body, Rejection::Invalid, "")?;
     }
+    // This call writes nothing, so only the SDK can reject it.
+    let query = client.cluster.request(0, "GET", &client.path("invalid", "visit")).send()?;
+    ensure!(query.code() == "invalid", "a GET of a call returned {} {}", query.status, query.text());
     client.expect("invalid", "total", "", "0")
 }
 
