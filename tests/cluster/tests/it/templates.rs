@@ -108,7 +108,7 @@ fn check(cluster: &Cluster, language: &str, template: &str, new: &[&str]) -> Res
     let test_command = match (language, template) {
         ("ts", _) => Some("npm test && npm run types"),
         ("js", _) => Some("npm test"),
-        ("python", _) => Some("python3 -m unittest"),
+        ("python", _) => Some("python3 -m unittest test_handler"),
         ("go", _) => Some("go test ."),
         // These templates have no tests.
         ("rust", "http") | ("c", _) => None,
