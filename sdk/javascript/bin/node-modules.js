@@ -130,6 +130,10 @@ export function nodeModules() {
         return { path: `${FACADES}${encodeURIComponent(name)}.${kind === "require-call" ? "cjs" : "mjs"}`, sideEffects: false };
       });
       onResolve({ filter: /^\.\/facades\// }, ({ path, importer }) => (importer.startsWith(FACADES) ? { path: join(SOURCES, path) } : undefined));
+      onLoad({ filter: /[\\/]node_modules[\\/]node-fetch[\\/]src[\\/]index\.js$/ }, () => ({
+        contents: 'export * from "./node-fetch.js"; export { default } from "./node-fetch.js";',
+        resolveDir: SOURCES,
+      }));
       onLoad({ filter: /[\\/]facades[\\/][^\\/]+\.[cm]js$/ }, ({ path }) => {
         if (!path.startsWith(FACADES)) return undefined;
         const name = decodeURIComponent(path.slice(FACADES.length, -".mjs".length));

@@ -15,6 +15,9 @@ export const PROBE_NS = 1n;
 /** Microtasks to let pass before starting that wait. Most calls finish or start an operation sooner. */
 const SPIN_TICKS = 64;
 
+/** Microtasks without a change of context after which housekeeping has finished. The engine's own steps take at most 3. */
+const QUIET_TICKS = 8;
+
 const STALLED =
   "the call can never finish: it awaits a promise, but no timeout or request is pending that could settle it. " +
   "Look for an unhandled rejection above, or for a promise kept from an earlier call";
@@ -23,6 +26,31 @@ const enqueue = globalThis.queueMicrotask;
 
 /** @type {Call | undefined} */
 let latest;
+
+/** @type {Promise<void> | undefined} */
+let housekeeping;
+
+/**
+ * Runs the overdue housekeeping timeouts. If there were any, returns a promise that resolves after the microtasks that
+ * they started. A call must not run before then: the engine calls a thenable in whichever context is current.
+ */
+export function runHousekeeping() {
+  if (housekeeping !== undefined || !context.runOverdue?.()) return housekeeping;
+  context.isHousekeeping = true;
+  const idle = (context.current = {});
+  let ticks = 0;
+  return (housekeeping = new Promise((resolve) => {
+    const spin = () => {
+      ticks = context.current === idle ? ticks + 1 : 0;
+      context.current = idle;
+      if (ticks < QUIET_TICKS) return enqueue(spin);
+      context.isHousekeeping = false;
+      housekeeping = undefined;
+      resolve();
+    };
+    enqueue(spin);
+  }));
+}
 
 /** Starts a call, and makes it the context of the running code. */
 export function beginCall() {
@@ -52,6 +80,8 @@ export class Call {
   hasEnded = false;
   /** @type {(() => void) | undefined} Runs before each `fetch`, and throws to forbid it. */
   requestGuard;
+  /** @type {number | undefined} The delay of a timeout that was cancelled when the call ended, in milliseconds. */
+  cancelledTimeout;
   /** The number of host operations in flight. */
   #pending = 0;
   /** @type {Set<() => void>} */
@@ -88,10 +118,23 @@ export class Call {
     this.#pending++;
     return new Promise((resolve, reject) => {
       operation.then(
-        (value) => this.#complete() && resolve(value),
-        (error) => this.#complete() && reject(error),
+        (value) => this.#deliver(resolve, value),
+        (error) => this.#deliver(reject, error),
       );
     });
+  }
+
+  /**
+   * Time has passed during the operation, so housekeeping runs first.
+   *
+   * @template T
+   * @param {(outcome: T) => void} settle
+   * @param {T} outcome
+   */
+  #deliver(settle, outcome) {
+    const busy = this.hasEnded ? undefined : runHousekeeping();
+    if (busy !== undefined) busy.then(() => this.#complete() && settle(outcome));
+    else if (this.#complete()) settle(outcome);
   }
 
   /** Returns whether the operation's result should be delivered. */

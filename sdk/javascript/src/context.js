@@ -10,6 +10,9 @@
  * Code that resumes after `await` or `then` gets the frame that was current when it was suspended. `promises.js`
  * restores it in a component, and `testing/guest.js` in tests. Replace a frame instead of modifying it.
  *
- * @type {{ current: Frame }}
+ * `isHousekeeping` is true while timeouts that have outlived their call run. `housekeeping.js` sets `runOverdue`, so
+ * that it is bundled only with `setTimeout`.
+ *
+ * @type {{ current: Frame, isHousekeeping: boolean, runOverdue?: () => boolean }}
  */
-export const context = { current: {} };
+export const context = { current: {}, isHousekeeping: false };

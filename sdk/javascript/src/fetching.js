@@ -6,6 +6,7 @@ import { exchange } from "./exchange.js";
 import { FetchError } from "./fetch-error.js";
 import { HOP_BY_HOP } from "./header-pairs.js";
 import { withReadAhead } from "./read-ahead.js";
+import { inTurn } from "./request-queue.js";
 import { expectCall } from "./starting.js";
 import { Body } from "./web/body.js";
 import { decompressor } from "./web/compression.js";
@@ -52,7 +53,7 @@ async function fetched(call, input, init, stack) {
       headers.delete("content-length");
       if (content.length > 0 || ["POST", "PUT", "PATCH"].includes(method)) headers.set("content-length", content.length);
     }
-    const answer = await exchange(call, { method, url, headers: pairsOfHeaders(headers), content, signal }, errorOf);
+    const answer = await inTurn(call, signal, () => exchange(call, { method, url, headers: pairsOfHeaders(headers), content, signal }, errorOf));
     const location = answer.headers.find(([name]) => name === "location")?.[1];
     if (!REDIRECTS.includes(answer.status) || location === undefined || request.redirect === "manual") {
       return asFetched(responseOf(answer, method, signal, errorOf), url.href, redirects > 0);

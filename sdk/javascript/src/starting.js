@@ -36,6 +36,7 @@ export function isStarting() {
 export function expectCall(what) {
   if (starting !== undefined) throw new Error(`${what} only during a call: move this line into a handler function`);
   if (context.current.call?.hasEnded) throw new Error(`${what} only during a call, and the call that started this code has ended: await it before returning`);
+  if (context.isHousekeeping && context.current.call === undefined) throw new Error(`${what} only during a call, not in a timeout of top-level code: use a timer`);
 }
 
 /** Ends the first build, because top-level code needs a node. `action` says for what, as in "computes with crypto.subtle". */

@@ -2,7 +2,7 @@
 
 import * as http from "wasi:http/types@0.3.0";
 
-import { beginCall } from "./call.js";
+import { beginCall, runHousekeeping } from "./call.js";
 import { TAKE_CONTENT, sourceOf } from "./chunks.js";
 import { Failure } from "./failure.js";
 import { FetchError } from "./fetch-error.js";
@@ -21,6 +21,8 @@ export function handlerOf(answer) {
 }
 
 async function serveRequest(incoming, answer, respond) {
+  const busy = runHousekeeping();
+  if (busy !== undefined) await busy;
   const call = beginCall();
   try {
     const head = headOf(incoming);

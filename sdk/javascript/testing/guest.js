@@ -20,6 +20,10 @@ const PER_CALL = ["clearInterval", "clearTimeout", "fetch", "setInterval", "setT
 /** The number of calls that are running. A query runs within another call. */
 let running = 0;
 
+/** Milliseconds that `world.advance` and timeouts have skipped. The monotonic clock includes them. */
+let skipped = 0;
+let lastStart = Infinity;
+
 const perCall = (name) => (...values) => (running > 0 ? GUEST : globalThis)[name](...values);
 
 /** The globals that `as-built.js` binds the handler's modules to. Their top-level code runs outside of any call. */
@@ -81,7 +85,9 @@ function dateAt(now) {
 
 /** Installs the guest's globals, with clocks that start at `start` and follow `clock`. Returns a function that undoes it. */
 export function asGuest(start, clock) {
-  const monotonicStart = machinePerformance.now();
+  const isOutermost = running === 0;
+  if (isOutermost) [skipped, lastStart] = [skipped + Math.max(start - lastStart, 0), start];
+  const monotonicStart = machinePerformance.now() + (isOutermost ? skipped : 0);
   const shown = [
     ...Object.entries({ ...GUEST, queueMicrotask }).map(([name, value]) => [globalThis, name, whileInCall(name, value)]),
     [globalThis, "Date", { value: dateAt(() => start + Math.floor(clock.elapsed)), writable: true }],
@@ -95,6 +101,7 @@ export function asGuest(start, clock) {
   running++;
   return () => {
     running--;
+    if (isOutermost) skipped += clock.elapsed;
     uninstall();
     for (const [object, name, descriptor] of before) {
       if (descriptor) Object.defineProperty(object, name, descriptor);

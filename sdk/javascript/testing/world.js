@@ -320,6 +320,8 @@ class World {
     };
     const answer = (question) => this.answerInline(handler, question, underWay);
     const end = this.run(Object.assign(underWay, { key: request.key, fire, answer }));
+    // A synchronous call cannot wait for the callbacks' microtasks. Node.js keeps their context by itself.
+    context.runOverdue?.();
     const call = inContext(beginCall);
     let how = "raised";
     try {

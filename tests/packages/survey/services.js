@@ -48,6 +48,8 @@ export function startServices() {
         return flakyRequests++ % 2 === 0 ? sendJson(response, 503, {}) : sendJson(response, 200, { method, path, body });
       case "/rest/v1/users":
         return sendJson(response, 200, [{ filter: url.searchParams.get("name") }]);
+      case "/slack/chat.postMessage":
+        return sendJson(response, 200, { ok: true, channel: new URLSearchParams(body).get("channel") });
       case "/v1/messages":
         response.writeHead(200, { "content-type": "text/event-stream" });
         return response.end(ANTHROPIC_EVENTS.map((event) => `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`).join(""));

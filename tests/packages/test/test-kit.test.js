@@ -20,7 +20,14 @@ test("a handler gets the same builds of packages as on a node", () => {
 test("a package's requests reach the test's stubs", async () => {
   world.grants = ["http:127.0.0.1:9"];
   world.answers("http://127.0.0.1:9/prices", { json: { tea: 3 } });
-  assert.deepEqual(JSON.parse((await world.call(handler, "key", "prices")).text), { tea: 3 });
+  for (const method of ["prices", "nodeFetch"]) assert.deepEqual(JSON.parse((await world.call(handler, "key", method)).text), { tea: 3 });
+});
+
+test("top-level caches expire when the test advances the clock", async () => {
+  const caches = world.object((await import("../handlers/caches.ts")).default, "ada");
+  assert.deepEqual(await caches.fill("key"), [true, true]);
+  await world.advance(250);
+  assert.deepEqual(await caches.has("key"), [false, false]);
 });
 
 test("a test shares a package with the handler", async () => {

@@ -1,12 +1,26 @@
 // The export `async-handler`, for a shard handler that may await.
 
-import { beginCall } from "../call.js";
+import { beginCall, runHousekeeping } from "../call.js";
+import { log } from "../log.js";
+
+let hasWarned = false;
+
+/** @param {number} delay In milliseconds. */
+function warnOfCancelledTimeout(delay) {
+  hasWarned = true;
+  log.warn(
+    `a timeout or interval of ${delay} ms was cancelled because its call ended: await it, clear it, or use a timer for later work ` +
+      "(logged once per instance)",
+  );
+}
 
 /** @param {{ handle(request: unknown): unknown }} handler */
 export function asynchronous(handler) {
   return {
     /** @param {unknown} request */
     async handle(request) {
+      const busy = runHousekeeping();
+      if (busy !== undefined) await busy;
       const call = beginCall();
       try {
         const reply = handler.handle(request);
@@ -14,6 +28,7 @@ export function asynchronous(handler) {
       } finally {
         // The node drops an instance that returns with an operation in flight.
         const cancelled = call.end();
+        if (call.cancelledTimeout !== undefined && !hasWarned) warnOfCancelledTimeout(call.cancelledTimeout);
         if (cancelled !== undefined) await cancelled;
       }
     },

@@ -24,7 +24,8 @@ export function abortError(signal) {
  */
 export function unsupported(module, name) {
   return function () {
-    const message = `${name} from node:${module} is not supported in a Shardloom component`;
+    const advice = /^http[s2]?$/.test(module) && !/server/i.test(name) ? ": send requests with the global fetch" : "";
+    const message = `${name} from node:${module} is not supported in a Shardloom component${advice}`;
     throw withCode("ERR_METHOD_NOT_IMPLEMENTED", new Error(message));
   };
 }

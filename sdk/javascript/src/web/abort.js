@@ -62,7 +62,7 @@ export class AbortSignal extends EventTarget {
     const signal = new AbortSignal(INTERNAL);
     // Created here, so that its stack has the caller's line.
     const reason = new DOMException("The operation timed out", "TimeoutError");
-    setTimeout(() => abort(signal, reason), Math.min(delay, DELAY_MAX));
+    setTimeout(() => abort(signal, reason), Math.min(delay, DELAY_MAX)).isDeadline = true;
     return signal;
   }
 

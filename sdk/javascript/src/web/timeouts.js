@@ -1,24 +1,15 @@
-// `setTimeout` and `setInterval`. A timeout belongs to the call that set it, and is cancelled when that call ends.
+// `setTimeout` and `setInterval`. A timeout belongs to the call that set it, and is cancelled when that call ends. One that
+// is unreferenced, or that top-level code has set, continues as housekeeping instead.
 
 import { currentCall, startWait } from "../call.js";
 import { elapsed } from "../clock.js";
 import { context } from "../context.js";
+import { forget, keep } from "../housekeeping.js";
 import { isStarting, noteAtBuild } from "../starting.js";
 import { reportError } from "./report-error.js";
 
 /** @typedef {import("../call.js").Call} Call */
 /** @typedef {{ timeout: Timeout, cancel(): void }} Wait */
-
-/**
- * @typedef {object} Timeout
- * @property {number} id
- * @property {Call} call
- * @property {number} delay In milliseconds.
- * @property {boolean} repeats
- * @property {() => void} run
- * @property {number} due
- * @property {Wait} [wait] Undefined while the callback runs.
- */
 
 /** @type {Map<number, Timeout>} */
 const active = new Map();
@@ -32,6 +23,130 @@ const queues = new WeakMap();
 
 let lastId = 0;
 
+function ownerOfNewTimeout() {
+  // Housekeeping can resolve a promise that a running call awaits.
+  const isHousekeeping = context.isHousekeeping && (context.current.call?.hasEnded ?? true);
+  return isStarting() || isHousekeeping ? undefined : currentCall();
+}
+
+/** A timeout or interval, with the methods that it has in Node.js. It converts to its ID, as browsers return one. */
+class Timeout {
+  id = ++lastId;
+  /** @type {Call | undefined} Undefined in top-level code and in housekeeping. */
+  call = ownerOfNewTimeout();
+  /** @type {Wait | undefined} Undefined while the callback runs, and in housekeeping. */
+  wait;
+  due = 0;
+  /** Whether cancellation is the normal outcome, and needs no warning. */
+  isDeadline = false;
+  #frame = context.current;
+  #callback;
+  #values;
+  #repeats;
+  #hasRef = true;
+  #isClosed = false;
+  #isKept = false;
+
+  /**
+   * @param {unknown} callback
+   * @param {unknown} delay In milliseconds.
+   * @param {unknown[]} values
+   * @param {boolean} repeats
+   */
+  constructor(callback, delay, values, repeats) {
+    if (typeof callback !== "function") throw new TypeError("the callback of a timeout must be a function");
+    noteAtBuild("sets a timeout in top-level code: it fires only while a later call runs, and cannot use state or send requests");
+    this.#callback = callback;
+    this.#values = values;
+    this.#repeats = repeats;
+    this.delay = Math.max(Number(delay) | 0, 0);
+    // Top-level code that runs when an instance starts has the context of the first call.
+    if (isStarting()) this.#frame = { stores: this.#frame.stores };
+    this.#start();
+  }
+
+  #start() {
+    this.due = elapsed() + this.delay;
+    if (this.call === undefined || this.call.hasEnded) return this.outliveCall();
+    active.set(this.id, this);
+    schedule(this, this.call);
+  }
+
+  #stop() {
+    active.delete(this.id);
+    if (this.#isKept) forget(this);
+    this.#isKept = false;
+    const { wait, call } = this;
+    if (wait === undefined || call === undefined) return;
+    this.wait = undefined;
+    const queue = queueOf(call);
+    queue.splice(queue.indexOf(this), 1);
+    wait.cancel();
+  }
+
+  /** Stops waiting in the call. Continues as housekeeping if it qualifies. */
+  outliveCall() {
+    this.#stop();
+    if (this.call !== undefined && this.#hasRef) {
+      if (!this.isDeadline) this.call.cancelledTimeout ??= this.delay;
+      return;
+    }
+    active.set(this.id, this);
+    this.#isKept = true;
+    keep(this);
+  }
+
+  fire() {
+    if (!active.has(this.id)) return;
+    this.#isKept = false;
+    if (!this.#repeats) active.delete(this.id);
+    this.due = NaN;
+    context.current = this.#frame;
+    try {
+      this.#callback.apply(globalThis, this.#values);
+    } catch (error) {
+      reportError(error);
+    }
+    if (this.#repeats) this.refresh();
+  }
+
+  hasRef() {
+    return this.#hasRef;
+  }
+
+  ref() {
+    this.#hasRef = true;
+    return this;
+  }
+
+  unref() {
+    this.#hasRef = false;
+    // `due` is NaN once the timeout has fired.
+    if (this.call?.hasEnded && !this.#isClosed && !this.#isKept && !Number.isNaN(this.due)) this.outliveCall();
+    return this;
+  }
+
+  refresh() {
+    this.#stop();
+    if (!this.#isClosed) this.#start();
+    return this;
+  }
+
+  close() {
+    this.#isClosed = true;
+    this.#stop();
+    return this;
+  }
+
+  [Symbol.toPrimitive]() {
+    return this.id;
+  }
+
+  toJSON() {
+    return this.id;
+  }
+}
+
 /** @param {Call} call */
 function queueOf(call) {
   const existing = queues.get(call);
@@ -40,7 +155,7 @@ function queueOf(call) {
   const queue = [];
   queues.set(call, queue);
   call.defer(() => {
-    for (const timeout of active.values()) if (timeout.call === call) clearTimeout(timeout.id);
+    for (const timeout of [...queue]) timeout.outliveCall();
   });
   return queue;
 }
@@ -49,10 +164,10 @@ function queueOf(call) {
  * Each timeout has a wait of its own, so that the microtask queue is emptied between any two callbacks.
  *
  * @param {Timeout} timeout
+ * @param {Call} call
  */
-function schedule(timeout) {
-  const queue = queueOf(timeout.call);
-  timeout.due = elapsed() + timeout.delay;
+function schedule(timeout, call) {
+  const queue = queueOf(call);
   let index = queue.length;
   while ((queue[index - 1]?.due ?? -Infinity) > timeout.due) index--;
   queue.splice(index, 0, timeout);
@@ -63,7 +178,7 @@ function schedule(timeout) {
   timeout.wait = wait;
   // A cancelled wait rejects, unless it has just completed.
   const onDone = () => wait.timeout.wait === wait && fireEarliest(queue, wait);
-  timeout.call.wait(operation).then(onDone, onDone);
+  call.wait(operation).then(onDone, onDone);
 }
 
 /**
@@ -78,54 +193,19 @@ function fireEarliest(queue, completed) {
   if (earliest?.wait === undefined) return;
   earliest.wait.timeout = completed.timeout;
   completed.timeout.wait = earliest.wait;
-  delete earliest.wait;
-  if (!earliest.repeats) active.delete(earliest.id);
-  earliest.run();
-  if (active.has(earliest.id)) schedule(earliest);
+  earliest.wait = undefined;
+  earliest.fire();
 }
 
-/**
- * @param {unknown} callback
- * @param {unknown} delay
- * @param {unknown[]} values
- * @param {boolean} repeats
- */
-function start(callback, delay, values, repeats) {
-  if (typeof callback !== "function") throw new TypeError("the callback of a timeout must be a function");
-  const [id, call, frame] = [++lastId, currentCall(), context.current];
-  noteAtBuild("sets a timeout in top-level code: it will never fire");
-  if (call === undefined || call.hasEnded || isStarting()) return id;
-  const run = () => {
-    context.current = frame;
-    try {
-      callback.apply(globalThis, values);
-    } catch (error) {
-      reportError(error);
-    }
-  };
-  const timeout = { id, call, delay: Math.max(Number(delay) | 0, 0), repeats, run, due: 0 };
-  active.set(id, timeout);
-  schedule(timeout);
-  return id;
-}
-
-/** @type {(callback: Function, delay?: number, ...values: unknown[]) => number} */
-export const setTimeout = (callback, delay = 0, ...values) => start(callback, delay, values, false);
+/** @type {(callback: Function, delay?: number, ...values: unknown[]) => Timeout} */
+export const setTimeout = (callback, delay = 0, ...values) => new Timeout(callback, delay, values, false);
 
 /** @type {typeof setTimeout} */
-export const setInterval = (callback, delay = 0, ...values) => start(callback, delay, values, true);
+export const setInterval = (callback, delay = 0, ...values) => new Timeout(callback, delay, values, true);
 
-/** @param {unknown} [id] */
-export function clearTimeout(id = 0) {
-  const timeout = active.get(Number(id));
-  if (timeout === undefined) return;
-  active.delete(timeout.id);
-  const { wait } = timeout;
-  if (wait === undefined) return;
-  delete timeout.wait;
-  const queue = queueOf(timeout.call);
-  queue.splice(queue.indexOf(timeout), 1);
-  wait.cancel();
+/** @param {unknown} [timeout] A timeout or its ID. */
+export function clearTimeout(timeout = 0) {
+  (timeout instanceof Timeout ? timeout : active.get(Number(timeout)))?.close();
 }
 
 export const clearInterval = clearTimeout;

@@ -7,6 +7,7 @@ import nodeCrypto, { createHash, createHmac, createSecretKey, randomBytes, rando
 import { channel } from "node:diagnostics_channel";
 import EventEmitter, { on, once } from "events";
 import { STATUS_CODES } from "node:http";
+import os from "node:os";
 import path from "path";
 import querystring from "node:querystring";
 import { PassThrough, Readable, Transform, Writable } from "node:stream";
@@ -209,6 +210,29 @@ export const cases = {
 
   async timers() {
     return [await sleep(1, "value"), await failure(() => sleep(60_000, undefined, { signal: AbortSignal.timeout(1) }))];
+  },
+
+  async "timeout objects"() {
+    const fired = [];
+    const timeout = setTimeout(() => fired.push("refreshed"), 1);
+    clearTimeout(Number(setTimeout(() => fired.push("cleared"), 1)));
+    setTimeout(() => fired.push("closed"), 1).close().refresh();
+    const references = [timeout.hasRef(), timeout.unref().hasRef(), timeout.ref().hasRef()];
+    await sleep(5);
+    timeout.refresh();
+    await sleep(5);
+    return [references, fired];
+  },
+
+  "the types of system information"() {
+    const shape = (value) => (Array.isArray(value) ? "array" : typeof value === "object" ? Object.keys(value).sort() : typeof value);
+    const ofOs = "arch availableParallelism cpus endianness freemem getPriority homedir hostname loadavg machine platform release tmpdir totalmem type uptime version";
+    const ofProcess = "cpuUsage cwd getActiveResourcesInfo getegid geteuid getgid getgroups getuid memoryUsage resourceUsage umask uptime";
+    return [
+      ofOs.split(" ").map((name) => shape(os[name]())),
+      ofProcess.split(" ").map((name) => shape(process[name]())),
+      [typeof os.networkInterfaces(), typeof process.release.name, typeof process.execPath, typeof process.memoryUsage.rss()],
+    ];
   },
 
   diagnostics_channel() {

@@ -2,18 +2,19 @@
 
 import { abortError } from "../errors.js";
 
-/** @typedef {{ signal?: AbortSignal }} Options */
+/** @typedef {{ signal?: AbortSignal, ref?: boolean }} Options */
 
 /**
  * @param {number} [delay] in milliseconds
  * @param {unknown} [value]
  * @param {Options} [options]
  */
-function sleep(delay, value, { signal } = {}) {
+function sleep(delay, value, { signal, ref = true } = {}) {
   return new Promise((resolve, reject) => {
     if (signal?.aborted) throw abortError(signal);
     const abort = () => (clearTimeout(timeout), reject(signal && abortError(signal)));
     const timeout = setTimeout(() => (signal?.removeEventListener("abort", abort), resolve(value)), delay);
+    if (!ref) timeout.unref();
     signal?.addEventListener("abort", abort, { once: true });
   });
 }
