@@ -6,7 +6,7 @@ import { exchange } from "./exchange.js";
 import { FetchError } from "./fetch-error.js";
 import { HOP_BY_HOP } from "./header-pairs.js";
 import { withReadAhead } from "./read-ahead.js";
-import { inTurn } from "./request-queue.js";
+import { RequestQueue } from "./request-queue.js";
 import { expectCall } from "./starting.js";
 import { Body } from "./web/body.js";
 import { decompressor } from "./web/compression.js";
@@ -47,16 +47,17 @@ async function fetched(call, input, init, stack) {
     if (code.endsWith("timeout") && init?.signal) error.name = "TimeoutError";
     return Object.defineProperty(error, "stack", { value: stack.replace(/^Error\n/, `${error}\n`), configurable: true, writable: true });
   }
+  const queue = RequestQueue.of(call);
   for (let redirects = 0; ; redirects++) {
     signal.throwIfAborted();
     if (content instanceof Uint8Array) {
       headers.delete("content-length");
       if (content.length > 0 || ["POST", "PUT", "PATCH"].includes(method)) headers.set("content-length", content.length);
     }
-    const answer = await inTurn(call, signal, () => exchange(call, { method, url, headers: pairsOfHeaders(headers), content, signal }, errorOf));
+    const answer = await queue.request(signal, () => exchange(call, { method, url, headers: pairsOfHeaders(headers), content, signal }, errorOf));
     const location = answer.headers.find(([name]) => name === "location")?.[1];
     if (!REDIRECTS.includes(answer.status) || location === undefined || request.redirect === "manual") {
-      return asFetched(responseOf(answer, method, signal, errorOf), url.href, redirects > 0);
+      return asFetched(responseOf(answer, queue, method, signal, errorOf), url.href, redirects > 0);
     }
     answer.body.cancel();
     if (request.redirect === "error") throw errorOf("HTTP-protocol-error", 'received a redirect, but `redirect` is "error"');
@@ -80,7 +81,7 @@ function addressOf(...text) {
   return url;
 }
 
-function responseOf({ status, headers: pairs, body }, method, signal, errorOf) {
+function responseOf({ status, headers: pairs, body }, queue, method, signal, errorOf) {
   const isValid = status >= 200 && status <= 599;
   const hasBody = isValid && method !== "HEAD" && !BODILESS.includes(status);
   if (!hasBody) body.cancel();
@@ -90,7 +91,7 @@ function responseOf({ status, headers: pairs, body }, method, signal, errorOf) {
   const format = CONTENT_CODINGS.get(headers.get("content-encoding")?.toLowerCase());
   // They would be wrong in a response that the handler passes on.
   if (format) for (const name of ["content-encoding", "content-length"]) headers.delete(name);
-  const source = withReadAhead(body, signal);
+  const source = withReadAhead({ read: () => queue.count(() => body.read()), cancel: () => body.cancel() }, signal);
   return new Response(new Body(format ? decompressed(source, format, errorOf) : source), { status, headers });
 }
 

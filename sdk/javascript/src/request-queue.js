@@ -3,43 +3,66 @@
 /** @typedef {import("./call.js").Call} Call */
 
 /**
- * Maximum requests per call that the host has received and not yet answered. The host sends 64 at a time, and each one
- * that waits there occupies several entries of the instance's bounded resource table.
+ * Unanswered requests and pending reads of responses at which further requests wait. A request occupies entries of the
+ * instance's resource table, and a read a buffer of 64 KiB. The limit exceeds the host's 64 slots, to keep them busy.
  */
-const UNANSWERED_REQUESTS_MAX = 64;
+const OPERATIONS_MAX = 96;
 
-/** @type {WeakMap<Call, { running: number, waiting: Set<() => void> }>} */
+/** @type {WeakMap<Call, RequestQueue>} */
 const queues = new WeakMap();
 
-/**
- * Runs `send` as soon as the call has a free slot, in the order of arrival.
- *
- * @template T
- * @param {Call} call
- * @param {AbortSignal} signal
- * @param {() => Promise<T>} send
- */
-export async function inTurn(call, signal, send) {
-  const queue = queues.get(call) ?? { running: 0, waiting: new Set() };
-  queues.set(call, queue);
-  if (queue.running < UNANSWERED_REQUESTS_MAX) queue.running++;
-  else {
-    await new Promise((resolve, reject) => {
-      const start = () => resolve(undefined);
-      queue.waiting.add(start);
-      signal.addEventListener("abort", () => queue.waiting.delete(start) && reject(signal.reason), { once: true });
+export class RequestQueue {
+  #call;
+  #operations = 0;
+  /** @type {Set<() => void>} */
+  #waiting = new Set();
+
+  /** @param {Call} call */
+  constructor(call) {
+    this.#call = call;
+  }
+
+  /** @param {Call} call */
+  static of(call) {
+    const queue = queues.get(call) ?? new RequestQueue(call);
+    queues.set(call, queue);
+    return queue;
+  }
+
+  /**
+   * Starts a request when there is capacity, in the order of arrival.
+   *
+   * @template T
+   * @param {AbortSignal} signal
+   * @param {() => Promise<T>} send
+   * @returns {Promise<T>}
+   */
+  request(signal, send) {
+    if (this.#operations < OPERATIONS_MAX) return this.count(send);
+    return new Promise((resolve, reject) => {
+      const start = () => void this.count(send).then(resolve, reject);
+      this.#waiting.add(start);
+      signal.addEventListener("abort", () => this.#waiting.delete(start) && reject(signal.reason), { once: true });
     });
   }
-  try {
-    signal.throwIfAborted();
-    // Like all of a call's requests, this one never settles once the call has ended.
-    return await (call.hasEnded ? /** @type {Promise<never>} */ (new Promise(() => {})) : send());
-  } finally {
-    const [next] = queue.waiting;
-    if (next === undefined) queue.running--;
-    else {
-      queue.waiting.delete(next);
-      next();
+
+  /**
+   * Starts an operation immediately, and counts it until it settles.
+   *
+   * @template T
+   * @param {() => Promise<T>} operation
+   */
+  async count(operation) {
+    this.#operations++;
+    try {
+      return await operation();
+    } finally {
+      this.#operations--;
+      const [next] = this.#waiting;
+      if (next !== undefined && this.#operations < OPERATIONS_MAX && !this.#call.hasEnded) {
+        this.#waiting.delete(next);
+        next();
+      }
     }
   }
 }

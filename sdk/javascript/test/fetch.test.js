@@ -21,6 +21,18 @@ async function sent(url, more = {}) {
   return status === 200 ? JSON.parse(text)[0] : `${status} ${text}`;
 }
 
+test("queued requests are sent in order, unless they are aborted", async () => {
+  const urls = Array.from({ length: 300 }, (_, index) => `${API}?${index}`);
+  for (const url of urls) world.answers(url, { body: "ok", delay: 1000 });
+  const handler = serve(async () => {
+    const texts = urls.map(async (url) => (await fetch(url)).text());
+    const aborted = await fetch(API, { signal: AbortSignal.timeout(1) }).catch((error) => error.name);
+    return `${aborted} ${(await Promise.all(texts)).join("").length}`;
+  });
+  assert.equal((await world.call(handler, "key")).text, "TimeoutError 600");
+  assert.deepEqual(world.fetched().map(({ url }) => url), urls);
+});
+
 test("a host answers what the test says, and the test sees what was sent", async () => {
   world.answers(API, { status: 404, json: { sold: false } });
   assert.deepEqual(await sent(API, { init: { method: "POST", body: "tea" } }), { status: 404, url: API, redirected: false, text: '{"sold":false}' });
