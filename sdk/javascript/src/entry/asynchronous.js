@@ -1,17 +1,14 @@
 // The export `async-handler`, for a shard handler that may await.
 
-import { log } from "wasi:logging/logging@0.1.0-draft";
-
 import { beginCall, runHousekeeping } from "../call.js";
+import { log } from "../log.js";
 
 let hasWarned = false;
 
 /** @param {number} delay In milliseconds. */
 function warnOfCancelledTimeout(delay) {
   hasWarned = true;
-  log(
-    "warn",
-    "handler",
+  log.warn?.(
     `a timeout or interval of ${delay} ms was cancelled because its call ended: await it, clear it, or use a timer for later work ` +
       "(logged once per instance)",
   );
