@@ -6,11 +6,9 @@ use std::process::Command;
 
 use anyhow::Result;
 
+use crate::python_guest::WEBSOCKETS;
 use crate::wasm_target::{repository, succeeds, tools};
 use crate::{javascript_guest, python_guest};
-
-/// The Python client's optional dependency, as in its `pyproject.toml`.
-pub(crate) const WEBSOCKETS: &str = "websockets==16.1.1";
 
 /// Installs the packages for each language that is installed.
 pub(crate) fn install() -> Result<()> {

@@ -6,9 +6,11 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 
-use crate::client_packages::WEBSOCKETS;
 use crate::guest_build::{self, BuildStatus};
 use crate::wasm_target::{repository, run, succeeds, tools};
+
+/// The Python client's optional dependency, as in its `pyproject.toml`.
+pub(crate) const WEBSOCKETS: &str = "websockets==16.1.1";
 
 /// The PyPI package of the Python component compiler.
 const COMPONENTIZE_PY: &str = "componentize-py==0.25.1";

@@ -8,10 +8,10 @@ use anyhow::Result;
 
 use super::{config, diagnostics, is_test};
 use crate::wasm_target::{repository, tools};
-use crate::{client_packages, python_guest};
+use crate::python_guest;
 
 /// The tools, and the packages whose types mypy needs.
-const PACKAGES: [&str; 3] = ["ruff==0.17.8", python_guest::MYPY, client_packages::WEBSOCKETS];
+const PACKAGES: [&str; 3] = ["ruff==0.17.8", python_guest::MYPY, python_guest::WEBSOCKETS];
 
 pub(super) fn check(root: &Path, files: &[&str]) -> Result<Vec<String>> {
     let install_directory = tools()?.join(PACKAGES.join("+"));
