@@ -31,7 +31,7 @@ class AsyncClient:
         method: str,
         url: str,
         *,
-        body: str | bytes | Chunks = b"",
+        body: str | bytes | Chunks | None = None,
         json: Any = None,
         headers: Mapping[str, str] | Iterable[tuple[str, str]] = (),
         timeout: float | timedelta | None = None,
@@ -46,6 +46,8 @@ class AsyncClient:
         if json is not None:
             body = json_text(json).encode()
             set_default_header(pairs, "content-type", "application/json")
+        elif body is None:
+            body = b""
         elif isinstance(body, str) and body:
             set_default_header(pairs, "content-type", "text/plain; charset=utf-8")
         # Some servers reject requests without it.
@@ -82,7 +84,7 @@ class Client:
         method: str,
         url: str,
         *,
-        body: str | bytes | Iterator[str | bytes] = b"",
+        body: str | bytes | Iterator[str | bytes] | None = None,
         json: Any = None,
         headers: Mapping[str, str] | Iterable[tuple[str, str]] = (),
         timeout: float | timedelta | None = None,

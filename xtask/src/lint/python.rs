@@ -7,8 +7,8 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::{config, diagnostics, is_test};
-use crate::wasm_target::{repository, tools};
 use crate::python_guest;
+use crate::wasm_target::{repository, tools};
 
 /// The tools, and the packages whose types mypy needs.
 const PACKAGES: [&str; 3] = ["ruff==0.17.8", python_guest::MYPY, python_guest::WEBSOCKETS];
