@@ -94,10 +94,14 @@ pub struct WorkflowDetails {
     pub run: WorkflowRun,
     /// The steps, in the order in which they were first reached.
     pub steps: Vec<WorkflowStep>,
-    /// The signals that no step has taken yet, ordered by name and arrival.
+    /// The first 100 signals that no step has taken yet, ordered by name and arrival.
     pub signals: Vec<WorkflowSignal>,
+    /// The number of pending signals that `signals` omits.
+    pub more_signals: usize,
     /// The timer of an unfinished run's next turn. If it has no due time, the turn is a dead letter.
     pub timer: Option<Timer>,
+    /// Whether the run needs its timer, but that was deleted. A repeated `start` or a `signal` sets it again.
+    pub is_timer_missing: bool,
     /// Whether the run is unfinished and the workload's timers are paused.
     pub is_paused: bool,
     /// The arguments of `start`. Null unless `values` is set.

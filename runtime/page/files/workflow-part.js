@@ -105,7 +105,8 @@ export function workflowPart(name, key, signal) {
     steps.element.hidden = details.steps.length === 0;
     list(steps.body, [...details.steps.entries()], ([index]) => String(index), stepRow);
     const pending = details.signals.map((pendingSignal) => pendingSignal.name).join(", ");
-    say(signals, pending && `Pending signals: ${pending}`);
+    const more = details.more_signals > 0 ? `, and ${details.more_signals} more` : "";
+    say(signals, pending && `Pending signals: ${pending}${more}`);
   }
 
   /** @param {WorkflowDetails} details */
@@ -146,8 +147,12 @@ export function workflowPart(name, key, signal) {
  *
  * @param {WorkflowDetails} details
  */
-function describeProblem({ timer, is_paused: isPaused }) {
+function describeProblem({ timer, is_paused: isPaused, is_timer_missing: isTimerMissing }) {
   const paused = isPaused ? "The workload's timers are paused. " : "";
+  if (isTimerMissing) {
+    const remedy = "To resume it, repeat start with the same input, or send a signal.";
+    return `${paused}The run is stalled, because its timer was deleted. ${remedy}`;
+  }
   const error = timer?.trouble ?? "no error was recorded";
   if (timer && !timer.due_unix_ms) return `${paused}The turn was dead-lettered: ${error}`;
   if (timer && timer.tries > 0) return `${paused}The turn failed ${count(timer.tries, "time")}: ${error}`;

@@ -28,8 +28,36 @@ class Order extends Workflow<{ packed: { boxes: number } }> {
 }
 
 class Untyped extends Workflow {
+  relay() {
+    this.send("other").start();
+    this.send("other").signal("anything", 1);
+  }
+
   run(step: Step) {
     return step.waitFor("anything");
+  }
+}
+
+export class Tree extends Workflow {
+  async run(step: Step<{ sum: number; go: boolean }>, depth: number, parent?: string) {
+    await step.do("spawn", () => void this.send(`${this.key}/0`).start(depth - 1, this.key));
+    const sum = await step.waitFor("sum");
+    return { sum, isSent: await step.do("report", () => parent !== undefined && this.send(parent).signal("sum", sum)) };
+  }
+
+  ownMethods(): number | undefined {
+    this.start(1);
+    this.signal("go");
+    this.timer("nudge", "1h").signal("sum", 0);
+    // @ts-expect-error The input has another type.
+    this.send("child").start("deep");
+    // @ts-expect-error The input is missing.
+    this.send("child").start();
+    // @ts-expect-error There is no such signal.
+    this.send("parent").signal("total", 1);
+    // @ts-expect-error The value has another type.
+    this.signal("sum", "1");
+    return this.query("child").status()?.result?.sum;
   }
 }
 

@@ -48,6 +48,7 @@ describe("a run", () => {
       "$workflow/step/0001": { name: "pause", count: 0, kind: "sleep", status: "completed", attempts: 0, startedAt: start, finishedAt: later },
       "$workflow/step/0002": { name: "go", count: 0, kind: "wait", status: "waiting", attempts: 0, startedAt: later, wakeAt: later + 3_600_000 },
       "$workflow/signal/other/000000": { a: 1 },
+      "$workflow/signals": { received: 1, taken: 0 },
     });
 
     await run.signal("go");
@@ -291,7 +292,8 @@ describe("a failed attempt", () => {
       assert.equal((await run.status()).deadLetter, undefined);
       trap();
     }
-    assert.equal((await run.status()).deadLetter, true);
+    const { deadLetter, stalled } = await run.status();
+    assert.deepEqual([deadLetter, stalled], [true, true]);
     assert.equal(await run.cancel(), true);
     assert.deepEqual(world.timers("k"), []);
   });
@@ -348,7 +350,13 @@ describe("misuse", () => {
     [(step) => step.do(() => 1), /first argument must be the step's name/],
     [(step) => step.do("a", Promise.resolve()), /must be a function/],
     [(step) => step.do("a", { retry: 1 }, () => 1), /no option "retry"/],
-    [(step) => step.do("a", { retries: { limit: 1 } }, () => 1), /retries .* must be a whole number/],
+    [(step) => step.do("a", { retries: { limit: 1 } }, () => 1), /retries .* must be a whole number, not an object: write \{ retries: 3/],
+    [(step) => step.do("a", { retries: 1.5 }, () => 1), /must be a whole number or Infinity, got 1.5/],
+    [(step) => step.sleep("a", "1M"), /"M" can mean minutes or months/],
+    [(step) => step.sleep("a", { minutes: 1 }), /got an object/],
+    [(step) => step.sleep("a", new Date("garbage")), /is an invalid Date/],
+    [(step) => Promise.race([step.waitFor("a"), sleep(2000)]), /a setTimeout in run cannot fire during step.waitFor\("a"\)/],
+    [async (step) => (await step.do("a", () => 1), Promise.race([sleep(2000), step.sleep("b", "1h")])), /cannot fire during step.sleep\("b"\)/],
     [(step) => step.do("a", { timeout: "1h" }, () => 1), /between 1 ms and 14 minutes/],
     [(step) => step.sleep("5m"), /second argument of step.sleep\("5m"\) must be/],
     [(step) => step.waitFor("a", "5m"), /must be an object, such as \{ timeout/],
@@ -357,6 +365,22 @@ describe("misuse", () => {
   ]) {
     it(`is explained: ${pattern.source}`, async () => assertFailed(await started(use), pattern));
   }
+
+  it("does not include a timeout that a body leaves behind, or that has fired", async () => {
+    const run = await started(async (step) => {
+      await step.do("leaky", () => void sleep(60_000));
+      await sleep(1);
+      await step.waitFor("go");
+    });
+    assert.equal((await run.status()).status, "waiting");
+  });
+
+  it("of a schema whose output is not JSON is explained", async () => {
+    const date = { "~standard": { version: 1, validate: (value) => ({ value: new Date(value) }) } };
+    const run = world.object(workflowOf(() => {}, { input: [date], signals: { when: date } }), "k");
+    await assert.rejects(run.start("2020-01-01"), /start, as its schemas return them, must be JSON/);
+    await assert.rejects(run.signal("when", "2020-01-01"), /"when", as its schema returns it, must be JSON/);
+  });
 
   it("of the class fails the build", () => {
     assert.throws(() => define(class Empty extends Workflow {}), /Empty extends Workflow, but has no method run/);
@@ -410,11 +434,41 @@ describe("signals", () => {
     await assert.rejects(run.cancel(), NotFound);
     await run.start();
     for (const signal of [[], [""], ["x".repeat(129)], ["a", "x".repeat(65_535)]]) await assert.rejects(run.signal(...signal), Invalid);
-    for (let sent = 0; sent < 100; sent++) await run.signal("a");
-    await assert.rejects(run.signal("a"), Conflict);
+    await run.signal("a");
     await run.cancel();
     assert.equal(await run.signal("a"), false);
     assert.deepEqual(Object.keys(run.$state()), ["$workflow/input", "$workflow/run"]);
+  });
+
+  it("from many messages are kept while the run is busy, and taken over several transactions", async () => {
+    async function fanIn(step) {
+      await step.do("send", () => {
+        for (let index = 0; index < 150; index++) this.send(this.key).signal("part", index);
+      });
+      await step.sleep("busy", "1s");
+      for (let index = 0; index < 150; index++) assert.equal(await step.waitFor("part"), index);
+    }
+    const run = world.object(workflowOf(fanIn, { settings: { limits: { changes: 400 } } }), "k");
+    await run.start();
+    await world.advance(0);
+    await world.deliver();
+    await world.advance("1s");
+    assert.equal((await run.status()).status, "completed");
+  });
+
+  it("are limited to 1,000, which the last turn can delete even if its step changes as many rows as a call can", async () => {
+    const run = await started(async function (step) {
+      await step.sleep("busy", "1s");
+      await step.do("write", () => {
+        for (let row = 0; row < 1000; row++) this.state.set(`row ${row}`, row);
+      });
+      await step.waitFor("a");
+    });
+    for (let sent = 0; sent < 1000; sent++) await run.signal("a");
+    await assert.rejects(run.signal("a"), Conflict);
+    await world.advance("1s");
+    assert.equal((await run.status()).status, "completed");
+    assert.deepEqual(Object.keys(run.$state()).filter((key) => key.includes("signal")), []);
   });
 
   it("and input are validated, and callers are authorized", async () => {
@@ -440,6 +494,53 @@ describe("signals", () => {
   });
 });
 
+describe("a deleted timer", () => {
+  function dropTimer() {
+    ask("begin", "k", "");
+    ask("cancel-timer", "$workflow");
+    ask("end", "done");
+  }
+
+  const WAITS = {
+    "a sleep": (step) => step.sleep("pause", "1m"),
+    "a wait with a timeout": (step) => step.waitFor("go", { timeout: "1m" }),
+    "a retry": (step) => step.do("flaky", { backoff: "1m" }, () => step.attempt > 1 || fail("down")),
+  };
+  for (const [name, script] of Object.entries(WAITS)) {
+    for (const resume of [["start"], ["signal", "other"]]) {
+      it(`stalls ${name} until ${resume[0]} is called`, async () => {
+        const run = await started(script);
+        assert.equal((await run.status()).stalled, undefined);
+        dropTimer();
+        assert.equal((await run.status()).stalled, true);
+        await run[resume[0]](...resume.slice(1));
+        await world.advance("59s");
+        const { stalled, step } = await run.status();
+        assert.deepEqual([stalled, step.finishedAt], [undefined, undefined]);
+        await world.advance("1s");
+        const end = await run.status();
+        assert.deepEqual([end.status, end.stalled], ["completed", undefined]);
+      });
+    }
+  }
+
+  it("stalls a wait without a timeout only if its signal has arrived", async () => {
+    const run = await started(async function (step) {
+      await step.waitFor("go");
+      return step.do("look", () => this.status().stalled ?? "not stalled");
+    });
+    await run.signal("go/on");
+    dropTimer();
+    assert.equal((await run.status()).stalled, undefined);
+    await run.signal("go");
+    dropTimer();
+    assert.equal((await run.status()).stalled, true);
+    assert.equal((await run.start()).stalled, undefined);
+    await world.advance(0);
+    assert.equal((await run.status()).result, "not stalled");
+  });
+});
+
 describe("cancel", () => {
   it("ends the run without resuming it", async () => {
     let hasResumed = false;
@@ -457,7 +558,7 @@ describe("cancel", () => {
       host_only: ["$turn"],
       interrupting: ["cancel"],
       timeout_ms: 900_000,
-      limits: { deadline_ms: 5, changes: 2000 },
+      limits: { deadline_ms: 5, changes: 3000 },
     });
   });
 });

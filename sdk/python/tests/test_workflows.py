@@ -6,11 +6,12 @@ import json
 import unittest
 import weakref
 from dataclasses import dataclass
+from itertools import product
 
 # isort: off
 from shardloom_testing import Refused, world
 
-from shardloom_guest import Event, Invalid, call, fetch, query, state
+from shardloom_guest import Event, Invalid, call, fetch, query, state, timers
 from shardloom_guest.workflow import Step, StepError, Workflow
 # isort: on
 
@@ -32,6 +33,10 @@ def workflow(script, **settings):
         @call
         def forget(self) -> None:
             self.erase()
+
+        @call
+        def drop_timer(self) -> None:
+            timers.cancel("$workflow")
 
         @query
         def rows(self) -> dict:
@@ -207,10 +212,90 @@ class Methods(Base):
         for name, value in [("", 1), ("x" * 129, 1), ("big", "x" * (64 << 10))]:
             with self.assertRaisesRegex(Refused, "^invalid"):
                 run.signal(name, value)
-        for _ in range(100):
-            run.signal("other")
+
+    def test_many_signals_are_taken_over_several_transactions(self):
+        async def script(self, step):
+            await step.sleep("busy", 1)
+            return [await step.wait_for("part") for _ in range(150)]
+
+        run = started(script, limits={"changes": 400})
+        for index in range(150):
+            run.signal("part", index)
+        self.assertEqual(json.loads(world.rows[b"$workflow/signals"]), {"received": 150, "taken": 0})
+        world.advance(1)
+        self.assertEqual(outcome(run), ("completed", list(range(150))))
+
+    def test_last_turn_has_room_for_a_full_step_and_all_signals(self):
+        async def script(self, step):
+            await step.sleep("busy", 1)
+            await step.do("write", lambda: [self.state.set(f"row {row}", row) for row in range(1000)])
+            await step.wait_for("a")
+
+        run = started(script)
+        for _ in range(1000):
+            run.signal("a")
         with self.assertRaisesRegex(Refused, "^conflict"):
-            run.signal("other")
+            run.signal("a")
+        world.advance(1)
+        self.assertEqual(outcome(run), ("completed", None))
+        self.assertFalse([key for key in world.rows if b"signal" in key])
+
+    def test_declared_signals_reject_the_sender(self):
+        async def script(self, step):
+            return (await step.wait_for("paid")).cents
+
+        run = started(script, signals={"paid": Receipt, "go": bool})
+        with self.assertRaisesRegex(Refused, '^invalid: the signal "paid": the field cents is missing'):
+            run.signal("paid", {"id": 1})
+        with self.assertRaisesRegex(Refused, '^invalid: there is no signal "payed". .*: paid, go'):
+            run.signal("payed", {"cents": 1})
+        run.signal("paid", Receipt(5))
+        world.advance(0)
+        self.assertEqual(outcome(run), ("completed", 5))
+
+    def test_wrong_declarations_fail_the_build(self):
+        for signals, message in [(["go"], "must map names to types"), ({"go": bytes}, "'go': bytes has no")]:
+            with self.assertRaisesRegex(TypeError, message):
+                workflow(Methods.script, signals=signals)
+        for name, value in [("signals", {"go": bool}), ("retention", "1d")]:
+            with self.assertRaisesRegex(TypeError, f"`{name}` is a class keyword"):
+                type("Order", (Workflow,), {"run": Methods.script, name: value})
+
+    def test_deleted_timer_stalls_until_start_or_signal(self):
+        async def script(self, step, kind: str):
+            if kind == "sleep":
+                await step.sleep("pause", "1m")
+            elif kind == "wait":
+                await step.wait_for("go", timeout="1m")
+            else:
+                await step.do("flaky", lambda: 1 / (step.attempt - 1), backoff="1m")
+
+        for kind, resume in product(["sleep", "wait", "retry"], ["start", "signal"]):
+            with self.subTest(kind=kind, resume=resume):
+                world.reset()
+                run = started(script, kind)
+                self.assertNotIn("stalled", run.status())
+                run.drop_timer()
+                self.assertIs(run.status()["stalled"], True)
+                getattr(run, resume)(kind)
+                world.advance(59)
+                self.assertEqual(run.status().keys() & {"step", "stalled"}, {"step"})
+                world.advance(1)
+                self.assertEqual((outcome(run)[0], "stalled" in run.status()), ("completed", False))
+
+    def test_wait_without_timeout_stalls_only_if_its_signal_has_arrived(self):
+        async def script(self, step):
+            await step.wait_for("go")
+            return await step.do("look", lambda: "stalled" in self.status())
+
+        run = started(script)
+        for name, is_stalled in [("go/on", False), ("go", True)]:
+            run.signal(name)
+            run.drop_timer()
+            self.assertEqual("stalled" in run.status(), is_stalled)
+        self.assertNotIn("stalled", run.start())
+        world.advance(0)
+        self.assertEqual(outcome(run), ("completed", False))
 
     def test_erased_run_gets_new_step_keys(self):
         run = started(Methods.script)
@@ -260,6 +345,28 @@ class Determinism(Base):
                 world.reset()
                 self.assert_fails(script, 'the step "b" started before "a" finished')
 
+    def test_asyncio_timeout_around_a_wait(self):
+        async def wrapped(self, step):
+            await asyncio.wait_for(step.wait_for("go"), 2)
+
+        async def raced(self, step):
+            await step.do("a", lambda: None)
+            tasks = map(asyncio.ensure_future, [step.sleep("go", "1h"), asyncio.sleep(2)])
+            await asyncio.wait(list(tasks), return_when=asyncio.FIRST_COMPLETED)
+
+        for script in [wrapped, raced]:
+            with self.subTest(script.__name__):
+                world.reset()
+                self.assert_fails(script, 'cannot fire during the step "go"')
+
+    def test_timeout_that_a_body_leaves_or_that_has_fired_is_allowed(self):
+        async def script(self, step):
+            await step.do("leaky", lambda: bool(asyncio.get_running_loop().call_later(60, print)))
+            await asyncio.sleep(0.001)
+            await step.wait_for("go")
+
+        self.assertEqual(outcome(started(script)), ("waiting", None))
+
     def test_step_without_await(self):
         async def script(self, step):
             step.do("a", lambda: None)
@@ -297,6 +404,7 @@ class Determinism(Base):
         run = workflow(old)
         self.assertIn('the step "changed" is a do in this version', world.advance(60)[-1].text)
         self.assertEqual((run.status()["deadLetter"], run.rows()), (True, {"old": True}))
+        self.assertIs(run.status()["stalled"], True)
 
     def test_old_code_ignores_unknown_steps(self):
         async def new(self, step):

@@ -310,6 +310,7 @@ describe("the page", { skip, timeout: 300_000 }, () => {
     const cells = (/** @type {string} */ column) => card.locator(`td[data-head=${column}]`).allTextContents();
     await card.getByText("Status: running.").waitFor();
     await card.getByText("Pending signals: a/b").waitFor();
+    await card.getByText("The run is stalled, because its timer was deleted.").waitFor();
     const shown = await Promise.all(["Step", "Status", "Attempts", "Error"].map(cells));
     assert.deepEqual(shown, [[MARKUP], ["retrying"], ["2"], [MARKUP]]);
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));

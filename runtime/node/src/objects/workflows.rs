@@ -23,11 +23,14 @@ const INPUT_ROW: &str = "$workflow/input";
 const RESULT_ROW: &str = "$workflow/result";
 const STEP_PREFIX: &str = "$workflow/step/";
 const SIGNAL_PREFIX: &str = "$workflow/signal/";
+const SIGNAL_COUNTS_ROW: &str = "$workflow/signals";
+const SIGNAL_DIGITS: usize = 6;
 const TIMER: &str = "$workflow";
 
 /// Maximum number of steps that are read, which is the SDKs' limit per run.
 const STEPS_MAX: usize = 1_000;
-/// Maximum number of pending signals that are read, which is the SDKs' limit per run.
+/// Maximum number of pending signals that are read. A run can have 1,000, whose values would make a response
+/// of 64 MiB.
 const SIGNALS_MAX: usize = 100;
 /// Maximum number of bytes shown of an invalid row. The SDKs cut errors to a similar length.
 const INVALID_ROW_BYTES_MAX: usize = 2_000;
@@ -50,7 +53,15 @@ struct JournalRow {
     finished_at: Option<f64>,
     wake_at: Option<f64>,
     timed_out: bool,
+    step_index: Option<usize>,
     error: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SignalCounts {
+    received: usize,
+    taken: usize,
 }
 
 /// Reads the rows of one object.
@@ -103,36 +114,55 @@ pub async fn show(
     let not_found = || {
         Problem::new(Code::NotFound, format!("{workload} has no workflow run with the key {:?}", query.key))
     };
-    let mut details =
-        WorkflowDetails { run: reader.run().await?.ok_or_else(not_found)?, ..Default::default() };
+    let run_row = reader.get(RUN_ROW).await?.ok_or_else(not_found)?;
+    let mut details = WorkflowDetails { run: to_run(&query.key, &run_row), ..Default::default() };
     details.steps = reader.scan(STEP_PREFIX, STEPS_MAX).await?.iter().map(|(_, row)| to_step(row)).collect();
     for (suffix, value) in reader.scan(SIGNAL_PREFIX, SIGNALS_MAX).await? {
         let name = suffix.rsplit_once('/').map_or(suffix.as_str(), |(name, _number)| name).to_owned();
         details.signals.push(WorkflowSignal { name, value: query.values.then(|| to_value(&value)) });
+    }
+    if details.signals.len() == SIGNALS_MAX {
+        let row = reader.get(SIGNAL_COUNTS_ROW).await?.unwrap_or_default();
+        let counts: SignalCounts = serde_json::from_slice(&row).unwrap_or_default();
+        details.more_signals = counts.received.saturating_sub(counts.taken).saturating_sub(SIGNALS_MAX);
     }
     if query.values {
         details.input = reader.get(INPUT_ROW).await?.as_deref().map(to_value);
         details.result = reader.get(RESULT_ROW).await?.as_deref().map(to_value);
     }
     if !details.run.status.is_finished() {
+        let needs_timer = reader.needs_timer(&JournalRow::decode(&run_row), &details.steps).await?;
         let timers = TimerListQuery { key: Some(query.key.clone()), ..Default::default() };
         let page = timers::listing::list(server, workload, timers).await?;
         details.is_paused = page.is_paused;
+        let is_conclusive = page.unknown_shards == 0
+            && (!page.more || page.timers.last().is_some_and(|timer| timer.name.as_str() > TIMER));
         details.timer = page.timers.into_iter().find(|timer| timer.name == TIMER);
+        if needs_timer && is_conclusive && details.timer.is_none() {
+            // A turn may have cancelled the timer after the first read. Every turn changes the run's row.
+            details.is_timer_missing = reader.get(RUN_ROW).await? == Some(run_row);
+        }
     }
     Ok(details)
 }
 
 impl RunReader<'_> {
     async fn run(self) -> Result<Option<WorkflowRun>, Problem> {
-        Ok(self.get(RUN_ROW).await?.as_deref().map(JournalRow::decode).map(|row| WorkflowRun {
-            key: self.key.to_owned(),
-            id: row.id,
-            status: row.status,
-            started_unix_ms: to_unix_ms(row.started_at),
-            updated_unix_ms: to_unix_ms(row.updated_at),
-            error: row.error,
-        }))
+        Ok(self.get(RUN_ROW).await?.map(|row| to_run(self.key, &row)))
+    }
+
+    /// Returns whether only its timer can continue an unfinished run.
+    async fn needs_timer(self, run: &JournalRow, steps: &[WorkflowStep]) -> Result<bool, Problem> {
+        if run.status != WorkflowStatus::Waiting {
+            return Ok(matches!(run.status, WorkflowStatus::Running | WorkflowStatus::Sleeping));
+        }
+        let Some(step) = run.step_index.and_then(|index| steps.get(index)) else { return Ok(false) };
+        if step.wake_unix_ms.is_some() {
+            return Ok(true);
+        }
+        let signals = self.scan(&format!("{SIGNAL_PREFIX}{}/", step.name), SIGNALS_MAX).await?;
+        // The prefix also matches longer names, such as `order/paid` for `order`.
+        Ok(signals.iter().any(|(suffix, _)| suffix.len() == SIGNAL_DIGITS))
     }
 
     async fn get(self, row: &str) -> Result<Option<Bytes>, Problem> {
@@ -178,6 +208,18 @@ impl JournalRow {
             let text = String::from_utf8_lossy(&row[..row.len().min(INVALID_ROW_BYTES_MAX)]);
             JournalRow { error: Some(format!("invalid row ({error}): {text}")), ..JournalRow::default() }
         })
+    }
+}
+
+fn to_run(key: &str, row: &[u8]) -> WorkflowRun {
+    let row = JournalRow::decode(row);
+    WorkflowRun {
+        key: key.to_owned(),
+        id: row.id,
+        status: row.status,
+        started_unix_ms: to_unix_ms(row.started_at),
+        updated_unix_ms: to_unix_ms(row.updated_at),
+        error: row.error,
     }
 }
 

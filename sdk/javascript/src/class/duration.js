@@ -27,8 +27,11 @@ function parse(text) {
  * @param {string} subject Names the value in an error.
  */
 export function millisecondsOf(duration, subject) {
+  if (typeof duration === "string" && /\d\s*M(?![A-Za-z])/.test(duration)) {
+    throw new RangeError(`${subject} is ambiguous, because "M" can mean minutes or months: write "m" for minutes, or use days, got "${duration}"`);
+  }
   const time = typeof duration === "string" ? parse(duration) : duration;
   if (typeof time === "number" && time >= 0 && time <= Number.MAX_SAFE_INTEGER) return Math.round(time);
-  const given = typeof duration === "string" ? `"${duration}"` : String(duration);
+  const given = typeof duration === "string" ? `"${duration}"` : typeof duration === "object" && duration !== null ? "an object" : String(duration);
   throw new RangeError(`${subject} must be a number of milliseconds or a duration such as "30s", "15m", "2h" or "7d", got ${given}`);
 }

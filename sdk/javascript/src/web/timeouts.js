@@ -23,6 +23,16 @@ const queues = new WeakMap();
 
 let lastId = 0;
 
+/** Returns the ID of the newest timeout. IDs only increase. */
+export const lastTimeoutId = () => lastId;
+
+/**
+ * Returns the IDs of a call's waiting timeouts, except those that are not expected to fire.
+ *
+ * @param {Call} call
+ */
+export const pendingTimeoutIds = (call) => queueOf(call).filter((timeout) => timeout.hasRef() && !timeout.isDeadline).map(({ id }) => id);
+
 function ownerOfNewTimeout() {
   // Housekeeping can resolve a promise that a running call awaits.
   const isHousekeeping = context.isHousekeeping && (context.current.call?.hasEnded ?? true);

@@ -78,7 +78,7 @@ export class Workflow extends Durable {
   start(...input) {
     this.#beforeChange("start");
     return validated("start", this.#statics.input, input, (values) => {
-      const copy = JSON.parse(encodeArguments(values, "start"));
+      const copy = JSON.parse(encodeArguments(values, this.#statics.input ? "start, as its schemas return them," : "start"));
       const json = encodeValue(copy, "the input of start");
       let run = journal.readRun();
       if (run === undefined) {
@@ -89,6 +89,8 @@ export class Workflow extends Durable {
         journal.scheduleTurn(now);
       } else if (canonical(journal.readInput()) !== canonical(copy)) {
         throw new Conflict(`${JSON.stringify(this.key)} already has a run with other input: use another key, or erase the object first`);
+      } else {
+        journal.restoreTimer(run);
       }
       return journal.statusOf(run);
     });
@@ -105,13 +107,14 @@ export class Workflow extends Durable {
     if (signals !== undefined && !Object.hasOwn(signals, name)) throw new Invalid(`there is no signal "${name}". The signals are: ${Object.keys(signals).join(", ")}`);
     const schema = signals?.[name];
     return validated(`the signal "${name}"`, schema && [schema], [value], ([valid]) => {
-      const json = encodeValue(valid ?? null, `the value of the signal "${name}"`, SIGNAL_BYTES_MAX);
+      const json = encodeValue(valid ?? null, `the value of the signal "${name}"${schema ? ", as its schema returns it," : ""}`, SIGNAL_BYTES_MAX);
       const run = this.#existingRun();
       if (journal.isFinished(run)) return false;
-      if (journal.countSignals() >= PENDING_SIGNALS_MAX) throw new Conflict(`the run already has ${PENDING_SIGNALS_MAX} pending signals: send more once it has taken some`);
+      if (journal.countPendingSignals() >= PENDING_SIGNALS_MAX) throw new Conflict(`the run already has ${PENDING_SIGNALS_MAX} pending signals, which is as many as a run can take`);
       journal.appendSignal(name, json);
       // A newer version of the code may wait for another name than the journal's step does.
       if (run.status === "waiting") journal.scheduleTurn(Date.now());
+      else journal.restoreTimer(run);
       return true;
     });
   }

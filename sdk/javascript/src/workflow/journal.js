@@ -18,6 +18,7 @@ const RESULT = `${PREFIX}/result`;
 const STEPS = `${PREFIX}/step/`;
 const OUTPUTS = `${PREFIX}/output/`;
 const SIGNALS = `${PREFIX}/signal/`;
+const SIGNAL_COUNTS = `${PREFIX}/signals`;
 const INDEX_DIGITS = 4;
 const SIGNAL_DIGITS = 6;
 
@@ -84,10 +85,34 @@ function summaryOf({ stepIndex, ...run }) {
   };
 }
 
+const readTimer = () => timers.all().find(({ name }) => name === PREFIX);
+
+/**
+ * Returns whether only its timer can continue a run.
+ *
+ * @param {RunRecord} run
+ */
+function needsTimer(run) {
+  if (run.status !== "waiting" || run.stepIndex === undefined) return !isFinished(run);
+  const { name, wakeAt } = readStep(run.stepIndex);
+  return wakeAt !== undefined || oldestSignal(name) !== undefined;
+}
+
+/**
+ * Sets the timer again if an operator has deleted it.
+ *
+ * @param {RunRecord} run
+ */
+export function restoreTimer(run) {
+  if (readTimer() === undefined && needsTimer(run)) scheduleTurn(Date.now());
+}
+
 /** @param {RunRecord} run */
 export function statusOf(run) {
-  const isDeadLetter = timers.all().some(({ name, dueAt }) => name === PREFIX && dueAt === undefined);
-  return { ...summaryOf(run), steps: readSteps(), ...(isDeadLetter && { deadLetter: true }) };
+  const timer = readTimer();
+  const isDeadLetter = timer !== undefined && timer.dueAt === undefined;
+  const isStalled = timer === undefined ? needsTimer(run) : isDeadLetter && !isFinished(run);
+  return { ...summaryOf(run), steps: readSteps(), ...(isStalled && { stalled: true }), ...(isDeadLetter && { deadLetter: true }) };
 }
 
 /**
@@ -116,35 +141,40 @@ export function scheduleTurn(time) {
  */
 export function finishRun(run, end, retention) {
   for (const step of readSteps()) if (!isFinished(step)) finishStep(step, "cancelled");
-  for (const { key } of [...rowsUnder(SIGNALS)]) state.delete(key);
+  for (const { key } of rowsUnder(SIGNALS)) state.delete(key);
+  state.delete(SIGNAL_COUNTS);
   delete run.stepIndex;
   writeRun(Object.assign(run, end));
   scheduleTurn(retention === undefined ? undefined : Date.now() + retention);
 }
 
-/**
- * Returns the pending signals of one name, oldest first.
- *
- * @param {string} name
- */
-function* signalsNamed(name) {
-  const prefix = encode(`${SIGNALS}${name}/`);
-  for (const row of rowsUnder(prefix)) {
-    // The prefix also matches longer names, such as "order/paid" for "order".
-    if (row.key.length === prefix.length + SIGNAL_DIGITS) yield row;
+/** @param {string} name */
+function oldestSignal(name) {
+  const prefix = `${SIGNALS}${name}/`;
+  const keyBytes = encode(prefix).length + SIGNAL_DIGITS;
+  // The prefix also matches longer names, such as "order/paid" for "order". Without those, one row is enough.
+  for (const limit of [1, Infinity]) {
+    for (const row of state.scan(Object({ prefix, limit }))) if (row.key.length === keyBytes) return row;
   }
+  return undefined;
 }
 
-export const countSignals = () => [...rowsUnder(SIGNALS)].length;
+/** @returns {{ received: number, taken: number }} */
+const readSignalCounts = () => state.getJson(SIGNAL_COUNTS) ?? { received: 0, taken: 0 };
+
+export function countPendingSignals() {
+  const { received, taken } = readSignalCounts();
+  return received - taken;
+}
 
 /**
  * @param {string} name
  * @param {Uint8Array} json
  */
 export function appendSignal(name, json) {
-  const last = [...signalsNamed(name)].at(-1);
-  const number = last === undefined ? 0 : Number(last.keyText().slice(-SIGNAL_DIGITS)) + 1;
-  state.set(`${SIGNALS}${name}/${padded(number, SIGNAL_DIGITS)}`, json);
+  const { received, taken } = readSignalCounts();
+  state.set(`${SIGNALS}${name}/${padded(received, SIGNAL_DIGITS)}`, json);
+  state.setJson(SIGNAL_COUNTS, { received: received + 1, taken });
 }
 
 /**
@@ -154,7 +184,10 @@ export function appendSignal(name, json) {
  * @returns {Uint8Array | undefined}
  */
 export function takeSignal(name) {
-  const [oldest] = signalsNamed(name);
-  if (oldest !== undefined) state.delete(oldest.key);
-  return oldest?.value;
+  const oldest = oldestSignal(name);
+  if (oldest === undefined) return undefined;
+  const { received, taken } = readSignalCounts();
+  state.delete(oldest.key);
+  state.setJson(SIGNAL_COUNTS, { received, taken: taken + 1 });
+  return oldest.value;
 }

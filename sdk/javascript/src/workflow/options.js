@@ -43,6 +43,7 @@ export function policyOf(options, label) {
   if (options === undefined) return DEFAULT_POLICY;
   const given = checkedOptions(options, Object.keys(DEFAULT_POLICY), label);
   const { retries = RETRIES_DEFAULT } = given;
+  if (typeof retries === "object" && retries !== null) throw new TypeError(`the retries of ${label} must be a whole number, not an object: write { retries: 3, backoff: "1s" }`);
   if (typeof retries !== "number" || retries < 0 || Math.floor(retries) !== retries) throw new RangeError(`the retries of ${label} must be a whole number or Infinity, got ${retries}`);
   const duration = (/** @type {keyof RetryPolicy} */ name) => millisecondsOf(given[name] ?? DEFAULT_POLICY[name], `the ${name} of ${label}`);
   const timeout = duration("timeout");
@@ -61,6 +62,7 @@ export function policyOf(options, label) {
  * @param {string} subject
  */
 export function wakeTime(delay, subject) {
+  if (delay instanceof Date && Number.isNaN(delay.getTime())) throw new RangeError(`${subject} is an invalid Date`);
   const now = Date.now();
   const duration = delay instanceof Date ? delay.getTime() - now : delay;
   return Math.min(now + millisecondsOf(typeof duration === "number" ? Math.max(duration, 0) : duration, subject), Number.MAX_SAFE_INTEGER);

@@ -2,10 +2,11 @@
 
 import { currentCall } from "../call.js";
 import { Failed } from "../failure.js";
+import { lastTimeoutId, pendingTimeoutIds } from "../web/timeouts.js";
 import { Attempt } from "./attempt.js";
 import { StepError, errorText, logFailure } from "./errors.js";
 import * as journal from "./journal.js";
-import { STEPS_MAX, encodeValue } from "./limits.js";
+import { STEPS_MAX, WAITS_PER_TURN_MAX, encodeValue } from "./limits.js";
 import { checkedName, policyOf, timeoutTime, wakeTime } from "./options.js";
 
 /** @typedef {import("./journal.js").StepRecord} StepRecord */
@@ -41,6 +42,10 @@ export class Turn {
   #attempt;
   /** True once the turn has written something that a discard or a rejection would lose. */
   #hasWritten = false;
+  /** The number of sleeps and waits that this turn has completed. */
+  #waits = 0;
+  /** The IDs of the timeouts that the step's body has set. */
+  #bodyTimeouts = { after: 0, last: 0 };
   /** @type {Outcome | undefined} */
   #outcome;
   #onOutcome = () => {};
@@ -71,7 +76,21 @@ export class Turn {
       );
     });
     this.#attempt?.abandon();
+    if (call !== undefined) this.#checkTimeouts(pendingTimeoutIds(call));
     this.#store(/** @type {Outcome} */ (this.#outcome), retention);
+  }
+
+  /**
+   * Fails a run that relies on `setTimeout` to end a sleep or a wait.
+   *
+   * @param {number[]} pending
+   */
+  #checkTimeouts(pending) {
+    const step = this.#outcome !== undefined && "suspendedAt" in this.#outcome ? this.#outcome.suspendedAt : undefined;
+    if (step?.status !== "sleeping" && step?.status !== "waiting") return;
+    const { after, last } = this.#bodyTimeouts;
+    if (pending.every((id) => id > after && id <= last)) return;
+    this.#misuse(`a setTimeout in run cannot fire during ${this.#current}, because the run leaves memory: use step.sleep, or the timeout option of a step`);
   }
 
   /**
@@ -257,7 +276,9 @@ export class Turn {
     if (this.#hasWritten) return this.#suspend(step, now);
     this.#hasWritten = true;
     this.#attempt = new Attempt(this.#session, step, policy);
+    const after = lastTimeoutId();
     await this.#attempt.run(body);
+    this.#bodyTimeouts = { after, last: lastTimeoutId() };
     if (!journal.isFinished(step)) this.#suspend(step, step.wakeAt);
   }
 
@@ -279,5 +300,6 @@ export class Turn {
     else if (step.kind === "wait") step.timedOut = true;
     journal.finishStep(step, "completed");
     this.#hasWritten = true;
+    if (++this.#waits === WAITS_PER_TURN_MAX) this.#suspend(step, Date.now());
   }
 }

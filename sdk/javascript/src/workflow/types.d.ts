@@ -68,7 +68,9 @@ export interface RunSummary<Result = unknown> {
 
 export interface RunStatus<Result = unknown> extends RunSummary<Result> {
   steps: StepStatus[];
-  /** True if the run is stalled because its timer is a dead letter. */
+  /** True if the run cannot continue, because its timer is a dead letter or was deleted. */
+  stalled?: boolean;
+  /** True if the run's timer is a dead letter. */
   deadLetter?: boolean;
 }
 
@@ -83,7 +85,8 @@ export class StepError extends Error {
 
 type InputOf<Run> = Run extends (step: never, ...input: infer Input) => unknown ? Input : never;
 type ResultOf<Run> = Run extends (...args: never) => infer Result ? Awaited<Result> : never;
-type SignalsOf<Run> = Run extends (step: infer First, ...input: never) => unknown ? (First extends Step<infer Signals> ? Signals : object) : never;
+type SignalsOfStep<First> = First extends Step<infer Signals> ? Signals : object;
+type SignalsOf<Run> = Run extends (step: infer First, ...input: never) => unknown ? SignalsOfStep<First> : never;
 /** The value can be omitted if its default, `true`, has the right type. */
 type SignalArguments<Signals> = {
   [Name in keyof Signals & string]: true extends Signals[Name] ? [name: Name, value?: Signals[Name]] : [name: Name, value: Signals[Name]];
@@ -101,9 +104,13 @@ export abstract class Workflow<Events extends object = object> extends Durable<E
   /** The workflow's code. It is replayed in every turn, so do all reads, writes and requests inside `step.do`. */
   abstract run(step: never, ...input: never[]): unknown;
 
+  // Inside a class, `this["run"]` is not resolved, so the first overloads infer the types from the receiver. Stubs use the last.
+
   /** Starts the run. Does nothing if it has started with equal input, and fails with a conflict for other input. */
+  start<Input extends unknown[]>(this: { run(step: never, ...input: Input): void }, ...input: NoInfer<Input>): RunStatus<ResultOf<this["run"]>>;
   start(...input: InputOf<this["run"]>): RunStatus<ResultOf<this["run"]>>;
   /** Stores a signal until `step.waitFor` takes it. The default value is `true`. Returns false if the run has finished. */
+  signal<First>(this: { run(step: First, ...input: never): void }, ...signal: NoInfer<SignalArguments<SignalsOfStep<First>>>): boolean;
   signal(...signal: SignalArguments<SignalsOf<this["run"]>>): boolean;
   /** Ends the run, and interrupts its running step. Returns false if the run has already finished. */
   cancel(reason?: string): boolean;

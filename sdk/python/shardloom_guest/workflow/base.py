@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import uuid
 from collections.abc import Callable, Mapping
+from datetime import timedelta
 from typing import Any, ClassVar, ParamSpec, Protocol, cast
 
 from .. import state
@@ -14,21 +15,22 @@ from ..classes.durable import Durable
 from ..classes.duration import Duration, duration_ms
 from ..classes.events import Event
 from ..classes.methods import Exposure, call, expose, query
+from ..classes.schema import Converter, converter, read_json
 from ..classes.signature import Arguments, Signature
 from ..failure import Conflict, Invalid, NotFound
 from .journal import INPUT, STATUS_EVENT, TIMER, TURN_METHOD, Journal, RunStatus, now_ms
 from .step import Step, check_name
-from .turn import VALUE_BYTES_MAX, Turn
+from .turn import STEPS_MAX, VALUE_BYTES_MAX, Turn
 
 P = ParamSpec("P")
 
-#: Pending signals per run, and bytes of JSON in each. Each `signal` counts them, and the last turn deletes
-#: them.
-SIGNALS_MAX = 100
+#: Pending signals per run. Each step can take one.
+SIGNALS_MAX = STEPS_MAX
+#: Bytes of JSON in a signal. One turn can move `WAITS_PER_TURN_MAX` signals to its steps' outputs.
 SIGNAL_BYTES_MAX = 64 << 10
 #: Parsing a token stream takes CPU time, and so does replay. A step can change 1,000 rows besides the
-#: journal.
-LIMITS = {"deadline_ms": 30_000, "changes": 2000}
+#: journal, and the same turn may delete all pending signals.
+LIMITS = {"deadline_ms": 30_000, "changes": 3000}
 
 
 class _Runnable(Protocol[P]):
@@ -54,22 +56,34 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
 
     _shardloom_reserved_prefix = TIMER
     _shardloom_retention_ms: ClassVar[int | None] = None
+    _shardloom_signals: ClassVar[Mapping[str, Converter] | None] = None
     _shardloom_run: ClassVar[Signature]
 
     def __init_subclass__(
         cls,
         *,
         retention: Duration | None = None,
+        signals: Mapping[str, Any] | None = None,
         timeout: Duration | None = None,
         limits: Mapping[str, int] | None = None,
         **unknown: None,
     ) -> None:
-        """`retention` erases a run that long after it has finished. By default, it stays."""
+        """`retention` erases a run that long after it has finished. By default, it stays.
+
+        `signals` maps each signal's name to its type. `signal` then rejects other names and values.
+        """
+        for name, kinds in (("retention", (str, int, float, timedelta)), ("signals", (dict,))):
+            if isinstance(vars(cls).get(name), kinds):
+                raise TypeError(
+                    f"`{name}` is a class keyword: write `class {cls.__name__}(Workflow, {name}=...)`"
+                )
         if "resident" in unknown:
             raise TypeError(f"{cls.__name__}: a workflow cannot be resident, because each turn replays `run`")
         super().__init_subclass__(timeout=timeout, limits=limits, **unknown)
         if retention is not None:
             cls._shardloom_retention_ms = duration_ms(retention, "retention")
+        if signals is not None:
+            cls._shardloom_signals = _signal_converters(cls.__name__, signals)
 
     async def run(self, step: Step, /, *args: Any, **kwargs: Any) -> Any:
         """The workflow.
@@ -90,6 +104,7 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         if journal:
             if not _is_equal(decode(state.get(INPUT) or b"[]"), decode(data)):
                 raise Conflict(f'the run "{workflow.key}" was already started with other input')
+            journal.restore_timer()
             return journal.status()
         if len(data) > VALUE_BYTES_MAX:
             raise Invalid(f"the input is {len(data)} bytes of JSON; the limit is {VALUE_BYTES_MAX}")
@@ -111,16 +126,27 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
             check_name(name, "signal")
         except ValueError as error:
             raise Invalid(str(error)) from None
+        if (signals := self._shardloom_signals) is not None:
+            if name not in signals:
+                raise Invalid(f'there is no signal "{name}". The signals are: {", ".join(signals)}')
+            try:
+                read_json(data, signals[name], f'the signal "{name}"')
+            except TypeError as error:
+                raise Invalid(str(error)) from None
         if len(data) > SIGNAL_BYTES_MAX:
             raise Invalid(f"the signal is {len(data)} bytes of JSON; the limit is {SIGNAL_BYTES_MAX}")
         if journal.is_finished:
             return False
-        if len(journal.signals()) >= SIGNALS_MAX:
-            raise Conflict(f"the run already has {SIGNALS_MAX} pending signals")
+        if journal.count_pending_signals() >= SIGNALS_MAX:
+            raise Conflict(
+                f"the run already has {SIGNALS_MAX} pending signals, which is as many as a run can take"
+            )
         journal.add_signal(name, data)
         # After a deploy, the code may wait for another name than the journal shows.
         if journal.run["status"] == "waiting":
             journal.wake_now()
+        else:
+            journal.restore_timer()
         return True
 
     @call(interrupts=True)
@@ -149,8 +175,9 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         signature = self._shardloom_run
         args, kwargs = signature.read_arguments(state.get(INPUT) or b"")
         turn = Turn(context_of(self), journal)
+        step = Step(turn, self._shardloom_signals or {})
         try:
-            turn.execute(lambda: self.run(Step(turn), *args, **kwargs), signature.write_result)
+            turn.execute(lambda: self.run(step, *args, **kwargs), signature.write_result)
         finally:
             context_of(self).blocked = None
 
@@ -191,6 +218,19 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         if function is not Workflow.start:
             return Signature(name, function)
         return _StartSignature(name, run, skip=2, returns=RunStatus)
+
+
+def _signal_converters(class_name: str, signals: Mapping[str, Any]) -> dict[str, Converter]:
+    if not isinstance(signals, Mapping):
+        raise TypeError(f'{class_name}: signals must map names to types, such as {{"approved": bool}}')
+    converters = {}
+    for name, annotation in signals.items():
+        try:
+            check_name(name, "signal")
+            converters[name] = converter(annotation)
+        except (TypeError, ValueError) as error:
+            raise TypeError(f"{class_name}: the signal {name!r}: {error}") from None
+    return converters
 
 
 def _is_equal(first: Any, second: Any) -> bool:

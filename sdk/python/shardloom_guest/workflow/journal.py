@@ -15,6 +15,7 @@ RESULT = "$workflow/result"
 STEPS = "$workflow/step/"
 OUTPUTS = "$workflow/output/"
 SIGNALS = "$workflow/signal/"
+SIGNAL_COUNTS = "$workflow/signals"
 TIMER = "$workflow"
 TURN_METHOD = "$turn"
 STATUS_EVENT = "status"
@@ -56,14 +57,16 @@ class _RunFields(TypedDict):
 
 
 class RunStatus(_RunFields, total=False):
-    """The result of `status()`. The `status` event omits `steps` and `deadLetter`."""
+    """The result of `status()`. The `status` event omits `steps`, `stalled` and `deadLetter`."""
 
     error: str
     #: The step at which the last turn stopped.
     step: StepStatus
     steps: list[StepStatus]
     result: Any
-    #: The run is stalled until an operator retries its timer.
+    #: The run cannot continue, because its timer is a dead letter or was deleted.
+    stalled: bool
+    #: The run's timer is a dead letter.
     deadLetter: bool
 
 
@@ -114,22 +117,36 @@ class Journal:
     def write_output(self, step: StepStatus, data: bytes) -> None:
         state.set(f"{OUTPUTS}{step['index']:04}", data)
 
-    def signals(self, name: str | None = None) -> list[state.Row]:
-        """Returns the pending signals of one name, oldest first, or those of all names."""
-        if name is None:
-            return list(state.scan(prefix=SIGNALS))
-        prefix = f"{SIGNALS}{name}/".encode()
-        rows = state.scan(prefix=prefix)
-        return [
-            row
-            for row in rows
-            if len(row.key) == len(prefix) + SIGNAL_DIGITS and row.key[len(prefix) :].isdigit()
-        ]
+    def count_pending_signals(self) -> int:
+        received, taken = _signal_counts()
+        return received - taken
 
     def add_signal(self, name: str, data: bytes) -> None:
-        pending = self.signals(name)
-        number = int(pending[-1].key[-SIGNAL_DIGITS:]) + 1 if pending else 0
-        state.set(f"{SIGNALS}{name}/{number:0{SIGNAL_DIGITS}}", data)
+        received, taken = _signal_counts()
+        state.set(f"{SIGNALS}{name}/{received:0{SIGNAL_DIGITS}}", data)
+        state.set_json(SIGNAL_COUNTS, {"received": received + 1, "taken": taken})
+
+    def take_signal(self, name: str) -> bytes | None:
+        """Removes the oldest signal of a name, and returns its JSON."""
+        oldest = _oldest_signal(name)
+        if oldest is None:
+            return None
+        received, taken = _signal_counts()
+        state.delete(oldest.key)
+        state.set_json(SIGNAL_COUNTS, {"received": received, "taken": taken + 1})
+        return oldest.value
+
+    def _needs_timer(self) -> bool:
+        """Returns whether only its timer can continue the run."""
+        step = self._current_step() if self.run["status"] == "waiting" else None
+        if step is None:
+            return not self.is_finished
+        return "wakeAt" in step or _oldest_signal(step["name"]) is not None
+
+    def restore_timer(self) -> None:
+        """Sets the timer again if an operator has deleted it."""
+        if _timer() is None and self._needs_timer():
+            self.wake_now()
 
     def wake_now(self) -> None:
         timers.set(TIMER, TURN_METHOD, after=0)
@@ -150,8 +167,9 @@ class Journal:
             if step["status"] not in FINISHED:
                 step["status"] = "cancelled"
                 self.write_step(step)
-        for signal in self.signals():
+        for signal in state.scan(prefix=SIGNALS):
             state.delete(signal.key)
+        state.delete(SIGNAL_COUNTS)
         if result:
             state.set(RESULT, result)
         self.run["status"] = status
@@ -172,7 +190,11 @@ class Journal:
     def status(self) -> RunStatus:
         status = self._summary()
         status["steps"] = self.steps
-        if any(timer.name == TIMER and timer.due_at is None for timer in timers.all()):
+        timer = _timer()
+        is_dead_letter = timer is not None and timer.due_at is None
+        if self._needs_timer() if timer is None else is_dead_letter and not self.is_finished:
+            status["stalled"] = True
+        if is_dead_letter:
             status["deadLetter"] = True
         return status
 
@@ -183,6 +205,27 @@ class Journal:
         if self.run["status"] == "completed" and (result := state.get(RESULT)):
             summary["result"] = decode(result)
         return summary
+
+
+def _timer() -> timers.Timer | None:
+    return next((timer for timer in timers.all() if timer.name == TIMER), None)
+
+
+def _signal_counts() -> tuple[int, int]:
+    """Returns the numbers of received and of taken signals."""
+    counts = state.get_json(SIGNAL_COUNTS, {"received": 0, "taken": 0})
+    return counts["received"], counts["taken"]
+
+
+def _oldest_signal(name: str) -> state.Row | None:
+    prefix = f"{SIGNALS}{name}/".encode()
+    # The prefix also matches longer names, such as "order/paid" for "order". Without those, one row is
+    # enough.
+    for limit in (1, None):
+        for row in state.scan(prefix=prefix, limit=limit):
+            if len(row.key) == len(prefix) + SIGNAL_DIGITS:
+                return row
+    return None
 
 
 def _step(index: int, row: bytes) -> StepStatus:

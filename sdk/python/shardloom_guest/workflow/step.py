@@ -5,13 +5,13 @@ from __future__ import annotations
 import builtins
 import inspect
 import json
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, TypeVar, overload
 
 from ..classes.duration import Duration, duration_ms
-from ..classes.schema import checked_json, converter, read_json, type_hints
+from ..classes.schema import Converter, checked_json, converter, read_json, type_hints, unchanged
 from .journal import now_ms
 from .turn import RetryPolicy, Turn
 
@@ -32,8 +32,9 @@ TIMEOUT_S_MAX = 840
 class Step:
     """The first argument of `run`. Await one step at a time. A name can be used again, as in a loop."""
 
-    def __init__(self, turn: Turn) -> None:
+    def __init__(self, turn: Turn, signals: Mapping[str, Converter]) -> None:
         self._turn = turn
+        self._signals = signals
 
     @property
     def key(self) -> str:
@@ -127,13 +128,15 @@ class Step:
     def wait_for(self, signal: str, *, timeout: None = None, type: builtins.type[T]) -> Awaitable[T]: ...
     @overload
     def wait_for(self, signal: str, *, timeout: Duration, type: builtins.type[T]) -> Awaitable[T | None]: ...
-    def wait_for(self, signal: str, *, timeout: Duration | None = None, type: Any = Any) -> Awaitable[Any]:
+    def wait_for(self, signal: str, *, timeout: Duration | None = None, type: Any = None) -> Awaitable[Any]:
         """Returns the value of the oldest signal with this name, or None after `timeout`.
 
-        Raises TypeError if the value is not of `type`. The signal is consumed in that case too.
+        The value is converted to `type`, which defaults to its type in the class's `signals`. A mismatch
+        raises TypeError in `run`, and consumes the signal. Declare `signals` to reject the sender instead.
         """
         check_name(signal, "signal")
-        convert, subject = converter(type), f'the signal "{signal}"'
+        convert = self._signals.get(signal, unchanged) if type is None else converter(type)
+        subject = f'the signal "{signal}"'
         advance = partial(self._turn.wait, None if timeout is None else _due_time(timeout, "timeout"))
         return self._turn.start(
             signal, "wait", advance, lambda data: data and read_json(data, convert, subject)

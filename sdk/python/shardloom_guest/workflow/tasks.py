@@ -54,6 +54,11 @@ def abandon_tasks(keep: set[asyncio.Task[Any]]) -> None:
         _close(asyncio.all_tasks() - keep)
 
 
+def pending_timeouts(loop: Any) -> set[asyncio.TimerHandle]:
+    """Returns the loop's timers, on which `asyncio.sleep`, `wait_for` and `timeout` are built."""
+    return {timer for timer in loop._scheduled if not timer.cancelled()}
+
+
 def _create_task(loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> asyncio.Task[Any]:
     return asyncio.Task(_own([coroutine]), loop=loop, **options)
 

@@ -16,19 +16,20 @@ from urllib.parse import quote
 import shardloom_log as log
 from wit_world.imports import transaction
 
-from .. import state
 from ..classes.context import Context
 from ..classes.host_block import REQUESTS, blocked
 from ..classes.sockets import store_socket_data
 from ..failure import Failed, Failure
 from ..questions import AskError
 from .journal import ERROR_CHARS_MAX, Journal, RunState, StepKind, StepStatus, now_ms
-from .tasks import abandon_tasks, turn_loop
+from .tasks import abandon_tasks, pending_timeouts, turn_loop
 
 T = TypeVar("T")
 
 #: Steps per run. Each turn replays all earlier steps.
 STEPS_MAX = 1000
+#: Sleeps and waits that one turn completes, so that its writes fit into a transaction.
+WAITS_PER_TURN_MAX = 100
 #: Bytes of JSON in the input, a step's result or the run's result. Each turn parses them again.
 VALUE_BYTES_MAX = 1 << 20
 #: Attempts of a step that are not counted because the node had no free connection. A limit ends the step.
@@ -78,9 +79,14 @@ class Turn:
         self._running: StepStatus | None = None
         self._request_block = ExitStack()
         self._has_written_step = False
+        #: The number of sleeps and waits that this turn has completed.
+        self._waits = 0
+        #: The timeouts that the step's body has left behind.
+        self._body_timeouts: set[asyncio.TimerHandle] = set()
         #: Stores the turn's outcome, after the workflow's code is gone.
         self._conclude: Callable[[], None] | None = None
-        self._is_suspended = False
+        #: The status of the run, if the outcome is a suspension.
+        self._suspended_as: RunState | None = None
         #: Whether the outcome is final, and the remaining coroutines are being closed.
         self._is_closed = False
         #: The coroutine of the last step, which `run` may not have awaited.
@@ -93,6 +99,7 @@ class Turn:
             self._loop.create_task(self._replay(run, encode_result))
             try:
                 self._loop.run_until_complete(self._ended)
+                self._check_timeouts()
             finally:
                 self._is_closed = True
                 self._context.blocked = OUTSIDE_STEP
@@ -102,6 +109,15 @@ class Turn:
             self._discard()
         assert self._conclude
         self._conclude()
+
+    def _check_timeouts(self) -> None:
+        """Fails a run that relies on asyncio to end a sleep or a wait."""
+        is_idle = self._suspended_as in ("sleeping", "waiting")
+        if is_idle and pending_timeouts(self._loop) - self._body_timeouts:
+            self._fail(
+                f'an asyncio timeout or sleep in `run` cannot fire during the step "{self._unfinished}", '
+                "because the run leaves memory: use `step.sleep`, or the `timeout` of a step"
+            )
 
     async def _replay(self, run: Callable[[], Awaitable[Any]], encode_result: Callable[[Any], bytes]) -> None:
         try:
@@ -164,7 +180,7 @@ class Turn:
             if row["status"] not in ("completed", "failed"):
                 await advance(row)
         except _Suspension as suspension:
-            self._is_suspended = True
+            self._suspended_as = suspension.status
             self._end(partial(self._journal.suspend, suspension.step, suspension.status, suspension.wake_at))
         except Exception as error:
             # The journal is at fault, so `run` must not see the error.
@@ -189,13 +205,14 @@ class Turn:
         self._require_clean_turn(row)
         self._running, self._context.blocked = row, None
         self._request_block.close()
-        others = asyncio.all_tasks()
+        others, timeouts = asyncio.all_tasks(), pending_timeouts(self._loop)
         attempt = self._loop.create_task(_attempt(body, self._context))
         await asyncio.wait([attempt], timeout=policy.timeout_ms / 1000)
         if self._conclude:
             return
         self._leave_body()
         abandon_tasks(keep=others)
+        self._body_timeouts = pending_timeouts(self._loop) - timeouts
         self._running = None
         timeout = TimeoutError(f"the attempt did not finish within {policy.timeout_ms} ms")
         result, error = attempt.result() if attempt.done() else (None, timeout)
@@ -210,7 +227,7 @@ class Turn:
     async def sleep(self, wake_at: int, row: StepStatus) -> None:
         is_new = "wakeAt" not in row
         if row.setdefault("wakeAt", wake_at) <= now_ms():
-            self._complete(row, b"")
+            self._complete_wait(row, b"")
             return
         if is_new:
             self._write(row)
@@ -220,12 +237,11 @@ class Turn:
         is_new = (row["name"], row["count"]) not in self._rows
         if is_new and wake_at is not None:
             row["wakeAt"] = wake_at
-        if signals := self._journal.signals(row["name"]):
-            state.delete(signals[0].key)
-            self._complete(row, signals[0].value)
+        if (signal := self._journal.take_signal(row["name"])) is not None:
+            self._complete_wait(row, signal)
         elif "wakeAt" in row and row["wakeAt"] <= now_ms():
             row["timedOut"] = True
-            self._complete(row, b"")
+            self._complete_wait(row, b"")
         else:
             if is_new:
                 self._write(row)
@@ -284,6 +300,12 @@ class Turn:
         row.pop("error", None)
         self._write(row)
 
+    def _complete_wait(self, row: StepStatus, output: bytes) -> None:
+        self._complete(row, output)
+        self._waits += 1
+        if self._waits == WAITS_PER_TURN_MAX:
+            raise _Suspension(row, "running", 0)
+
     def _write(self, row: StepStatus) -> None:
         if (row["name"], row["count"]) not in self._rows:
             self._rows[row["name"], row["count"]] = row
@@ -310,8 +332,8 @@ class Turn:
 
     def _fail(self, message: str) -> None:
         """Fails the run without an exception that it could catch. This overrides a pending suspension."""
-        if self._is_suspended and not self._is_closed:
-            self._conclude, self._is_suspended = None, False
+        if self._suspended_as and not self._is_closed:
+            self._conclude = self._suspended_as = None
         self._end(partial(self._journal.finish, "failed", error=f"Error: {message}"))
 
     async def _never(self) -> None:

@@ -102,6 +102,39 @@ fn show_prints_steps_and_dead_letter() {
 }
 
 #[test]
+fn show_reports_missing_timer_and_omitted_signals() {
+    with_workload(1, |cluster| {
+        let is_stalled = |key: &str| -> Result<bool> {
+            let text = cluster.cli(&["workflow", "show", "orders", key])?;
+            Ok(text.contains("stalled    the run's timer was deleted"))
+        };
+        let waiting = ("run", json!({ "id": "r1", "status": "waiting", "stepIndex": 0 }));
+        let wait = |wake_at: Option<u64>| {
+            ("step/0000", json!({ "name": "go", "kind": "wait", "status": "waiting", "wakeAt": wake_at }))
+        };
+        for (key, rows, expected) in [
+            ("sleeping", vec![run_row("sleeping")], true),
+            ("completed", vec![run_row("completed")], false),
+            ("timeout", vec![waiting.clone(), wait(Some(9000))], true),
+            ("idle", vec![waiting.clone(), wait(None), ("signal/go/on/000000", json!(1))], false),
+            ("signalled", vec![waiting.clone(), wait(None), ("signal/go/000000", json!(1))], true),
+        ] {
+            write_rows(cluster, key, &rows)?;
+            ensure!(is_stalled(key)? == expected, "{key}");
+        }
+        cluster.cli(&["call", "orders", "sleeping", "set", "--body", "$workflow +3600000 refuse 1"])?;
+        ensure!(!is_stalled("sleeping")?, "a run with a timer is reported as stalled");
+
+        let signals: Vec<_> = (0..103).map(|number| (format!("signal/a/{number:06}"), json!(1))).collect();
+        write_rows(cluster, "completed", &signals)?;
+        write_rows(cluster, "completed", &[("signals", json!({ "received": 110, "taken": 7 }))])?;
+        let text = cluster.cli(&["workflow", "show", "orders", "completed"])?;
+        ensure!(text.contains("and 3 more pending signal(s)"), "{text}");
+        Ok(())
+    });
+}
+
+#[test]
 fn watch_ends_with_result_and_audits_once() {
     with_workload(1, |cluster| {
         write_rows(cluster, "o1", &[run_row("sleeping"), ("input", json!([]))])?;

@@ -18,7 +18,7 @@ use crate::terminal::LineStyle;
 
 /// The input, the result and signals are truncated to this many characters, which is a few lines.
 const VALUE_CHARS_MAX: usize = 400;
-/// The label of a dead-lettered turn.
+/// The label of a run whose timer is a dead letter or was deleted.
 const STALLED: &str = "stalled";
 /// The label of a condition that delays the run.
 const DELAYED: &str = "delayed";
@@ -94,6 +94,9 @@ fn format_run(args: &RunArgs, details: &WorkflowDetails) -> String {
         let value = value(&signal.value).map(|value| format!(" {value}")).unwrap_or_default();
         ("signal", Some(format!("{}{value} (pending)", signal.name)))
     }));
+    if details.more_signals > 0 {
+        fields.push(("", Some(format!("and {} more pending signal(s)", details.more_signals))));
+    }
     fields.extend(problems(args, details).into_iter().map(|(label, text)| (label, Some(text))));
     let lines = fields.iter().filter_map(|(label, text)| Some((label, escape_line(text.as_ref()?))));
     let text: String = lines.map(|(label, text)| format!("{label:<10} {text}\n")).collect();
@@ -120,6 +123,11 @@ fn problems(args: &RunArgs, details: &WorkflowDetails) -> Vec<(&'static str, Str
             }
             Some(_) => {}
         }
+    }
+    if details.is_timer_missing {
+        lines.push((STALLED, "the run's timer was deleted".to_owned()));
+        let start = format!("shardloom workflow start {}", args.quoted());
+        lines.push(("", format!("to resume it, send a signal, or run `{start}` with the same input")));
     }
     if details.is_paused {
         lines.push((DELAYED, format!("timers are paused; run `shardloom resume {}`", args.workload)));
