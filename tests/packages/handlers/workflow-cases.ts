@@ -3,7 +3,7 @@
 import { config, query } from "@shardloom/guest";
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
-type Case = "retry" | "timeout" | "request" | "race" | "spin" | "changed" | "replay";
+type Case = "retry" | "timeout" | "request" | "race" | "spin" | "changed" | "replay" | "pause" | "raceTimeout";
 
 export default class Cases extends Workflow {
   run(step: Step, name: Case, url = "") {
@@ -34,6 +34,15 @@ export default class Cases extends Workflow {
 
   private race(step: Step) {
     return Promise.race([step.do("a", () => this.state.set("attempt", true)), step.sleep("b", 0)]);
+  }
+
+  private raceTimeout(step: Step) {
+    return Promise.race([step.waitFor("go"), new Promise((resolve) => setTimeout(resolve, 2000))]);
+  }
+
+  private async pause(step: Step) {
+    await step.waitFor("go", { timeout: "1h" });
+    return step.do("look", () => this.status()?.stalled ?? false);
   }
 
   private spin(step: Step) {

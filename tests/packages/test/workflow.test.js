@@ -37,6 +37,21 @@ describe("a workflow on a node", { timeout: 600_000 }, () => {
     assert.deepEqual(await run.attempts(), ["attempt 3"]);
   });
 
+  it("reports a deleted timer, and sets it again", async () => {
+    const run = await start("pause");
+    await reached(run, "waiting");
+    await node.cluster.command("timers", "cases", "pause", "--drop", "$workflow");
+    assert.equal((await run.status()).stalled, true);
+    await start("pause");
+    assert.equal((await run.status()).stalled, undefined);
+    await run.signal("go");
+    assert.equal((await reached(run, "completed")).result, false);
+  });
+
+  it("fails a run that races a wait against setTimeout", async () => {
+    assert.match((await reached(await start("raceTimeout"), "failed")).error, /setTimeout in run cannot fire/);
+  });
+
   it("closes the request of an attempt that times out", async () => {
     const run = await start("timeout");
     assert.match((await reached(run, "failed")).error, /timed out after 2000 ms/);
