@@ -23,6 +23,12 @@ function fail(message) {
   throw new Error(message);
 }
 
+function dropTimer() {
+  ask("begin", "k", "");
+  ask("cancel-timer", "$workflow");
+  ask("end", "done");
+}
+
 async function assertFailed(run, pattern) {
   const { status, error } = await run.status();
   assert.equal(status, "failed");
@@ -428,6 +434,19 @@ describe("signals", () => {
     assert.deepEqual([result, steps[0].timedOut, steps[1].timedOut], [["none", "late"], true, undefined]);
   });
 
+  it("count only if they arrive before the timeout, even if the turn is late", async () => {
+    for (const [early, expected] of [[false, ["none", "late"]], [true, ["early", "late"]]]) {
+      world.reset();
+      const run = await started(async (step) => [(await step.waitFor("a", { timeout: "1m" })) ?? "none", await step.waitFor("a")]);
+      if (early) await run.signal("a", "early");
+      dropTimer();
+      await world.advance("1m");
+      await run.signal("a", "late");
+      await world.advance(0);
+      assert.deepEqual((await run.status()).result, expected);
+    }
+  });
+
   it("are rejected before the start and beyond the limits, and dropped after the end", async () => {
     const run = world.object(workflowOf((step) => step.waitFor("end")), "k");
     await assert.rejects(run.signal("a"), NotFound);
@@ -495,12 +514,6 @@ describe("signals", () => {
 });
 
 describe("a deleted timer", () => {
-  function dropTimer() {
-    ask("begin", "k", "");
-    ask("cancel-timer", "$workflow");
-    ask("end", "done");
-  }
-
   const WAITS = {
     "a sleep": (step) => step.sleep("pause", "1m"),
     "a wait with a timeout": (step) => step.waitFor("go", { timeout: "1m" }),
@@ -589,6 +602,41 @@ describe("another version (review case 11)", () => {
     const [rejection] = (await world.advance(0)).slice(-1);
     assert.match(rejection.val, /the journal has step.do\("a"\) where this version calls step.sleep\("a"\)/);
     assert.deepEqual([(await changed.status()).deadLetter, ownState(changed)], [true, { writes: 1 }]);
+  });
+
+  for (const place of ["during replay", "after a new step"]) {
+    it(`stalls on a bug ${place}, and continues after a rollback`, async () => {
+      const bodies = [];
+      const version = (isBroken) => async (step, order) => {
+        await step.do("pay", () => void bodies.push("pay"));
+        if (isBroken && place === "during replay") void order.address.city;
+        await step.sleep("pause", "1m");
+        await step.do("pack", () => void bodies.push("pack"));
+        if (isBroken) void order.address.city;
+        return step.waitFor("go");
+      };
+      await (await started(version(false), {})).signal("go", "shipped");
+      const broken = await deployed(workflowOf(version(true)));
+      assert.match((await world.advance("1m")).at(-1).val, /^run threw TypeError: .*city.* retry the timer$/);
+      assert.equal((await broken.status()).stalled, true);
+
+      const run = await deployed(workflowOf(version(false)));
+      dropTimer();
+      await run.start({});
+      await world.advance(0);
+      assert.deepEqual([(await run.status()).result, bodies], ["shipped", ["pay", "pack"]]);
+    });
+  }
+
+  it("fails on a bug before the first step, or during a step that it does not await", async () => {
+    await assertFailed(await started((_, order) => order.address), /^TypeError/);
+    world.reset();
+    const careless = async (step, order) => {
+      await step.do("a", () => 1);
+      void step.do("b", () => sleep(10));
+      return order.address;
+    };
+    await assertFailed(await started(careless), /^TypeError/);
   });
 
   it("that is not a workflow makes the timer a dead letter", async () => {

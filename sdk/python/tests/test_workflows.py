@@ -240,6 +240,21 @@ class Methods(Base):
         self.assertEqual(outcome(run), ("completed", None))
         self.assertFalse([key for key in world.rows if b"signal" in key])
 
+    def test_signal_after_the_timeout_is_late_even_if_the_turn_is(self):
+        async def script(self, step):
+            return [await step.wait_for("a", timeout="1m"), await step.wait_for("a")]
+
+        for early in [None, "early"]:
+            world.reset()
+            run = started(script)
+            if early:
+                run.signal("a", early)
+            run.drop_timer()
+            world.advance(60)
+            run.signal("a", "late")
+            world.advance(0)
+            self.assertEqual(outcome(run), ("completed", [early, "late"]))
+
     def test_declared_signals_reject_the_sender(self):
         async def script(self, step):
             return (await step.wait_for("paid")).cents
@@ -405,6 +420,46 @@ class Determinism(Base):
         self.assertIn('the step "changed" is a do in this version', world.advance(60)[-1].text)
         self.assertEqual((run.status()["deadLetter"], run.rows()), (True, {"old": True}))
         self.assertIs(run.status()["stalled"], True)
+
+    def test_bug_stalls_a_run_until_a_rollback(self):
+        def version(bug):
+            async def script(self, step, order: dict):
+                await step.do("pay", lambda: bodies.append("pay"))
+                if bug == "during replay":
+                    return order["address"]
+                await step.sleep("pause", "1m")
+                await step.do("pack", lambda: bodies.append("pack"))
+                return order["address"] if bug else await step.wait_for("go")
+
+            return script
+
+        for bug in ["during replay", "after a new step"]:
+            with self.subTest(bug):
+                world.reset()
+                bodies = []
+                started(version(None), {}).signal("go", "shipped")
+                broken = workflow(version(bug))
+                self.assertIn("run raised KeyError: 'address'", world.advance(60)[-1].text)
+                self.assertIs(broken.status()["stalled"], True)
+                workflow(version(None)).drop_timer()
+                run = started(version(None), {})
+                self.assertEqual((outcome(run), bodies), (("completed", "shipped"), ["pay", "pack"]))
+
+    def test_other_errors_fail_the_run(self):
+        async def before_any_step(self, step):
+            return {}["address"]
+
+        async def deliberate(self, step):
+            await step.do("a", lambda: None)
+            raise ValueError("out of stock")
+
+        async def invalid_result(self, step):
+            await step.do("a", lambda: None)
+            return object()
+
+        for script, error in [(before_any_step, "Key"), (deliberate, "Value"), (invalid_result, "Type")]:
+            world.reset()
+            self.assert_fails(script, f"{error}Error")
 
     def test_old_code_ignores_unknown_steps(self):
         async def new(self, step):

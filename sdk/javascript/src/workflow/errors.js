@@ -56,6 +56,13 @@ export function isPermanent(error) {
 }
 
 /**
+ * Returns whether an error is of a type that the language throws for a mistake in the code.
+ *
+ * @param {unknown} error
+ */
+export const isBug = (error) => error instanceof TypeError || error instanceof ReferenceError;
+
+/**
  * Returns whether the node had no free connection for a request. API clients wrap that error in their own.
  *
  * @param {unknown} error

@@ -111,6 +111,7 @@ export class Workflow extends Durable {
       const run = this.#existingRun();
       if (journal.isFinished(run)) return false;
       if (journal.countPendingSignals() >= PENDING_SIGNALS_MAX) throw new Conflict(`the run already has ${PENDING_SIGNALS_MAX} pending signals, which is as many as a run can take`);
+      journal.expireWait(run);
       journal.appendSignal(name, json);
       // A newer version of the code may wait for another name than the journal's step does.
       if (run.status === "waiting") journal.scheduleTurn(Date.now());

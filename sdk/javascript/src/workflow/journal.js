@@ -159,6 +159,20 @@ function oldestSignal(name) {
   return undefined;
 }
 
+/**
+ * Times out the current wait if its turn is overdue, so that it cannot take a signal that arrives now.
+ *
+ * @param {RunRecord} run
+ */
+export function expireWait(run) {
+  if (run.status !== "waiting" || run.stepIndex === undefined) return;
+  const step = readStep(run.stepIndex);
+  if ((step.wakeAt ?? Infinity) > Date.now() || oldestSignal(step.name) !== undefined) return;
+  finishStep(Object.assign(step, { timedOut: true }), "completed");
+  writeRun(Object.assign(run, { status: "running" }));
+  scheduleTurn(Date.now());
+}
+
 /** @returns {{ received: number, taken: number }} */
 const readSignalCounts = () => state.getJson(SIGNAL_COUNTS) ?? { received: 0, taken: 0 };
 

@@ -4,7 +4,7 @@ import { currentCall } from "../call.js";
 import { Failed } from "../failure.js";
 import { lastTimeoutId, pendingTimeoutIds } from "../web/timeouts.js";
 import { Attempt } from "./attempt.js";
-import { StepError, errorText, logFailure } from "./errors.js";
+import { StepError, errorText, isBug, logFailure } from "./errors.js";
 import * as journal from "./journal.js";
 import { STEPS_MAX, WAITS_PER_TURN_MAX, encodeValue } from "./limits.js";
 import { checkedName, policyOf, timeoutTime, wakeTime } from "./options.js";
@@ -72,12 +72,33 @@ export class Turn {
       this.#onOutcome = () => resolve(undefined);
       new Promise((start) => start(run(this.#stepApi(), ...input))).then(
         (result) => (this.#current === undefined ? this.#end({ result }) : this.#misuse(`run returned before ${this.#current} had finished: await every step`)),
-        (error) => this.#end({ error }),
+        (error) => this.#onError(error),
       );
     });
     this.#attempt?.abandon();
     if (call !== undefined) this.#checkTimeouts(pendingTimeoutIds(call));
     this.#store(/** @type {Outcome} */ (this.#outcome), retention);
+  }
+
+  /**
+   * Fails the run, unless a deploy could fix the error and the run has steps that a new run would repeat.
+   *
+   * @param {unknown} error Thrown by `run`.
+   */
+  #onError(error) {
+    if (!isBug(error) || this.#steps.size === 0 || this.#current !== undefined) return this.#end({ error });
+    if (!this.#hasWritten) logFailure(`a turn of ${JSON.stringify(this.#session.key)}`, error);
+    this.#stall(`run threw ${errorText(error)}. Deploy a fix or roll back, and then retry the timer`);
+  }
+
+  /**
+   * Makes the timer a dead letter. If that would lose writes, commits them and leaves the rejection to the next turn.
+   *
+   * @param {string} message
+   */
+  #stall(message) {
+    if (this.#hasWritten) this.#suspend(undefined, Date.now());
+    else this.#end({ rejection: new Failed(message) });
   }
 
   /**
@@ -245,9 +266,7 @@ export class Turn {
     const stored = this.#steps.get(identityOf(name, count));
     if (stored?.kind === kind) return stored;
     if (stored !== undefined) {
-      const message = `the journal has ${labelOf(stored.kind, name)} where this version calls ${labelOf(kind, name)}: give the step a new name, or deploy the version that ran it, and then retry the timer`;
-      if (this.#hasWritten) this.#suspend(undefined, Date.now());
-      else this.#end({ rejection: new Failed(message) });
+      this.#stall(`the journal has ${labelOf(stored.kind, name)} where this version calls ${labelOf(kind, name)}: give the step a new name, or deploy the version that ran it, and then retry the timer`);
       return undefined;
     }
     if (this.#steps.size >= STEPS_MAX) {

@@ -141,6 +141,7 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
             raise Conflict(
                 f"the run already has {SIGNALS_MAX} pending signals, which is as many as a run can take"
             )
+        journal.expire_wait()
         journal.add_signal(name, data)
         # After a deploy, the code may wait for another name than the journal shows.
         if journal.run["status"] == "waiting":

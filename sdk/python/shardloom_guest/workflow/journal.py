@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from functools import cached_property
 from typing import Any, Literal, TypedDict, cast
@@ -136,6 +137,15 @@ class Journal:
         state.set_json(SIGNAL_COUNTS, {"received": received, "taken": taken + 1})
         return oldest.value
 
+    def expire_wait(self) -> None:
+        """Times out the current wait if its turn is overdue, so that it cannot take a late signal."""
+        step = self._current_step() if self.run["status"] == "waiting" else None
+        if step is None or step.get("wakeAt", math.inf) > now_ms() or _oldest_signal(step["name"]):
+            return
+        step["status"], step["timedOut"] = "completed", True
+        self.write_step(step)
+        self.suspend(step, "running", 0)
+
     def _needs_timer(self) -> bool:
         """Returns whether only its timer can continue the run."""
         step = self._current_step() if self.run["status"] == "waiting" else None
@@ -151,9 +161,11 @@ class Journal:
     def wake_now(self) -> None:
         timers.set(TIMER, TURN_METHOD, after=0)
 
-    def suspend(self, step: StepStatus, status: RunState, wake_at: int | None) -> None:
+    def suspend(self, step: StepStatus | None, status: RunState, wake_at: int | None) -> None:
         """Ends a turn at a step. Without `wake_at`, only a signal continues the run."""
-        self.run["status"], self.run["stepIndex"] = status, step["index"]
+        self.run["status"] = status
+        if step is not None:
+            self.run["stepIndex"] = step["index"]
         if wake_at is None:
             timers.cancel(TIMER)
         elif wake_at <= now_ms():

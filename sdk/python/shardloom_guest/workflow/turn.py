@@ -35,6 +35,10 @@ VALUE_BYTES_MAX = 1 << 20
 #: Attempts of a step that are not counted because the node had no free connection. A limit ends the step.
 DEFERRALS_MAX = 20
 
+#: Errors that Python raises for a mistake in the code. They stall a run that has steps, because a deploy can
+#: fix them, and a new run would repeat those steps.
+BUGS = (AttributeError, ImportError, LookupError, NameError, TypeError)
+
 OUTSIDE_STEP = "is not allowed in `run` outside a step, because `run` is replayed: move it into `step.do`"
 
 
@@ -120,10 +124,17 @@ class Turn:
             )
 
     async def _replay(self, run: Callable[[], Awaitable[Any]], encode_result: Callable[[Any], bytes]) -> None:
+        has_returned = False
         try:
-            result = check_size(encode_result(await run()), "the result of run")
+            value = await run()
+            has_returned = True
+            result = check_size(encode_result(value), "the result of run")
         except (Exception, asyncio.CancelledError) as error:
-            if not self._conclude:
+            if self._conclude:
+                return
+            if isinstance(error, BUGS) and self._rows and self._unfinished is None and not has_returned:
+                self._stall(error)
+            else:
                 log.warn(f"the run failed: {_trace(error)}")
                 self._end(partial(self._journal.finish, "failed", error=_describe(error)))
             return
@@ -133,6 +144,15 @@ class Turn:
             self._end(partial(self._journal.finish, "completed", result=result))
         else:
             self._fail(f'run returned before the step "{self._unfinished}" finished: `await` every step')
+
+    def _stall(self, bug: BaseException) -> None:
+        """Makes the timer a dead letter. If that would lose writes, leaves it to the next turn."""
+        if self._has_written_step:
+            self._end(partial(self._journal.suspend, None, "running", 0))
+            return
+        log.warn(f"a turn failed: {_trace(bug)}")
+        message = f"run raised {_describe(bug)}. Deploy a fix or roll back, and then retry the timer"
+        self._end(partial(_raise, Failed(message)))
 
     def start(
         self,

@@ -207,6 +207,9 @@ fn check_workflow(cluster: &Cluster) -> Result<()> {
     ensure!(workflow(&["cancel", "workflow", "cancelled", "42"])?["cancelled"] == true);
     ensure!(wait_for("cancelled", &["cancelled"])?["run"]["error"] == "42");
     ensure!(workflow(&["cancel", "workflow", "cancelled"])?["cancelled"] == false);
+    let words = ["workflow", "start", "workflow", "cancelled"].into_iter();
+    let repeated = cluster.cli(&words.chain(input.iter().map(String::as_str)).collect::<Vec<_>>())?;
+    ensure!(repeated.contains("has already finished (cancelled), so nothing was started"), "{repeated}");
     let late = workflow(&["signal", "workflow", "cancelled", "late"]).err().context("the signal was sent")?;
     ensure!(late.to_string().contains("has finished"), "{late}");
     Ok(())

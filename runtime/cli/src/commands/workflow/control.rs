@@ -71,8 +71,12 @@ impl Start {
         let reply = call(global, &self.options, &self.run, "start", &input)?;
         let (id, status) = (&reply["id"], reply["status"].as_str().unwrap_or("unknown"));
         global.output().print(&json!({ "key": self.run.key, "id": id, "status": status }), || {
-            let follow = format!("shardloom workflow show --watch {}", self.run.quoted());
-            format!("run {} is {status}; follow it with `{follow}`", escape_line(&self.run.key))
+            let (key, run) = (escape_line(&self.run.key), self.run.quoted());
+            if matches!(status, "completed" | "failed" | "cancelled") {
+                let erase = format!("to run it again, first free the key with `shardloom erase {run}`");
+                return format!("run {key} has already finished ({status}), so nothing was started; {erase}");
+            }
+            format!("run {key} is {status}; follow it with `shardloom workflow show --watch {run}`")
         })
     }
 }
