@@ -44,6 +44,7 @@ from shardloom_errors import (
     typed,
 )
 from shardloom_feed import Feed, NoFeed, Source, Stop, Update
+from shardloom_liveness import watch_node
 from shardloom_object import EventUpdate, ObjectStub, StateUpdate, Subscription, Target, subscribe, with_options
 from shardloom_reconnect import TemporaryError, authorized, rejection
 from shardloom_socket import BUFFER_BYTES, Socket, SocketRequest
@@ -84,6 +85,8 @@ Params = Mapping[str, str] | Iterable[tuple[str, str]]
 
 #: Seconds that a call may take, all tries together, where the caller names no other.
 TIMEOUT_S = 10.0
+#: The deadline of a call that uses the workload's timeout, which is at most 15 minutes.
+WORKLOAD_TIMEOUT_S_MAX = 15 * 60 + TIMEOUT_S
 #: Seconds until a node that does not take the connection counts as one that refuses.
 CONNECT_S_MAX = 2.0
 #: The node is given that part of what is left, so that its own word about the deadline still arrives.
@@ -165,9 +168,12 @@ class Client:
         *,
         headers: Mapping[str, str] | None = None,
         idempotency_key: str | None = None,
-        timeout: float = TIMEOUT_S,
+        timeout: float | None = TIMEOUT_S,
     ) -> Reply:
-        """Makes one call; raises a CallError where there is no reply by the deadline, `timeout` seconds from now."""
+        """Makes one call; raises a CallError where there is no reply by the deadline, `timeout` seconds from now.
+
+        If `timeout` is None, the node applies the workload's timeout to each attempt.
+        """
         sent = dict(headers or {})
         if idempotency_key is not None:
             sent["idempotency-key"] = idempotency_key
@@ -295,8 +301,10 @@ class Client:
 
         return Feed(Source(read, ended, unfit), after, on_break)
 
-    def _send(self, request: _Request, timeout: float, idempotency_key: str | None) -> Reply:
-        deadline = time.monotonic() + timeout
+    def _send(self, request: _Request, timeout: float | None, idempotency_key: str | None) -> Reply:
+        has_timeout = timeout is not None
+        deadline = time.monotonic() + (WORKLOAD_TIMEOUT_S_MAX if timeout is None else timeout)
+        retry_deadline = deadline if has_timeout else time.monotonic() + TIMEOUT_S
         doubt = False
         refusals = 0
         tokens, needs_token = TokenSource(self._token, request.headers), True
@@ -309,10 +317,14 @@ class Client:
                     raise typed(token_error(cause, tries), doubt, tries) from cause
                 raise
             at = self._current
-            outcome = self._nodes[at].exchange(request, deadline, tries)
+            outcome = self._nodes[at].exchange(request, deadline, has_timeout, tries)
             if isinstance(outcome, Reply):
                 return outcome
             error, wait_min = outcome
+            has_expired = not has_timeout and error.code == "deadline-exceeded"
+            # A long call can lose its connection or its owner at any time, and then needs time for its retries.
+            if not has_timeout and error.executed == "unknown":
+                retry_deadline = min(time.monotonic() + TIMEOUT_S, deadline)
             if request.verb == "GET":
                 error = for_query(error, tries)
             doubt = doubt or error.executed == "unknown"
@@ -321,11 +333,11 @@ class Client:
             is_safe = error.executed != "unknown" or idempotency_key is not None
             may_help = tokens.rejected() if error.status == 401 else error.executed == "unknown"
             again = error.retryable or (is_safe and may_help)
-            if not again:
+            if not again or has_expired:
                 break
             self._current = (at + 1) % len(self._nodes)
             refusals = refusals + 1 if error.code == "unreachable" else 0
-            left = deadline - time.monotonic()
+            left = retry_deadline - time.monotonic()
             wait = random.uniform(0, min(BACKOFF_S * 2**tries, BACKOFF_S_MAX, max(left, 0)))
             # What the node asks for is heeded if there is time for it.
             wait = max(wait, wait_min) if wait_min < left else wait
@@ -367,7 +379,7 @@ class Client:
     def object(self, *address: Any, headers: Mapping[str, str] | None = None, timeout: float | None = None) -> Any:
         """Returns a stub with an object's methods. Each call has an idempotency key, so it is retried safely.
 
-        With a Python class, arguments and results have its types, and `timeout` defaults to its declared one.
+        With a Python class, arguments and results have its types. `timeout` defaults to the workload's.
         """
         match address:
             case str(workload), str(key):
@@ -376,9 +388,6 @@ class Client:
                 definition = cls._shardloom_definition()
             case _:
                 raise TypeError("expected an optional subclass of Durable, then a workload and a key as strings")
-        if timeout is None:
-            declared_ms = definition and definition.settings.get("timeout_ms")
-            timeout = declared_ms / 1000 if declared_ms else TIMEOUT_S
         return ObjectStub(Target(self, workload, key, definition, headers or {}, timeout))
 
 
@@ -431,7 +440,9 @@ class _Node:
         self.context = (ssl_context or ssl.create_default_context()) if parts.scheme == "https" else None
         self._idle: deque[http.client.HTTPConnection] = deque()
 
-    def exchange(self, request: _Request, deadline: float, tries: int) -> Reply | tuple[CallError, float]:
+    def exchange(
+        self, request: _Request, deadline: float, has_timeout: bool, tries: int
+    ) -> Reply | tuple[CallError, float]:
         """Tries once: a reply, or an error and the seconds that the node wants to be left alone."""
         left = deadline - time.monotonic()
         try:
@@ -443,10 +454,11 @@ class _Node:
         node_ms = max(1, int(left * NODE_SHARE * 1000))
         try:
             connection.sock.settimeout(max(left, 0.001))
-            headers = {**request.headers, "shardloom-timeout-ms": str(node_ms)}
-            connection.request(request.verb, request.target, request.body, headers)
-            response = connection.getresponse()
-            content = response.read()
+            headers = {**request.headers, "shardloom-timeout-ms": str(node_ms)} if has_timeout else request.headers
+            with contextlib.nullcontext() if has_timeout else watch_node(self._open, connection.sock):
+                connection.request(request.verb, request.target, request.body, headers)
+                response = connection.getresponse()
+                content = response.read()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             return _unanswered("no-answer", f"{self.url}: {error or type(error).__name__}", "unknown"), 0.0
@@ -494,7 +506,9 @@ class _Node:
             idle.close()
         if left <= 0:
             raise TimeoutError("the deadline has passed")
-        wait = min(left, CONNECT_S_MAX)
+        return self._open(min(left, CONNECT_S_MAX))
+
+    def _open(self, wait: float) -> http.client.HTTPConnection:
         host, port = str(self._parts.hostname), self._parts.port
         connection: http.client.HTTPConnection
         if self._parts.scheme == "https":

@@ -34,7 +34,8 @@ class Target:
     #: The description of the class, from `shardloom_guest`. None if the class is not known.
     definition: Any
     headers: Mapping[str, str]
-    timeout: float
+    #: None stands for the workload's timeout.
+    timeout: float | None
     idempotency_key: str | None = None
     after: str | None = None
     on_break: Callable[[CallError], object] | None = None

@@ -1,10 +1,13 @@
 """`Client.object` without a class, against a scripted server. The handler SDK tests it on a node."""
 
+import socket
+import threading
 import unittest
 from dataclasses import dataclass
+from unittest.mock import patch
 
-from shardloom_client import Client, subscribe, with_options
-from test_client import DROP, Server, ok
+from shardloom_client import Client, InDoubt, subscribe, with_options
+from test_client import DROP, HANG, Server, ok, problem
 
 
 @dataclass
@@ -39,6 +42,42 @@ class Objects(unittest.TestCase):
         lost, retry, second, explicit = (headers["idempotency-key"] for _, headers, _ in self.server.got)
         self.assertEqual((retry, explicit), (lost, "mine"))
         self.assertNotEqual(second, lost)
+
+    def test_default_timeout_is_left_to_the_node(self):
+        room = self.stub(ok(b"1"), ok(b"1"), problem(504, "deadline-exceeded", "unknown", True))
+        room.slow()
+        with_options(room.slow, timeout=5)()
+        with self.assertRaises(InDoubt):
+            room.slow()
+        sent = ["shardloom-timeout-ms" in headers for _, headers, _ in self.server.got]
+        self.assertEqual(sent, [False, True, False])
+
+    @patch("shardloom_client.TIMEOUT_S", 2)
+    @patch("shardloom_liveness.PROBE_S", 1.1)
+    def test_long_call_outlasts_the_client_timeout_and_is_still_retried(self):
+        room = self.stub(HANG, ok(b"1"))
+        probes = []
+
+        def answer_probe(handler):
+            probes.append(handler.path)
+            handler.send_error(503)
+            if len(probes) == 2:
+                self.server.ended.set()
+
+        self.server.http.RequestHandlerClass.do_GET = answer_probe
+        self.assertEqual((room.slow(), probes), (1, ["/healthz"] * 2))
+
+    @patch("shardloom_liveness.PROBE_S", 0.05)
+    def test_call_leaves_a_node_that_hangs(self):
+        self.stub(ok(b"1"))
+        with socket.create_server(("127.0.0.1", 0)) as hung:
+            # Ends the call if the client fails to, so that the test cannot hang.
+            limit = threading.Timer(30, hung.close)
+            limit.start()
+            self.addCleanup(limit.cancel)
+            with Client([f"http://127.0.0.1:{hung.getsockname()[1]}", self.server.url]) as client:
+                self.assertEqual(client.object("chat", "lobby").count(), 1)
+            self.assertTrue(limit.is_alive())
 
     def test_mistakes(self):
         room = self.stub(ok(b"plain text"))
