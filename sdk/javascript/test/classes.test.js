@@ -6,6 +6,8 @@ import { beforeEach, test } from "node:test";
 
 import { call, Conflict, Durable, internal, query } from "@shardloom/guest";
 
+import { define } from "../src/class/definition.js";
+import { handlerFor } from "../src/class/dispatch.js";
 import { world } from "../testing/world.js";
 import Probe from "./classes/probe.ts";
 import { classScenarios } from "./classes/scenarios.js";
@@ -89,6 +91,20 @@ test("a resident object is dropped when it is idle or evicted", async () => {
   assert.deepEqual(await cache.add(1), { total: 3, calls: 1 });
   cache.$evict();
   assert.deepEqual(await cache.add(1), { total: 4, calls: 1 });
+});
+
+test("a subscription without a method reports that the class accepts no sockets", () => {
+  class Plain extends Durable { @query count() {} }
+  const handler = handlerFor(define(Plain));
+  const rejection = (headers) => {
+    try {
+      return world.ask(handler, "ada", "", headers);
+    } catch (error) {
+      return (error.payload ?? error).val;
+    }
+  };
+  assert.match(rejection({ accept: "text/event-stream" }), /Plain does not accept WebSockets/);
+  assert.match(rejection({}), /no public method "".*count/);
 });
 
 test("messages and queries reach other workloads, and authorize sees the caller", async () => {

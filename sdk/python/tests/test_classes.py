@@ -201,6 +201,14 @@ class Reachability(Base):
         with self.assertRaisesRegex(RuntimeError, "not allowed in authorize"):
             eve.audit()
 
+    def test_subscription_without_a_method_explains_a_failed_handshake(self):
+        feed = {"accept": "text/event-stream"}
+        with self.assertRaisesRegex(Refused, "^failed: not authorized to connect"):
+            world.ask(self.handler, "ada", "", {**feed, "shardloom-caller": "jwt:eve"})
+        self.assertEqual(world.ask(self.handler, "ada", "", feed).headers, [("shardloom-feed", "$socket")])
+        with self.assertRaisesRegex(Refused, "no public method"):
+            world.ask(self.handler, "ada")
+
     def test_interrupt_check_validates_without_running(self):
         check = {"shardloom-interrupt": "check"}
         world.call(self.handler, "ada", "stop", "7", check)

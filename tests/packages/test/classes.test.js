@@ -5,6 +5,7 @@ import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { after, before, test } from "node:test";
 
+import { diagnoseHandshake } from "../../../sdk/client-javascript/socket-connection.js";
 import { classScenarios } from "../../../sdk/javascript/test/classes/scenarios.js";
 import { until } from "../../page/nodes.js";
 import { remoteObject } from "../class-client.js";
@@ -113,6 +114,14 @@ test("a subscriber passes arguments in the URL, and gets committed events but no
   let text = "";
   for await (const chunk of response.body.pipeThrough(new TextDecoderStream())) if ((text += chunk).includes("data: 7\n")) break;
   assert.deepEqual(text.match(/^(event|data): .*/gm), ["event: state", "data: 20", "event: changed", "data: 3", "event: changed", "data: 7"]);
+});
+
+test("a browser's client learns why its handshake failed", async () => {
+  const diagnose = (name) => diagnoseHandshake({ url: node.url(`/v1/call/probe/diagnosed?name=${name}`), silence: 30_000 }, new AbortController().signal);
+  const { failure, isPermanent } = await diagnose("eve");
+  assert.deepEqual([failure.code, failure.detail, isPermanent], ["failed", "not authorized to connect", true]);
+  // If the class would accept the socket, the failure was temporary.
+  assert.equal(await diagnose("ada"), undefined);
 });
 
 test("during broadcasts, a new socket gets each one exactly once, and a rejected socket gets none", async () => {

@@ -20,6 +20,8 @@ const NO_BYTES = new Uint8Array();
 const EMPTY = { headers: [], body: NO_BYTES };
 /** @type {Reply} */
 const HOOKS_SELECTED = { headers: [["shardloom-socket", "hooks"]], body: NO_BYTES };
+/** @type {Reply} */
+const EMPTY_FEED = { headers: [["shardloom-feed", "$socket"]], body: NO_BYTES };
 
 /** @type {Session | undefined} The session of the object that is being constructed. */
 let constructing;
@@ -77,6 +79,11 @@ function authorize(session, invocation, name) {
   if (!verdict) throw new Failed(`not authorized to ${name === "onConnect" ? "connect" : `call ${name}`}`);
 }
 
+/** @param {Definition} definition */
+function expectSockets({ name, hasSockets }) {
+  if (!hasSockets) throw new Invalid(`${name} does not accept WebSockets: add onConnect, onMessage or onClose`);
+}
+
 /**
  * Returns the method that a request may run. Helpers and internal methods look like missing ones to a client.
  *
@@ -125,8 +132,14 @@ function invoke(session, invocation, method, values) {
  * @param {Invocation} invocation
  */
 function runMethod(session, invocation) {
-  const method = methodOf(session.definition, invocation);
   const { from, request } = invocation;
+  if (request.method === "" && invocation.isQuery && invocation.header("accept") === "text/event-stream") {
+    // A browser hides why a handshake failed, so the client repeats it as a subscription.
+    expectSockets(session.definition);
+    authorize(session, invocation, "onConnect");
+    return EMPTY_FEED;
+  }
+  const method = methodOf(session.definition, invocation);
   const isQuery = method.kind === "query";
   session.reader = isQuery ? `the query ${method.name}` : invocation.isInterruptCheck ? "authorize" : undefined;
   if (from === "" || !/^(timer|message|question)/.test(from)) authorize(session, invocation, method.name);
@@ -160,7 +173,7 @@ function runHook(session, invocation) {
   session.reader = hook === "authorize" ? "authorize" : undefined;
   // A socket can outlive the version that accepted it.
   if (!definition.hasSockets && hook === "close") return EMPTY;
-  if (!definition.hasSockets) throw new Invalid(`${definition.name} does not accept WebSockets: add onConnect, onMessage or onClose`);
+  expectSockets(definition);
   if (hook === "authorize" || hook === "connect") authorize(session, invocation, "onConnect");
   if (hook === "authorize") return HOOKS_SELECTED;
 

@@ -41,6 +41,15 @@ class Dispatcher:
                 else self._write(request, run_hook)
             )
 
+        if (
+            not request.method
+            and request.header(QUERY_HEADER)
+            and request.header("accept") == "text/event-stream"
+        ):
+            # A browser hides why a handshake failed, so the client repeats it as a subscription.
+            self._read(request, "authorize", partial(self._run_hook, "authorize", request))
+            return Reply(b"", [("shardloom-feed", "$socket")])
+
         source = (request.header(HEADER) or "").partition(" ")[0]
         method = self.definition.methods.get(request.method)
         if method is None or (method.kind == "internal" and source not in ("timer", "message")):

@@ -54,6 +54,13 @@ pub fn is_interrupt_check(call: &Call) -> bool {
 
 fn run_method<C: Class>(slot: &mut Option<C>, cx: &mut Context<'_, C>) -> Result<Reply, Failure> {
     let call = cx.call;
+    if call.method().is_empty()
+        && call.header(QUERY_HEADER) == Some("true")
+        && call.header("accept") == Some("text/event-stream")
+    {
+        // A browser hides why a handshake failed, so the client repeats it as a subscription.
+        return run_hook(slot, cx, "authorize").map(|_| Reply::empty().header("shardloom-feed", "$socket"));
+    }
     let method = find_method(C::METHODS, call)?;
     if !matches!(origin(call), "timer" | "message" | "question") {
         authorize(slot, cx, method.name)?;

@@ -25,6 +25,11 @@ pub(super) fn messages(client: &ClassClient<'_>) -> Result<()> {
 pub(super) fn rejections(client: &ClassClient<'_>) -> Result<()> {
     let error = open(client, "locked/room", "name=Eve").err().context("a locked room accepted a socket")?;
     ensure!(error.to_string().contains("422"), "the handshake failed with {error:#}");
+    // A browser's client repeats a failed handshake without the upgrade, to read the error.
+    let repeated = client.cluster.request(0, "GET", &client.path("locked/room", ""));
+    let repeated = repeated.header("accept", "text/event-stream").send()?;
+    ensure!(repeated.text().contains("not authorized to connect"), "the query returned {}", repeated.text());
+    client.subscribe("room/rejections", "", "")?;
     let [mut ada, mut bob] = connect_both(client, "room/rejections")?;
     open(client, "room/rejections", "")?.expect(&close(1008, "no name"))?;
     bob.send(Message::text("next"))?;
