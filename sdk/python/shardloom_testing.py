@@ -46,6 +46,7 @@ from shardloom_top import unwatched
 
 if TYPE_CHECKING:
     from shardloom_guest import Durable
+    from shardloom_guest.classes.duration import Duration
     from shardloom_guest.classes.events import Publisher
     from shardloom_testing_objects import Objects
     from shardloom_timers import Timer
@@ -274,13 +275,16 @@ class World(Host):
             turn.end = end_by(out.response.status)
             return out.response
 
-    def advance(self, seconds: float) -> list[Reply | Refused | Response]:
+    def advance(self, seconds: Duration) -> list[Reply | Refused | Response]:
         """Lets time pass, and makes the calls of the timers that become due meanwhile, in their order. What has expired is gone.
 
         Says how they have ended: with a reply, a Refused (which is not raised), or a response. One that was refused, or has a
         status of 4xx, is set aside as on a node, unless it runs again and again; one of 5xx is tried again after a pause.
         """
-        until, ended = self._now() + round(seconds * 1000), []
+        # It imports the bindings that this module installs.
+        from shardloom_guest.classes.duration import duration_ms
+
+        until, ended = self._now() + duration_ms(seconds, "the argument of advance"), []
         while call := self._ask_by_name("next-timer", until):
             ended.append(self._carry_out(call, text(call[3]).removeprefix("timer ")))
         return ended

@@ -199,6 +199,17 @@ class Methods(Base):
         with self.assertRaisesRegex(Refused, "^conflict"):
             run.start({"a": True, "b": 2})
 
+    def test_start_with_an_explicit_default_is_the_same_input(self):
+        async def script(self, step, receipt: Receipt, count: int = 2):
+            await step.sleep("pause", "2h")
+
+        run = started(script, Receipt(1))
+        self.assertEqual(run.start(Receipt(1), 2)["status"], "sleeping")
+        with self.assertRaisesRegex(Refused, "^conflict"):
+            run.start(Receipt(1), 3)
+        world.advance("2h")
+        self.assertEqual(outcome(run), ("completed", None))
+
     def test_cancel(self):
         with self.assertRaisesRegex(Refused, "^not-found"):
             workflow(Methods.script).cancel()

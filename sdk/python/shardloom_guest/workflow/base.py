@@ -102,7 +102,7 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         journal = workflow._shardloom_journal("start", writes=True)
         data = workflow._shardloom_run.write_arguments(args, kwargs)
         if journal:
-            if not _is_equal(decode(state.get(INPUT) or b"[]"), decode(data)):
+            if not _is_same_input(workflow._shardloom_run, state.get(INPUT) or b"[]", data):
                 raise Conflict(f'the run "{workflow.key}" was already started with other input')
             journal.restore_timer()
             return journal.status()
@@ -232,6 +232,18 @@ def _signal_converters(class_name: str, signals: Mapping[str, Any]) -> dict[str,
         except (TypeError, ValueError) as error:
             raise TypeError(f"{class_name}: the signal {name!r}: {error}") from None
     return converters
+
+
+def _is_same_input(run: Signature, stored: bytes, given: bytes) -> bool:
+    """An omitted argument or field equals its default."""
+    if _is_equal(decode(stored), decode(given)):
+        return True
+    try:
+        first, second = (decode(run.write_arguments(*run.read_arguments(each))) for each in (stored, given))
+    except (Invalid, TypeError):
+        # The stored input is for another version, or a default is not JSON.
+        return False
+    return _is_equal(first, second)
 
 
 def _is_equal(first: Any, second: Any) -> bool:
