@@ -118,6 +118,10 @@ def logs(handler: Path) -> bool:
 
 def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: str) -> None:
     """Builds one handler, and tells what the build warns of."""
+    # Placement projects have this file without the rest of the SDK.
+    from shardloom_leak_fix import LEAKING_VERSION, fix_leak
+    from shardloom_wasm import append_settings
+
     places = [handler.parent, HERE, *paths]
     with tempfile.TemporaryDirectory() as work:
         Path(work, f"{ENTRY}.py").write_text(ENTRY_SOURCE.format(handler.stem, world.startswith(CLASS_WORLD)))
@@ -129,10 +133,9 @@ def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: 
         finally:
             for warnings in Path(work).glob(f"{ENTRY}.py.warnings"):
                 print(located(warnings.read_text("utf-8"), places), end="", file=sys.stderr)
+        if subprocess.check_output([tool(), "--version"], text=True).strip() == LEAKING_VERSION:
+            fix_leak(out)
         for settings in Path(work).glob(f"{ENTRY}.py.settings"):
-            # Placement projects have this file without the rest of the SDK.
-            from shardloom_settings_section import append_settings
-
             append_settings(out, settings.read_bytes())
     print(f"{out}: {out.stat().st_size} bytes")
 

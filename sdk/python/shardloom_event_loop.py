@@ -22,8 +22,8 @@ T = TypeVar("T")
 
 class _Selector:
     def __init__(self) -> None:
-        #: The pollable that each future waits for.
-        self.pollables: dict[asyncio.Future[None], Any] = {}
+        #: The pollables that each future waits for. One of them is enough to complete it.
+        self.pollables: dict[asyncio.Future[None], tuple[Any, ...]] = {}
 
     def select(self, timeout: float | None) -> list[asyncio.Future[None]]:
         """Waits for at most `timeout` seconds. Returns the futures whose pollables are ready."""
@@ -33,7 +33,8 @@ class _Selector:
             if timeout > 0:
                 time.sleep(timeout)
             return []
-        waiters, pollables = list(self.pollables), list(self.pollables.values())
+        waiters = [waiter for waiter, group in self.pollables.items() for _ in group]
+        pollables = [pollable for group in self.pollables.values() for pollable in group]
         if timeout is None:
             ready = poll.poll(pollables)
         elif timeout == 0:
@@ -71,12 +72,12 @@ class EventLoop(asyncio.BaseEventLoop):
         return future
 
 
-async def wait_until_ready(pollable: Any) -> None:
+async def wait_until_ready(*pollables: Any) -> None:
     loop = asyncio.get_running_loop()
     if not isinstance(loop, EventLoop):
         raise RuntimeError("aiofetch works only in an `async def` handler")
     future = loop.create_future()
-    loop.selector.pollables[future] = pollable
+    loop.selector.pollables[future] = pollables
     try:
         await future
     finally:

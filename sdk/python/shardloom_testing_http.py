@@ -306,7 +306,7 @@ class OutputStream(Owned):
     def subscribe(self) -> Pollable:
         return Pollable()
 
-    def blocking_splice(self, source: Incoming, size: int) -> int:
+    def splice(self, source: Incoming, size: int) -> int:
         if len(self.body.parts) == self.body.parts_max:
             raise Err(STREAM_CLOSED())
         self.body.parts.append(source.blocking_read(size))

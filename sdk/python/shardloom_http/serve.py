@@ -79,4 +79,4 @@ def _send(response: Response, out: types.ResponseOutparam) -> None:
         raise ValueError(f"{response.status} is not a valid response status") from None
     body = outgoing.body()
     types.ResponseOutparam.set(out, Ok(outgoing))
-    run_blocking(write(body, response.body, response.stream, block))
+    run_blocking(write(body, response.body, response.stream, block, block))

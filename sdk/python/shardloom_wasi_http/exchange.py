@@ -5,21 +5,22 @@ from __future__ import annotations
 import json
 import re
 import weakref
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
 from typing import Any
 from urllib.parse import SplitResult, quote, urlsplit
 
-from componentize_py_types import Err, Ok
+from componentize_py_types import Err
 from shardloom_time import MILLISECONDS_MAX, milliseconds
 from wit_world.imports import outgoing_handler, types
 
 from .body import BODY, Body, Headers, Message
+from .pending import PendingResponse
 from .slots import SLOTS, slots
 from .waiting import Wait, block
-from .wire import Chunks, Parts, error_name, fields_of, headers_of, write
+from .wire import Chunks, Parts, break_cycle, error_name, fields_of, headers_of, write
 
 METHODS = {"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "TRACE"}
 #: Methods whose requests have a length even without a body, because some servers require one.
@@ -64,6 +65,21 @@ def describe(host: str, code: types.ErrorCode) -> str:
 
 
 @dataclass(frozen=True)
+class _AsyncChunks(AsyncIterator[bytes]):
+    """Iterates over a body. Unlike an async generator, it can continue after a read is cancelled."""
+
+    chunks: Iterator[bytes]
+    wait: Wait
+
+    async def __anext__(self) -> bytes:
+        chunks = self.chunks
+        chunk = await chunks.read(self.wait) if isinstance(chunks, Parts) else next(chunks, b"")
+        if not chunk:
+            raise StopAsyncIteration
+        return chunk
+
+
+@dataclass(frozen=True)
 class Reply(Message):
     """The response to an outbound request. `async for` yields the chunks of a streamed body."""
 
@@ -97,14 +113,8 @@ class Reply(Message):
             content.cached = b"".join([chunk async for chunk in self])
         return content.cached
 
-    async def __aiter__(self) -> AsyncIterator[bytes]:
-        chunks = self.parts()
-        if chunks is not self._chunks:
-            for cached in chunks:
-                yield cached
-            return
-        while chunk := await self._chunks.read(self._wait):
-            yield chunk
+    def __aiter__(self) -> AsyncIterator[bytes]:
+        return _AsyncChunks(self.parts(), self._wait)
 
     def close(self) -> None:
         """Discards the unread part of the body, and frees the connection."""
@@ -143,42 +153,27 @@ async def exchange(
         headers.append(("content-length", str(len(body))))
     host = target.netloc.encode("idna").decode()
     fail = partial(to_exception, host)
+    timeout_ns = None if timeout is None else _nanoseconds(timeout)
     if not (slots.take() if wait is block else await slots.wait_and_take()):
         raise fail(types.ErrorCode_ConnectionLimitReached())
+    pending = PendingResponse(timeout_ns, fail, wait)
     try:
-        response = await _response(_request(method, target, host, headers), body, timeout, fail, wait)
+        request = _request(method, target, host, headers)
+        outgoing_body = request.body() if body else None
+        try:
+            future = outgoing_handler.handle(request, _options(timeout_ns))
+        except Err as error:
+            break_cycle(error)
+            raise fail(error.value) from None
+        with future:
+            if outgoing_body is not None:
+                await _send(outgoing_body, body, wait, partial(pending.wait_for_capacity, future))
+            response, chunks = await pending.receive(future)
     except BaseException:
-        slots.release()
+        pending.abandon()
         raise
-    chunks = Parts(response, fail, on_release=slots.release)
     _response_bodies.add(chunks)
     return Reply(url, response.status(), headers_of(response), chunks, wait, chunks)
-
-
-async def _response(
-    request: types.OutgoingRequest,
-    body: bytes | Chunks,
-    timeout: float | timedelta | None,
-    fail: Callable[[Any], Exception],
-    wait: Wait,
-) -> types.IncomingResponse:
-    outgoing_body = request.body() if body else None
-    try:
-        future = outgoing_handler.handle(request, _options(timeout))
-    except Err as error:
-        raise fail(error.value) from None
-    with future:
-        if outgoing_body is not None:
-            await _send(outgoing_body, body, wait)
-        with future.subscribe() as pollable:
-            await wait(pollable)
-        match future.get():
-            case Ok(Ok(response)):
-                return response
-            case Ok(Err(code)):
-                raise fail(code)
-            case _:
-                raise fail(types.ErrorCode_InternalError("the response was already consumed"))
 
 
 def close_responses() -> None:
@@ -214,10 +209,13 @@ def _request(method: str, target: SplitResult, host: str, headers: Headers) -> t
     return request
 
 
-def _options(timeout: float | timedelta | None) -> types.RequestOptions | None:
-    if timeout is None:
+def _nanoseconds(timeout: float | timedelta) -> int:
+    return min(milliseconds(timeout, "a request") * 1_000_000, MILLISECONDS_MAX)
+
+
+def _options(nanoseconds: int | None) -> types.RequestOptions | None:
+    if nanoseconds is None:
         return None
-    nanoseconds = min(milliseconds(timeout, "a request") * 1_000_000, MILLISECONDS_MAX)
     options = types.RequestOptions()
     options.set_connect_timeout(nanoseconds)
     options.set_first_byte_timeout(nanoseconds)
@@ -225,12 +223,14 @@ def _options(timeout: float | timedelta | None) -> types.RequestOptions | None:
     return options
 
 
-async def _send(outgoing: types.OutgoingBody, body: bytes | Chunks, wait: Wait) -> None:
+async def _send(
+    outgoing: types.OutgoingBody, body: bytes | Chunks, wait: Wait, wait_for_capacity: Wait
+) -> None:
     try:
         if isinstance(body, bytes):
-            await write(outgoing, body, None, wait)
+            await write(outgoing, body, None, wait, wait_for_capacity)
         else:
-            await write(outgoing, b"", body, wait)
-    except Err:
+            await write(outgoing, b"", body, wait, wait_for_capacity)
+    except Err as error:
         # A server may respond without reading the whole body. The response reports any real error.
-        pass
+        break_cycle(error)

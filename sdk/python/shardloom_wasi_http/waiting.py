@@ -8,14 +8,16 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar, cast
 
+from wit_world.imports import poll
+
 T = TypeVar("T")
 
-#: Waits until a wasi:io pollable is ready.
-Wait = Callable[[Any], Awaitable[None]]
+#: Waits until one of its arguments, which are wasi:io pollables, is ready.
+Wait = Callable[..., Awaitable[None]]
 
 
-async def block(pollable: Any) -> None:
-    pollable.block()
+async def block(*pollables: Any) -> None:
+    poll.poll(list(pollables))
 
 
 def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import weakref
+from collections import deque
 from collections.abc import AsyncIterable, Callable, Iterator
 from contextlib import ExitStack
 from typing import Any
@@ -13,7 +14,7 @@ from shardloom_text import bytes_of
 from wit_world.imports import streams, types
 
 from .body import Headers
-from .waiting import Wait, block
+from .waiting import Wait
 
 #: Maximum bytes per read, which bounds the memory of one chunk.
 READ_BYTES = 1 << 16
@@ -66,6 +67,7 @@ class Parts(Iterator[bytes]):
         self._message = message
         self._to_exception = to_exception
         self._stream: streams.InputStream | None = None
+        self._prefetched: deque[bytes] = deque()
         self._has_ended = False
         self._is_closed = False
         self._waiting_tasks = 0
@@ -77,6 +79,8 @@ class Parts(Iterator[bytes]):
         self._release = weakref.finalize(self, self._resources.close)
 
     def __next__(self) -> bytes:
+        if self._prefetched:
+            return self._prefetched.popleft()
         while not self._has_ended:
             if chunk := self._use(lambda stream: stream.blocking_read(READ_BYTES)):
                 return bytes(chunk)
@@ -84,6 +88,8 @@ class Parts(Iterator[bytes]):
 
     async def read(self, wait: Wait) -> bytes:
         """Returns the next chunk, or no bytes at the end."""
+        if self._prefetched:
+            return self._prefetched.popleft()
         while not self._has_ended:
             # Waiting first lets other tasks run between the chunks of a fast stream.
             await self._wait_for_data(wait)
@@ -91,21 +97,34 @@ class Parts(Iterator[bytes]):
                 return bytes(chunk)
         return b""
 
-    async def splice(self, output: streams.OutputStream, wait: Wait) -> None:
+    def subscribe(self) -> Any:
+        """Returns a pollable that is ready when `prefetch` can make progress."""
+        return self._open().subscribe()
+
+    def prefetch(self) -> bool:
+        """Buffers a chunk if one has arrived. Returns false at the end, but leaves the connection open."""
+        chunk = self._attempt(lambda stream: stream.read(READ_BYTES))
+        if chunk:
+            self._prefetched.append(bytes(chunk))
+        return chunk is not None
+
+    async def splice(self, output: streams.OutputStream, wait: Wait, wait_for_capacity: Wait) -> None:
         """Forwards the rest in the host, without copying it into the component's memory."""
+        while self._prefetched:
+            if not await _write_chunk(output, self._prefetched.popleft(), wait_for_capacity):
+                return
         while not self._has_ended:
-            if wait is not block:
-                # Other tasks run meanwhile, and the splice below does not have to block.
-                await self._wait_for_data(wait)
-                with output.subscribe() as pollable:
-                    await wait(pollable)
+            # `blocking_splice` would wait for a flush, during which no task runs and no timeout applies.
+            await self._wait_for_data(wait)
+            with output.subscribe() as pollable:
+                await wait_for_capacity(pollable)
             if not self._has_ended:
-                self._use(lambda stream: output.blocking_splice(stream, READ_BYTES))
+                self._use(lambda stream: output.splice(stream, READ_BYTES))
 
     async def _wait_for_data(self, wait: Wait) -> None:
         self._waiting_tasks += 1
         try:
-            with self._open().subscribe() as pollable:
+            with self.subscribe() as pollable:
                 await wait(pollable)
         finally:
             self._waiting_tasks -= 1
@@ -114,6 +133,7 @@ class Parts(Iterator[bytes]):
 
     def close(self) -> None:
         self._is_closed = True
+        self._prefetched.clear()
         self._release_if_idle()
 
     def _release_if_idle(self) -> None:
@@ -129,25 +149,45 @@ class Parts(Iterator[bytes]):
         return self._stream
 
     def _use(self, operation: Callable[[streams.InputStream], Any]) -> Any:
+        result = self._attempt(operation)
+        if result is None:
+            self._has_ended = True
+            self._release_if_idle()
+        return result
+
+    def _attempt(self, operation: Callable[[streams.InputStream], Any]) -> Any:
+        """Returns None at the end of the stream."""
         stream = self._open()
         try:
             return operation(stream)
         except Err as error:
-            code = None if isinstance(error.value, streams.StreamError_Closed) else _error_code(error.value)
-        if code is not None:
-            self.close()
-            raise self._to_exception(code)
-        self._has_ended = True
-        self._release_if_idle()
-        return None
+            break_cycle(error)
+            if isinstance(error.value, streams.StreamError_Closed):
+                return None
+            code = _error_code(error.value)
+        self.close()
+        raise self._to_exception(code)
 
 
-async def write(body: types.OutgoingBody, first: bytes, rest: Chunks | None, wait: Wait) -> None:
+async def write(
+    body: types.OutgoingBody, first: bytes, rest: Chunks | None, wait: Wait, wait_for_capacity: Wait
+) -> None:
     """Sends each chunk as soon as it is available, until the body ends or the peer stops reading."""
     with body.write() as stream:
-        if await _write_chunk(stream, first, wait) and rest is not None:
-            await _write_chunks(stream, rest, wait)
+        if await _write_chunk(stream, first, wait_for_capacity) and rest is not None:
+            if isinstance(rest, Parts):
+                await rest.splice(stream, wait, wait_for_capacity)
+            else:
+                await _write_chunks(stream, rest, wait_for_capacity)
     types.OutgoingBody.finish(body, None)
+
+
+def break_cycle(error: Err[Any]) -> None:
+    """Drops the traceback of an error from the bindings, which keep the error in a local variable.
+
+    The cycle would keep the frames of all callers, and the bodies in them, until the cycle collector runs.
+    """
+    error.with_traceback(None)
 
 
 def error_name(code: types.ErrorCode) -> str:
@@ -173,9 +213,7 @@ def _decode(value: bytes) -> str:
 
 
 async def _write_chunks(stream: streams.OutputStream, chunks: Chunks, wait: Wait) -> None:
-    if isinstance(chunks, Parts):
-        await chunks.splice(stream, wait)
-    elif isinstance(chunks, Iterator):
+    if isinstance(chunks, Iterator):
         for chunk in chunks:
             if not await _write_chunk(stream, bytes_of(chunk), wait):
                 return
@@ -197,6 +235,7 @@ async def _write_chunk(stream: streams.OutputStream, chunk: bytes, wait: Wait) -
                 continue
             stream.write(bytes(rest[:capacity]))
             rest = rest[capacity:]
-    except Err:
+    except Err as error:
+        break_cycle(error)
         return False
     return True

@@ -159,17 +159,29 @@ class Model(BaseHTTPRequestHandler):
 
     keys = {}
     disconnects = queue.Queue()
+    resumed = threading.Event()
+    stopping = threading.Event()
 
     def do_POST(self):
-        """Returns the size of the body, which must have a length or be chunked."""
+        """Returns the body's size. `/echo` returns the body as it arrives, and `/deaf` never reads it."""
+        if self.path not in ("/echo", "/deaf"):
+            return self.respond(str(sum(map(len, self.chunks()))).encode())
+        self.send_response(200)
+        self.end_headers()
+        if self.path == "/deaf":
+            return self.stopping.wait()
+        return self.wfile.writelines(self.chunks())
+
+    def chunks(self):
+        """Yields the body, which must have a length or be chunked."""
         if self.headers["transfer-encoding"]:
-            size = 0
             while length := int(self.rfile.readline(), 16):
-                size += len(self.rfile.read(length + 2)) - 2
+                yield self.rfile.read(length + 2)[:-2]
             self.rfile.readline()
         else:
-            size = len(self.rfile.read(int(self.headers["content-length"])))
-        self.respond(str(size).encode())
+            length = int(self.headers["content-length"])
+            for offset in range(0, length, 1 << 16):
+                yield self.rfile.read(min(1 << 16, length - offset))
 
     def respond(self, body):
         self.send_response(200)
@@ -180,12 +192,18 @@ class Model(BaseHTTPRequestHandler):
     def do_GET(self):
         if self.path.startswith("/bytes/"):
             return self.respond(bytes(int(self.path.removeprefix("/bytes/"))))
+        if self.path == "/resume":
+            self.resumed.set()
+            return self.respond(b"")
         keys = self.keys.setdefault(self.path, [])
         keys.append(self.headers["idempotency-key"])
         self.send_response(200)
         self.end_headers()
         self.wfile.write(b"Hel")
-        if len(keys) == 1:
+        if self.path == "/paused":
+            self.resumed.wait(DEADLINE_S)
+            self.wfile.write(b"lo")
+        elif len(keys) == 1:
             self.rfile.read(1)
             self.disconnects.put(self.path)
         else:
@@ -205,6 +223,7 @@ class Workflow(unittest.TestCase):
         model = resources.enter_context(Server(("127.0.0.1", 0), Model))
         threading.Thread(target=model.serve_forever).start()
         resources.callback(model.shutdown)
+        resources.callback(Model.stopping.set)
         cls.url = f"http://127.0.0.1:{model.server_port}"
         deploy("job", "--grant", "http:127.0.0.1")
 
@@ -242,6 +261,24 @@ class Workflow(unittest.TestCase):
         self.assertEqual(
             client.object(Job, "job", "large").forward(f"{self.url}/bytes/{size}", self.url), size
         )
+
+    def test_bytes_are_freed_during_a_call(self):
+        # An instance has 64 MiB.
+        job = client.object(Job, "job", "churn")
+        for operation in ["store", "upload", "download", "async download"]:
+            with self.subTest(operation):
+                self.assertEqual(job.churn(self.url, operation, 70), 70_000_000)
+
+    def test_server_that_responds_during_the_upload(self):
+        # The size exceeds the buffers of both directions.
+        job, size = client.object(Job, "job", "duplex", timeout=DEADLINE_S), 14_000_000
+        for mode in ["blocking", "async", "forwarded"]:
+            with self.subTest(mode):
+                self.assertEqual(job.exchange(f"{self.url}/echo", size, mode), size)
+                self.assertRegex(job.exchange(f"{self.url}/deaf", size, mode, 0.5), "^connection-.*timeout$")
+
+    def test_stream_continues_after_a_cancelled_read(self):
+        self.assertEqual(client.object(Job, "job", "paused").read_after_timeout(self.url), "Hello")
 
     def test_query_without_events_has_no_subscription(self):
         with (
