@@ -77,8 +77,8 @@ export type AskOptions = Omit<CallOptions, "idempotencyKey">;
 /** A bearer token, or a function that returns a fresh one. The function is called before each attempt. */
 export type Token = string | (() => string | Promise<string>);
 
-/** URL parameters. For a shard handler, the names `method` and `key` are reserved. */
-export type Params = Record<string, string> | [string, string][] | URLSearchParams;
+/** URL parameters. For a shard handler, the names `method` and `key` are reserved. A parameter that is undefined or null is omitted. */
+export type Params = Record<string, string | null | undefined> | [string, string | null | undefined][] | URLSearchParams;
 
 /** The standard `WebSocket` constructor, or that of the `ws` package. */
 export type WebSocketConstructor = new (url: string, ...rest: any[]) => any;

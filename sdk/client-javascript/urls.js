@@ -19,7 +19,7 @@ export function nodeOrigin(server) {
  * @param {Params} [params]
  */
 export function callTarget(workload, key, method, params) {
-  const pairs = [...new URLSearchParams(params)];
+  const pairs = pairsOf(params);
   const reserved = pairs.find(([name]) => name === "method" || name === "key");
   if (reserved) throw new TypeError(`the URL parameter "${reserved[0]}" is reserved`);
   if (method !== "") pairs.unshift(["method", method]);
@@ -39,7 +39,18 @@ export function componentTarget(workload, path, params) {
   if (!url.pathname.startsWith(`${root}/`) || !path.startsWith("/") || path.includes("#")) {
     throw new TypeError(`${JSON.stringify(path)} is not a valid path: expected /PATH or /PATH?QUERY`);
   }
-  return withQuery(url.pathname + url.search, [...new URLSearchParams(params)]);
+  return withQuery(url.pathname + url.search, pairsOf(params));
+}
+
+/**
+ * Omits the parameters that are undefined or null, which `URLSearchParams` would turn into text.
+ *
+ * @param {Params} [params]
+ */
+function pairsOf(params) {
+  if (typeof params !== "object" || params === null) return [...new URLSearchParams(params ?? "")];
+  const pairs = Symbol.iterator in params ? [...params] : Object.entries(params);
+  return [...new URLSearchParams(/** @type {string[][]} */ (pairs.filter(([, value]) => value !== undefined && value !== null)))];
 }
 
 /**

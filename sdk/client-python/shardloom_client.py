@@ -81,7 +81,7 @@ __all__ = [
 T = TypeVar("T")
 
 #: URL parameters. For a shard handler, the names `method` and `key` are reserved.
-Params = Mapping[str, str] | Iterable[tuple[str, str]]
+Params = Mapping[str, str | None] | Iterable[tuple[str, str | None]]
 
 #: Seconds that a call may take, all tries together, where the caller names no other.
 TIMEOUT_S = 10.0
@@ -419,7 +419,8 @@ def _component_target(workload: str, path: str, params: Params) -> str:
 
 
 def _pairs(params: Params) -> list[tuple[str, str]]:
-    return list(params.items() if isinstance(params, Mapping) else params)
+    pairs = params.items() if isinstance(params, Mapping) else params
+    return [(name, value) for name, value in pairs if value is not None]
 
 
 def _with_query(target: str, pairs: list[tuple[str, str]]) -> str:

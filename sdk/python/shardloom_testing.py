@@ -130,9 +130,10 @@ class World(Host):
         self._objects = self._objects or Objects(self)
         return cast(D, self._objects.stub(cls, key, caller))
 
-    def connect(self, stub: Durable, params: Mapping[str, str] | None = None) -> ClientSocket:
+    def connect(self, stub: Durable, params: Mapping[str, str | None] | None = None) -> ClientSocket:
         """Opens a WebSocket to an object, with URL parameters. A rejection is raised as Refused."""
-        return self._objects_of_test().connect(stub, params or {})
+        given = {name: value for name, value in (params or {}).items() if value is not None}
+        return self._objects_of_test().connect(stub, given)
 
     def evict(self, stub: Durable) -> None:
         """Drops the memory of a resident object, as a node can at any time."""

@@ -15,6 +15,7 @@ test("feeds take URL parameters and component paths", async () => {
     [client.follow("w", "k", "view", { params }), "/v1/call/w/k?method=view&name=a%20b%26%C3%A9"],
     [client.follow("w", "k", "", { params: [["a", "1"], ["a", "2"]] }), "/v1/call/w/k?a=1&a=2"],
     [client.followPath("w"), "/w/w/"],
+    [client.follow("w", "k", "", { params: { a: undefined, b: "", c: null } }), "/v1/call/w/k?b="],
     [client.followPath("w", "/é/a%2Fb?x=1", { params: { key: "k" } }), "/w/w/%C3%A9/a%2Fb?x=1&key=k"],
   ]) {
     await feed.next();

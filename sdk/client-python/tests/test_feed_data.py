@@ -19,6 +19,7 @@ class FeedData(Scripted):
             ),
             (client.follow("w", "k", params=[("a", "1"), ("a", "2")]), "/v1/call/w/k?a=1&a=2"),
             (client.follow_path("w"), "/w/w/"),
+            (client.follow("w", "k", params={"a": None, "b": ""}), "/v1/call/w/k?b="),
             (client.follow_path("w", "/é/a%2Fb?x=1", params={"key": "k"}), "/w/w/%C3%A9/a%2Fb?x=1&key=k"),
         ]:
             with feed:

@@ -10,7 +10,7 @@ export interface ClientOptions {
 
 export interface ConnectOptions extends ClientOptions {
   /** The parameters of the socket's URL. */
-  params?: Record<string, string>;
+  params?: Record<string, string | null | undefined>;
 }
 
 /** The client's end of a WebSocket. */

@@ -65,7 +65,8 @@ export function testObject(world, Class, key, options) {
     /** @param {import("./object-types.js").ConnectOptions} given */
     $connect({ params = {}, ...own } = {}) {
       const headers = headersOf({ ...options, ...own });
-      headers.push(["shardloom-params", String(new URLSearchParams(params))]);
+      const given = Object.entries(params).flatMap(([name, value]) => (value === undefined || value === null ? [] : [[name, value]]));
+      headers.push(["shardloom-params", String(new URLSearchParams(given))]);
       return inTurn(async () => {
         const socket = new TestSocket(world, key, headers);
         await socket.open();
