@@ -111,6 +111,8 @@ export class FetchError extends TypeError {
   private constructor();
   /** The cause as wasi:http names it: `HTTP-request-denied`, `connection-refused` and so on. */
   readonly code: string;
+  /** Set for a network failure. Its `code` is the one that Node.js uses, such as `ECONNREFUSED`. */
+  readonly cause?: Error & { code: string };
 }
 
 /** A part of the state: values under keys of text. A request is one transaction. */

@@ -119,7 +119,7 @@ test("requests are under way side by side, and follow redirects", async () => {
 test("a request without a whole response fails with its cause", async () => {
   const refused = `${HOST}:${new URL(node).port}`;
   assert.match(await sent(["/?secret"], {}, refused), new RegExp(`^502 the request to http://${refused} failed .*--grant http:${refused},`));
-  assert.match(await sent(["/broken"]), /^502 the request to .* failed \(HTTP-/);
+  assert.match(await sent(["/broken"]), /^502 Failed to fetch \(http:.*: HTTP-/);
   assert.equal(await sent(["/silent"], { timeout: 200 }), "504 too late");
 });
 

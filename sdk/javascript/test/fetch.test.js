@@ -84,10 +84,10 @@ test("a redirect keeps the body or drops it as its status says, and tells anothe
 
 test("what is no whole response is an error", async () => {
   world.answers(API, { error: "connection-timeout" });
-  assert.match(await sent(API), /^502 .*\(connection-timeout\)/);
+  assert.match(await sent(API), /^502 Failed to fetch \(https:\/\/api.example.com: connection-timeout\)/);
   assert.equal(await sent(API, { timeout: 5 }), "504 too late");
   world.answers(API, { body: "half", error: "HTTP-response-incomplete" });
-  assert.match(await sent(API), /^502 .*\(HTTP-response-incomplete\)/);
+  assert.match(await sent(API), /^502 .*: HTTP-response-incomplete\)/);
   world.answers(API, { body: "packed", headers: { "content-encoding": "gzip" } });
   assert.match(await sent(API), /^502 .*\(HTTP-response-content-coding\)/);
 });

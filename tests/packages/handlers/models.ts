@@ -3,8 +3,10 @@
 import { createOpenAI } from "@ai-sdk/openai";
 import { config, json, methods, reply, state } from "@shardloom/guest";
 import * as feed from "@shardloom/guest/feed";
-import { streamText } from "ai";
+import { generateText, streamText } from "ai";
+import axios from "axios";
 import OpenAI from "openai";
+import pRetry from "p-retry";
 
 const settings = () => ({ apiKey: "test-key", baseURL: `${config("MODEL_URL")}/v1` });
 
@@ -26,6 +28,18 @@ export const handler = methods({
     const result = streamText({ model: createOpenAI(settings()).chat("mock"), prompt: String(request.json()) });
     for await (const token of result.textStream) feed.hint("token", token);
     return commit(await result.text);
+  },
+
+  /** Returns the error that a package reports for a URL that fails. */
+  async failure(request) {
+    const { client, url } = request.json() as { client: "ai" | "axios" | "p-retry"; url: string };
+    const clients = {
+      ai: () => generateText({ model: createOpenAI({ ...settings(), baseURL: url }).chat("mock"), prompt: "hi", maxRetries: 1 }),
+      axios: () => axios.get(url),
+      "p-retry": () => pRetry(() => fetch(url), { retries: 2, minTimeout: 1 }),
+    };
+    const error = await clients[client]().then(() => ({}), (thrown) => thrown);
+    return json({ name: error.name, code: error.code, cause: error.cause?.code });
   },
 });
 
