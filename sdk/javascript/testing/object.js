@@ -65,8 +65,9 @@ export function testObject(world, Class, key, options) {
     /** @param {import("./object-types.js").ConnectOptions} given */
     $connect({ params = {}, ...own } = {}) {
       const headers = headersOf({ ...options, ...own });
-      const given = Object.entries(params).flatMap(([name, value]) => (value === undefined || value === null ? [] : [[name, value]]));
-      headers.push(["shardloom-params", String(new URLSearchParams(given))]);
+      const given = new URLSearchParams();
+      for (const [name, value] of Object.entries(params)) if (value !== undefined && value !== null) given.append(name, value);
+      headers.push(["shardloom-params", String(given)]);
       return inTurn(async () => {
         const socket = new TestSocket(world, key, headers);
         await socket.open();
