@@ -2,11 +2,20 @@
 
 import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
 
 /** The packages that implement globals. They mention globals and locale methods that they do not need. */
 export const POLYFILLS = /node_modules[\\/](core-js-pure|web-streams-polyfill|urlpattern-polyfill|pako|@exodus[\\/]bytes)[\\/]/;
 
 const ENCODINGS = /@exodus[\\/]bytes[\\/]/;
+
+/** Replaces the UTF-8 encoder behind `TextEncoder`, which is an interpreted loop, with the SDK's. */
+const UTF8_CODEC = `
+import { encode as encodeLossy } from ${JSON.stringify(fileURLToPath(new URL("../src/utf8.js", import.meta.url)))};
+import { encode as encodeStrict } from "./utf8.js";
+export { decodeFast } from "./utf8.js";
+export const encode = (text, isLoose) => (isLoose ? encodeLossy(text) : encodeStrict(text, false));
+`;
 
 /**
  * The browser files of @exodus/bytes call a native `TextDecoder`. This plugin selects its code for Hermes instead,
@@ -24,6 +33,7 @@ export const withoutNativeEncodings = {
       // The fallback directory has an unrelated `utf16.js`.
       return /fallback[\\/]utf16/.test(file) ? undefined : { path: file.replace(/js$/, "native.js"), sideEffects: false };
     });
+    onLoad({ filter: /@exodus[\\/]bytes[\\/]fallback[\\/]utf8\.auto\.native\.js$/ }, () => ({ contents: UTF8_CODEC }));
     onLoad({ filter: /@exodus[\\/]bytes[\\/]fallback[\\/]platform\.native\.js$/ }, async ({ path }) => {
       const source = await readFile(path, "utf8");
       return { contents: source.replace("globalThis.HermesInternal", "true").replace("{ Buffer } = globalThis", "Buffer = undefined") };

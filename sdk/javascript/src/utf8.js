@@ -2,6 +2,12 @@
 
 /** Bytes that go into one call of String.fromCharCode: more could overflow the guest's stack. */
 const CHUNK = 4096;
+/** QuickJS converts between strings and bytes natively only through Base64. Node.js 20, which runs tests, cannot. */
+const HAS_BASE64 = "fromBase64" in Uint8Array;
+/** The length from which four native conversions are faster than one interpreted loop. */
+const NATIVE_LENGTH_MIN = 24;
+/** Code units per native conversion. It bounds the intermediate strings, which are up to nine times as long. */
+const SLICE_LENGTH = 1 << 15;
 
 /**
  * Encodes text as UTF-8; a lone surrogate becomes U+FFFD.
@@ -9,6 +15,7 @@ const CHUNK = 4096;
  * @param {string} text
  */
 export function encode(text) {
+  if (HAS_BASE64 && text.length >= NATIVE_LENGTH_MIN) return encodeNatively(text);
   // What is ASCII, as most keys are, has as many bytes as characters.
   const ascii = new Uint8Array(text.length);
   let at = 0;
@@ -18,6 +25,23 @@ export function encode(text) {
     ascii[at] = unit;
   }
   return at === text.length ? ascii : encodeFrom(text, at, ascii);
+}
+
+function encodeNatively(text) {
+  const parts = [];
+  let length = 0;
+  for (let start = 0, end; start < text.length; start = end) {
+    end = start + SLICE_LENGTH;
+    // A surrogate pair stays in one slice.
+    if (text.codePointAt(end - 1) > 0xffff) end++;
+    const part = Uint8Array.fromBase64(btoa(unescape(encodeURIComponent(text.slice(start, end).toWellFormed()))));
+    parts.push(part);
+    length += part.length;
+  }
+  if (parts.length === 1) return parts[0];
+  const bytes = new Uint8Array(length);
+  for (const part of parts.reverse()) bytes.set(part, (length -= part.length));
+  return bytes;
 }
 
 function encodeFrom(text, start, ascii) {
@@ -55,9 +79,14 @@ function encodeFrom(text, start, ascii) {
 export function decode(bytes) {
   // The engine's own functions do it: a loop over the bytes takes many times as long.
   const parts = [];
-  for (let at = 0; at < bytes.length; at += CHUNK) parts.push(String.fromCharCode.apply(null, bytes.slice(at, at + CHUNK)));
+  for (let at = 0; at < bytes.length; at += CHUNK) {
+    const part = bytes.slice(at, at + CHUNK);
+    parts.push(part.toBase64 ? atob(part.toBase64()) : String.fromCharCode.apply(null, part));
+  }
+  const latin1 = parts.join("");
+  if (!/[\x80-\xff]/.test(latin1)) return latin1;
   try {
-    return decodeURIComponent(escape(parts.join("")));
+    return decodeURIComponent(escape(latin1));
   } catch (error) {
     if (error instanceof URIError) return undefined;
     throw error;

@@ -54,18 +54,26 @@ const NATIVE_ENCODERS = new Map([
   ["hex", (bytes) => bytes.toHex()],
 ]);
 
+/**
+ * Converts a string without the polyfill's slow loops. Returns undefined for other values and encodings.
+ *
+ * @param {unknown} value
+ * @param {unknown} encoding
+ */
+const bytesOfText = (value, encoding) => (typeof value === "string" && isUtf8Name(encoding) ? encode(value) : decodeNatively(value, encoding));
+
 const { from, byteLength, isEncoding } = Buffer;
 const { toString, write } = Buffer.prototype;
 
 Object.assign(Buffer, {
   /** @type {(value: unknown, encoding?: unknown, length?: number) => Buffer} */
   from(value, encoding, length) {
-    const bytes = typeof value === "string" && isUtf8Name(encoding) ? encode(value) : decodeNatively(value, encoding);
+    const bytes = bytesOfText(value, encoding);
     if (bytes !== undefined) return Object.setPrototypeOf(bytes, Buffer.prototype);
     return Reflect.apply(from, Buffer, [value, forDecoding(encoding), length]);
   },
   /** @type {(value: unknown, encoding?: unknown) => number} */
-  byteLength: (value, encoding) => decodeNatively(value, encoding)?.length ?? Reflect.apply(byteLength, Buffer, [value, forDecoding(encoding)]),
+  byteLength: (value, encoding) => bytesOfText(value, encoding)?.length ?? Reflect.apply(byteLength, Buffer, [value, forDecoding(encoding)]),
   /** @type {(encoding: string) => boolean} */
   isEncoding: (encoding) => isBase64Url(encoding) || isEncoding(encoding),
 });

@@ -51,6 +51,17 @@ export const cases = {
     ];
   },
 
+  utf8() {
+    // The encoder works in slices of 32,768 code units.
+    const pads = [0, 30, 32_766, 32_767, 32_768, 100_000].map((length) => "a".repeat(length));
+    const texts = pads.flatMap((pad) => ["", "👋%41+\0é€", "\ud800", "\ud800\ud800\udc00\udc00"].map((end) => pad + end));
+    return [...texts, "é👋".repeat(30_000)].map((text) => {
+      const bytes = Buffer.from(text);
+      const isRestored = bytes.toString() === text.toWellFormed();
+      return [Buffer.byteLength(text), bytes.subarray(-24).toString("hex"), isRestored, Buffer.from(new TextEncoder().encode(text)).toString("hex") === bytes.toString("hex")];
+    });
+  },
+
   async process() {
     const order = [];
     await new Promise((resolve) => {
