@@ -27,6 +27,7 @@ export function encode(text) {
   return at === text.length ? ascii : encodeFrom(text, at, ascii);
 }
 
+/** @returns {Uint8Array<ArrayBuffer>} */
 function encodeNatively(text) {
   const parts = [];
   let length = 0;
