@@ -8,6 +8,8 @@ import { eventually } from "./run.js";
 
 /** The close codes after which a client should reconnect. 1006 is a node that was killed. */
 const RECONNECT_CODES = [1001, 1006, 1012, 1013];
+/** The number of a socket's messages whose frames have not arrived yet. Its close waits for all of them. */
+const UNCONFIRMED_MAX = 3;
 
 export async function runLedger(run, key) {
   const [positions, rejected, connections] = [new Map(), [], []];
@@ -61,7 +63,8 @@ async function chat(run, key, name) {
   socket.onerror = () => (connection.code = 1006);
   for (let rounds = Math.random() * 40; rounds > 0 && connection.code === undefined; rounds--) {
     await sleep(300);
-    if (socket.readyState !== WebSocket.OPEN) continue;
+    const awaited = connection.sent.at(-UNCONFIRMED_MAX);
+    if (socket.readyState !== WebSocket.OPEN || (awaited && !connection.received.some(({ id }) => id === awaited))) continue;
     connection.sent.push(`socket ${name}.${connection.sent.length}`);
     socket.send(connection.sent.at(-1));
   }

@@ -306,7 +306,7 @@ impl Cluster {
             for node in self.running() {
                 let nodes = self.status(node.index)?.nodes;
                 let live = nodes.iter().filter(|node| node.state == NodeState::Live).count();
-                ensure!(live == count, "node {} reports {live} live nodes", node.index);
+                ensure!(live == count, "node {} reports {live} live nodes: {nodes:?}", node.index);
             }
             Ok(())
         })
