@@ -35,6 +35,7 @@ const PERMANENT_CODES = new Set(["guest-timeout", "no-response"]);
 export class Reconnector {
   tries = 0;
   #failures = 0;
+  #nextNode = 0;
   #urls;
   #tokens;
   #stopped;
@@ -59,7 +60,8 @@ export class Reconnector {
   /** Returns the URL and token for the next attempt, or undefined once stopped. */
   async nextAttempt() {
     while (!this.#stopped.aborted) {
-      const url = this.#urls[this.tries++ % this.#urls.length];
+      this.tries++;
+      const url = this.#urls[this.#nextNode++ % this.#urls.length];
       try {
         const token = await this.#tokens.get(this.#silence, this.#stopped);
         if (!this.#stopped.aborted) return { url, token };
@@ -83,6 +85,8 @@ export class Reconnector {
     const error = toError(forQuery(failure), false, this.tries);
     const isUnauthenticated = failure.status === 401 || failure.code === "unauthenticated";
     if (isUnauthenticated ? !this.#tokens.rejected() : isPermanent) throw error;
+    // A node that rejects a token is healthy, and the next one may not be.
+    if (isUnauthenticated) this.#nextNode--;
     this.#onBreak?.(error);
     if (wasHealthy) this.#failures = 0;
     const half = Math.min(BACKOFF_MS * 2 ** this.#failures++, BACKOFF_MS_MAX) / 2;

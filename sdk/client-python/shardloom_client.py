@@ -46,7 +46,7 @@ from shardloom_errors import (
 from shardloom_feed import Feed, NoFeed, Source, Stop, Update
 from shardloom_liveness import watch_node
 from shardloom_object import EventUpdate, ObjectStub, StateUpdate, Subscription, Target, subscribe, with_options
-from shardloom_reconnect import TemporaryError, authorized, rejection
+from shardloom_reconnect import TemporaryError, authorized, node_offset, rejection
 from shardloom_socket import BUFFER_BYTES, Socket, SocketRequest
 from shardloom_socket_state import SocketUpdate
 from shardloom_token import Token, TokenSource, token_error
@@ -283,7 +283,7 @@ class Client:
         tokens = TokenSource(self._token, sent)
 
         def node(tries: int) -> _Node:
-            return self._nodes[(first + tries - 1) % len(self._nodes)]
+            return self._nodes[(first + node_offset(tokens, tries)) % len(self._nodes)]
 
         def read(tries: int, place: str | None, stop: Stop) -> Generator[bytes, None, None]:
             with authorized(tokens, tries) as fields:

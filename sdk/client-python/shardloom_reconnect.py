@@ -54,6 +54,11 @@ def rejection(url: str, status: int, headers: Mapping[str, str], body: bytes, tr
     return error
 
 
+def node_offset(tokens: TokenSource, tries: int) -> int:
+    """Returns how many nodes to skip. A node that has rejected a token is healthy, so it is tried again."""
+    return tries - 1 - tokens.refreshes
+
+
 @contextlib.contextmanager
 def authorized(tokens: TokenSource, tries: int) -> Iterator[Mapping[str, str]]:
     """Provides the headers for one connection. Makes a rejected token temporary if a fresh one may help."""
@@ -68,5 +73,6 @@ def authorized(tokens: TokenSource, tries: int) -> Iterator[Mapping[str, str]]:
         yield headers
     except CallError as error:
         if (error.status == 401 or error.code == "unauthenticated") and tokens.rejected():
+            tokens.refreshes += 1
             raise TemporaryError(error) from None
         raise

@@ -20,7 +20,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from shardloom_errors import CallError, Unavailable, typed
-from shardloom_reconnect import HEALTHY_S, Backoff, TemporaryError, authorized
+from shardloom_reconnect import HEALTHY_S, Backoff, TemporaryError, authorized, node_offset
 from shardloom_socket_state import SocketState, SocketUpdate
 from shardloom_token import TokenSource
 
@@ -137,7 +137,7 @@ class _Reconnector:
     def _attempt(self) -> None:
         """Runs one connection. Always raises: a TemporaryError, or the error that ends the socket."""
         request = self._request
-        url, context = request.nodes[(self._tries - 1) % len(request.nodes)]
+        url, context = request.nodes[node_offset(request.tokens, self._tries) % len(request.nodes)]
         try:
             with authorized(request.tokens, self._tries) as headers, self._open_tcp(url) as tcp:
                 asyncio.run(self._serve(tcp, url, context, headers))

@@ -13,6 +13,8 @@ Token = str | Callable[[], str]
 
 class TokenSource:
     def __init__(self, token: Token | None, headers: Mapping[str, str]) -> None:
+        #: The number of reconnects that a rejected token has caused.
+        self.refreshes = 0
         """An `authorization` header in the request's own `headers` overrides the token."""
         self._token = None if any(name.lower() == "authorization" for name in headers) else token
         self._headers = headers

@@ -101,10 +101,10 @@ for (const [name, WebSocket] of [["ws", Ws], ["standard", undefined]]) {
     }
   });
 
-  test(`${name}: a rejected token is refreshed once`, async () => {
+  test(`${name}: a rejected token is refreshed once, on the same node`, async () => {
     const unauthenticated = problem(401, "unauthenticated");
     const server = await serve(unauthenticated, closeWith(3000), closeWith(3000), unauthenticated, greet);
-    const socket = connect([server], { token: countingToken() });
+    const socket = connect([server, await serve(greet)], { token: countingToken() });
     assert.deepEqual(kinds(await take(socket, 4)), ["open", "close", "open", "close"]);
     await assert.rejects(socket.next(), { code: "unauthenticated", status: 401 });
     assert.deepEqual(server.tokens(), ["t1", "t2", "t3", "t4"]);

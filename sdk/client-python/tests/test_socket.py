@@ -185,10 +185,10 @@ class Sockets(unittest.TestCase):
             self.assertRaisesRegex(kind, code, socket.send, "waiting")
             self.assertRaisesRegex(kind, code, socket.receive, WAIT_S_MAX)
 
-    def test_rejected_token_is_refreshed_once(self):
+    def test_rejected_token_is_refreshed_once_on_the_same_node(self):
         rejected = (401, "unauthenticated")
         server = self.serve(rejected, close_with(3000), close_with(3000), rejected, greet)
-        socket = self.connect(server, token=counting_token())
+        socket = self.connect(server, self.serve(greet), token=counting_token())
         self.assertEqual(kinds(socket, 4), ["open", "close", "open", "close"])
         self.assertRaisesRegex(BadCall, "unauthenticated", socket.receive, WAIT_S_MAX)
         self.assertEqual(server.tokens(), ["t1", "t2", "t3", "t4"])
