@@ -345,6 +345,8 @@ describe("the page", { skip, timeout: 300_000 }, () => {
     await (await notRun).finished();
     assert.equal(await card.isVisible(), false);
     await page.close();
+    // The dead letter would keep later tests from seeing a healthy cluster.
+    await nodes.ask("POST", "/v1/workloads/orders/erase", { key: "o1" });
   });
 
   test("the log of a workload comes from all nodes, as it is written", async () => {
