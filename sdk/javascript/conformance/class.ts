@@ -1,7 +1,5 @@
 // The class that ../../CONFORMANCE.md specifies.
 
-/// <reference lib="dom" />
-
 import { call, Conflict, Durable, Failed, internal, Invalid, NotFound, query, type Socket, type StandardSchema } from "../src/index.js";
 
 /** Returns a Standard Schema, so that the guest needs no validation library. */
