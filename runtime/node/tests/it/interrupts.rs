@@ -2,7 +2,7 @@
 
 use shardloom::config::limits::Limits;
 use shardloom_sharding::key::shard_of_str;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 use crate::client::Reply;
 use crate::live::{Subscriber, call};
@@ -16,25 +16,33 @@ async fn watch(cluster: &TestCluster, key: &str) -> Subscriber {
     subscriber
 }
 
-fn spawn_wait(cluster: &TestCluster, node: usize, key: &str) -> JoinHandle<Reply> {
+/// Starts a call to `wait` through a node.
+fn start_wait(calls: &mut JoinSet<Reply>, cluster: &TestCluster, node: usize, key: &str) {
     let (client, key) = (cluster.client(node), key.to_owned());
-    tokio::spawn(async move { client.call("w", &key, "wait", b"").await })
+    calls.spawn(async move { client.call("w", &key, "wait", b"").await });
+}
+
+async fn expect_resumed(calls: JoinSet<Reply>) {
+    for reply in calls.join_all().await {
+        assert_eq!(reply.text(), "resumed");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupt_overtakes_running_and_queued_calls() {
     let (cluster, key, _) = start_room_cluster(Limits::default()).await;
     let (client, mut subscriber) = (cluster.client(2), watch(&cluster, &key).await);
-    let running = spawn_wait(&cluster, 1, &key);
+    let mut calls = JoinSet::new();
+    start_wait(&mut calls, &cluster, 1, &key);
     subscriber.expect(&["waiting 1"]).await;
-    let queued = [0, 2].map(|node| spawn_wait(&cluster, node, &key));
+    for node in [0, 2] {
+        start_wait(&mut calls, &cluster, node, &key);
+    }
     until("two calls are queued", || cluster.server(0).metrics.queue_depth.get() == 2).await;
     assert_eq!(client.call("w", &key, "stop", b"deny").await.status, 422);
     assert_eq!(call(&client, &key, "get", "count").await, "");
     call(&client, &key, "stop", "").await;
-    for waiting in queued.into_iter().chain([running]) {
-        assert_eq!(waiting.await.unwrap().text(), "resumed");
-    }
+    expect_resumed(calls).await;
     // A second `waiting` would mean that the denied call aborted the first, or that a queued call started.
     subscriber.expect(&["noted resumed"; 3]).await;
     assert_eq!(call(&client, &key, "get", "count").await, "");
@@ -47,14 +55,15 @@ async fn interrupt_needs_no_permit_of_the_busy_objects() {
     let other =
         (0..).map(|number| format!("n{number}")).find(|key| shard_of_str(key, SHARDS) == shard).unwrap();
     let (client, mut subscriber) = (cluster.client(0), watch(&cluster, &key).await);
-    let running = spawn_wait(&cluster, 0, &key);
+    let mut calls = JoinSet::new();
+    start_wait(&mut calls, &cluster, 0, &key);
     subscriber.expect(&["waiting 1"]).await;
-    let blocked = spawn_wait(&cluster, 0, &other);
+    start_wait(&mut calls, &cluster, 0, &other);
     until("a call waits for the permit", || cluster.server(0).metrics.queue_depth.get() == 1).await;
     for key in [&other, &key] {
         call(&client, key, "stop", "").await;
     }
-    assert_eq!([running.await.unwrap().text(), blocked.await.unwrap().text()], ["resumed"; 2]);
+    expect_resumed(calls).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,12 +83,13 @@ async fn interrupted_timer_runs_again_without_a_failed_attempt() {
 async fn operator_does_not_wait_behind_a_call() {
     let (cluster, key, _) = start_room_cluster(Limits::default()).await;
     let (client, mut subscriber) = (cluster.client(1), watch(&cluster, &key).await);
-    let running = spawn_wait(&cluster, 0, &key);
+    let mut calls = JoinSet::new();
+    start_wait(&mut calls, &cluster, 0, &key);
     subscriber.expect(&["waiting 1"]).await;
     edit_count(&client, &key, 7).await;
     assert_eq!(call(&client, &key, "get", "count").await, "7");
     erase(&client, &key).await;
     assert_eq!(call(&client, &key, "get", "count").await, "");
     assert_eq!(client.admin("DELETE", "/v1/workloads/w", b"").await.status, 200);
-    running.await.unwrap().problem(404, "unknown-workload", "no");
+    calls.join_all().await[0].problem(404, "unknown-workload", "no");
 }
