@@ -11,7 +11,7 @@
 //!
 //! Modules, in reading order:
 //! - Limits: [`options`] (per host) and [`limits`] (per workload).
-//! - Uploaded components: [`digest`], [`world`], [`rejection`] and `outline`.
+//! - Uploaded components: [`digest`], [`world`], [`rejection`], `outline` and `declared`.
 //! - Admission: [`host`], built on `artifacts` (disk storage), `compile`, `resident_memory`, `compile_child`,
 //!   `engine` and `loader`.
 //! - Workloads: [`handler`], [`call`] and [`stop`], plus `http`, `streams`, [`fields`], `wasi` and
@@ -19,13 +19,13 @@
 //!   `cpu_time`, `slots`, `ticker`, `scheduler`, `background`, [`logs`] and `bindings`.
 //! - State access, under the rules of [`shardloom_objects`]: `transaction_slot`, and the import adapters
 //!   `plain_store`, `buckets`, `keyvalue`, `timers` (with `clock`), `messages` (with `recipients`), `expiry`,
-//!   `erasure`, and `queries` and `feed` (with `gateway`).
+//!   `erasure`, `sockets`, `discard`, and `queries` and `feed` (with `gateway`).
 //! - Cryptography for guests: `crypto`, built on [`shardloom_crypto`].
 //! - Plug-ins: [`shard_function`] and [`weigher`], built on `pure`.
 
 pub mod call;
-pub mod declared;
-mod digest;
+mod declared;
+pub mod digest;
 mod discard;
 pub mod fields;
 mod gateway;

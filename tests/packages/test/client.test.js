@@ -75,7 +75,7 @@ describe("client.object", { timeout: 600_000 }, () => {
     await assert.rejects(room.shout(), Invalid);
     await assert.rejects(room.expire(), BadCall);
     await assert.rejects(room.crash(), GuestFault);
-    await assert.rejects(room.receipt.subscribe().next(), /declare it with @query/);
+    await assert.rejects(room.receipt.subscribe().next(), /is not a query/);
     await assert.rejects(object("missing", "a").say(), BadCall);
   });
 
