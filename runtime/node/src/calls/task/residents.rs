@@ -6,6 +6,8 @@
 //! 1. A call takes the instance out, and puts it back only after logging all that the guest did.
 //! 2. A call that changes values without the guest removes the instance.
 //! 3. Any other change implies a new [`Residency`], which no stored instance matches.
+//!
+//! Expiry is the exception: the guest chose the TTL, and its copy of an expired value stays in memory.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
