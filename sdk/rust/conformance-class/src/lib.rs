@@ -164,7 +164,7 @@ impl Probe {
         Ok(cx.sockets().broadcast(format!("{} left", name_of(socket)?))?)
     }
 
-    /// Has no attribute, so no request can reach it.
+    /// A method without an attribute, which no request can reach.
     fn helper(cx: &Context<Self>) -> Result<i64, Failure> {
         Ok(TOTAL.get(cx.state)?.unwrap_or(0))
     }

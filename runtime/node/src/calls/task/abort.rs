@@ -33,7 +33,7 @@ impl QueuedInterrupts {
         self.added.notify_one();
     }
 
-    /// Uncounts an interrupt that has left the queue.
+    /// Decrements the count when an interrupt leaves the queue.
     pub(super) fn remove(&self) {
         self.count.fetch_sub(1, Ordering::SeqCst);
     }

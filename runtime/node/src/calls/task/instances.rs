@@ -35,7 +35,7 @@ struct WorkloadPool<I> {
     /// Queries have separate permits, because the calls that hold all call permits may be waiting for a query
     /// (rule 39).
     query_permits: Arc<Semaphore>,
-    /// So do interrupts, which must not wait for the calls of other objects.
+    /// Interrupts have separate permits, because they must not wait for the calls of other objects.
     interrupt_permits: Arc<Semaphore>,
     /// Ordered by last use, with the most recent at the end.
     idle: VecDeque<IdleInstance<I>>,
