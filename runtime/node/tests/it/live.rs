@@ -1,7 +1,7 @@
 //! Shared helpers for the query, feed and socket tests: the `live` guest deployed as `w`, and a feed
 //! subscriber.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use shardloom_sharding::ids::ShardId;
@@ -77,8 +77,9 @@ impl Subscriber {
 
     /// Returns the name and data of the next event, or `end` if the stream has ended.
     pub(crate) async fn next(&mut self) -> String {
-        let mut event = Vec::new();
+        let (mut event, started) = (Vec::new(), Instant::now());
         while let Some(line) = self.line().await {
+            assert!(started.elapsed() < WAIT_TIMEOUT, "only heartbeats arrive");
             match line.split_once(": ") {
                 Some(("id", id)) => id.clone_into(&mut self.id),
                 Some(("event" | "encoding" | "data", text)) => event.push(text.to_owned()),

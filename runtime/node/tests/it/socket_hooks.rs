@@ -8,6 +8,7 @@ use crate::live::{Subscriber, call, deploy};
 use crate::room::{deploy_room, edit_count, start_room_cluster};
 use crate::sockets::Socket;
 use crate::test_cluster::TestCluster;
+use crate::wait::until_async;
 
 async fn open(cluster: &TestCluster, key: &str, name: &str) -> Socket {
     Socket::connect(cluster, &format!("/v1/call/w/{key}?{name}"), None).await.unwrap()
@@ -82,12 +83,14 @@ async fn handler_addresses_lists_and_closes_sockets() {
     assert_eq!(call(&client, &key, "list", "").await, "[ada]");
     drop(bob);
     assert_eq!([ada.next().await, ada.next().await], ["joined bob", "left bob"]);
+    subscriber.expect(&["state ", "noted joined ada", "noted joined bob", "noted left bob"]).await;
     // An edit replaces the state, as a restore does, and must leave no stale socket in the list.
     edit_count(&client, &key, 7).await;
     assert_eq!(ada.next().await, "1012");
-    subscriber.expect(&["state ", "noted joined ada", "noted joined bob", "noted left bob", "state "]).await;
-    drop(ada);
-    subscriber.expect(&["noted left ada"]).await;
+    // The close hook may commit before the subscriber's new state is read, and then sends it no event.
+    subscriber.expect(&["state "]).await;
+    let has_left = async || call(&client, &key, "get", "notes").await.ends_with("left bob;left ada;");
+    until_async("the close hook has run", has_left).await;
     assert_eq!(call(&client, &key, "list", "").await, "[]");
 }
 

@@ -4,7 +4,7 @@ use futures::{SinkExt, StreamExt};
 use serde_json::json;
 use shardloom::config::limits::Limits;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
@@ -59,8 +59,9 @@ impl Socket {
     }
 
     pub(crate) async fn next_message(&mut self) -> Message {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
-            match timeout(WAIT_TIMEOUT, self.0.next()).await.expect("a message arrives").unwrap().unwrap() {
+            match timeout_at(deadline, self.0.next()).await.expect("a message arrives").unwrap().unwrap() {
                 Message::Ping(_) => {}
                 message => return message,
             }
