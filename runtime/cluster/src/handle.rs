@@ -29,7 +29,7 @@ use crate::service::PeerServer;
 use crate::shards::log_ends::LogEnds;
 use crate::shards::serving::ServingTable;
 use crate::shards::shell::ShellMessage;
-use crate::shards::state::{BacklogStats, FlushStats, ServedStates};
+use crate::shards::state::{BacklogStats, FlushStats, ServedStates, StoreStats};
 use crate::voting::step_down::{LeadershipTransfer, StepDownError};
 use shardloom_control::{Author, ControlCommand, ControlReply};
 
@@ -87,6 +87,8 @@ pub struct ClusterStats {
     pub flushes: FlushStats,
     /// Writes that are waiting for a flush.
     pub backlog: BacklogStats,
+    /// The storage engine for shard state.
+    pub store: StoreStats,
     /// The size of the control state.
     pub control: ControlUsage,
     /// Traffic between this node and its peers.
@@ -146,6 +148,7 @@ impl ClusterHandle {
             wal: self.wal.stats(),
             flushes: self.states.flush_stats(),
             backlog: self.states.backlog_stats(),
+            store: self.log_ends.store_stats(),
             control: self.writer.quota().usage(),
             traffic: self.peers.net().traffic(),
         }

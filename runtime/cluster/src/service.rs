@@ -48,7 +48,7 @@ pub struct Services {
     pub acknowledged: Arc<AckTracker>,
     pub step_down: LeadershipTransfer,
     /// Receives shard snapshots.
-    pub(crate) arrivals: SnapshotReceiver,
+    pub(crate) arrivals: Arc<SnapshotReceiver>,
     pub shell: mpsc::Sender<ShellMessage>,
     /// Tracks which boot is renewing each node's lease.
     pub boots: Arc<crate::boots::BootTracker>,

@@ -224,7 +224,8 @@ async fn assemble(
     if let Some(credentials) = storage.identity.credentials()? {
         net.set_credentials(&credentials)?;
     }
-    let OpenedStorage { storage, snapshots, state } = open_databases(options, storage, &peers).await?;
+    let OpenedStorage { storage, snapshots, state } =
+        open_databases(options, storage, &peers, state_options.cache_bytes).await?;
     let NodeStorage { dir, space, mark, wal, recovery, mut identity, .. } = storage;
     if let Some(first) = first {
         net.set_identity(&first.install(&mut identity, &snapshots)?)?;
@@ -275,7 +276,8 @@ async fn assemble(
         voting_right.clone(),
     );
     let me = Replica { node, disk: state.disk };
-    let (state, StateWorkers { flusher, arrivals, requests }) = state::link(&wal, state, state_options);
+    let (state, StateWorkers { flusher, maintenance, arrivals, requests }) =
+        state::link(&wal, state, state_options);
     let states = state.states.clone();
     let log_ends = LogEnds::new(me.disk, wal.clone(), state.db.clone());
     let (shell_in, incoming) = mpsc::channel(INCOMING_MAX);
@@ -299,7 +301,7 @@ async fn assemble(
             leavers,
         ),
         step_down: step_down.clone(),
-        arrivals,
+        arrivals: arrivals.clone(),
         shell: shell_in.clone(),
         boots: group.boots.clone(),
         server: server.clone(),
@@ -347,6 +349,11 @@ async fn assemble(
     )?;
     net.threads().spawn_shared(&mut tasks, shell.run());
     tasks.spawn(async move { Ok(flusher.run().await?) });
+    tasks.spawn(async move { Ok(maintenance.run().await?) });
+    tasks.spawn(async move {
+        arrivals.discard_abandoned().await;
+        Ok(())
+    });
     let (watched_space, log) = (space.clone(), wal.clone());
     tasks.spawn(async move {
         space_monitor::watch(watched_space, log).await;

@@ -340,6 +340,14 @@ impl Wal {
         self.inner.core.lock().index.registers(slots)
     }
 
+    /// Starts replacing all current segments in the background, so that purged entries leave the disk.
+    pub fn expire_segments(&self) {
+        let core = &self.inner.core;
+        let mut state = core.lock();
+        state.expired_segment = state.segments.keys().next_back().copied();
+        core.wake.notify_one();
+    }
+
     pub fn stats(&self) -> WalStats {
         let state = self.inner.core.lock();
         let (segments, live_bytes) = (state.segments.len() as u64, state.index.live_bytes());

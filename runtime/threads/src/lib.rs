@@ -6,8 +6,9 @@
 //!
 //! In reading order: [`CallRuntime`] starts the threads, `meter` measures them, and `policy` decides which to
 //! use. [`run_on_call_threads`] migrates a task, and [`MigratingSocket`] migrates its connection. [`stages`]
-//! orders the tasks in the pool.
+//! orders the tasks in the pool, and [`read_disk`] keeps them running while one waits for the disk.
 
+mod disk;
 mod meter;
 mod migration;
 mod policy;
@@ -16,6 +17,7 @@ mod socket;
 pub mod stages;
 mod thread_kind;
 
+pub use disk::read_disk;
 pub use migration::run_on_call_threads;
 pub use runtime::{CallRuntime, CallThreads};
 pub use socket::MigratingSocket;

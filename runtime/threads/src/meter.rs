@@ -59,7 +59,10 @@ impl ThreadMeters {
     /// calls.
     pub(crate) fn read(&self, active: ThreadKind) -> ThreadUsage {
         let mut sum = ThreadUsage::default();
-        for meter in self.0.lock().iter() {
+        let mut meters = self.0.lock();
+        // A thread that has waited for the disk may exit.
+        meters.retain(|meter| Arc::strong_count(meter) > 1);
+        for meter in meters.iter() {
             let mut meter = meter.lock();
             let usage = meter.read();
             if meter.kind == ThreadKind::Single || active == ThreadKind::Pool {

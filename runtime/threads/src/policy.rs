@@ -46,6 +46,11 @@ impl PoolPolicy {
         if self.low_samples_needed == 0 { ThreadKind::Single } else { ThreadKind::Pool }
     }
 
+    /// Treats the last sample as a busy one.
+    pub(crate) fn require_pool(&mut self) {
+        self.low_samples_needed = LOW_SAMPLES_MIN;
+    }
+
     /// Records the active threads' usage during the `interval` since the last sample.
     pub(crate) fn record_sample(&mut self, usage: ThreadUsage, interval: Duration) {
         let discounted_delay =
@@ -59,8 +64,9 @@ impl PoolPolicy {
             ThreadKind::Single => 1.0,
             ThreadKind::Pool => RETURN_FRACTION,
         };
+        let needs_pool = load >= threshold && self.pool_threads > 1;
         self.low_samples_needed =
-            if load >= threshold { LOW_SAMPLES_MIN } else { self.low_samples_needed.saturating_sub(1) };
+            if needs_pool { LOW_SAMPLES_MIN } else { self.low_samples_needed.saturating_sub(1) };
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use crate::disk::DiskReads;
 use crate::meter::{self, ThreadMeters};
 use crate::policy::PoolPolicy;
 use crate::stages;
@@ -30,7 +31,10 @@ pub(crate) struct RuntimePair {
     /// Set before any task runs.
     pool: OnceLock<Handle>,
     pool_is_active: AtomicBool,
+    /// Whether the pool was required since the last sample.
+    pool_is_required: AtomicBool,
     meters: ThreadMeters,
+    pub(crate) disk_reads: DiskReads,
 }
 
 impl RuntimePair {
@@ -50,6 +54,12 @@ impl RuntimePair {
         }
     }
 
+    /// Moves calls to the pool at once, whatever the load.
+    pub(crate) fn require_pool(&self) {
+        self.pool_is_required.store(true, Ordering::Relaxed);
+        self.pool_is_active.store(true, Ordering::Relaxed);
+    }
+
     async fn run_policy(self: Arc<Self>, pool_threads: usize) {
         let (mut policy, mut sampled_at) = (PoolPolicy::new(pool_threads), Instant::now());
         loop {
@@ -57,10 +67,13 @@ impl RuntimePair {
             let (kind, now) = (policy.active(), Instant::now());
             let (usage, interval) = (self.meters.read(kind), now - std::mem::replace(&mut sampled_at, now));
             policy.record_sample(usage, interval);
+            if self.pool_is_required.swap(false, Ordering::Relaxed) {
+                policy.require_pool();
+            }
             if policy.active() != kind {
                 tracing::debug!(to = ?policy.active(), spent = ?usage, within = ?interval, "moving calls to another thread pool");
-                self.pool_is_active.store(policy.active() == ThreadKind::Pool, Ordering::Relaxed);
             }
+            self.pool_is_active.store(policy.active() == ThreadKind::Pool, Ordering::Relaxed);
         }
     }
 }
@@ -91,8 +104,8 @@ impl Drop for ExitWaiter {
 }
 
 impl CallRuntime {
-    /// Starts the threads. With a pool of one thread, calls never leave the single thread. Fails if the
-    /// system is out of threads or file descriptors.
+    /// Starts the threads. With a pool of one thread, calls leave the single thread only to wait for the disk.
+    /// Fails if the system is out of threads or file descriptors.
     pub fn start(pool_threads: usize) -> io::Result<CallRuntime> {
         let mut single = Builder::new_current_thread();
         let single = metered(&mut single).build()?;
@@ -100,7 +113,9 @@ impl CallRuntime {
             single: single.handle().clone(),
             pool: OnceLock::new(),
             pool_is_active: AtomicBool::new(false),
+            pool_is_required: AtomicBool::new(false),
             meters: ThreadMeters::default(),
+            disk_reads: DiskReads::default(),
         });
         let (mut pool, pool_ref, single_ref) =
             (Builder::new_multi_thread(), Arc::downgrade(&runtimes), Arc::downgrade(&runtimes));
@@ -117,10 +132,8 @@ impl CallRuntime {
             single.block_on(shutdown_signal);
             drop((single, is_running));
         })?;
-        if pool_threads > 1 {
-            // The task stops when the pool does.
-            drop(pool.spawn(Arc::clone(&runtimes).run_policy(pool_threads)));
-        }
+        // The task stops when the pool does.
+        drop(pool.spawn(Arc::clone(&runtimes).run_policy(pool_threads)));
         Ok(CallRuntime {
             shutdown: shutdown.drop_guard(),
             pool,

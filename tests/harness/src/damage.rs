@@ -75,10 +75,10 @@ impl Damage {
                 Ok(format!("bytes {begin} to {end} of {} are garbage", path.display()))
             }
             Damage::BitInLog => flip_bit(&data.join("wal"), &mut random),
-            Damage::BitInState => flip_bit(&data.join("state.db"), &mut random),
+            Damage::BitInState => flip_bit(&data.join("state"), &mut random),
             Damage::NoState => {
-                fs::remove_dir_all(data.join("state.db"))?;
-                Ok("state.db is gone".to_owned())
+                fs::remove_dir_all(data.join("state"))?;
+                Ok("state/ is gone".to_owned())
             }
             Damage::OnlyIdentity => delete_all_but_identity(data),
         }

@@ -15,6 +15,7 @@ const LIBRARY_OWNERS: [(&str, &str); 12] = [
     ("wasmtime", "runtime/host"),
     ("openraft", "runtime/cluster"),
     ("chitchat", "runtime/cluster"),
+    ("lsm-tree", "runtime/store"),
     ("sled", "runtime/store"),
     ("axum", "runtime/node"),
     ("hickory-resolver", "runtime/discovery"),

@@ -7,7 +7,7 @@ use shardloom_store::{LogId, Wal};
 
 use crate::blocking::blocking;
 use crate::shards::log_entries::ShardLogReader;
-use crate::shards::state::{StateDb, StateError};
+use crate::shards::state::{StateDb, StateError, StoreStats};
 
 /// The end positions of the shard logs on this disk.
 #[derive(Clone, Debug)]
@@ -25,6 +25,10 @@ impl LogEnds {
     /// Returns the disk that holds the logs.
     pub fn disk(&self) -> DiskId {
         self.disk
+    }
+
+    pub(crate) fn store_stats(&self) -> StoreStats {
+        self.db.stats()
     }
 
     /// Returns the shards whose state is damaged on this disk.

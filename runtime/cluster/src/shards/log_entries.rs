@@ -59,6 +59,11 @@ impl ShardLogReader {
         ShardLogReader { wal }
     }
 
+    /// Returns the position of the last entry that was purged.
+    pub(crate) fn purged(&self, shard: ShardId) -> Position {
+        Position(self.wal.purged_index(LogId::shard(shard)).unwrap_or(0))
+    }
+
     /// Reads entries `first..=last`, including submitted ones. Returns consecutive entries from the first one
     /// present, up to `bytes_max`, but at least one if any exists. May block on disk I/O.
     pub fn read(

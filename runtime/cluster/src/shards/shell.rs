@@ -17,13 +17,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use shardloom_protocol::peer::HealingReport;
-use shardloom_sharding::ids::{Epoch, NodeId, Position, ShardId};
+use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_sharding::map_codec::encode_changes;
 use shardloom_sharding::protocol::leader::{
     AcceptedPlan, LeaderCommand, LeaderCore, LeaderEvent, PlanPreview, PlanRejection, PreviewRequest,
     RebalanceOrder, WriteId,
 };
-use shardloom_sharding::protocol::messages::{DiskState, PeerMessage, ShardEpoch};
+use shardloom_sharding::protocol::messages::{DiskState, PeerMessage};
 use shardloom_sharding::protocol::node::{ChangedShards, NodeCommand, NodeCore, NodeEvent, Stall};
 use shardloom_sharding::protocol::record::WriteSeq;
 use shardloom_store::{DiskSpace, Wal, WalProgress, WriteSeq as StoreSeq};
@@ -39,7 +39,7 @@ use crate::raft::{AppliedEvent, Raft, SharedAppliedState, WritePause};
 use crate::shards::serving::ServingTable;
 use crate::shards::shard_logs::ShardLogs;
 use crate::shards::state::limits::ITERATION_BATCHES_MAX;
-use crate::shards::state::{StateLinks, Submission};
+use crate::shards::state::{StateCopy, StateLinks, Submission};
 use crate::{ClusterError, clock};
 use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{BoundLeases, Commit, Propose, Quarantine};
@@ -115,7 +115,9 @@ pub struct Shell {
     /// The last logged stall.
     stall: Option<Stall>,
     /// Shards to serve once their state is open, with the end positions of their logs.
-    to_open: Vec<(ShardEpoch, Position)>,
+    to_open: Vec<states::PendingOpen>,
+    /// The damaged copies that the core does not know of yet.
+    damaged_copies: Vec<StateCopy>,
     /// Tasks that are opening states.
     opening: JoinSet<states::OpenResults>,
     node_commands: Vec<NodeCommand>,
@@ -133,6 +135,7 @@ impl Shell {
             space: DiskState::default(),
             stall: None,
             to_open: Vec::new(),
+            damaged_copies: Vec::new(),
             opening: JoinSet::new(),
             node_commands: Vec::new(),
             leader_commands: Vec::new(),
@@ -328,6 +331,7 @@ impl Shell {
         let now = clock::now();
         self.parts.serving.notify_lease_change();
         self.report_space();
+        self.report_damage();
         self.node_step(NodeEvent::Tick);
         self.log_stall(now);
         if let Some(event) = self.parts.driver.tick(&self.parts.raft, now) {

@@ -25,9 +25,10 @@ pub(super) async fn open_databases(
     options: &ClusterOptions,
     mut storage: NodeStorage,
     peers: &Peers,
+    cache_bytes: u64,
 ) -> Result<OpenedStorage, ClusterError> {
     if storage.logs == LogStatus::Kept {
-        return blocking(move || storage.open_databases()).await;
+        return blocking(move || storage.open_databases(cache_bytes)).await;
     }
     let (node, disk) = (storage.identity.node(), storage.recovery.disk);
     tracing::error!(target: LOG_TARGET,
@@ -43,7 +44,7 @@ pub(super) async fn open_databases(
     }
     blocking(move || {
         storage.reset_after_readmission()?;
-        storage.open_databases()
+        storage.open_databases(cache_bytes)
     })
     .await
 }

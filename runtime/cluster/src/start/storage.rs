@@ -21,7 +21,7 @@ const LOG_TARGET: &str = "shardloom_cluster::start::on_disk";
 /// The subdirectory of the write-ahead log.
 const WAL: &str = "wal";
 /// The databases that depend on the write-ahead log.
-const DEPENDENT_DATABASES: [&str; 2] = ["raft.db", "state.db"];
+const DEPENDENT_DATABASES: [&str; 3] = ["raft.db", state::NAME, state::LEGACY_NAME];
 
 /// The node's logs and identity.
 pub(super) struct NodeStorage {
@@ -93,11 +93,18 @@ impl NodeStorage {
 
     /// Opens the databases that depend on the logs. Blocks on disk I/O, so call it from a blocking thread of
     /// a runtime.
-    pub(super) fn open_databases(self) -> Result<OpenedStorage, ClusterError> {
+    pub(super) fn open_databases(self, cache_bytes: u64) -> Result<OpenedStorage, ClusterError> {
         let snapshots = Arc::new(SnapshotStore::open(&self.dir, &self.space)?);
         let peer_availability =
             if self.identity.has_peers() { PeerAvailability::Known } else { PeerAvailability::None };
-        let state = state::open(&self.dir, &self.wal, self.recovery.disk, &self.space, peer_availability)?;
+        let state = state::open(
+            &self.dir,
+            &self.wal,
+            self.recovery.disk,
+            &self.space,
+            peer_availability,
+            cache_bytes,
+        )?;
         Ok(OpenedStorage { storage: self, snapshots, state })
     }
 }

@@ -2,7 +2,9 @@
 //! lost.
 
 use std::fs;
-use std::path::Path;
+use std::io::Read;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use shardloom_cluster::shards::state::{ScanLimit, StateError, StateOptions};
@@ -48,19 +50,34 @@ async fn fill(cluster: &TestCluster, nodes: usize) {
     panic!("there were no flushes");
 }
 
-/// Flips a bit in every occurrence of `value` in a node's state database file.
-fn damage(data: &Path, value: &str) {
-    let file = data.join("state.db/db");
-    let mut bytes = fs::read(&file).unwrap();
-    let offsets: Vec<usize> = bytes
-        .windows(value.len())
-        .enumerate()
-        .filter(|(_, at)| *at == value.as_bytes())
-        .map(|(at, _)| at)
-        .collect();
-    assert!(!offsets.is_empty(), "{value} is not in {}", file.display());
-    offsets.into_iter().for_each(|at| bytes[at + 3] ^= 1);
-    fs::write(&file, bytes).unwrap();
+fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let files = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|file| file.extension().is_some_and(|found| found == extension)).collect()
+}
+
+/// Returns the offsets of `text` in a file. A running node may have deleted the file.
+fn find(file: &Path, text: &str) -> Vec<usize> {
+    // The unused end of a log segment is all zeros.
+    let mut bytes = Vec::new();
+    drop(fs::File::open(file).and_then(|file| file.take(1 << 20).read_to_end(&mut bytes)));
+    (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes())).collect()
+}
+
+/// Overwrites a byte in every occurrence of `value` in a node's tables. Returns whether there was any.
+fn damage(data: &Path, value: &str) -> bool {
+    let mut is_damaged = false;
+    for table in files(&data.join("state"), "table") {
+        let Ok(file) = fs::File::options().write(true).open(&table) else { continue };
+        for offset in find(&table, value) {
+            file.write_all_at(b"#", offset as u64).unwrap();
+            is_damaged = true;
+        }
+    }
+    is_damaged
+}
+
+fn has_found_damage(cluster: &TestCluster, node: usize) -> bool {
+    cluster.handle(node).stats().store.damaged_tables > 0
 }
 
 async fn check(cluster: &TestCluster, shard: u32) {
@@ -71,6 +88,7 @@ async fn check(cluster: &TestCluster, shard: u32) {
         let values: Result<Vec<_>, StateError> = (0..WRITES).map(get).collect();
         match (state.scan(WORKLOAD, b"", None, ALL), values) {
             (Err(StateError::NotServed), _) | (_, Err(StateError::NotServed)) => None,
+            (Err(error), _) | (_, Err(error)) if error.is_damage() => None,
             (rows, values) => Some((rows.unwrap(), values.unwrap())),
         }
     };
@@ -106,10 +124,11 @@ async fn damage_on_every_disk_is_repaired() {
     }
     for node in 0..3 {
         // Damage two shards per disk, different ones on each.
-        damage(&cluster.data(node), &value(node as u32, 7));
-        damage(&cluster.data(node), &value(node as u32 + 3, 11));
+        assert!(damage(&cluster.data(node), &value(node as u32, 7)));
+        assert!(damage(&cluster.data(node), &value(node as u32 + 3, 11)));
     }
     cluster.restart_all().await;
+    until("the scrub finds the damage", || (0..3).all(|node| has_found_damage(&cluster, node))).await;
     cluster.wait_until_served().await;
     for shard in 0..SHARDS {
         check(&cluster, shard).await;
@@ -132,7 +151,7 @@ async fn lost_databases_rebuild_from_third_replica() {
         cluster.close(node).await;
     }
     for node in 0..2 {
-        fs::remove_dir_all(cluster.data(node).join("state.db")).unwrap();
+        fs::remove_dir_all(cluster.data(node).join("state")).unwrap();
     }
     cluster.restart_all().await;
     cluster.wait_until_served().await;
@@ -148,7 +167,7 @@ async fn single_node_serves_intact_shards() {
     let mut cluster = TestCluster::start_with(1, SHARDS, Timing::DEFAULT, eager()).await;
     fill(&cluster, 1).await;
     cluster.close(0).await;
-    damage(&cluster.data(0), &value(2, 7));
+    assert!(damage(&cluster.data(0), &value(2, 7)));
     for _ in 0..2 {
         cluster.restart(0).await;
         until("the sound shards are served", || {
@@ -158,10 +177,48 @@ async fn single_node_serves_intact_shards() {
         for shard in (0..SHARDS).filter(|shard| *shard != 2) {
             check(&cluster, shard).await;
         }
-        assert_eq!(cluster.handle(0).log_ends().damaged(), [ShardId(2)]);
-        assert!(cluster.served(ShardId(2)).is_none());
+        until("the damaged shard is unavailable", || {
+            cluster.handle(0).log_ends().damaged() == [ShardId(2)] && cluster.served(ShardId(2)).is_none()
+        })
+        .await;
         cluster.close(0).await;
     }
-    assert!(cluster.data(0).join("state.db.damaged-1").exists(), "what was damaged is kept");
-    assert!(!cluster.data(0).join("state.db.damaged-2").exists(), "once");
+    assert!(!files(&cluster.data(0).join("state"), "damaged").is_empty(), "the damaged table is kept");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_owner_repairs_the_damage_that_a_read_finds() {
+    // Nothing stays in this cache.
+    let options = StateOptions { cache_bytes: 0, ..eager() };
+    let mut cluster = TestCluster::start_with(3, SHARDS, Timing::DEFAULT, options).await;
+    fill(&cluster, 3).await;
+    let (owner, state) = until_some("the shard is served", || cluster.served(ShardId(1))).await;
+    // A merge that has read the table before the damage replaces it with an intact one.
+    until("a read finds the damage", || {
+        damage(&cluster.data(owner), &value(1, 100));
+        drop(state.scan(WORKLOAD, b"", None, ALL));
+        has_found_damage(&cluster, owner)
+    })
+    .await;
+    drop(state);
+    check(&cluster, 1).await;
+    until("the copy is restored", || cluster.handle(owner).log_ends().damaged().is_empty()).await;
+    check_on(&mut cluster, owner).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_shard_drops_deleted_values_from_its_log() {
+    let options = StateOptions { expire_every: Duration::from_millis(200), ..eager() };
+    let mut cluster = TestCluster::start_with(1, 1, Timing::DEFAULT, options).await;
+    cluster.write(ShardId(0), 1, &[("kept", Some("a value")), ("gone", Some("the secret"))]).await;
+    cluster.write(ShardId(0), 2, &[("gone", None)]).await;
+    let segments = || files(&cluster.data(0).join("wal"), "wal");
+    until("the log has dropped the value", || {
+        segments().iter().all(|file| find(file, "the secret").is_empty())
+    })
+    .await;
+    cluster.close(0).await;
+    cluster.restart(0).await;
+    let (_, state) = until_some("the shard is served", || cluster.served(ShardId(0))).await;
+    assert_eq!(state.scan(WORKLOAD, b"", None, ALL).unwrap(), [("kept".into(), "a value".into())]);
 }

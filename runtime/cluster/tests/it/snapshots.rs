@@ -84,15 +84,19 @@ async fn damaged_state_is_rebuilt_from_peers() {
     fill(&cluster, 1).await;
     for damage in 0..2 {
         cluster.kill(2).await;
-        let dir = cluster.data(2).join("state.db");
+        let dir = cluster.data(2).join("state");
         match damage {
             0 => std::fs::remove_dir_all(&dir).unwrap(),
             _ => {
-                let file = dir.join("db");
-                let mut bytes = std::fs::read(&file).unwrap();
-                let file_len = bytes.len();
-                bytes[file_len / 4..file_len / 2].fill(0x5a);
-                std::fs::write(&file, bytes).unwrap();
+                let files = std::fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path());
+                for file in
+                    files.filter(|file| file.extension().is_some_and(|extension| extension == "table"))
+                {
+                    let mut bytes = std::fs::read(&file).unwrap();
+                    let file_len = bytes.len();
+                    bytes[file_len / 4..file_len / 2].fill(0x5a);
+                    std::fs::write(&file, bytes).unwrap();
+                }
             }
         }
         cluster.restart(2).await;
@@ -122,7 +126,7 @@ async fn replicas_move_to_new_node() {
     cluster.wait_until_served().await;
     check(&cluster, 2).await;
     for node in 0..4 {
-        let moved_path = cluster.data(node).join("state.db.damaged-1");
+        let moved_path = cluster.data(node).join("state.damaged-1");
         assert!(!moved_path.exists(), "node {node} took its state for damaged");
     }
 }

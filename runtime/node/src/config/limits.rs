@@ -80,11 +80,17 @@ pub struct Limits {
     pub disk_high_bytes: u64,
     /// Maximum bytes written on this node but not yet flushed to its database. Above that, writes wait.
     pub unflushed_bytes_max: u64,
+    /// Memory for cached shard state. Defaults to a sixteenth of the memory of the machine or the process's
+    /// cgroup, but at most 128 MiB, because the operating system's page cache holds the rest.
+    pub state_cache_bytes: u64,
     /// Maximum size of the control state, which is mostly versions and secrets. The leader's value applies.
     pub control_state_bytes_max: u64,
     /// Maximum number of deployed workloads. The leader's value applies.
     pub workloads_max: u64,
 }
+
+/// A smaller cache would not hold the indexes that one scan needs.
+const STATE_CACHE_BYTES_MIN: u64 = 4 * MIB;
 
 impl Default for Limits {
     fn default() -> Self {
@@ -110,6 +116,7 @@ impl Default for Limits {
             disk_low_bytes: SpaceWatermarks::default().low_bytes,
             disk_high_bytes: SpaceWatermarks::default().high_bytes,
             unflushed_bytes_max: StateOptions::default().unflushed_bytes_max,
+            state_cache_bytes: (machine::memory_bytes() / 16).clamp(STATE_CACHE_BYTES_MIN, 128 * MIB),
             control_state_bytes_max: ControlLimits::default().state_bytes_max,
             workloads_max: ControlLimits::default().workloads_max,
         }
@@ -133,7 +140,11 @@ impl Limits {
 
     /// Returns the options for shard state.
     pub fn state(&self) -> StateOptions {
-        StateOptions { unflushed_bytes_max: self.unflushed_bytes_max, ..StateOptions::default() }
+        StateOptions {
+            unflushed_bytes_max: self.unflushed_bytes_max,
+            cache_bytes: self.state_cache_bytes,
+            ..StateOptions::default()
+        }
     }
 
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
@@ -155,6 +166,7 @@ impl Limits {
         check_range("limits.compilations_max", self.compilations_max, 1, 1024)?;
         check_range("limits.compile_memory_bytes_max", self.compile_memory_bytes_max, 256 * MIB, u64::MAX)?;
         check_range("limits.unflushed_bytes_max", self.unflushed_bytes_max, MIB, u64::MAX)?;
+        check_range("limits.state_cache_bytes", self.state_cache_bytes, STATE_CACHE_BYTES_MIN, 1 << 40)?;
         check_range(
             "limits.control_state_bytes_max",
             self.control_state_bytes_max,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::serve::Listener;
 use prometheus_client::metrics::gauge::Gauge;
 use rustix::process::{Resource, getrlimit};
+use shardloom_cluster::shards::state::open_tables_max;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -32,7 +33,8 @@ const SHUTDOWN_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of connections on the admin address. Each browser opens six, plus some for event streams.
 const ADMIN_CONNECTIONS_MAX: usize = 512;
 /// Descriptors that are reserved for the node, which must exit if it cannot open its own files. They cover
-/// the log and databases, peer connections and compilations. The outgoing requests of guests add to them.
+/// the log and databases, peer connections and compilations. Open tables and the outgoing requests of guests
+/// add to them.
 const RESERVED_DESCRIPTORS: u64 = 256;
 
 impl NodeServer {
@@ -105,11 +107,12 @@ pub(super) fn connection_limits(
 
 /// Returns the number of file descriptors available for client connections.
 fn descriptors_for_clients(limits: &Limits) -> u64 {
-    subtract_reserved(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX), limits.outgoing_requests())
+    let others = limits.outgoing_requests() + open_tables_max(limits.state_cache_bytes);
+    subtract_reserved(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX), others)
 }
 
-fn subtract_reserved(limit: u64, outgoing_requests: u64) -> u64 {
-    (limit - (RESERVED_DESCRIPTORS + outgoing_requests).min(limit / 2)).max(1)
+fn subtract_reserved(limit: u64, others: u64) -> u64 {
+    (limit - (RESERVED_DESCRIPTORS + others).min(limit / 2)).max(1)
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ impl Collector for DiskAndNetCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let stats = self.cluster.stats();
         let (wal, flushes, traffic) = (stats.wal, stats.flushes, stats.traffic);
-        let (backlog, control) = (stats.backlog, stats.control);
+        let (backlog, store, control) = (stats.backlog, stats.store, stats.control);
         let mut counter = |name, help, unit: Option<Unit>, value: u64| {
             let metric = ConstCounter::new(value);
             let encoder = encoder.encode_descriptor(name, help, unit.as_ref(), metric.metric_type())?;
@@ -55,6 +55,14 @@ impl Collector for DiskAndNetCollector {
             None,
             backlog.rejected,
         )?;
+        counter("state_compacted", "State that compaction has processed", bytes(), store.compacted_bytes)?;
+        counter(
+            "state_scrubbed",
+            "State that was verified in the background",
+            bytes(),
+            store.scrubbed_bytes,
+        )?;
+        counter("state_damaged_tables", "Table files that failed verification", None, store.damaged_tables)?;
         counter("peer_sent", "Bytes sent to other nodes", bytes(), traffic.sent_bytes)?;
         counter("peer_received", "Bytes received from other nodes", bytes(), traffic.received_bytes)?;
         for (name, help, micros) in [
@@ -70,6 +78,14 @@ impl Collector for DiskAndNetCollector {
             ("wal_segments", "Segment files of the write-ahead log", None, wal.segments),
             ("wal_live", "WAL data that is still needed", Some(Unit::Bytes), wal.live_bytes),
             ("state_unflushed", "Writes not yet flushed to the database", Some(Unit::Bytes), backlog.bytes),
+            ("state_disk", "Size of the table files of shard state", Some(Unit::Bytes), store.disk_bytes),
+            ("state_cache", "Shard state in the cache", Some(Unit::Bytes), store.cache_bytes),
+            (
+                "state_compaction_backlog",
+                "State that is due for compaction",
+                Some(Unit::Bytes),
+                store.backlog_bytes,
+            ),
             ("control_state", "Size of the control state", Some(Unit::Bytes), control.state_bytes),
             (
                 "control_state_limit",

@@ -148,6 +148,20 @@ impl ShardCore {
         }
     }
 
+    /// Gives up ownership at any stage, because the state has lost rows (rule 15).
+    pub fn handle_damage<R: Rules>(
+        &mut self,
+        cx: &StepContext<R>,
+        row: &ShardRow,
+        out: &mut Vec<ShardEffect>,
+    ) {
+        if self.replica.lose_state() {
+            self.stop(cx, out);
+            self.recovery_permit = None;
+            self.replica.update_state_source(cx, row, out);
+        }
+    }
+
     fn serve_if_committed<R: Rules>(
         &mut self,
         cx: &StepContext<R>,

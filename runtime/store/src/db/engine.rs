@@ -8,7 +8,7 @@
 //! All databases in a process share sled's seven writer threads. At the end of a write, a thread waits for a
 //! lock on its database. If the file has just shrunk, the lock holder waits for another thread to truncate
 //! it. With all seven threads writing, that would deadlock. So `write` limits the amount of unwritten data: a
-//! node has three databases, and one thread always stays free.
+//! node has at most three databases, and one thread always stays free.
 
 use std::fs::File;
 use std::ops::Deref;

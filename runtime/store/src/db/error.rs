@@ -43,6 +43,9 @@ pub enum DbError {
     /// A value is too large. Nothing was changed.
     #[error("a value of {bytes} bytes is over the limit of {bytes_max}")]
     TooLarge { bytes: usize, bytes_max: usize },
+    /// Rows were written out of order. The transaction is discarded.
+    #[error("rows are not in key order")]
+    Unsorted,
     /// The name of a table is empty or has control characters.
     #[error("invalid table name {0:?}")]
     TableName(String),

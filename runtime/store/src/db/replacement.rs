@@ -56,7 +56,7 @@ pub(super) fn replaced_path(dir: &Path) -> PathBuf {
     sibling(dir, ".replaced")
 }
 
-fn sibling(dir: &Path, suffix: &str) -> PathBuf {
+pub(super) fn sibling(dir: &Path, suffix: &str) -> PathBuf {
     let mut path = dir.as_os_str().to_owned();
     path.push(suffix);
     PathBuf::from(path)
@@ -143,12 +143,6 @@ pub(super) fn replace(
         tracing::warn!(target: LOG_TARGET, ?error, "cannot remove the replaced database yet");
     }
     Ok(new_db)
-}
-
-/// Replaces a database with a compacted copy. The old database stays open.
-pub(super) fn compact(dir: &Path, staging_dir: &Path, old_db: &sled::Db) -> Result<SledHandle, DbError> {
-    tracing::info!(target: LOG_TARGET, dir = %dir.display(), "compacting database");
-    replace(dir, staging_dir, OldDbAction::Remove, |new| copy_rows(dir, old_db, new))
 }
 
 /// Copies every row.

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use super::counters::RowCounters;
 use super::error::DbError;
 
 /// Sorts before all tables.
@@ -10,6 +9,51 @@ pub(crate) const SUMMARY_KEY: &[u8] = b"\0shardloom";
 /// The version of the database layout. Newer versions are rejected.
 const FORMAT_VERSION: u32 = 1;
 const MAGIC: &[u8; 8] = b"SLOOMTAB";
+
+/// The number of rows in a set, and the sum of their checksums.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RowCounters {
+    pub(crate) entries: u64,
+    pub(crate) sum: u64,
+}
+
+impl RowCounters {
+    /// Adds a row with the given checksum.
+    pub(crate) fn add(&mut self, crc: u32) {
+        *self = self.plus(RowCounters { entries: 1, sum: u64::from(crc) });
+    }
+
+    /// Removes a row with the given checksum.
+    pub(crate) fn remove(&mut self, crc: u32) {
+        *self = self.minus(RowCounters { entries: 1, sum: u64::from(crc) });
+    }
+
+    pub(crate) fn plus(self, other: RowCounters) -> RowCounters {
+        RowCounters {
+            entries: self.entries.wrapping_add(other.entries),
+            sum: self.sum.wrapping_add(other.sum),
+        }
+    }
+
+    fn minus(self, other: RowCounters) -> RowCounters {
+        RowCounters {
+            entries: self.entries.wrapping_sub(other.entries),
+            sum: self.sum.wrapping_sub(other.sum),
+        }
+    }
+
+    pub(crate) fn encode(self) -> [u8; 16] {
+        let mut bytes = [0; 16];
+        bytes[..8].copy_from_slice(&self.entries.to_le_bytes());
+        bytes[8..].copy_from_slice(&self.sum.to_le_bytes());
+        bytes
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<RowCounters> {
+        let ([entries, sum], []) = bytes.as_chunks::<8>() else { return None };
+        Some(RowCounters { entries: u64::from_le_bytes(*entries), sum: u64::from_le_bytes(*sum) })
+    }
+}
 
 /// A database's name, checkpoint count and row counters.
 #[derive(Clone, Debug, PartialEq, Eq)]

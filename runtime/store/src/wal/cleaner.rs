@@ -62,7 +62,8 @@ impl SegmentCleaner {
             false => (SEGMENTS_MIN + GARBAGE_FACTOR * needed_segments, true),
             true => (1 + needed_segments, usage.bytes < available / RESERVE_FRACTION),
         };
-        if state.segments.len() as u64 > segments_max && has_space {
+        let is_expired = Some(*oldest) <= state.expired_segment;
+        if (is_expired || state.segments.len() as u64 > segments_max) && has_space {
             CleanupAction::Relocate
         } else {
             CleanupAction::Nothing

@@ -51,6 +51,8 @@ pub(crate) struct WalState {
     /// There is no space for the next segment. Entries are rejected, but records that may free space are
     /// accepted.
     pub(crate) disk_full: bool,
+    /// Segments up to this number are replaced, however little garbage they have.
+    pub(crate) expired_segment: Option<u32>,
     /// Free bytes in the active segment.
     pub(crate) segment_free_bytes: u64,
     pub(crate) stats: WalStats,
@@ -86,6 +88,7 @@ impl WalCore {
             closing: false,
             stop_reason: None,
             disk_full: false,
+            expired_segment: None,
             segment_free_bytes: 0,
             stats: WalStats::default(),
             wake_at: usize::MAX,

@@ -14,6 +14,7 @@ use super::format::{
     FRAME_ALIGN, FRAME_HEADER_BYTES, FRAMES_START, SegmentHeader, encode_mark, finish_batch,
 };
 use super::segment::{Segment, SegmentPreparation};
+use super::slots;
 use super::ticket::{DurabilityState, WriteSeq};
 
 /// Whether this build acknowledges writes without syncing them, to prove that the fault tests would notice.
@@ -54,6 +55,8 @@ pub(crate) struct WalWriter {
     end: u64,
     next_sequence: u64,
     next: NextSegment,
+    /// Whether the next batch starts a segment, because the active one has expired.
+    must_roll_over: bool,
     cleaner: SegmentCleaner,
     buffer: Vec<u8>,
     gather: GatherWindow,
@@ -86,7 +89,7 @@ impl WalWriter {
         let next = NextSegment::Unprepared { not_before: None };
         let gather = GatherWindow { deadline: Instant::now(), records: 1 };
         let (cleaner, buffer) = (SegmentCleaner::default(), Vec::new());
-        WalWriter { core, segment, end, next_sequence, next, cleaner, buffer, gather }
+        WalWriter { core, segment, end, next_sequence, next, must_roll_over: false, cleaner, buffer, gather }
     }
 
     /// Writes until the log is closed or fails.
@@ -131,6 +134,12 @@ impl WalWriter {
         loop {
             let prepared_segment = awaited_segment.take().or_else(|| self.take_prepared(false));
             self.update_next_segment(&mut state, prepared_segment)?;
+            if self.is_expired(&state) && matches!(self.next, NextSegment::Ready(_)) && !self.must_roll_over {
+                // An idle log needs a record to start the segment with. This one changes nothing.
+                let oldest = state.segments.keys().next().copied().unwrap_or(self.segment.header.number);
+                state.queue(slots::oldest_segment_record(oldest));
+                self.must_roll_over = true;
+            }
             let available = self.segment.header.file_bytes.saturating_sub(self.end);
             state.segment_free_bytes = available;
             let action = SegmentCleaner::next_action(&state, core.options.segment_bytes, available);
@@ -159,6 +168,10 @@ impl WalWriter {
             }
             state = core.sleep(state, 1, self.idle_wait_max());
         }
+    }
+
+    fn is_expired(&self, state: &WalState) -> bool {
+        Some(self.segment.header.number) <= state.expired_segment
     }
 
     /// Returns how long to sleep while the queue is empty.
@@ -229,7 +242,8 @@ impl WalWriter {
             record.encode(&mut self.buffer);
         }
         let bytes = self.buffer.len().next_multiple_of(FRAME_ALIGN) as u64;
-        if self.end + bytes + FRAME_HEADER_BYTES as u64 > self.segment.header.file_bytes {
+        let fits = self.end + bytes + FRAME_HEADER_BYTES as u64 <= self.segment.header.file_bytes;
+        if std::mem::take(&mut self.must_roll_over) || !fits {
             self.roll_over()?;
         }
         finish_batch(self.segment.frame_location(self.end), self.next_sequence, records, &mut self.buffer);
@@ -357,7 +371,7 @@ impl WalWriter {
             Some(Err(error)) => return Err(error),
             None => {}
         }
-        let due = self.end > self.segment.header.file_bytes / PREPARE_AT_FRACTION;
+        let due = self.end > self.segment.header.file_bytes / PREPARE_AT_FRACTION || self.is_expired(state);
         if let NextSegment::Unprepared { not_before } = &self.next
             && due
             && not_before.is_none_or(|earliest| Instant::now() >= earliest)

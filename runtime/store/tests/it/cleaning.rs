@@ -126,3 +126,25 @@ async fn resurrected_segments_are_ignored() {
         assert!(removed_segments.iter().all(|name| !copy.join(name).exists()));
     }
 }
+
+#[tokio::test]
+async fn expiry_removes_purged_entries_from_an_idle_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let (wal, _) = open(dir.path());
+    let records =
+        vec![append(20, 1, "erased"), append(20, 2, "kept"), Record::Purge { log: LogId(20), upto: 1 }];
+    wal.submit(records).await.unwrap().durable().await.unwrap();
+    let is_on_disk = || {
+        let files = segment_files(dir.path()).into_iter().filter_map(|file| std::fs::read(file).ok());
+        files.into_iter().any(|bytes| bytes.windows(6).any(|window| window == b"erased"))
+    };
+    assert!(is_on_disk());
+    let (expected, deadline) = (content(&wal).unwrap(), Instant::now() + Duration::from_secs(60));
+    wal.expire_segments();
+    while is_on_disk() {
+        assert!(Instant::now() < deadline, "{:?}", wal.stats());
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    wal.close().unwrap();
+    assert_eq!(content(&open(dir.path()).0).unwrap(), expected);
+}

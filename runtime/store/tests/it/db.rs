@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use shardloom_store::db::VALUE_BYTES_MAX;
-use shardloom_store::{Batch, Db, DbError, DiskSpace, SpaceWatermarks, Table};
+use shardloom_store::{Db, DbError, DiskSpace, SpaceWatermarks, Table};
 
 use crate::fixtures::{DiskImage, silence_sled};
 
@@ -38,25 +38,17 @@ fn checkpointed_values_survive_reopen() {
     assert_eq!(read_all(&table), [("a".into(), "one".into()), ("b".into(), "two".into())]);
     assert_eq!(table.get(b"a").unwrap(), Some("one".into()));
     assert_eq!(table.get(b"c").unwrap(), None);
-    assert_eq!(table.scan(&b"a"[..]..&b"b"[..], 10).unwrap(), [("a".into(), "one".into())]);
     assert_eq!(table.scan_from(b"", 1).unwrap().len(), 1);
     assert_eq!(read_all(&db.table("state2").unwrap()), [("a".into(), "other".into())]);
 }
 
 #[test]
-fn batch_is_atomic() {
+fn oversized_value_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let (_db, table) = open(&dir.path().join("raft.db"));
-    table.put(b"old", b"1").unwrap();
-    let mut batch = Batch::default();
-    batch.put("new", "2");
-    batch.remove("old");
-    table.apply(batch.clone()).unwrap();
-    assert_eq!(read_all(&table), [("new".into(), "2".into())]);
-    batch.put("large", vec![0; 61 << 10]);
-    batch.remove("new");
-    assert!(matches!(table.apply(batch), Err(DbError::TooLarge { .. })));
-    assert_eq!(read_all(&table), [("new".into(), "2".into())]);
+    table.put(b"key", b"1").unwrap();
+    assert!(matches!(table.put(b"key", &[0; 61 << 10]), Err(DbError::TooLarge { .. })));
+    assert_eq!(read_all(&table), [("key".into(), "1".into())]);
 }
 
 #[test]

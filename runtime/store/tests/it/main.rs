@@ -5,9 +5,11 @@
 mod cleaning;
 mod data_dir;
 mod db;
-mod db_recovery;
 mod disk_full;
 mod fixtures;
+mod legacy;
 mod model;
+mod state;
+mod state_damage;
 mod tail;
 mod wal;

@@ -114,16 +114,31 @@ fn wait_until_flushed(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Flips a bit in every copy of `value` in the state file of a stopped node.
+/// Flips a bit in every copy of `value` in the tables of a stopped node.
 fn flip(data: &Path, value: &str) -> Result<()> {
-    let file = data.join("state.db/db");
-    let mut bytes = fs::read(&file)?;
-    let offsets: Vec<usize> = (0..bytes.len() - value.len())
-        .filter(|offset| bytes[*offset..].starts_with(value.as_bytes()))
-        .collect();
-    ensure!(!offsets.is_empty(), "{value:?} is not in {}", file.display());
-    offsets.into_iter().for_each(|offset| bytes[offset + 4] ^= 8);
-    Ok(fs::write(&file, bytes)?)
+    let mut flips = 0;
+    for entry in fs::read_dir(data.join("state"))? {
+        let file = entry?.path();
+        if file.extension().is_some_and(|extension| extension == "table") {
+            let mut bytes = fs::read(&file)?;
+            let offsets =
+                Vec::from_iter((0..bytes.len()).filter(|at| bytes[*at..].starts_with(value.as_bytes())));
+            offsets.iter().for_each(|offset| bytes[offset + 4] ^= 8);
+            flips += offsets.len();
+            fs::write(&file, bytes)?;
+        }
+    }
+    ensure!(flips > 0, "{value:?} is in no table of {}", data.display());
+    Ok(())
+}
+
+/// Waits until a node has verified its tables, which it does in the background.
+fn wait_for_scrub(cluster: &Cluster, node: usize) -> Result<()> {
+    until("the damage to be found", READY_TIMEOUT, || {
+        let tables: u64 = cluster.metric(node, "shardloom_state_damaged_tables_total")?;
+        ensure!(tables > 0, "node {node} has found no damaged table");
+        Ok(())
+    })
 }
 
 #[test]
@@ -137,6 +152,7 @@ fn corruption_on_every_replica_loses_nothing() {
             flip(&cluster.node(node).data_directory(), &value(node * 7))?;
         }
         (0..3).try_for_each(|node| cluster.restart(node))?;
+        (0..3).try_for_each(|node| wait_for_scrub(cluster, node))?;
         cluster.wait_until_served(READY_TIMEOUT)?;
         for node in 0..3 {
             ensure!(intact_keys(cluster, node)?.len() == KEYS, "values are missing");
@@ -159,6 +175,7 @@ fn sole_replica_corruption_affects_one_shard() {
         cluster.kill(0)?;
         flip(&cluster.node(0).data_directory(), &value(7))?;
         cluster.restart(0)?;
+        wait_for_scrub(cluster, 0)?;
         cluster.wait("the intact shards to be served", READY_TIMEOUT, |cluster| {
             let served_count = cluster.status(0)?.shards.served;
             ensure!(served_count == 63, "{served_count} shards are served");
@@ -207,6 +224,7 @@ fn complete_log_repairs_sole_replica() {
         cluster.kill(0)?;
         flip(&cluster.node(0).data_directory(), &value(7))?;
         cluster.restart(0)?;
+        wait_for_scrub(cluster, 0)?;
         cluster.wait_until_served(READY_TIMEOUT)?;
         ensure!(intact_keys(cluster, 0)?.len() == KEYS, "values are missing");
         Ok(())

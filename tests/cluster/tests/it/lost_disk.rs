@@ -38,9 +38,7 @@ fn wiped_leader_rebuilds_under_load() {
 fn missing_state_database_is_rebuilt() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         let victim = (cluster.leader()? + 1) % 3;
-        check_rebuild(cluster, victim, LostData::States, |data| {
-            Ok(fs::remove_dir_all(data.join("state.db"))?)
-        })
+        check_rebuild(cluster, victim, LostData::States, |data| Ok(fs::remove_dir_all(data.join("state"))?))
     });
 }
 

@@ -214,6 +214,24 @@ impl Disk {
         self.shards.clone_from(&self.durable);
     }
 
+    /// Like [`Disk::damage`], but keeps the unsynced writes. Returns false, and changes nothing, if the log is
+    /// complete or the state is being replaced.
+    pub(super) fn damage_in_use(&mut self, shard: ShardId) -> bool {
+        let replaces_state = |(_, record): &(WriteSeq, Record)| match record {
+            Record::Snapshot { shard: other, .. }
+            | Record::Restore { shard: other, .. }
+            | Record::Drop { shard: other } => *other == shard,
+            Record::Seal { .. } | Record::Append { .. } | Record::Truncate { .. } => false,
+        };
+        if self.durable[shard.index()].base.position == Position(0) || self.queue.iter().any(replaces_state) {
+            return false;
+        }
+        for disk in [&mut self.shards[shard.index()], &mut self.durable[shard.index()]] {
+            (disk.state, disk.damaged) = (ShardContents::default(), true);
+        }
+        true
+    }
+
     pub(super) fn is_damaged(&self, shard: ShardId) -> bool {
         self.shards[shard.index()].damaged
     }

@@ -35,7 +35,7 @@ impl ClusterSimulation {
             Mix::Leases => *self.random.pick(&[0, 0, 30, 45, 45, 68, 68, 86, 102]),
             Mix::Standstills => *self.random.pick(&[30, 30, 30, 0, 68, 76]),
             Mix::OldDisk | Mix::OldDiskUnnoticed => *self.random.pick(&[0, 30, 45, 76, 103, 104]),
-            Mix::Damage => *self.random.pick(&[0, 22, 45, 68, 76, 105, 105, 105]),
+            Mix::Damage => *self.random.pick(&[0, 22, 45, 68, 76, 105, 105, 106, 106]),
         };
         match roll {
             0..22 => {
@@ -83,6 +83,7 @@ impl ClusterSimulation {
                 let delay = self.down_time();
                 self.queue.push(self.now + delay, ClusterEvent::Start(id));
             }
+            106 => self.damage_while_running(id)?,
             _ => {
                 self.log_trace(|| format!("{id} is about to end"));
                 self.node_step(id, NodeEvent::Leave)?;
@@ -181,6 +182,21 @@ impl ClusterSimulation {
                 node.disk.damage(shard);
             }
         }
+    }
+
+    /// Corrupts the state of one shard on a running node, which detects it at once.
+    fn damage_while_running(&mut self, id: NodeId) -> Result<(), Violation> {
+        let shard = ShardId(self.random.range(0, u64::from(self.setup.shards) - 1) as u32);
+        let is_damaged_elsewhere = self.nodes.values().any(|node| node.disk.is_damaged(shard));
+        let node = self
+            .nodes
+            .get_mut(&id)
+            .filter(|node| node.process.is_some() && node.paused.is_none() && !is_damaged_elsewhere);
+        if !node.is_some_and(|node| node.disk.damage_in_use(shard)) {
+            return Ok(());
+        }
+        self.log_trace(|| format!("{id} finds the state of shard {shard} damaged"));
+        self.node_step(id, NodeEvent::StateDamaged { shard })
     }
 
     /// Returns the replicas whose state is still corrupted.

@@ -1,5 +1,6 @@
 //! Connects the protocol to the shard states: submits batches, and opens a shard's state before it is served.
 
+use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::protocol::node::NodeEvent;
 use shardloom_sharding::protocol::record::SnapshotId;
@@ -14,6 +15,16 @@ use crate::shards::state::{Compaction, ReplayedState, StateCopy, StateError, Sta
 const OPEN_GROUP_SIZE: usize = 64;
 /// The size of the batches in one event, which become one submission and one message.
 const EVENT_BYTES_MAX: usize = 1 << 20;
+
+/// A shard that waits to be served.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PendingOpen {
+    at: ShardEpoch,
+    /// The end of its log.
+    last: Position,
+    /// The protocol serves a shard that it knows to be damaged only after an operator's repair.
+    accepts_loss: bool,
+}
 
 /// The results of opening one group of states.
 pub(super) type OpenResults = Vec<(ShardEpoch, Result<ReplayedState, StateError>)>;
@@ -60,11 +71,31 @@ impl Shell {
                     }
                 }
             }
+            StateEvent::Damaged(copy) => {
+                self.damaged_copies.push(copy);
+                self.report_damage();
+            }
             StateEvent::Arrived { from, at, base, snapshot } => {
                 self.node_step(NodeEvent::SnapshotArrived { from, shard: at, base, snapshot });
             }
             StateEvent::Sent { to, at, transfer } => {
                 self.node_step(NodeEvent::SnapshotSent { to, shard: at, transfer });
+            }
+        }
+    }
+
+    /// Reports damaged copies to the core, which accepts events only once there is a control state.
+    pub(super) fn report_damage(&mut self) {
+        if self.damaged_copies.is_empty() || self.parts.applied.read().control.is_none() {
+            return;
+        }
+        for copy in std::mem::take(&mut self.damaged_copies) {
+            if self.parts.state.db.mark_damaged(copy) {
+                tracing::error!(
+                    shard = %copy.shard,
+                    "shard state on this disk is damaged; fetching it from another replica, if there is one"
+                );
+                self.node_step(NodeEvent::StateDamaged { shard: copy.shard });
             }
         }
     }
@@ -75,7 +106,12 @@ impl Shell {
         if self.parts.node.serving(shard_epoch.shard) == Some(shard_epoch.epoch)
             && let Some(core) = self.parts.node.shard_core(shard_epoch.shard)
         {
-            self.to_open.push((shard_epoch, core.replica().log().tail().position));
+            let accepts_loss = self.parts.state.db.is_damaged(shard_epoch.shard);
+            self.to_open.push(PendingOpen {
+                at: shard_epoch,
+                last: core.replica().log().tail().position,
+                accepts_loss,
+            });
         }
     }
 
@@ -84,9 +120,11 @@ impl Shell {
         for part in self.to_open.chunks(OPEN_GROUP_SIZE) {
             let (part, replay) = (part.to_vec(), self.parts.state.replay.clone());
             self.opening.spawn_blocking(move || {
-                part.into_iter()
-                    .map(|(shard_epoch, last)| (shard_epoch, replay.open(shard_epoch, last)))
-                    .collect()
+                let open = |PendingOpen { at, last, accepts_loss }| {
+                    let accepted = if accepts_loss { replay.accept_loss(at.shard) } else { Ok(()) };
+                    (at, accepted.and_then(|()| replay.open(at, last)))
+                };
+                part.into_iter().map(open).collect()
             });
         }
         self.to_open.clear();
@@ -100,6 +138,13 @@ impl Shell {
         let open_results = open_results.map_err(|error| ClusterError::Raft { reason: error.to_string() })?;
         for (shard_epoch, state) in open_results {
             if self.parts.node.serving(shard_epoch.shard) != Some(shard_epoch.epoch) {
+                continue;
+            }
+            if state.as_ref().is_err_and(StateError::is_damage) {
+                let copy = self.parts.state.db.current(shard_epoch.shard).copy;
+                // An accepted loss that meets more damage needs another repair.
+                self.parts.state.db.mark_damaged(copy);
+                self.node_step(NodeEvent::StateDamaged { shard: copy.shard });
                 continue;
             }
             let (state, committed) = state?;

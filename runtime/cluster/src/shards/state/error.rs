@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shardloom_protocol::batch::BatchError;
 use shardloom_sharding::ids::{Position, ShardId};
-use shardloom_store::{DataDirError, DbError, EXIT_DAMAGED, WalError};
+use shardloom_store::{DataDirError, DbError, EXIT_DAMAGED, EXIT_DISK_FULL, WalError};
 
 use crate::shards::log_entries::ShardLogError;
 
@@ -18,9 +18,13 @@ pub enum StateError {
     NotServed,
     #[error(transparent)]
     Db(#[from] DbError),
-    /// A read detected damage in the database.
-    #[error("replica state on this disk is damaged and will be rebuilt when the node restarts")]
-    Broken,
+    /// The state of an earlier release cannot be copied into the current format.
+    #[error(
+        "not enough disk space to migrate {}, which needs about {} MiB in addition to `limits.disk_low_bytes`; \
+         nothing was changed. Free some space and start the node again",
+        path.display(), bytes.div_ceil(1 << 20)
+    )]
+    NoSpaceToMigrate { path: PathBuf, bytes: u64 },
     /// The database is missing.
     #[error("{} is missing, and no other node has a copy of its data: put it back", path.display())]
     Missing { path: PathBuf },
@@ -79,14 +83,18 @@ impl StateError {
     pub fn is_retryable(&self) -> bool {
         matches!(self, StateError::Db(error) if error.is_no_space())
     }
-}
 
-impl StateError {
+    /// Returns whether a read failed because the copy has lost rows.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, StateError::Db(error) if error.is_damaged())
+    }
+
     /// Returns the process exit code if this error is fatal.
     pub fn exit_code(&self) -> u8 {
         match self {
             StateError::Wal(error) => error.exit_code(),
             StateError::Db(error) => error.exit_code(),
+            StateError::NoSpaceToMigrate { .. } => EXIT_DISK_FULL,
             _ => EXIT_DAMAGED,
         }
     }

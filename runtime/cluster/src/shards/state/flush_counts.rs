@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Flush statistics since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FlushStats {
-    /// The number of rounds. Each is one database checkpoint.
+    /// The number of rounds. Each is one commit to the database.
     pub rounds: u64,
     /// The number of shards flushed, summed over all rounds.
     pub shards: u64,

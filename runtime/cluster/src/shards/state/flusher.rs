@@ -1,39 +1,40 @@
-//! Applies the logs to the database, one round at a time, with one checkpoint for all shards in a round.
+//! Applies the logs to the database, one round at a time, with one commit for all shards in a round.
 //!
 //! Followers keep nothing in memory, so a flush reads committed entries from the logs. Once a round is
 //! durable, the shell is notified that the logs can purge its entries, except for a short tail.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use shardloom_sharding::ids::{NodeId, Position, ShardId, Tail};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::protocol::node::{RetentionCutoff, SnapshotTransfer};
 use shardloom_sharding::protocol::record::SnapshotId;
-use shardloom_store::{LogId, Record, Wal};
+use shardloom_store::{LogId, Wal};
 use tokio::sync::mpsc;
 
-use super::db::StateDb;
+use super::db::{CurrentCopy, StateDb};
+use super::db_writer::DbWriter;
 use super::error::StateError;
 use super::fold::Fold;
 use super::keys::StateCopy;
 use super::limits::{
-    COPY_LOG_DISK_DIVISOR, FLUSH_PAUSE, FLUSH_RETRY, FOLD_BYTES_MAX, FULL_ROUND_SHARDS, RETAINED_BYTES,
-    RETAINED_ENTRIES,
+    COPY_LOG_DISK_DIVISOR, FLUSH_PAUSE, FLUSH_RETRY, FLUSH_SHARD_BYTES_MAX, FULL_ROUND_SHARDS,
+    RETAINED_ENTRIES, STALL_POLL,
 };
 use super::states::ServedStates;
 use super::unflushed::{FlushAction, Unflushed};
 use crate::blocking::blocking;
-use crate::shards::log_entries::{LoggedEntry, ShardLogReader};
-use crate::slots;
+use crate::shards::log_entries::ShardLogReader;
 
 /// An event from the state layer to the protocol shell.
 #[derive(Debug)]
 pub(crate) enum StateEvent {
     /// These copies are durable, so their logs can purge entries.
     Compact(Vec<Compaction>),
+    /// This copy has lost rows that its log cannot restore.
+    Damaged(StateCopy),
     /// A received snapshot is complete and durable in its own copy.
     Arrived {
         from: NodeId,
@@ -85,34 +86,38 @@ pub(super) struct FlushResult {
     pub(super) purgeable: Position,
 }
 
+/// The result of one commit.
+#[derive(Debug, Default)]
+pub(super) struct FlushOutcome {
+    pub(super) flushed: Vec<FlushResult>,
+    /// The shards that have more entries than one commit takes.
+    unfinished: Vec<(ShardId, Position)>,
+}
+
 impl Flusher {
-    /// Flushes until the node stops. Fails if the database or the log is damaged, and the process must then
+    /// Flushes until the node stops. Fails if the disk fails or the log is damaged, and the process must then
     /// exit.
     ///
     /// # Cancel safety
     ///
     /// If cancelled, a round in progress still completes, but is not reported.
     pub(crate) async fn run(self) -> Result<(), StateError> {
-        tokio::select! {
-            failed = self.work() => failed,
-            () = self.db.broken() => Err(StateError::Broken),
-        }
-    }
-
-    async fn work(&self) -> Result<(), StateError> {
         loop {
             match self.unflushed.next_action(Instant::now()) {
                 FlushAction::Flush(mut round) => {
                     while !round.is_empty() {
+                        while self.db.store.is_stalled() {
+                            tokio::time::sleep(STALL_POLL).await;
+                        }
                         let part = self.next_part(&mut round);
                         self.flush(part, &mut round).await?;
-                        tokio::time::sleep(FLUSH_PAUSE).await;
+                        if round.is_empty() || self.db.space().is_full() {
+                            tokio::time::sleep(FLUSH_PAUSE).await;
+                        }
                     }
                 }
                 FlushAction::Delete(copies) => self.delete(copies).await?,
                 FlushAction::Wait(deadline) => {
-                    let db = self.db.clone();
-                    blocking(move || db.reclaim_space()).await?;
                     let deadline = deadline.unwrap_or_else(|| Instant::now() + IDLE_SLEEP);
                     // Check again after either a wakeup or a timeout.
                     let _ = tokio::time::timeout_at(deadline.into(), self.unflushed.woken()).await;
@@ -153,12 +158,16 @@ impl Flusher {
     ) -> Result<(), StateError> {
         let (db, log, shards) = (self.db.clone(), ShardLogReader::new(self.wal.clone()), part.clone());
         let (unflushed, started) = (self.unflushed.clone(), Instant::now());
-        let round_result = blocking(move || flush_round(&db, &log, &unflushed, &shards)).await;
+        let mut round_result = blocking(move || flush_round(&db, &log, &unflushed, &shards)).await;
+        if let Ok(outcome) = &mut round_result {
+            outcome.unfinished.retain(|(shard, _)| remaining.iter().all(|(other, _)| other != shard));
+            remaining.append(&mut outcome.unfinished);
+        }
         if remaining.is_empty() || round_result.is_err() {
             self.unflushed.finish_round();
         }
-        let (flush_results, checkpoints) = match round_result {
-            Ok(round_result) => round_result,
+        let flush_results = match round_result {
+            Ok(outcome) => outcome.flushed,
             Err(error) if error.is_retryable() => {
                 tracing::warn!(%error, "cannot flush state, so its writes remain in the log; retrying");
                 let all_shards = part.into_iter().chain(remaining.drain(..));
@@ -170,15 +179,7 @@ impl Flusher {
             }
             Err(error) => return Err(error),
         };
-        let elapsed = started.elapsed();
-        // Record the checkpoint count before the logs purge anything, because the database must never be
-        // older than the log assumes.
-        let count = Bytes::copy_from_slice(&checkpoints.to_le_bytes());
-        let checkpoint_write =
-            self.wal.submit(vec![Record::Set { slot: slots::STATE_CHECKPOINTS, value: count }]).await?;
-        // A reported flush must survive a crash.
-        checkpoint_write.durable().await?;
-        self.states.flushes().add(flush_results.len(), elapsed);
+        self.states.flushes().add(flush_results.len(), started.elapsed());
         for FlushResult { copy, upto: end_position, .. } in &flush_results {
             self.states.record_flushed(*copy, *end_position);
         }
@@ -196,7 +197,7 @@ impl Flusher {
         let unflushed_entries = self.wal.last_index(log).unwrap_or(0).saturating_sub(compact_position.0);
         let compact_position =
             if unflushed_entries >= RETAINED_ENTRIES as u64 { compact_position } else { compactions };
-        let state: u64 = self.db.current(copy.shard).meta.bytes.values().sum();
+        let state = self.db.current(copy.shard).meta.total_bytes();
         let options = self.unflushed.options();
         let retained_bytes = state.max(options.log_retained_bytes);
         let disk_budget = self.db.space().report().free_bytes / COPY_LOG_DISK_DIVISOR;
@@ -214,111 +215,69 @@ impl Flusher {
         // The records that make other copies current are already in the log. Once they are durable, these
         // copies are unreferenced.
         self.wal.submit(Vec::new()).await?.durable().await?;
-        for copy in copies {
-            let db = self.db.clone();
-            match blocking(move || db.delete_some(copy)).await {
-                Ok(true) => self.unflushed.record_deleted(copy),
-                // Delete the rest after pending flushes have run.
-                Ok(false) => {}
-                Err(error) if error.is_retryable() => {
-                    tracing::warn!(%error, "cannot delete old state; retrying");
-                    tokio::time::sleep(FLUSH_RETRY).await;
-                }
-                Err(error) => return Err(error),
+        let (db, deleted) = (self.db.clone(), copies.clone());
+        match blocking(move || db.delete(&copies)).await {
+            Ok(()) => deleted.into_iter().for_each(|copy| self.unflushed.record_deleted(copy)),
+            Err(error) if error.is_retryable() => {
+                tracing::warn!(%error, "cannot delete old state; retrying");
+                tokio::time::sleep(FLUSH_RETRY).await;
             }
+            Err(error) => return Err(error),
         }
         Ok(())
     }
 }
 
+/// Applies the logs of these shards up to their positions, in one commit. Skips a state that is damaged, or that
+/// was replaced in the meantime.
 pub(super) fn flush_round(
     db: &StateDb,
     log: &ShardLogReader,
     unflushed: &Unflushed,
     round: &[(ShardId, Position)],
-) -> Result<(Vec<FlushResult>, u64), StateError> {
-    let started = Instant::now();
-    let mut flush_results = Vec::with_capacity(round.len());
-    for (shard, end_position) in round {
-        flush_results.extend(flush_shard(db, log, unflushed, *shard, *end_position)?);
+) -> Result<FlushOutcome, StateError> {
+    let (started, mut writer, mut outcome) = (Instant::now(), DbWriter::begin(db), FlushOutcome::default());
+    for (shard, last) in round.iter().copied().collect::<BTreeMap<_, _>>() {
+        let current = db.current(shard);
+        // Check after the lookup, because a replacement is announced before the new copy becomes current.
+        if db.is_damaged(shard) || unflushed.was_replaced(shard) {
+            continue;
+        }
+        match flush_shard(db, log, &mut writer, &current, last) {
+            Ok((result, bytes)) => {
+                unflushed.record_stored(shard, bytes as u64);
+                outcome.unfinished.extend((result.upto < last).then_some((shard, last)));
+                outcome.flushed.push(result);
+            }
+            Err(StateError::Gap { .. }) if db.current(shard).copy != current.copy => {}
+            // The copy may be rebuilt from its log, and then needs this flush.
+            Err(error) if error.is_damage() => unflushed.record_applied(shard, last),
+            Err(error) => return Err(error),
+        }
     }
-    let checkpoints = db.checkpoint()?;
-    tracing::debug!(
-        shards = flush_results.len(),
-        millis = started.elapsed().as_millis() as u64,
-        "state flushed"
-    );
-    Ok((flush_results, checkpoints))
+    writer.commit()?;
+    let (shards, millis) = (outcome.flushed.len(), started.elapsed().as_millis() as u64);
+    tracing::debug!(shards, millis, "state flushed");
+    Ok(outcome)
 }
 
-/// Applies one shard's log to its state. Returns `None` if the state is damaged or was replaced in the
-/// meantime.
-pub(super) fn flush_shard(
+/// Writes the next entries of one shard. Also returns their size. If a read fails, nothing was written.
+fn flush_shard(
     db: &StateDb,
     log: &ShardLogReader,
-    unflushed: &Unflushed,
-    shard: ShardId,
-    last_position: Position,
-) -> Result<Option<FlushResult>, StateError> {
-    let mut retained_tail = RetainedTail::default();
-    loop {
-        let current = db.current(shard);
-        if db.is_damaged(shard) {
-            return Ok(None);
-        }
-        // Check after the lookup, because a replacement is announced before the new copy becomes current.
-        if unflushed.was_replaced(shard) {
-            return Ok(None);
-        }
-        let applied = current.meta.applied.position;
-        if applied >= last_position {
-            let compactions = Position(applied.0.saturating_sub(retained_tail.entries()));
-            return Ok(Some(FlushResult { copy: current.copy, upto: applied, purgeable: compactions }));
-        }
-        let entries = log.read(shard, applied.next(), last_position, FOLD_BYTES_MAX)?;
-        if entries.first().is_none_or(|entry| entry.at.position != applied.next()) {
-            if db.current(shard).copy != current.copy {
-                return Ok(None);
-            }
-            return Err(StateError::Gap { shard, position: applied.next() });
-        }
-        let requests = db.requests(&current)?;
-        let mut fold = Fold::new(shard, current.meta, requests);
-        let bytes =
-            entries.iter().filter_map(|entry| entry.batch.as_ref()).map(|batch| batch.len() as u64).sum();
-        for entry in entries {
-            retained_tail.push(&entry);
-            fold.apply(entry)?;
-        }
-        if !db.store(current.copy, fold)? {
-            return Ok(None);
-        }
-        unflushed.record_stored(shard, bytes);
+    writer: &mut DbWriter<'_>,
+    current: &CurrentCopy,
+    last: Position,
+) -> Result<(FlushResult, usize), StateError> {
+    let mut fold = Fold::new(current.copy.shard, current.meta.clone(), db.requests(current)?);
+    let bytes = fold.read(log, last, FLUSH_SHARD_BYTES_MAX)?;
+    let result =
+        FlushResult { copy: current.copy, upto: fold.meta.applied.position, purgeable: fold.purgeable() };
+    if fold.meta.applied != current.meta.applied {
+        let first_reply = fold.replies.keys().next();
+        let partial_page =
+            first_reply.map_or(Ok(Vec::new()), |first| db.partial_page(current.copy, *first))?;
+        writer.write(current, fold, partial_page)?;
     }
-}
-
-/// Computes how many of the last entries stay in the log.
-#[derive(Debug, Default)]
-struct RetainedTail {
-    bytes: VecDeque<usize>,
-}
-
-impl RetainedTail {
-    fn push(&mut self, entry: &LoggedEntry) {
-        self.bytes.push_back(entry.batch.as_ref().map_or(0, Bytes::len));
-        if self.bytes.len() > RETAINED_ENTRIES {
-            self.bytes.pop_front();
-        }
-    }
-
-    fn entries(&self) -> u64 {
-        let mut sum = 0;
-        let fitting_entries = self.bytes.iter().rev().take_while(|bytes| {
-            sum += **bytes;
-            sum <= RETAINED_BYTES
-        });
-        let fitting_entries = fitting_entries.count();
-        // If all fit, assume that the entries from before this flush are small too.
-        if fitting_entries == self.bytes.len() { RETAINED_ENTRIES as u64 } else { fitting_entries as u64 }
-    }
+    Ok((result, bytes))
 }

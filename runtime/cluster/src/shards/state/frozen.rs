@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use shardloom_sharding::ids::Tail;
+use shardloom_store::state::Direction;
 
 use super::db::StateDb;
 use super::error::StateError;
 use super::keys::StateCopy;
-use super::scan::{ScanLimit, merge};
+use super::scan::{PageRequest, ScanLimit, merge};
 use super::unflushed::FlushHold;
 use crate::blocking::blocking;
 
@@ -71,15 +72,14 @@ impl FrozenState {
 
 impl FrozenInner {
     fn read(&self, start: Bytes, limit: ScanLimit) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        let keys = start..Bytes::from_static(AFTER_ALL);
         merge(
-            start,
-            Bytes::from_static(AFTER_ALL),
-            limit,
-            |start, end, rows| {
-                let range = self.overlay.range(start.clone()..end.clone()).take(rows);
-                Ok(range.map(|(key, value)| (key.clone(), value.clone())).collect())
+            PageRequest { keys, direction: Direction::Forward, limit },
+            |page| {
+                let rows = self.overlay.range(page.keys.clone());
+                Ok(page.take(rows.map(|(key, value)| (key.clone(), value.clone()))))
             },
-            |start, end, rows| self.db.page(self.copy, start, end, rows),
+            |page| self.db.page(self.copy, page, true),
         )
     }
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-/// The maximum key size. Keys are stored in the database's inner pages, which must stay small.
+/// The maximum key size. Keys are stored in the database's indexes, which must stay small.
 pub const KEY_BYTES_MAX: usize = 2 << 10;
-/// The maximum value size, which is the most that the database stores in one piece.
-pub const VALUE_BYTES_MAX: usize = shardloom_store::db::VALUE_BYTES_MAX;
+/// The maximum size of a row's value. A read loads a whole row, and replicas of earlier releases cannot store more.
+pub const VALUE_BYTES_MAX: usize = 60 << 10;
 /// The maximum encoded size of one call's batch. It must fit in one message between nodes together with other
 /// batches.
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
@@ -58,6 +58,11 @@ pub struct StateOptions {
     /// Bytes of the log retained while a replica is built from a snapshot, if the disk has space. A second
     /// snapshot would take as long and fall behind in the same way.
     pub log_retained_for_copy_bytes: u64,
+    /// The memory for cached state, in bytes.
+    pub cache_bytes: u64,
+    /// The interval at which old log entries and stored replies are removed. It is a part of the time that erased
+    /// data stays on the disk.
+    pub expire_every: Duration,
 }
 
 impl Default for StateOptions {
@@ -72,6 +77,8 @@ impl Default for StateOptions {
             flush_every: Duration::from_secs(10),
             log_retained_bytes: 64 << 20,
             log_retained_for_copy_bytes: 16 << 30,
+            cache_bytes: 64 << 20,
+            expire_every: Duration::from_secs(3600),
         }
     }
 }
@@ -84,17 +91,24 @@ pub(crate) const COPY_LOG_DISK_DIVISOR: u64 = 8;
 pub(crate) const FLUSH_PAUSE: Duration = Duration::from_millis(200);
 /// The retry delay after a flush failed, or found all its shards held.
 pub(crate) const FLUSH_RETRY: Duration = Duration::from_millis(500);
-/// Bytes of a log applied to the database in one step. Limits the memory used.
+/// Bytes of a log that are read at once.
 pub(crate) const FOLD_BYTES_MAX: usize = 1 << 20;
-/// Space reserved in the database before each step. A step of [`FOLD_BYTES_MAX`] rewrites several pages for
-/// each row that it touches.
-pub(crate) const STEP_RESERVE_BYTES: u64 = 16 << 20;
-/// Additional space that the database reserves for steps that free space on a full disk: flushes, which let
-/// the logs purge entries, and deletions. It covers one write-ahead log segment, including the database's
-/// write amplification.
-pub(crate) const FLUSH_RESERVE_BYTES: u64 = 64 << 20;
-/// The number of rows deleted in one step.
-pub(crate) const DELETE_ROWS_MAX: usize = 512;
+/// Bytes of one shard's log per commit. They are sorted in memory.
+pub(crate) const FLUSH_SHARD_BYTES_MAX: usize = 4 << 20;
+/// The interval at which a flush checks whether compaction has caught up. It is shorter than a typical step.
+pub(crate) const STALL_POLL: Duration = Duration::from_millis(20);
+
+/// The interval at which compaction looks for work that has become due with age.
+pub(crate) const COMPACTION_POLL: Duration = Duration::from_secs(5);
+/// The retry delay for background work that lacks disk space.
+pub(crate) const NO_SPACE_RETRY: Duration = Duration::from_secs(2);
+/// The rate at which tables are verified. It is a small part of a slow cloud disk, and covers 100 GB in 3.5 hours.
+pub(crate) const SCRUB_BYTES_PER_SECOND: f64 = (8 << 20) as f64;
+/// The pause between two passes over all tables. The first pass begins when the node starts.
+pub(crate) const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+/// The most live data with which the write-ahead log is rewritten to remove purged entries. It is several times
+/// the unflushed writes of a busy node.
+pub(crate) const EXPIRY_LOG_BYTES_MAX: u64 = 512 << 20;
 
 /// The number of flushed entries retained in the log, so that a slightly lagging replica needs no snapshot.
 pub(crate) const RETAINED_ENTRIES: usize = 64;
@@ -104,18 +118,17 @@ pub(crate) const RETAINED_BYTES: usize = 64 << 10;
 /// Small, to limit the space needed.
 pub(crate) const FULL_ROUND_SHARDS: usize = 16;
 
-/// The number of rows that a scan reads per page.
-pub(crate) const SCAN_PAGE_ROWS: usize = 64;
+/// The most rows that a scan reads per page. Each page searches every run of the shard, and copies its part of
+/// the overlay under a lock.
+pub(crate) const SCAN_PAGE_ROWS: usize = 256;
 
 /// The number of snapshots that a node sends concurrently.
 pub(crate) const SNAPSHOTS_IN_FLIGHT: usize = 2;
 /// The number of snapshots queued for sending. The protocol retries requests that do not fit.
 pub(crate) const SNAPSHOTS_WAITING_MAX: usize = 16 << 10;
-/// The number of snapshots received concurrently. Further snapshots are rejected and resent later.
+/// The number of snapshots received concurrently. Each has a thread. Further snapshots are rejected and resent
+/// later.
 pub(crate) const INCOMING_SNAPSHOTS_MAX: usize = 64;
-/// Bytes of an incoming snapshot between checkpoints. Syncing a large snapshot all at once would starve the
-/// logs of disk I/O for seconds.
-pub(crate) const INCOMING_UNSYNCED_BYTES_MAX: usize = 8 << 20;
 /// Bytes of rows in one part of a snapshot.
 pub(crate) const SNAPSHOT_PART_BYTES: usize = 1 << 20;
 /// The time allowed for the receiver to write a part to its database.

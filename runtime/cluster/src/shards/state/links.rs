@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 use super::db::StateDb;
 use super::flusher::{Flusher, StateEvent};
 use super::limits::{BATCHES_WAITING_MAX, EVENTS_WAITING_MAX, REQUESTS_WAITING_MAX, StateOptions};
+use super::maintenance::Maintenance;
 use super::opening::OpenedStateDb;
 use super::replay::Replayer;
 use super::served::Submission;
@@ -41,8 +42,9 @@ pub(crate) struct StateLinks {
 /// The workers that run alongside the shell.
 pub(crate) struct StateWorkers {
     pub(crate) flusher: Flusher,
+    pub(crate) maintenance: Maintenance,
     /// Receives snapshots.
-    pub(crate) arrivals: SnapshotReceiver,
+    pub(crate) arrivals: Arc<SnapshotReceiver>,
     /// The snapshot sender's request queue.
     pub(crate) requests: mpsc::Receiver<SnapshotRequest>,
 }
@@ -63,10 +65,12 @@ pub(crate) fn link(wal: &Wal, opened_db: OpenedStateDb, options: StateOptions) -
         unflushed: unflushed.clone(),
         events: event_sender.clone(),
     };
-    let arrivals = SnapshotReceiver::new(db.clone(), wal.clone(), unflushed.clone(), event_sender.clone());
+    let (events_sender, expire_every) = (event_sender.clone(), options.expire_every);
+    let maintenance = Maintenance { db: db.clone(), wal: wal.clone(), events: events_sender, expire_every };
+    let arrivals = Arc::new(SnapshotReceiver::new(db.clone(), unflushed.clone(), event_sender.clone()));
     let log = ShardLogReader::new(wal.clone());
     let replay = Replayer { db: db.clone(), log, unflushed: unflushed.clone(), submit };
     let pace = Arc::new(SnapshotRateLimiter::new(Settings::default().move_rate_bytes()));
     let links = StateLinks { states, db, unflushed, replay, batches, snapshots, events, pace, event_sender };
-    (links, StateWorkers { flusher, arrivals, requests })
+    (links, StateWorkers { flusher, maintenance, arrivals, requests })
 }

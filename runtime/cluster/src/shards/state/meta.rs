@@ -66,6 +66,11 @@ impl ShardMeta {
         }
     }
 
+    /// Returns the size of all workloads.
+    pub(crate) fn total_bytes(&self) -> u64 {
+        self.bytes.values().sum()
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(30 + 16 * self.bytes.len());
         out.put_slice(&[META_MAGIC, VERSION]);

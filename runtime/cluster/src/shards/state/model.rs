@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -14,7 +15,8 @@ use shardloom_store::{DataDir, DiskSpace, EXIT_DAMAGED, LogId, Record, SpaceWate
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 
-use super::flusher::{flush_round, flush_shard};
+use super::flusher::flush_round;
+use super::keys;
 use super::limits::REPLIES_MAX;
 use super::replay::Replayer;
 use super::scan::ScanLimit;
@@ -23,10 +25,10 @@ use super::states::ServedStates;
 use super::unflushed::{FlushAction, Unflushed};
 use super::{OpenedStateDb, PeerAvailability, StateDb, StateError, open};
 use crate::shards::log_entries::{self, ShardLogReader};
-use crate::slots;
 
 const SHARD: ShardId = ShardId(5);
 const EPOCH: Epoch = Epoch(9);
+const CACHE_BYTES: u64 = 1 << 20;
 const WORKLOADS: [&str; 2] = ["kv", "kvx"];
 
 #[derive(Clone, Debug)]
@@ -39,7 +41,7 @@ enum ModelOp {
     FlushAndCompact(u64),
     /// A clean restart.
     Reopen,
-    /// A restart from the disk's current contents. The database loses everything after its last checkpoint.
+    /// A restart from the disk's current contents.
     Crash,
 }
 
@@ -71,7 +73,8 @@ impl TestDisk {
             WalOptions { segment_bytes: 256 << 10, queue_bytes_max: 64 << 10, cache_bytes_max: 1 << 10 };
         let (wal, recovery) = Wal::open(&path.join("wal"), options).unwrap();
         let space = DiskSpace::open(path, SpaceWatermarks { low_bytes: 0, high_bytes: 0 }).unwrap();
-        let opened_db = open(&dir, &wal, recovery.disk, &space, PeerAvailability::Known).unwrap();
+        let opened_db =
+            open(&dir, &wal, recovery.disk, &space, PeerAvailability::Known, CACHE_BYTES).unwrap();
         assert_eq!((opened_db.disk, opened_db.db.damaged()), (recovery.disk, Vec::new()));
         let db = Arc::new(opened_db.db);
         let last = Position(wal.last_index(LogId::shard(SHARD)).unwrap_or(0));
@@ -110,14 +113,10 @@ impl TestDisk {
         let flush_position = Position(self.last.0.saturating_sub(lag));
         let log = ShardLogReader::new(self.wal.clone());
         let unflushed = Unflushed::default();
-        let purgeable =
-            flush_shard(&self.db, &log, &unflushed, SHARD, flush_position).unwrap().unwrap().purgeable;
-        let (_, checkpoints) = flush_round(&self.db, &log, &unflushed, &[]).unwrap();
-        let value = Bytes::copy_from_slice(&checkpoints.to_le_bytes());
-        let count = Record::Set { slot: slots::STATE_CHECKPOINTS, value };
-        self.wal.submit(vec![count]).await.unwrap();
+        let outcome = flush_round(&self.db, &log, &unflushed, &[(SHARD, flush_position)]).unwrap();
+        while self.db.store.compact(SystemTime::now()).unwrap() {}
         self.served.flushed(self.db.current(SHARD).copy, flush_position);
-        purgeable
+        outcome.flushed[0].purgeable
     }
 }
 
@@ -178,6 +177,9 @@ impl Model {
         for (workload, rows) in WORKLOADS.iter().zip(&self.rows) {
             let limit = ScanLimit { rows: 1000, bytes: usize::MAX };
             let scanned_rows = served_state.scan(workload, &[], None, limit).unwrap();
+            let mut reversed_rows = served_state.scan_reverse(workload, &[], None, limit).unwrap();
+            reversed_rows.reverse();
+            assert_eq!(reversed_rows, scanned_rows);
             let scanned_rows: Vec<(u8, u8, usize)> =
                 scanned_rows.iter().map(|(key, value)| (key[0], value[0], value.len())).collect();
             let expected: Vec<(u8, u8, usize)> =
@@ -282,7 +284,7 @@ fn reopen(
     let dir = DataDir::open(path).unwrap();
     let (wal, recovery) = Wal::open(&path.join("wal"), WalOptions::default()).unwrap();
     let space = DiskSpace::open(path, SpaceWatermarks { low_bytes: 0, high_bytes: 0 }).unwrap();
-    (open(&dir, &wal, recovery.disk, &space, peers), wal, recovery.disk)
+    (open(&dir, &wal, recovery.disk, &space, peers, CACHE_BYTES), wal, recovery.disk)
 }
 
 /// Creates a disk with 200 flushed entries, and copies the database to `old_dir` after the first 100. Returns
@@ -301,7 +303,7 @@ fn flushed_twice(runtime: &Runtime, path: &Path, old_dir: &Path) -> Position {
             disk.wal.submit(vec![purge]).await.unwrap().durable().await.unwrap();
         });
         if round == 0 {
-            copy_dir(&path.join("state.db"), old_dir);
+            copy_dir(&path.join("state"), old_dir);
         }
     }
     purgeable
@@ -311,7 +313,7 @@ fn flushed_twice(runtime: &Runtime, path: &Path, old_dir: &Path) -> Position {
 fn stale_database_marks_shard_damaged() {
     let runtime = Runtime::new().unwrap();
     let (path, old_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let state = path.path().join("state.db");
+    let state = path.path().join("state");
     let purgeable = flushed_twice(&runtime, path.path(), old_dir.path());
     std::fs::remove_dir_all(&state).unwrap();
     copy_dir(old_dir.path(), &state);
@@ -328,7 +330,7 @@ fn stale_database_marks_shard_damaged() {
 fn missing_database_fails_without_peers() {
     let runtime = Runtime::new().unwrap();
     let (path, old_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (state, moved_path) = (path.path().join("state.db"), path.path().join("away"));
+    let (state, moved_path) = (path.path().join("state"), path.path().join("away"));
     flushed_twice(&runtime, path.path(), old_dir.path());
     std::fs::rename(&state, &moved_path).unwrap();
     let (result, ..) = reopen(&runtime, path.path(), PeerAvailability::None);
@@ -354,7 +356,7 @@ fn state_rebuilds_from_complete_log() {
         assert_eq!(disk.flush(0).await, Position(0), "the log keeps so few entries");
     });
     drop(disk);
-    std::fs::remove_dir_all(path.path().join("state.db")).unwrap();
+    std::fs::remove_dir_all(path.path().join("state")).unwrap();
     for _ in 0..2 {
         let disk = {
             let _inside = runtime.enter();
@@ -383,7 +385,7 @@ fn flush_skips_reset_shard() {
         disk.wal.submit(vec![Record::Drop { log: LogId::shard(SHARD) }]).await.unwrap();
     });
     let log = ShardLogReader::new(disk.wal.clone());
-    assert_eq!(flush_shard(&disk.db, &log, &unflushed, SHARD, disk.last).unwrap(), None);
+    assert_eq!(flush_round(&disk.db, &log, &unflushed, &[(SHARD, disk.last)]).unwrap().flushed, []);
 }
 
 #[test]
@@ -397,15 +399,20 @@ fn late_flush_spares_replacement_state() {
     runtime.block_on(disk.flush(0));
     // Another replica has the first write in its database, and sends it as a snapshot.
     let sent = disk.db.current(SHARD);
-    let rows = disk.db.rows(sent.copy, &[], 100).unwrap();
+    let rows = disk.db.rows(sent.copy, &[], usize::MAX).unwrap();
     let batch = model.write(0, &[(2, Some(2))], true, disk.last.next());
     runtime.block_on(disk.write(&batch));
     let log = ShardLogReader::new(disk.wal.clone());
-    let flush_result = flush_shard(&disk.db, &log, &Unflushed::default(), SHARD, disk.last).unwrap().unwrap();
+    let flush_result =
+        flush_round(&disk.db, &log, &Unflushed::default(), &[(SHARD, disk.last)]).unwrap().flushed[0];
     // Before the round ends, this replica is dropped, rebuilt from the snapshot, and starts serving.
     let snapshot = disk.db.allocate_copy(SHARD);
-    disk.db.write_snapshot_rows(snapshot, rows).unwrap();
-    disk.db.finish_snapshot(snapshot, sent.meta).unwrap();
+    let mut transaction = disk.db.store.begin_import();
+    for (key, value) in rows.into_iter().chain([(keys::META.into(), sent.meta.encode())]) {
+        transaction.write(snapshot.group(), &key, Some(value)).unwrap();
+    }
+    transaction.commit().unwrap();
+    disk.db.record_snapshot(snapshot, sent.meta);
     disk.db.install(snapshot).unwrap();
     let (submit, _batches) = mpsc::channel(8);
     let replay = Replayer { db: disk.db.clone(), log, unflushed: Arc::default(), submit };

@@ -1,5 +1,5 @@
-//! Opens `state.db` and verifies it against the write-ahead log, which records what the database must
-//! contain.
+//! Opens the state database and checks each shard's position against the write-ahead log. It reads one row per
+//! shard. The other rows are verified when they are read, and in the background.
 //!
 //! Damage affects only the state of the shards that it hits. Their logs and seals are in the write-ahead log,
 //! and remain intact. If a log is still complete, the state is rebuilt from it. Otherwise the replica
@@ -14,18 +14,23 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use shardloom_sharding::ids::{DiskId, Epoch, Position, ShardId, Tail};
+use shardloom_store::db::legacy;
+use shardloom_store::state::{StateStore, StoreOptions};
 use shardloom_store::{DataDir, Db, DiskSpace, LogId, Record, Wal};
 use tokio::runtime::Handle;
 
 use super::db::StateDb;
 use super::error::StateError;
 use super::generations::Generation;
-use super::keys::StateCopy;
+use super::keys::{self, StateCopy};
 use super::meta::ShardMeta;
+use super::migration;
 use crate::slots;
 
 /// The database's directory within the data directory.
-const NAME: &str = "state.db";
+pub(crate) const NAME: &str = "state";
+/// The directory that releases up to format level 9 used.
+pub(crate) const LEGACY_NAME: &str = "state.db";
 /// The number of records per submission, within the write-ahead log's limit.
 const RECORDS_MAX: usize = 10_000;
 
@@ -59,38 +64,45 @@ pub(crate) fn open(
     wal_disk: DiskId,
     space: &DiskSpace,
     peers: PeerAvailability,
+    cache_bytes: u64,
 ) -> Result<OpenedStateDb, StateError> {
     let disk = wal.register(slots::DISK).and_then(|value| value.first_chunk().copied());
     let disk = disk.map_or(wal_disk, |bytes| DiskId(u64::from_le_bytes(bytes)));
     let counted = wal.register(slots::STATE_CHECKPOINTS).and_then(|value| value.first_chunk().copied());
     let counted = counted.map_or(0, u64::from_le_bytes);
     let is_purged = |log: &LogId| log.as_shard().is_some() && wal.purged_index(*log).unwrap_or(0) > 0;
-    if peers == PeerAvailability::None && !Db::exists(&dir.join(NAME)) && wal.logs().iter().any(is_purged) {
-        return Err(StateError::Missing { path: dir.join(NAME) });
+    let (path, legacy_path) = (dir.join(NAME), dir.join(LEGACY_NAME));
+    let exists = path.exists() || Db::exists(&legacy_path);
+    if peers == PeerAvailability::None && !exists && wal.logs().iter().any(is_purged) {
+        return Err(StateError::Missing { path });
     }
-    let (db, damaged_shards) = StateDb::open(&dir.join(NAME), space, counted)?;
-    if db.checkpoints() < counted {
-        let found = db.checkpoints();
-        tracing::warn!(
-            found,
-            counted,
-            "state database is missing recent checkpoints; recovering from the log where possible"
-        );
-    }
-    let mut verifier =
-        DbVerifier { db: &db, wal, damaged: damaged_shards, garbage: Vec::new(), rebuilt: Vec::new() };
+    let options = StoreOptions { cache_bytes, weigh: keys::weigh, ..StoreOptions::default() };
+    let store = match StateStore::open(&path, space, options) {
+        Err(error) if error.is_damaged() && peers == PeerAvailability::Known => {
+            let aside = dir.move_aside(NAME)?;
+            tracing::error!(%error, put_aside = %aside.display(), "treating all shard state on this disk as lost");
+            StateStore::open(&path, space, options)?
+        }
+        result => result?,
+    };
+    migration::run(&legacy_path, counted, space, &store)?;
+    let db = StateDb::new(store, space);
+    let mut verifier = DbVerifier { db: &db, wal, garbage: Vec::new(), rebuilt: Vec::new() };
     if let Some(ahead) = verifier.check()? {
         if peers == PeerAvailability::None {
             return Err(StateError::LogLost { shard: ahead });
         }
         drop(db);
-        return reset_disk(dir, wal, disk, space, ahead);
+        let disk = reset_disk(dir, wal, disk, ahead)?;
+        let db = StateDb::new(StateStore::open(&path, space, options)?, space);
+        return Ok(OpenedStateDb { db, disk, garbage: Vec::new() });
     }
-    let DbVerifier { garbage, rebuilt, damaged: damaged_shards, .. } = verifier;
+    let DbVerifier { garbage, rebuilt, .. } = verifier;
     log_damage(&db, peers, rebuilt.len());
     write(wal, rebuilt)?;
-    if damaged_shards.is_empty() && db.damaged().is_empty() {
-        db.delete_damaged_files()?;
+    if db.damaged_copies().is_empty() && db.damaged().is_empty() {
+        db.store.remove_damaged_files()?;
+        legacy::remove_damaged_copies(&legacy_path)?;
     }
     Ok(OpenedStateDb { db, disk, garbage })
 }
@@ -121,7 +133,6 @@ fn log_damage(db: &StateDb, peers: PeerAvailability, rebuilt: usize) {
 struct DbVerifier<'a> {
     db: &'a StateDb,
     wal: &'a Wal,
-    damaged: BTreeSet<StateCopy>,
     garbage: Vec<StateCopy>,
     /// The records to write for states that are rebuilt from their logs.
     rebuilt: Vec<Record>,
@@ -132,7 +143,7 @@ impl DbVerifier<'_> {
     /// one.
     fn check(&mut self) -> Result<Option<ShardId>, StateError> {
         let mut shards = BTreeSet::new();
-        for copy in self.db.copies()? {
+        for copy in self.db.copies() {
             shards.insert(copy.shard);
             self.db.record_generation(copy);
             if generation(self.wal, copy.shard)?.number != copy.generation {
@@ -159,10 +170,11 @@ impl DbVerifier<'_> {
         let purged_index = self.wal.purged_index(log).unwrap_or(0);
         let last = self.wal.last_index(log).unwrap_or(0);
         let (meta, intact) = match self.db.meta(copy) {
-            Ok(Some(meta)) => (meta, !self.damaged.contains(&copy)),
-            // Nothing has been flushed yet.
-            Ok(None) => (ShardMeta::default(), !self.damaged.contains(&copy)),
-            Err(error) if is_damage(&error) => (ShardMeta::default(), false),
+            // A copy without a meta record has not been flushed yet.
+            Ok(meta) => (meta.unwrap_or_default(), true),
+            Err(error) if error.is_damage() || matches!(error, StateError::Unreadable { .. }) => {
+                (ShardMeta::default(), false)
+            }
             Err(error) => return Err(error),
         };
         let applied = meta.applied.position.0;
@@ -190,14 +202,6 @@ impl DbVerifier<'_> {
     }
 }
 
-fn is_damage(error: &StateError) -> bool {
-    match error {
-        StateError::Db(error) => error.is_damaged(),
-        StateError::Unreadable { .. } => true,
-        _ => false,
-    }
-}
-
 fn generation(wal: &Wal, shard: ShardId) -> Result<Generation, StateError> {
     match wal.register(slots::STATES + u64::from(shard.0)) {
         None => Ok(Generation::default()),
@@ -207,14 +211,8 @@ fn generation(wal: &Wal, shard: ShardId) -> Result<Generation, StateError> {
     }
 }
 
-/// Moves the database aside, and discards all replicas on this disk.
-fn reset_disk(
-    dir: &DataDir,
-    wal: &Wal,
-    old_disk: DiskId,
-    space: &DiskSpace,
-    ahead: ShardId,
-) -> Result<OpenedStateDb, StateError> {
+/// Moves the database aside, and discards all replicas on this disk. Returns the disk's new ID.
+fn reset_disk(dir: &DataDir, wal: &Wal, old_disk: DiskId, ahead: ShardId) -> Result<DiskId, StateError> {
     let aside = dir.move_aside(NAME)?;
     let disk = assign_new_disk_id(wal)?;
     tracing::error!(
@@ -222,8 +220,7 @@ fn reset_disk(
         "write-ahead log is missing entries that this shard's state depends on; assigning a new disk ID and \
          rebuilding all replicas from peers"
     );
-    let (db, _) = StateDb::open(&dir.join(NAME), space, 0)?;
-    Ok(OpenedStateDb { db, disk, garbage: Vec::new() })
+    Ok(disk)
 }
 
 /// Assigns a new disk ID and discards all replicas. The ID is written first, so that a crash always leaves a

@@ -1,6 +1,7 @@
 //! The in-memory layer of a shard's state: writes that are not flushed yet, and may not be committed.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use bytes::Bytes;
 use shardloom_protocol::batch::{Change, WriteBatch};
@@ -10,6 +11,7 @@ use shardloom_sharding::requests::RequestHistory;
 use super::keys::{state_end, state_key};
 use super::meta::ShardMeta;
 use super::recent::RecentCalls;
+use super::scan::PageRequest;
 
 /// The capacity that `order` keeps after a complete flush. Enough for a small workload's writes between two
 /// flushes.
@@ -94,13 +96,12 @@ impl Overlay {
         self.rows.get(state_key).map(|(_, value)| value.clone())
     }
 
-    /// Returns at most `rows` rows in key order, including tombstones.
-    pub(crate) fn page(&self, start: &Bytes, end: &Bytes, rows: usize) -> Vec<(Bytes, Option<Bytes>)> {
-        if start >= end {
+    /// Returns the requested number of rows, including tombstones.
+    pub(super) fn page(&self, page: &PageRequest) -> Vec<(Bytes, Option<Bytes>)> {
+        if page.keys.is_empty() {
             return Vec::new();
         }
-        let range = self.rows.range(start.clone()..end.clone()).take(rows);
-        range.map(|(key, (_, value))| (key.clone(), value.clone())).collect()
+        page.take(self.rows.range(page.keys.clone()).map(|(key, (_, value))| (key.clone(), value.clone())))
     }
 
     /// Returns all rows, including tombstones.
@@ -152,13 +153,16 @@ impl Overlay {
 }
 
 /// Returns a workload's key range from `start` to `end` (exclusive), or to its last key.
-pub(crate) fn key_range(workload: &str, start: &[u8], end: Option<&[u8]>) -> (Bytes, Bytes) {
+pub(crate) fn key_range(workload: &str, start: &[u8], end: Option<&[u8]>) -> Range<Bytes> {
     let end = end.map_or_else(|| state_end(workload), |end| state_key(workload, end));
-    (state_key(workload, start), end)
+    state_key(workload, start)..end
 }
 
 #[cfg(test)]
 mod tests {
+    use shardloom_store::state::Direction;
+
+    use super::super::scan::ScanLimit;
     use super::*;
 
     fn batch(workload: &str, key: &'static str, value: Option<&'static str>) -> WriteBatch {
@@ -199,15 +203,15 @@ mod tests {
         {
             overlay.write(Position(position as u64 + 1), &batch(workload, key, Some("x")), 2);
         }
-        let (start, end) = key_range("w", b"", None);
-        let keys = |page: Vec<(Bytes, Option<Bytes>)>| {
+        let keys = |start: &[u8], end: Option<&[u8]>, direction, rows| {
+            let limit = ScanLimit { rows, bytes: usize::MAX };
+            let page = overlay.page(&PageRequest { keys: key_range("w", start, end), direction, limit });
             page.into_iter().map(|(key, _)| key.slice(2..)).collect::<Vec<Bytes>>()
         };
-        assert_eq!(keys(overlay.page(&start, &end, 9)), ["a", "b", "c"]);
-        assert_eq!(keys(overlay.page(&start, &end, 2)), ["a", "b"]);
-        let (start, end) = key_range("w", b"b", Some(b"c"));
-        assert_eq!(keys(overlay.page(&start, &end, 9)), ["b"]);
-        assert!(overlay.page(&end, &start, 9).is_empty());
+        assert_eq!(keys(b"", None, Direction::Forward, 9), ["a", "b", "c"]);
+        assert_eq!(keys(b"", None, Direction::Reverse, 2), ["c", "b"]);
+        assert_eq!(keys(b"b", Some(b"c"), Direction::Forward, 9), ["b"]);
+        assert!(keys(b"c", Some(b"b"), Direction::Forward, 9).is_empty());
     }
 
     #[test]

@@ -12,6 +12,7 @@ use super::db::{CurrentCopy, StateDb};
 use super::error::StateError;
 use super::limits::FOLD_BYTES_MAX;
 use super::overlay::Overlay;
+use super::repair;
 use super::served::{ServedState, Submission};
 use super::unflushed::Unflushed;
 use crate::shards::log_entries::ShardLogReader;
@@ -29,13 +30,24 @@ pub(crate) struct Replayer {
 pub(crate) type ReplayedState = (ServedState, watch::Sender<Position>);
 
 impl Replayer {
+    /// Continues with the intact part of a damaged state. Blocks on disk I/O.
+    pub(crate) fn accept_loss(&self, shard: ShardId) -> Result<(), StateError> {
+        repair::accept_loss(&self.db, &self.log, shard)
+    }
+
     /// Builds the state of a shard whose log ends at `last`. Blocks on disk I/O.
     pub(crate) fn open(&self, shard_epoch: ShardEpoch, last: Position) -> Result<ReplayedState, StateError> {
-        let shard = shard_epoch.shard;
-        if self.db.is_damaged(shard) {
-            // The protocol serves a damaged shard only after an operator's repair.
-            self.db.accept(shard)?;
+        loop {
+            let copy = self.db.current(shard_epoch.shard).copy;
+            match self.replay(shard_epoch, last) {
+                Err(error) if error.is_damage() && repair::rebuild(&self.db, &self.log, copy)? => {}
+                result => return result,
+            }
         }
+    }
+
+    fn replay(&self, shard_epoch: ShardEpoch, last: Position) -> Result<ReplayedState, StateError> {
+        let shard = shard_epoch.shard;
         let (mut current, mut overlay) = self.load_base(shard)?;
         let mut next = current.meta.applied.position.next();
         while next <= last {

@@ -17,6 +17,7 @@ use shardloom_protocol::batch::{BatchError, LoggedBatch, WORKLOAD_BYTES_MAX, Wri
 use shardloom_sharding::ids::{Position, Tail};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::requests::RequestStatus;
+use shardloom_store::state::Direction;
 use tokio::sync::{mpsc, watch};
 
 use super::db::StateDb;
@@ -27,7 +28,7 @@ use super::limits::{
     BATCH_BYTES_MAX, KEY_BYTES_MAX, REPLY_STORED_BYTES_MAX, SCAN_PAGE_ROWS, VALUE_BYTES_MAX,
 };
 use super::overlay::{Overlay, key_range};
-use super::scan::{ScanLimit, merge, next_key};
+use super::scan::{PageRequest, ScanLimit, merge, next_key};
 use super::unflushed::Unflushed;
 use crate::shards::log_entries::ShardLogReader;
 
@@ -105,6 +106,13 @@ impl ServedState {
         if inner.served { Ok(inner) } else { Err(StateError::NotServed) }
     }
 
+    /// Reads from the database. The copy is deleted only after this state has stopped, so a result is valid if
+    /// the state is still served afterwards.
+    fn read_db<T>(&self, read: impl FnOnce(&StateDb) -> Result<T, StateError>) -> Result<T, StateError> {
+        let output = read(&self.db)?;
+        self.served_inner().map(|_| output)
+    }
+
     /// Returns the shard, and the epoch in which it is served.
     pub fn at(&self) -> ShardEpoch {
         self.shard_epoch
@@ -116,7 +124,7 @@ impl ServedState {
         let overlaid = self.served_inner()?.overlay.get(&key);
         match overlaid {
             Some(value) => Ok(value),
-            None => self.db.get(self.copy, &key),
+            None => self.read_db(|db| db.get(self.copy, &key)),
         }
     }
 
@@ -129,17 +137,34 @@ impl ServedState {
         end: Option<&[u8]>,
         limit: ScanLimit,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let name_bytes = state_key(workload, &[]).len();
+        let keys = key_range(workload, start, end);
+        self.scan_workload(workload, PageRequest { keys, direction: Direction::Forward, limit })
+    }
+
+    /// Like [`ServedState::scan`], but returns the last rows of the range, in descending order.
+    pub fn scan_reverse(
+        &self,
+        workload: &str,
+        start: &[u8],
+        end: Option<&[u8]>,
+        limit: ScanLimit,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        let keys = key_range(workload, start, end);
+        self.scan_workload(workload, PageRequest { keys, direction: Direction::Reverse, limit })
+    }
+
+    fn scan_workload(
+        &self,
+        workload: &str,
+        mut request: PageRequest,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        let (name_bytes, limit) = (1 + workload.len(), &mut request.limit);
         // Every key has the same workload prefix, which does not count towards the guest's byte limit.
-        let limit =
-            ScanLimit { bytes: limit.bytes.saturating_add(name_bytes.saturating_mul(limit.rows)), ..limit };
-        let (start, end) = key_range(workload, start, end);
+        limit.bytes = limit.bytes.saturating_add(name_bytes.saturating_mul(limit.rows));
         let rows = merge(
-            start,
-            end,
-            limit,
-            |start, end, rows| Ok(self.served_inner()?.overlay.page(start, end, rows)),
-            |start, end, rows| self.db.page(self.copy, start, end, rows),
+            request,
+            |page| Ok(self.served_inner()?.overlay.page(page)),
+            |page| self.read_db(|db| db.page(self.copy, page, false)),
         )?;
         Ok(rows.into_iter().map(|(key, value)| (key.slice(name_bytes..), value)).collect())
     }
@@ -333,7 +358,7 @@ impl ServedState {
         for change in &batch.changes {
             let old_len = match previous_sizes.get(&change.key[..]) {
                 Some(old_len) => *old_len,
-                None => self.old_bytes(&batch.workload, &change.key)?,
+                None => self.get(&batch.workload, &change.key)?.map(|value| value.len()),
             };
             let new_len = change.value.as_ref().map(Bytes::len);
             let row = |value: Option<usize>| value.map_or(0, |value| (change.key.len() + value) as i64);
@@ -343,15 +368,6 @@ impl ServedState {
             }
         }
         Ok(growth)
-    }
-
-    fn old_bytes(&self, workload: &str, key: &[u8]) -> Result<Option<usize>, StateError> {
-        let key = state_key(workload, key);
-        let overlaid = self.served_inner()?.overlay.get(&key);
-        match overlaid {
-            Some(value) => Ok(value.map(|value| value.len())),
-            None => self.db.value_bytes(self.copy, &key),
-        }
     }
 
     /// Returns a snapshot of all workloads' state, including uncommitted writes. Later calls do not affect

@@ -175,6 +175,7 @@ impl<R: Rules> NodeCore<R> {
             }
             NodeEvent::Space(space) => self.update_space(now, space, commands),
             NodeEvent::Abandon { shards } => self.abandon(now, control, &shards),
+            NodeEvent::StateDamaged { shard } => self.handle_damage(now, control, shard),
             NodeEvent::MachinePaused { span } => self.handle_pause(now, span, commands),
             NodeEvent::Tick => self.tick(now, commands),
         }
@@ -501,6 +502,15 @@ impl<R: Rules> NodeCore<R> {
             });
             self.reports.faults.set_lost(shard, is_lost);
         }
+    }
+
+    fn handle_damage(&mut self, now: Time, control: &ShardControl, shard: ShardId) {
+        let (row, me) = (control.row(shard), self.me.node);
+        let is_lost = self.step_shard(now, shard, |core, cx, out| {
+            core.handle_damage(cx, &row, out);
+            core.lost_epoch(&row, me).is_some()
+        });
+        self.reports.faults.set_lost(shard, is_lost);
     }
 
     /// Returns the nodes that have lagging replicas of shards owned by this node.

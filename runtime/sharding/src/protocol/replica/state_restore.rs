@@ -53,6 +53,15 @@ impl ReplicaCore {
         tail.position == Position(0) || tail.stamp > Epoch(0)
     }
 
+    /// Records that the state is damaged. Returns false if there is no log, and so no state to lose.
+    pub(crate) fn lose_state(&mut self) -> bool {
+        let has_log = self.log != LogIndex::default();
+        if has_log {
+            self.restoring.get_or_insert_default();
+        }
+        has_log
+    }
+
     /// Continues with whatever is left of the state, because an operator has accepted the loss of the rest.
     pub(crate) fn accept_loss(&mut self) {
         self.restoring = None;

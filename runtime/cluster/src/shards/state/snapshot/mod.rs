@@ -14,6 +14,7 @@
 mod part;
 mod receive;
 mod send;
+mod writer;
 
 pub(crate) use receive::SnapshotReceiver;
 pub(crate) use send::{SnapshotRateLimiter, SnapshotRequest, SnapshotSender, SnapshotSource};

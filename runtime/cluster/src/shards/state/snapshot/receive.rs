@@ -10,18 +10,16 @@ use parking_lot::{Mutex, MutexGuard};
 use shardloom_protocol::envelope::{self, EnvelopeError, MessageKind};
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::messages::ShardEpoch;
-use shardloom_store::{Record, Wal};
 use tokio::sync::mpsc;
 
 use super::super::db::StateDb;
 use super::super::flusher::StateEvent;
 use super::super::keys::StateCopy;
-use super::super::limits::{INCOMING_SNAPSHOTS_MAX, INCOMING_UNSYNCED_BYTES_MAX};
+use super::super::limits::INCOMING_SNAPSHOTS_MAX;
 use super::super::meta::ShardMeta;
 use super::super::unflushed::Unflushed;
 use super::part::{PartVerdict, RowDigest, SnapshotEnd, SnapshotPart};
-use crate::blocking::blocking;
-use crate::slots;
+use super::writer::SnapshotWriter;
 
 /// A snapshot is abandoned if no part arrives for this long. The sender's timeout for a part is at most half
 /// of this.
@@ -51,8 +49,7 @@ struct IncomingSnapshot {
     next: u32,
     digest: RowDigest,
     last_part_at: Instant,
-    /// The bytes received since this snapshot last synced the database.
-    unsynced_bytes: usize,
+    writer: SnapshotWriter,
     side: SideCopy,
 }
 
@@ -60,7 +57,6 @@ struct IncomingSnapshot {
 #[derive(Debug)]
 pub(crate) struct SnapshotReceiver {
     pub(crate) db: Arc<StateDb>,
-    pub(crate) wal: Wal,
     pub(crate) unflushed: Arc<Unflushed>,
     pub(crate) events: mpsc::Sender<StateEvent>,
     incoming: Mutex<BTreeMap<ShardId, IncomingSnapshot>>,
@@ -69,11 +65,10 @@ pub(crate) struct SnapshotReceiver {
 impl SnapshotReceiver {
     pub(crate) fn new(
         db: Arc<StateDb>,
-        wal: Wal,
         unflushed: Arc<Unflushed>,
         events: mpsc::Sender<StateEvent>,
     ) -> SnapshotReceiver {
-        SnapshotReceiver { db, wal, unflushed, events, incoming: Mutex::default() }
+        SnapshotReceiver { db, unflushed, events, incoming: Mutex::default() }
     }
 
     fn incoming(&self) -> MutexGuard<'_, BTreeMap<ShardId, IncomingSnapshot>> {
@@ -95,26 +90,23 @@ impl SnapshotReceiver {
         // The snapshot is out of the table in the meantime, so no other part of it is stored concurrently.
         let mut snapshot = self.take_or_start(sender, &part)?;
         snapshot.digest.update(&part.rows);
-        snapshot.unsynced_bytes +=
-            part.rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
-        let sync = snapshot.unsynced_bytes >= INCOMING_UNSYNCED_BYTES_MAX;
-        if sync {
-            snapshot.unsynced_bytes = 0;
-        }
-        let (db, copy, rows) = (self.db.clone(), snapshot.side.copy, part.rows);
-        let store_task = blocking(move || {
-            db.write_snapshot_rows(copy, rows)?;
-            if sync { db.checkpoint().map(drop) } else { Ok(()) }
-        });
-        store_task.await.map_err(|error| error.to_string())?;
         match part.end {
-            Some(end) => self.finish(snapshot, end).await,
+            Some(end) => self.finish(snapshot, part.rows, end).await,
             None => {
+                snapshot.writer.write(part.rows, None).await?;
                 snapshot.next += 1;
                 snapshot.last_part_at = Instant::now();
                 self.incoming().insert(part.at.shard, snapshot);
                 Ok(())
             }
+        }
+    }
+
+    /// Discards abandoned snapshots and their rows, until the node stops.
+    pub(crate) async fn discard_abandoned(&self) {
+        loop {
+            tokio::time::sleep(IDLE_TIMEOUT).await;
+            self.incoming().retain(|_, snapshot| snapshot.last_part_at.elapsed() < IDLE_TIMEOUT);
         }
     }
 
@@ -145,19 +137,22 @@ impl SnapshotReceiver {
             next: 0,
             digest: RowDigest::default(),
             last_part_at: Instant::now(),
-            unsynced_bytes: 0,
+            writer: SnapshotWriter::start(self.db.store.clone(), copy)?,
             side: SideCopy { copy, unflushed: Some(self.unflushed.clone()) },
         })
     }
 
-    async fn finish(&self, mut snapshot: IncomingSnapshot, end: SnapshotEnd) -> PartVerdict {
+    async fn finish(
+        &self,
+        mut snapshot: IncomingSnapshot,
+        rows: Vec<(Bytes, Bytes)>,
+        end: SnapshotEnd,
+    ) -> PartVerdict {
         let meta = ShardMeta::decode(&end.meta).filter(|_| snapshot.digest.matches(&end));
         let meta = meta.ok_or_else(|| "the received snapshot failed verification".to_owned())?;
-        let (db, copy, base) = (self.db.clone(), snapshot.side.copy, meta.applied);
-        let checkpoints = blocking(move || db.finish_snapshot(copy, meta)).await;
-        let value = checkpoints.map_err(|error| error.to_string())?.to_le_bytes();
-        let record = Record::Set { slot: slots::STATE_CHECKPOINTS, value: Bytes::copy_from_slice(&value) };
-        self.wal.submit(vec![record]).await.map_err(|error| error.to_string())?;
+        let (copy, base) = (snapshot.side.copy, meta.applied);
+        snapshot.writer.write(rows, Some(end.meta)).await?;
+        self.db.record_snapshot(copy, meta);
         // From here on, the protocol decides whether the copy is used or deleted.
         snapshot.side.unflushed = None;
         let event = StateEvent::Arrived {

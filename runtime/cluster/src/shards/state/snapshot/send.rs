@@ -17,9 +17,8 @@ use tokio::task::JoinSet;
 use super::super::db::{CurrentCopy, StateDb};
 use super::super::error::StateError;
 use super::super::flusher::StateEvent;
-use super::super::keys::{StateCopy, is_meta};
 use super::super::limits::{
-    SCAN_PAGE_ROWS, SNAPSHOT_PART_BYTES, SNAPSHOT_PART_WAIT, SNAPSHOTS_IN_FLIGHT, SNAPSHOTS_WAITING_MAX,
+    SNAPSHOT_PART_BYTES, SNAPSHOT_PART_WAIT, SNAPSHOTS_IN_FLIGHT, SNAPSHOTS_WAITING_MAX,
 };
 use super::super::meta::ShardMeta;
 use super::super::scan::next_key;
@@ -136,22 +135,19 @@ impl SnapshotSource {
         let random = getrandom::u64().map_err(|error| StateError::Random(error.to_string()));
         let (transfer, mut digest) = (random?, RowDigest::default());
         let (mut start, mut sent, mut row_bytes) = (Some(Bytes::new()), 0, 0);
-        let mut unsent = Vec::new();
         for number in 0.. {
-            if unsent.is_empty() {
-                let Some(start_key) = start.take() else { break };
-                let (db, copy) = (self.db.clone(), current.copy);
-                (unsent, start) = blocking(move || read_part(&db, copy, start_key)).await?;
-            }
-            let rows = take_rows(&mut unsent, self.rate_limiter.part_bytes());
+            let Some(start_key) = start.take() else { break };
+            let (db, copy, bytes_max) = (self.db.clone(), current.copy, self.rate_limiter.part_bytes());
+            let rows = blocking(move || db.rows(copy, &start_key, bytes_max)).await?;
+            let part_bytes: usize = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
+            start = rows.last().filter(|_| part_bytes >= bytes_max).map(|(key, _)| next_key(key));
             // Check after reading. No row of a copy is deleted while that copy is in use.
             if self.seals.get(at.shard) != at.epoch || self.db.current(at.shard).copy != current.copy {
                 return Err(SnapshotSendError::Sealed);
             }
             digest.update(&rows);
-            row_bytes += rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum::<u64>();
-            let is_last = start.is_none() && unsent.is_empty();
-            let end = is_last.then(|| digest.finish(current.meta.encode()));
+            row_bytes += part_bytes as u64;
+            let end = start.is_none().then(|| digest.finish(current.meta.encode()));
             let part =
                 envelope::encode(MessageKind::Snapshot, &SnapshotPart { at, transfer, number, rows, end })?;
             sent += part.len();
@@ -173,43 +169,11 @@ impl SnapshotSource {
     }
 
     async fn report(&self, recipient: NodeId, shard_epoch: ShardEpoch, meta: &ShardMeta, sent_bytes: u64) {
-        let whole_bytes = meta.bytes.values().sum::<u64>().max(sent_bytes);
+        let whole_bytes = meta.total_bytes().max(sent_bytes);
         let transfer = SnapshotTransfer { base: meta.applied.position, sent_bytes, total_bytes: whole_bytes };
         // The shell is gone only when the node is shutting down.
         let _ = self.events.send(StateEvent::Sent { to: recipient, at: shard_epoch, transfer }).await;
     }
-}
-
-/// The rows of a part, and the start key of the next part.
-type PartRows = (Vec<(Bytes, Bytes)>, Option<Bytes>);
-
-fn read_part(db: &StateDb, copy: StateCopy, mut start: Bytes) -> Result<PartRows, StateError> {
-    let (mut rows, mut bytes) = (Vec::new(), 0);
-    while bytes < SNAPSHOT_PART_BYTES {
-        let page = db.rows(copy, &start, SCAN_PAGE_ROWS)?;
-        let last = page.last().map(|(key, _)| next_key(key));
-        let is_page_full = page.len() == SCAN_PAGE_ROWS;
-        for (key, value) in page.into_iter().filter(|(key, _)| !is_meta(key)) {
-            bytes += key.len() + value.len();
-            rows.push((key, value));
-        }
-        match last.filter(|_| is_page_full) {
-            Some(next) => start = next,
-            None => return Ok((rows, None)),
-        }
-    }
-    Ok((rows, Some(start)))
-}
-
-/// Removes rows from the front until they amount to `bytes`, or none are left.
-fn take_rows(rows: &mut Vec<(Bytes, Bytes)>, bytes: usize) -> Vec<(Bytes, Bytes)> {
-    let mut total = 0;
-    let last = rows.iter().position(|(key, value)| {
-        total += key.len() + value.len();
-        total >= bytes
-    });
-    let rest = last.map(|last| rows.split_off(last + 1)).unwrap_or_default();
-    std::mem::replace(rows, rest)
 }
 
 /// Limits the combined rate at which all snapshots are sent.
@@ -234,7 +198,7 @@ impl SnapshotRateLimiter {
 
     /// Limits a part to one second of sending, so that a slow transfer reports its progress in time.
     fn part_bytes(&self) -> usize {
-        usize::try_from(self.bytes_per_second.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
+        self.bytes_per_second.load(Ordering::Relaxed).min(SNAPSHOT_PART_BYTES as u64) as usize
     }
 
     /// Waits until `bytes` may be sent.
@@ -247,26 +211,5 @@ impl SnapshotRateLimiter {
             start
         };
         tokio::time::sleep_until(start.into()).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn part_overshoot_is_under_one_row() {
-        let all_rows: Vec<(Bytes, Bytes)> =
-            (0..50).map(|n| (vec![n].into(), vec![0; n.into()].into())).collect();
-        for size in 1..1_400 {
-            let (mut unsent, mut sent_rows) = (all_rows.clone(), Vec::new());
-            while !unsent.is_empty() {
-                let part = take_rows(&mut unsent, size);
-                let (_, before_last) = part.split_last().expect("a part has a row");
-                assert!(before_last.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() < size);
-                sent_rows.extend(part);
-            }
-            assert_eq!(sent_rows, all_rows);
-        }
     }
 }

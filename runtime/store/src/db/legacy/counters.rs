@@ -1,61 +1,20 @@
 //! Per-group row counters, which attribute damage in a database to individual groups.
 //!
-//! A group is the set of rows in one table that share a key prefix. Its counters are a row in a separate
-//! table, updated in the same batch as the rows. The summary covers all group counters and the ungrouped
-//! rows. So a build that predates group counters finds the database as it expects. After such a build has
-//! written to it, the summary is still correct, and the counters are recreated.
+//! A group is the set of rows in one table that share a key prefix. Its counters are a row in a separate table.
+//! The summary covers all group counters and the ungrouped rows. Early builds did not write the counters, so
+//! they can be missing or stale.
+//!
+//! ```text
+//! "tallies", 0, group        crc32 (4), entries (8), sum of their checksums (8)
+//! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::KEY_SEPARATOR;
+use crate::db::KEY_SEPARATOR;
+use crate::db::summary::RowCounters;
 
 /// The table that stores the group counters.
 const TABLE: &[u8] = b"tallies";
-
-/// The number of rows in a set, and the sum of their checksums.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RowCounters {
-    pub(crate) entries: u64,
-    pub(crate) sum: u64,
-}
-
-impl RowCounters {
-    /// Adds a row with the given checksum.
-    pub(crate) fn add(&mut self, crc: u32) {
-        *self = self.plus(RowCounters { entries: 1, sum: u64::from(crc) });
-    }
-
-    /// Removes a row with the given checksum.
-    pub(crate) fn remove(&mut self, crc: u32) {
-        *self = self.minus(RowCounters { entries: 1, sum: u64::from(crc) });
-    }
-
-    pub(crate) fn plus(self, other: RowCounters) -> RowCounters {
-        RowCounters {
-            entries: self.entries.wrapping_add(other.entries),
-            sum: self.sum.wrapping_add(other.sum),
-        }
-    }
-
-    pub(crate) fn minus(self, other: RowCounters) -> RowCounters {
-        RowCounters {
-            entries: self.entries.wrapping_sub(other.entries),
-            sum: self.sum.wrapping_sub(other.sum),
-        }
-    }
-
-    pub(crate) fn encode(self) -> [u8; 16] {
-        let mut bytes = [0; 16];
-        bytes[..8].copy_from_slice(&self.entries.to_le_bytes());
-        bytes[8..].copy_from_slice(&self.sum.to_le_bytes());
-        bytes
-    }
-
-    pub(crate) fn decode(bytes: &[u8]) -> Option<RowCounters> {
-        let ([entries, sum], []) = bytes.as_chunks::<8>() else { return None };
-        Some(RowCounters { entries: u64::from_le_bytes(*entries), sum: u64::from_le_bytes(*sum) })
-    }
-}
 
 /// The mapping from row keys to groups.
 #[derive(Clone, Debug)]
@@ -81,21 +40,6 @@ impl RowGrouping {
         let group = full_key.strip_prefix(TABLE)?.strip_prefix(&[KEY_SEPARATOR])?;
         (group.len() == self.bytes).then(|| group.to_vec())
     }
-
-    /// Returns the full key of a group's counters.
-    pub(super) fn counters_key(group: &[u8]) -> Vec<u8> {
-        [TABLE, &[KEY_SEPARATOR], group].concat()
-    }
-}
-
-/// The group counters of an open database.
-#[derive(Clone, Debug)]
-pub(super) struct GroupCounters {
-    pub(super) grouping: RowGrouping,
-    /// The counters as stored in the database.
-    pub(super) stored_counters: BTreeMap<Vec<u8>, RowCounters>,
-    /// Groups whose contents differ from what was written.
-    pub(super) damaged: BTreeSet<Vec<u8>>,
 }
 
 /// The counters collected by reading every row of a database.

@@ -11,11 +11,11 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::error::DbError;
 use super::is_intact;
 use super::pages::{self, Leaf};
 use super::sled_log::{LogMessage, MessageKind, SegmentItem, SledLogScan, SledSegment};
-use super::summary::SUMMARY_KEY;
+use crate::db::DbError;
+use crate::db::summary::SUMMARY_KEY;
 
 /// The location of a node or link in the file.
 #[derive(Clone, Copy, Debug)]

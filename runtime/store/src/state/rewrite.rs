@@ -1,0 +1,115 @@
+//! Replaces a table with a copy of its intact blocks that are still in use.
+//!
+//! The data blocks are read in sequence, so damage to the index, the filter or the footer loses nothing. The
+//! manifest has the number of entries in each slice, which shows exactly which groups have lost some.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use lsm_tree::CompressionType;
+use lsm_tree::coding::Decode;
+use lsm_tree::file::MAGIC_BYTES;
+use lsm_tree::table::block::decoder::ParsedItem;
+use lsm_tree::table::block::{BlockType, Header};
+use lsm_tree::table::{Block, DataBlock};
+
+use super::layout::{Group, Slice};
+use super::reserve::Purpose;
+use super::run_writer::RunWriter;
+use super::table::{Disposal, Entry, TableFile, is_damage};
+use super::{GroupId, StoreInner};
+use crate::db::DbError;
+use crate::descriptors::open_with_retry;
+
+impl StoreInner {
+    /// Rewrites a table that has failed verification. The caller holds the compaction lock.
+    pub(super) fn repair(self: &Arc<Self>, table: &Arc<TableFile>) -> Result<(), DbError> {
+        if self.layout().tables().contains_key(&table.info.id) {
+            tracing::error!(file = %table.path().display(), "a table is damaged; copying its intact rows");
+            self.rewrite(table)?;
+            self.damaged_tables.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Rewrites a table, and marks the groups that have lost entries. The caller holds the compaction lock.
+    pub(super) fn rewrite(self: &Arc<Self>, table: &Arc<TableFile>) -> Result<(), DbError> {
+        let old = self.layout();
+        let slices: BTreeMap<GroupId, &Slice> = (old.groups.iter())
+            .filter_map(|(id, group)| {
+                Some((*id, group.slices().find(|slice| Arc::ptr_eq(&slice.table, table))?))
+            })
+            .collect();
+        let contents = match open_with_retry(|| fs::read(table.path())) {
+            Err(error) if is_damage(&error) => Vec::new(),
+            contents => contents.map_err(DbError::io("read", &table.path()))?,
+        };
+        let (mut writer, mut rest) = (RunWriter::new(self, Purpose::Cleanup), &contents[..]);
+        while let Some(block) = next_data_block(&mut rest) {
+            for entry in entries(&block) {
+                if slices.get(&entry.group()).is_some_and(|slice| entry.key >= slice.start) {
+                    match writer.push(entry) {
+                        // A block was written to the wrong place.
+                        Err(DbError::Unsorted) => {}
+                        result => result?,
+                    }
+                }
+            }
+        }
+        let mut copies = writer.finish()?;
+        let mut has_lost_rows = false;
+        self.commit(|layout| {
+            for (id, slice) in &slices {
+                let Some(group) = layout.group_mut(*id, &old.groups[id]) else { continue };
+                let copy = copies.remove(id).unwrap_or_default();
+                if copy.iter().map(|slice| slice.size.entries).sum::<u64>() != slice.size.entries {
+                    (group.is_damaged, has_lost_rows) = (true, true);
+                }
+                replace_slice(group, table, copy);
+            }
+        })?;
+        self.compacted_bytes.fetch_add(contents.len() as u64, Ordering::Relaxed);
+        if has_lost_rows {
+            table.set_disposal(Disposal::Quarantine);
+            self.damage_found.notify_one();
+        }
+        Ok(())
+    }
+}
+
+fn replace_slice(group: &mut Group, table: &Arc<TableFile>, mut copy: Vec<Slice>) {
+    for run in &mut group.runs {
+        if let Some(index) = run.slices.iter().position(|slice| Arc::ptr_eq(&slice.table, table)) {
+            run.slices.splice(index..=index, copy.drain(..));
+        }
+    }
+    if group.is_damaged {
+        group.runs.retain(|run| !run.slices.is_empty());
+        group.merges.clear();
+    }
+}
+
+/// Returns the next intact data block, and advances `rest` past it.
+fn next_data_block(rest: &mut &[u8]) -> Option<DataBlock> {
+    loop {
+        let start = rest.windows(MAGIC_BYTES.len()).position(|window| window == MAGIC_BYTES)?;
+        let mut bytes = &rest[start..];
+        let Ok(header) = Header::decode_from(&mut &*bytes) else {
+            *rest = &bytes[1..];
+            continue;
+        };
+        if header.block_type != BlockType::Data {
+            return None;
+        }
+        *rest = bytes.get(Header::serialized_len() + header.data_length as usize..)?;
+        if let Ok(block) = Block::from_reader(&mut bytes, CompressionType::None) {
+            return Some(DataBlock::new(block));
+        }
+    }
+}
+
+fn entries(block: &DataBlock) -> impl Iterator<Item = Entry> {
+    block.iter().map(|item| item.materialize(block.as_slice()).into())
+}

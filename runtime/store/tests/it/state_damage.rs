@@ -1,0 +1,113 @@
+//! Tests of damaged files in the state store: no read returns a wrong result, and only the groups that have
+//! lost rows are affected.
+
+use std::fs;
+use std::path::Path;
+
+use bytes::Bytes;
+use shardloom_store::state::{Scan, StateStore};
+
+use crate::fixtures::DiskImage;
+use crate::state::{Checked, key, tables, try_open};
+
+const TABLE_BYTES: u64 = 1 << 20;
+const KEYS: u16 = 60;
+
+/// Writes eight groups in two tables, the second of which overwrites and deletes rows of the first.
+fn create(dir: &Path) -> Checked {
+    let mut checked = Checked::new(dir, TABLE_BYTES);
+    let keys =
+        |step| (0..8).flat_map(move |group| (0..KEYS).step_by(step).map(move |number| (group, number)));
+    checked.write(
+        keys(1).map(|(group, number)| ((group, number), Some(vec![number as u8; 90].into()))).collect(),
+    );
+    let change = |(group, number)| {
+        ((group, number), (number % 2 == 0).then(|| Bytes::from(format!("new {group} {number}"))))
+    };
+    checked.write(keys(5).map(change).collect());
+    checked
+}
+
+fn scrub(store: &StateStore) {
+    let mut scrub = store.scrub();
+    while scrub.verify_next().unwrap().is_some() {}
+}
+
+#[test]
+fn bit_flip_damages_at_most_one_group() {
+    let (original, parent) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let Checked { store, groups } = create(original.path());
+    drop(store);
+    let image = DiskImage::capture(original.path());
+    let files: Vec<&String> = image.0.keys().filter(|name| !image.0[*name].is_empty()).collect();
+    let mut losses = 0;
+    for case in 0..300_usize {
+        let (name, mut damaged_image) = (files[case % files.len()], image.clone());
+        let bytes = damaged_image.0.get_mut(name).unwrap();
+        // Every other case hits the end of the file, which has the index, the filter and the footer.
+        let span = if case % 2 == 0 { bytes.len() } else { bytes.len().min(2_500) };
+        let offset = bytes.len() - 1 - case * 7_919 % span;
+        bytes[offset] ^= 1 << (case % 8);
+        let dir = parent.path().join("state");
+        damaged_image.restore(&dir);
+        let store = try_open(&dir, TABLE_BYTES).unwrap();
+        if case % 4 < 2 {
+            scrub(&store);
+        }
+        let mut failed_groups = Vec::new();
+        for (group, rows) in &groups {
+            let values: Result<Vec<_>, _> = (0..KEYS).map(|number| store.get(*group, &key(number))).collect();
+            let expected = Vec::from_iter((0..KEYS).map(|number| rows.get(&key(number)).cloned()));
+            assert!(values.as_ref().map_or_else(|error| error.is_damaged(), |values| *values == expected));
+            match store.scan(*group, Scan::ALL) {
+                Ok(found) => assert_eq!(found, Vec::from_iter(rows.clone()), "byte {offset} of {name}"),
+                Err(_) => failed_groups.push(*group),
+            }
+        }
+        scrub(&store);
+        assert!(failed_groups.len() <= 1, "byte {offset} of {name}: {failed_groups:?}");
+        assert_eq!(store.stats().damaged_tables, u64::from(name != "manifest"), "byte {offset} of {name}");
+        drop(store);
+        assert_eq!(try_open(&dir, TABLE_BYTES).unwrap().damaged_groups(), failed_groups, "after a restart");
+        losses += failed_groups.len();
+    }
+    assert!((30..200).contains(&losses), "{losses} cases have lost rows");
+}
+
+#[test]
+fn missing_or_truncated_table_damages_the_groups_in_the_lost_part() {
+    for (quarters, intact_groups) in [(None, 0), (Some(0), 0), (Some(2), 4)] {
+        let dir = tempfile::tempdir().unwrap();
+        drop(create(dir.path()));
+        let table = tables(dir.path()).into_iter().min().unwrap();
+        let bytes = fs::read(&table).unwrap();
+        match quarters {
+            Some(quarters) => fs::write(&table, &bytes[..bytes.len() * quarters / 4]).unwrap(),
+            None => fs::remove_file(&table).unwrap(),
+        }
+        let store = try_open(dir.path(), TABLE_BYTES).unwrap();
+        scrub(&store);
+        assert_eq!(store.damaged_groups(), Vec::from_iter(intact_groups..8));
+        assert_eq!(table.with_extension("damaged").exists(), quarters.is_some());
+
+        let mut transaction = store.begin();
+        transaction.clear(6);
+        transaction.set_damaged(7, false);
+        transaction.commit().unwrap();
+        assert_eq!(store.scan(6, Scan::ALL).unwrap(), []);
+        assert_eq!(store.get(7, &key(10)).unwrap().unwrap(), "new 7 10", "the other table is intact");
+        store.remove_damaged_files().unwrap();
+        assert!(!table.with_extension("damaged").exists());
+    }
+}
+
+#[test]
+fn lost_manifest_deletes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(create(dir.path()));
+    fs::write(dir.path().join("manifest"), "garbage").unwrap();
+    assert!(try_open(dir.path(), TABLE_BYTES).unwrap_err().is_damaged());
+    fs::remove_file(dir.path().join("manifest")).unwrap();
+    assert!(try_open(dir.path(), TABLE_BYTES).unwrap_err().is_damaged());
+    assert_eq!(tables(dir.path()).len(), 2);
+}
