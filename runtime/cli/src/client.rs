@@ -13,7 +13,7 @@ use serde_json::Value;
 use shardloom_api::Endpoint;
 use shardloom_api::health::HEALTHZ;
 use shardloom_api::status::Status as ClusterStatus;
-use ureq::http::{HeaderMap, Method, Request, Response};
+use ureq::http::{HeaderMap, Method, Request, Response, StatusCode};
 use ureq::{AsSendBody, Body, RequestExt, SendBody};
 
 use crate::agents::Agents;
@@ -282,6 +282,16 @@ impl Client {
         idle_timeout: Duration,
         output: &mut impl Write,
     ) -> Result<(), ClientError> {
+        self.stream_with_status(outgoing, idle_timeout, output).map(drop)
+    }
+
+    /// Like [`Client::stream`], but returns the status of the response.
+    pub(crate) fn stream_with_status(
+        &self,
+        outgoing: OutgoingRequest<'_>,
+        idle_timeout: Duration,
+        output: &mut impl Write,
+    ) -> Result<StatusCode, ClientError> {
         let outgoing = OutgoingRequest { deadline: None, idle_timeout: Some(idle_timeout), ..outgoing };
         let (mut failed_attempts, mut rejection, mut hint) = (Vec::new(), None, NO_NODE_HINT);
         let in_flight = self.track_request(&outgoing);
@@ -308,7 +318,8 @@ impl Client {
                 }
             };
             drop(in_flight);
-            return copy_body(server, reply, output);
+            let status = reply.status();
+            return copy_body(server, reply, output).map(|()| status);
         }
         Err(rejection.unwrap_or_else(|| ClientError::Unreachable {
             failure_details: failed_attempts.join("; "),

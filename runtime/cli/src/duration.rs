@@ -85,6 +85,33 @@ impl FromStr for Lifetime {
     }
 }
 
+/// The age of a backup, in whole seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Age {
+    pub(crate) seconds: u64,
+}
+
+impl FromStr for Age {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        // The unit is required, because reading a number of days as seconds would delete backups.
+        let duration = parse(text)
+            .filter(|duration| duration.subsec_nanos() == 0 && text.contains(char::is_alphabetic))
+            .ok_or_else(|| format!("invalid duration {text:?}: expected a value such as 12h, 30d or 8w"))?;
+        Ok(Self { seconds: duration.as_secs() })
+    }
+}
+
+impl fmt::Display for Age {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.seconds % 3_600 {
+            0 => write!(f, "{}h", self.seconds / 3_600),
+            _ => write!(f, "{}s", self.seconds),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -100,6 +127,12 @@ mod tests {
         for text in ["", "60", "0s", "-1s", "1y", "99999999m", "s"] {
             assert!(text.parse::<Timeout>().is_err(), "{text:?}");
         }
+    }
+
+    #[test]
+    fn age_requires_unit() {
+        assert_eq!("2d".parse::<Age>().unwrap().to_string(), "48h");
+        assert!("30".parse::<Age>().is_err());
     }
 
     #[test]

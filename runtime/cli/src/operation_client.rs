@@ -10,6 +10,7 @@ use shardloom_api::operations::{
 };
 
 use crate::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT};
+use crate::commands::data::bucket::url::is_url;
 use crate::global::Global;
 use crate::output;
 use crate::prompt::{self, PromptMode};
@@ -33,7 +34,9 @@ pub(crate) fn invocation(
     directory: &Path,
     options: Vec<String>,
 ) -> Option<Invocation> {
-    let directory = path::absolute(directory).ok().and_then(|path| path.into_os_string().into_string().ok());
+    let location =
+        if is_url(directory) { Some(directory.to_owned()) } else { path::absolute(directory).ok() };
+    let directory = location.and_then(|path| path.into_os_string().into_string().ok());
     known_operations.index.map(|since| Invocation { since, directory, options })
 }
 

@@ -17,9 +17,16 @@ pub fn upload(bytes: usize) -> ProgressBar {
     start(bar(bytes as u64, style).with_message(UPLOAD_LABEL))
 }
 
-/// Creates a bar that counts completed items.
+/// Creates a bar for a download.
+pub(crate) fn download(bytes: u64) -> ProgressBar {
+    let style =
+        ProgressStyle::with_template("downloading {bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta} left");
+    start(bar(bytes, style).with_message("bytes downloaded"))
+}
+
+/// Creates a bar that counts completed items. Its prefix, if set, is shown at the end.
 pub fn count(label: &'static str, total: u64) -> ProgressBar {
-    let style = ProgressStyle::with_template("{msg} {bar:40} {pos}/{len} {elapsed}");
+    let style = ProgressStyle::with_template("{msg} {bar:40} {pos}/{len} {elapsed} {prefix}");
     start(bar(total, style).with_message(label))
 }
 

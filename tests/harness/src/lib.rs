@@ -18,6 +18,8 @@
 //! - [`durable_calls`]: an exactly-once load of messages and timers; `payments` tracks the expected balances.
 //! - [`live`]: a load of subscribers and WebSockets, which must receive each event once.
 //! - [`proxy`]: nginx, HAProxy and Caddy.
+//! - [`s3`]: an S3 server.
+//! - [`bulk_rows`]: fills a cluster with rows, and compares the contents of clusters.
 //! - [`random`]: a seeded random number generator.
 //! - [`raw`]: raw socket I/O, for malformed requests.
 //! - [`small_disk`]: a small file system for disk-full tests.
@@ -42,6 +44,7 @@
 
 pub mod artefacts;
 pub mod bank;
+pub mod bulk_rows;
 pub mod capability;
 pub mod clients;
 pub mod cluster;
@@ -74,6 +77,7 @@ pub mod proxy;
 pub mod random;
 pub mod raw;
 pub mod relay;
+pub mod s3;
 pub mod shared;
 pub mod sites;
 pub mod small_disk;

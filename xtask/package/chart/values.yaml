@@ -51,6 +51,30 @@ domain: cluster.local
 # Environment variables for each node, such as SHARDLOOM_LOG. Use SHARDLOOM_SET to override any setting.
 env: {}
 
+# Scheduled backups to an S3 bucket.
+backup:
+  # s3://BUCKET/PREFIX. If empty, no backups are scheduled.
+  url: ""
+  # Name of a Secret with SHARDLOOM_ADMIN_TOKEN, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  secret: ""
+  schedule: "0 3 * * *"
+  # After each backup, delete those that are neither among the newest `keep` nor younger than `keepFor`, such
+  # as 30d. With 0 and "", no backup is deleted.
+  keep: 14
+  keepFor: ""
+  # Environment variables, such as AWS_REGION, AWS_ENDPOINT_URL or SHARDLOOM_CLOUD_CREDENTIALS.
+  env: {}
+  # A service account with a cloud role. It is used if SHARDLOOM_CLOUD_CREDENTIALS is true and no keys are set.
+  serviceAccount: ""
+  # The cluster's URL. Defaults to its service. Set it if the TLS certificate has another name.
+  server: ""
+  # The key in `tls.secret` that holds the certificate of a private CA, such as ca.crt.
+  caKey: ""
+  resources:
+    requests:
+      cpu: 500m
+      memory: 512Mi
+
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}

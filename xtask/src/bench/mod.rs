@@ -1,6 +1,7 @@
 //! `cargo xtask bench`: the benchmarks that verify the performance claims.
 
 mod background_calls;
+mod backup;
 mod client;
 mod closed_loop;
 mod connection;
@@ -59,6 +60,7 @@ enum Benchmark {
     Followers(subscribers::SubscribersBench),
     Questions(queries::QueriesBench),
     Move(shard_move::MoveBench),
+    Backup(backup::BackupBench),
     Placement(placement::PlacementBench),
     Skew(skew::SkewBench),
     Formation(formation::FormationBench),
@@ -85,6 +87,7 @@ impl Bench {
             Benchmark::Followers(followers) => followers.run(),
             Benchmark::Questions(questions) => questions.run(),
             Benchmark::Move(shard_move) => shard_move.run(),
+            Benchmark::Backup(backup) => backup.run(),
             Benchmark::Placement(placement) => placement.run(),
             Benchmark::Skew(skew) => skew.run(),
             Benchmark::Formation(formation) => formation.run(),

@@ -6,6 +6,9 @@ use super::PackageInput;
 use super::archive::{FileTree, gzip};
 
 const UNIT: &str = include_str!("../../package/debian/shardloom.service");
+const BACKUP_UNIT: &str = include_str!("../../package/debian/shardloom-backup.service");
+const BACKUP_TIMER: &str = include_str!("../../package/debian/shardloom-backup.timer");
+const BACKUP_SETTINGS: &str = include_str!("../../package/debian/backup.env");
 const DEFAULT: &str = include_str!("../../package/debian/default");
 const CONTROL: &str = include_str!("../../package/debian/control");
 const COPYRIGHT: &str = include_str!("../../package/debian/copyright");
@@ -22,6 +25,9 @@ pub(super) fn build(input: &PackageInput) -> Result<(String, Vec<u8>)> {
     let architecture = input.program.architecture.name();
     let mut data = input.files.with_prefix("usr");
     data.add_file("usr/lib/systemd/system/shardloom.service", UNIT);
+    data.add_file("usr/lib/systemd/system/shardloom-backup.service", BACKUP_UNIT);
+    data.add_file("usr/lib/systemd/system/shardloom-backup.timer", BACKUP_TIMER);
+    data.add_file("usr/share/shardloom/backup.env", BACKUP_SETTINGS);
     data.add_file("usr/share/doc/shardloom/copyright", COPYRIGHT);
     data.add_file("etc/default/shardloom", DEFAULT);
 

@@ -20,7 +20,8 @@ const VALUE_SETS: [&str; 2] = [
     "nodes=3",
     "nodes=1,tls.secret=tls,secret.existing=mine,volume.class=fast,networkPolicy=false,env.SHARDLOOM_LOG=debug,\
      image.pullSecrets[0].name=registry,nodeSelector.disk=nvme,podAnnotations.team=core,\
-     tolerations[0].operator=Exists,admissionPolicy=false",
+     tolerations[0].operator=Exists,admissionPolicy=false,backup.url=s3://b/p,backup.secret=keys,\
+     backup.keepFor=30d,backup.caKey=ca.crt,backup.serviceAccount=backup,backup.env.AWS_REGION=eu-west-1",
 ];
 /// The time that a node may take to exit after it is removed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -163,6 +164,31 @@ fn discovery_includes_unready_pods() -> Result<()> {
     ensure!(manifests.contains(find_flag), "the nodes use the wrong discovery address:\n{manifests}");
     // Nodes that wait for each other must start in parallel.
     ensure!(manifests.contains("podManagementPolicy: Parallel"), "the pods are not started in parallel");
+    Ok(())
+}
+
+#[test]
+fn backup_job_is_optional_and_not_a_node() -> Result<()> {
+    let Some(helm) = tool("helm") else { return Ok(()) };
+    let chart = package("chart", "chart-backup")?;
+    let without_backup = render(&helm, &chart, "nodes=3")?;
+    ensure!(!without_backup.contains("CronJob"), "backups are scheduled by default");
+    expect_rejection(render(&helm, &chart, "backup.url=s3://b/p"), "backup.secret")?;
+    let manifests = render(&helm, &chart, "backup.url=s3://b/p,backup.secret=keys")?;
+    let job = object(&manifests, "CronJob")?;
+    for argument in ["s3://b/p", "--keep=14", "--server=http://one-shardloom.default.svc.cluster.local:7080"]
+    {
+        ensure!(job.contains(argument), "{argument} is missing:\n{job}");
+    }
+    let (_, pod) = job.split_once("jobTemplate:").context("no job template")?;
+    ensure!(
+        !pod.contains("app.kubernetes.io/name: shardloom\n"),
+        "the service selects the job's pod:\n{pod}"
+    );
+    ensure!(
+        object(&manifests, "StatefulSet")? == object(&without_backup, "StatefulSet")?,
+        "enabling backups restarts the nodes"
+    );
     Ok(())
 }
 

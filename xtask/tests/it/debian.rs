@@ -101,6 +101,15 @@ fn service_runs_and_keeps_data() -> Result<()> {
         ensure!(unit.contains(line), "the service has no {line}: {unit}");
     }
 
+    // The backup service must reach the CLI with its settings. This URL is rejected before any request.
+    ensure!(system.run("systemctl is-enabled shardloom-backup.timer || true")?.trim() == "disabled");
+    system.run("sed 's|s3://|unknown://|' /usr/share/shardloom/backup.env >/etc/shardloom/backup.env")?;
+    system.run("systemctl enable --now shardloom-backup.timer; ! systemctl start shardloom-backup")?;
+    until("the backup's log", TIMEOUT, || {
+        system.run("journalctl --boot --output cat | grep 'unknown://BUCKET/PREFIX is not a bucket URL'")
+    })?;
+    system.run("rm /etc/shardloom/backup.env")?;
+
     // Reinstall, as an upgrade would. The new process must use the same data.
     system.run("dpkg --install /shardloom.deb")?;
     until("the node after the upgrade", TIMEOUT, is_ready)?;

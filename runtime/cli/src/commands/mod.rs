@@ -4,7 +4,7 @@ mod access;
 mod calls;
 pub(crate) mod cluster;
 mod completion;
-mod data;
+pub(crate) mod data;
 pub(crate) mod deployment;
 mod develop;
 mod monitor;
@@ -62,6 +62,7 @@ pub enum Command {
     Certificates(access::certificates::Certificates),
     Token(access::token::Token),
     Backup(data::backup::Backup),
+    Backups(data::backups::Backups),
     Restore(data::restore::Restore),
     Operations(data::operations::Operations),
     Login(access::login::Login),
@@ -114,6 +115,7 @@ impl Command {
             Command::Certificates(certificates) => certificates.run(global),
             Command::Token(token) => token.run(global),
             Command::Backup(backup) => backup.run(global),
+            Command::Backups(backups) => backups.run(global),
             Command::Restore(restore) => restore.run(global),
             Command::Operations(operations) => operations.run(global),
             Command::Login(login) => login.run(global),

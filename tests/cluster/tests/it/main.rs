@@ -3,6 +3,7 @@
 mod access_control;
 mod backup;
 mod bench;
+mod bucket_backup;
 mod calls;
 mod certificate_rotation;
 mod cli_feedback;

@@ -1,6 +1,8 @@
 //! Multi-step operations on stored data: backups, restores and conversions.
 
 pub(super) mod backup;
+pub(super) mod backups;
+pub(crate) mod bucket;
 pub(super) mod operations;
 pub(super) mod restore;
 pub(super) mod to_objects;

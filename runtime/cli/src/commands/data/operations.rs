@@ -11,9 +11,10 @@ use shardloom_api::operations::{
 
 use super::backup;
 use super::backup::conversion_plan::ConversionPlan;
-use super::backup::dir::BackupDir;
+use super::bucket::url::is_url;
 use super::restore::Restore;
 use super::restore::reshard::FUNCTION_OPTION;
+use super::restore::steps::VerifiedBackup;
 use super::to_objects::ToObjects;
 use crate::client::Client;
 use crate::global::Global;
@@ -39,14 +40,14 @@ pub struct Operations {
 enum OperationsAction {
     /// Resume an interrupted operation.
     ///
-    /// The command needs access to the operation's backup directory.
+    /// The command needs access to the operation's backup directory or bucket.
     #[command(after_help = "Examples:
   shardloom operations resume 412
   shardloom operations resume 412 --directory /mnt/backups/monday")]
     Resume {
         /// Operation ID.
         id: u64,
-        /// Backup directory, if its path has changed since the operation started.
+        /// Backup directory or URL, if it has changed since the operation started.
         #[arg(long)]
         directory: Option<PathBuf>,
     },
@@ -113,7 +114,7 @@ fn resume(global: &Global, client: &Client, id: u64, directory: Option<PathBuf>)
         bail!("operation {id} has no recorded backup directory; specify it with --directory");
     };
     ensure!(
-        directory.is_dir(),
+        is_url(&directory) || directory.is_dir(),
         "{} is not a directory on this machine; specify the backup directory of operation {id} with \
          --directory",
         directory.display()
@@ -122,7 +123,7 @@ fn resume(global: &Global, client: &Client, id: u64, directory: Option<PathBuf>)
     let mut arguments: Vec<OsString> = operation.options.iter().map(OsString::from).collect();
     let workloads = &operation.summary.workloads;
     match operation.summary.kind {
-        OperationType::Backup => backup::resume(global, client, id, &directory),
+        OperationType::Backup => backup::resume(global, client, operation, &directory),
         OperationType::Restore => {
             arguments.extend(workloads.iter().map(|name| format!("--workload={name}").into()));
             arguments.extend(["--yes".into(), "--".into(), directory.into()]);
@@ -146,7 +147,7 @@ fn check_directory(operation: &AdminOperation, directory: &Path) -> anyhow::Resu
         {
             true
         }
-        OperationType::Restore => operation.backup == Some(BackupDir::open(directory)?.2.to_string()),
+        OperationType::Restore => operation.backup == Some(VerifiedBackup::identify(directory)?.to_string()),
         OperationType::ToObjects => {
             ConversionPlan::read(directory).is_some_and(|plan| plan.token == operation.token)
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::header;
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::stream;
 use shardloom_api::backup::{BackupQuery, Kept, Retained};
@@ -88,8 +88,12 @@ fn backup_id(server: &NodeServer, request: &AdminRequest<BackupQuery>) -> Option
 pub async fn read(
     State(server): State<Arc<NodeServer>>,
     PathParam(shard): PathParam,
+    headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let (reader, first) = ShardReader::start(&server, parse_shard(&shard)?).await?;
+    let known_etag = headers.get(header::IF_NONE_MATCH).and_then(|etag| etag.to_str().ok());
+    let Some((reader, first)) = ShardReader::start(&server, parse_shard(&shard)?, known_etag).await? else {
+        return Ok(StatusCode::NOT_MODIFIED.into_response());
+    };
     let parts = stream::try_unfold(Some((reader, Some(first))), move |state| {
         let server = Arc::clone(&server);
         async move {

@@ -13,11 +13,14 @@ pub(crate) mod restored_rows;
 
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
+use shardloom_api::backup::shard_etag;
 use shardloom_objects::feed::is_feed_row;
 use shardloom_protocol::peer::rpc::{self, Rpc};
 use shardloom_protocol::peer::{ReadShard, ShardPart, TransferError};
-use shardloom_protocol::shard_file::{ShardFileEncoder, ShardFileHeader, StateRow};
+use shardloom_protocol::shard_file::{
+    ShardFileDecoder, ShardFileEncoder, ShardFileHeader, ShardFilePart, StateRow,
+};
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep};
@@ -59,17 +62,17 @@ pub async fn expire_reads(server: &NodeServer) {
 /// Reads one part of a shard that this node serves. On error the read is dropped, and the caller must restart
 /// the shard.
 pub async fn read_local(server: &NodeServer, request: ReadShard) -> Result<ShardPart, TransferError> {
-    let (mut backup_read, mut bytes) = match request.part {
-        0 => start_read(server, request.shard).await?,
-        // Remove the read from the table while it is in use, so that two requests cannot share it.
-        part => {
-            let pending_read = server.backup_reads.lock().remove(&request.transfer);
-            let pending_read = pending_read.filter(|backup_read| backup_read.next.0 == part);
-            let aborted_error =
-                || TransferError::Refused("the shard transfer was aborted: start it again".into());
-            (pending_read.ok_or_else(aborted_error)?, BytesMut::new())
-        }
-    };
+    if request.part == 0 {
+        // The first part is only the header, so that checking a shard's position reads no rows.
+        let (backup_read, header) = start_read(server, request.shard).await?;
+        server.backup_reads.lock().insert(request.transfer, backup_read);
+        return Ok(ShardPart { bytes: header, last: false });
+    }
+    // Remove the read from the table while it is in use, so that two requests cannot share it.
+    let pending_read = server.backup_reads.lock().remove(&request.transfer);
+    let mut backup_read = pending_read
+        .filter(|backup_read| backup_read.next.0 == request.part)
+        .ok_or_else(|| TransferError::Refused("the shard transfer was aborted: start it again".into()))?;
     let waiting_bytes = backup_read.state.waiting_bytes();
     if waiting_bytes > WAITING_BYTES_MAX {
         tracing::warn!(shard = %request.shard, waiting_bytes,
@@ -79,17 +82,16 @@ pub async fn read_local(server: &NodeServer, request: ReadShard) -> Result<Shard
     let rows = read_rows(&backup_read.state, &backup_read.next.1).await?;
     let transfer_error = |error: &dyn std::fmt::Display| TransferError::Failed(error.to_string());
     let Some(next_start) = rows.last().map(|row| shardloom_objects::rows::next_key(&row.key)) else {
-        bytes.put(backup_read.encoder.finish());
-        return Ok(ShardPart { bytes: bytes.freeze(), last: true });
+        return Ok(ShardPart { bytes: backup_read.encoder.finish(), last: true });
     };
     let is_included =
         |row: &StateRow| !is_internal(row) && !row.split_key().is_ok_and(|(_, key)| is_feed_row(&key));
     let workload_rows: Vec<StateRow> = rows.into_iter().filter(is_included).collect();
-    bytes.put(backup_read.encoder.rows(&workload_rows).map_err(|error| transfer_error(&error))?);
+    let bytes = backup_read.encoder.rows(&workload_rows).map_err(|error| transfer_error(&error))?;
     backup_read.next = (request.part + 1, next_start);
     backup_read.last_request = Instant::now();
     server.backup_reads.lock().insert(request.transfer, backup_read);
-    Ok(ShardPart { bytes: bytes.freeze(), last: false })
+    Ok(ShardPart { bytes, last: false })
 }
 
 /// Returns whether a row belongs to an internal workload.
@@ -102,7 +104,7 @@ async fn read_rows(state: &FrozenShard, start: &Bytes) -> Result<Vec<StateRow>, 
     rows.map_err(|error| TransferError::Failed(error.to_string()))
 }
 
-async fn start_read(server: &NodeServer, shard: ShardId) -> Result<(BackupRead, BytesMut), TransferError> {
+async fn start_read(server: &NodeServer, shard: ShardId) -> Result<(BackupRead, Bytes), TransferError> {
     if server.backup_reads.lock().len() >= READS_MAX {
         return Err(TransferError::Busy);
     }
@@ -116,10 +118,7 @@ async fn start_read(server: &NodeServer, shard: ShardId) -> Result<(BackupRead, 
     let mut encoder = ShardFileEncoder::default();
     let header = encoder.header(&ShardFileHeader { shard, tail: frozen.tail() });
     let next = (1, Bytes::new());
-    Ok((
-        BackupRead { state: frozen, encoder, next, last_request: Instant::now() },
-        BytesMut::from(&header[..]),
-    ))
+    Ok((BackupRead { state: frozen, encoder, next, last_request: Instant::now() }, header))
 }
 
 /// Reader that streams a shard's state from its owner through this node.
@@ -130,14 +129,34 @@ pub struct ShardReader {
 }
 
 impl ShardReader {
-    /// Starts reading a shard, and returns the reader together with the first part.
-    pub async fn start(server: &NodeServer, shard: ShardId) -> Result<(ShardReader, ShardPart), Problem> {
+    /// Starts reading a shard, and returns the reader together with the first rows. Returns `None`
+    /// if the shard still has the entity tag `known_etag`.
+    pub async fn start(
+        server: &NodeServer,
+        shard: ShardId,
+        known_etag: Option<&str>,
+    ) -> Result<Option<(ShardReader, ShardPart)>, Problem> {
         let owner = owner(server, shard)?;
         let transfer = getrandom::u64();
         let transfer = transfer.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
         let mut reader = ShardReader { owner, request: ReadShard { shard, transfer, part: 0 } };
         let first = reader.next(server).await?;
-        Ok((reader, first))
+        if known_etag.is_some() && known_etag == etag_of(&first).as_deref() {
+            reader.cancel(server).await;
+            return Ok(None);
+        }
+        if first.last {
+            return Ok(Some((reader, first)));
+        }
+        // Read some rows before the response starts, while an error can still be reported.
+        let ShardPart { bytes, last } = reader.next(server).await?;
+        Ok(Some((reader, ShardPart { bytes: [first.bytes, bytes].concat().into(), last })))
+    }
+
+    /// Releases the owner's snapshot. An owner of any release drops a read whose parts are out of order.
+    async fn cancel(mut self, server: &NodeServer) {
+        self.request.part += 1;
+        let _ = self.next(server).await;
     }
 
     /// Reads the next part. After an error, the caller must restart the shard.
@@ -149,6 +168,16 @@ impl ShardReader {
             false => send_to_owner(server, self.owner, rpc::ReadShard(read_request)).await?,
         };
         part.map_err(|rejection| to_problem(self.request.shard, rejection))
+    }
+}
+
+/// Returns the entity tag of a shard from its first part.
+fn etag_of(first: &ShardPart) -> Option<String> {
+    let mut decoder = ShardFileDecoder::default();
+    decoder.feed(&first.bytes);
+    match decoder.next_part() {
+        Ok(Some(ShardFilePart::Header(header))) => Some(shard_etag(header.tail)),
+        _ => None,
     }
 }
 

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use sha2::{Digest as _, Sha256};
-use shardloom_api::backup::SHARD;
+use shardloom_api::backup::{SHARD, shard_etag};
 use shardloom_protocol::shard_file::{ShardFileHeader, StateRow};
+use shardloom_sharding::ids::Tail;
+use ureq::http::StatusCode;
 
 use super::dir::ShardReader;
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, OutgoingRequest};
 use crate::shard_work::{PART_IDLE_TIMEOUT, with_retry};
 
 /// An order-independent summary of a shard's rows.
@@ -85,24 +87,50 @@ pub(crate) fn read(
     Ok((header, contents))
 }
 
+/// Downloads a shard's state to `output`. Returns `None` without downloading it if the shard's log still ends
+/// at `known_tail`.
+pub(crate) fn download_if_changed(
+    client: &Client,
+    shard: u32,
+    known_tail: Option<Tail>,
+    output: &mut impl Write,
+) -> anyhow::Result<Option<ShardFileHeader>> {
+    read_changed_rows(client, shard, known_tail, output, |_| Ok(()))
+}
+
 fn read_rows(
     client: &Client,
     shard: u32,
     output: &mut impl Write,
     on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
 ) -> anyhow::Result<ShardFileHeader> {
+    read_changed_rows(client, shard, None, output, on_row)?.context("the node sent no data")
+}
+
+fn read_changed_rows(
+    client: &Client,
+    shard: u32,
+    known_tail: Option<Tail>,
+    output: &mut impl Write,
+    on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
+) -> anyhow::Result<Option<ShardFileHeader>> {
     let mut writer =
         ParsingWriter { into: output, reader: ShardReader::default(), on_row, parse_error: None };
-    let download_result =
-        client.download(&SHARD.target(&shard.to_string(), &()), PART_IDLE_TIMEOUT, &mut writer);
+    let mut request = OutgoingRequest::for_endpoint(&SHARD, &shard.to_string(), &());
+    if let Some(tail) = known_tail {
+        request = request.header("if-none-match", shard_etag(tail));
+    }
+    let download_result = client.stream_with_status(request, PART_IDLE_TIMEOUT, &mut writer);
     writer.parse_error.map_or(Ok(()), Err)?;
-    download_result?;
+    if download_result? == StatusCode::NOT_MODIFIED {
+        return Ok(None);
+    }
     // A truncated body is treated like a missing response.
     let lost_error =
         |error: anyhow::Error| ClientError::Lost { server: "the node".into(), reason: error.to_string() };
     let (header, _) = writer.reader.finish().map_err(lost_error)?;
     ensure!(header.shard.0 == shard, "requested shard {shard}, but the node sent {}", header.shard);
-    Ok(header)
+    Ok(Some(header))
 }
 
 /// A writer that parses a shard's state as it passes through.

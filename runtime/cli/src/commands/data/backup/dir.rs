@@ -9,17 +9,18 @@
 //! State and configuration contain workload secrets, so only the owner can read the directory.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail, ensure};
-use serde::Deserialize;
+use anyhow::{Context, anyhow, bail, ensure};
 use sha2::{Digest as _, Sha256};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::shard_file::{ShardFileDecoder, ShardFileHeader, ShardFilePart, StateRow};
 
-use super::manifest::{BackupManifest, FORMAT, FileEntry, ShardEntry};
+use super::files::{BackupFiles, RowSink};
+use super::manifest::{BackupManifest, FORMAT, FileEntry, ShardEntry, check_format};
+use crate::commands::data::bucket::url::is_url;
 
 const MANIFEST: &str = "manifest.json";
 const MANIFEST_UNFINISHED: &str = "manifest.json.unfinished";
@@ -41,6 +42,7 @@ impl BackupDir {
     /// Creates the directory for a new backup. Fails if it exists and is not empty.
     pub(crate) fn create(path: &Path) -> anyhow::Result<BackupDir> {
         let display_path = path.display();
+        ensure!(!is_url(path), "{display_path} is a URL, but this command needs a local directory");
         DirBuilder::new()
             .recursive(true)
             .mode(DIRECTORY_MODE)
@@ -112,21 +114,9 @@ impl BackupDir {
             Err(error) => return Err(error).with_context(|| manifest.display().to_string()),
         };
         let read_error = || format!("cannot read {}", manifest.display());
-        let format = serde_json::from_slice::<ManifestFormat>(&bytes).with_context(read_error)?.format;
-        ensure!(
-            format <= FORMAT,
-            "the backup uses format {format}, but this release supports formats up to {FORMAT}; use a \
-             newer release"
-        );
+        check_format(&bytes, FORMAT).map_err(|error| anyhow!("{}: {error}", read_error()))?;
         let parsed_manifest: BackupManifest = serde_json::from_slice(&bytes).with_context(read_error)?;
-        let in_order =
-            parsed_manifest.shards.iter().map(|entry| entry.shard).eq(0..parsed_manifest.shard_count);
-        ensure!(in_order, "{} is invalid: it must list every shard once, in order", manifest.display());
-        let has_all_components = parsed_manifest
-            .required_components()
-            .iter()
-            .all(|digest| parsed_manifest.components.iter().any(|file| file.sha256 == *digest));
-        ensure!(has_all_components, "{} is missing a component that a workload needs", manifest.display());
+        parsed_manifest.validate().with_context(read_error)?;
         Ok((
             BackupDir { path: path.to_owned(), lock: None },
             parsed_manifest,
@@ -145,7 +135,7 @@ impl BackupDir {
     }
 
     /// Opens a file of the backup. Rejects paths outside the directory.
-    pub(crate) fn read(&self, file: &str) -> anyhow::Result<File> {
+    fn read(&self, file: &str) -> anyhow::Result<File> {
         let is_inside =
             Path::new(file).components().all(|part| matches!(part, std::path::Component::Normal(_)));
         ensure!(is_inside, "invalid path {file:?}: files must be inside the backup directory");
@@ -181,7 +171,7 @@ impl BackupDir {
     }
 
     /// Writes the manifest, which completes the backup.
-    pub(crate) fn finish(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
+    pub(crate) fn write_manifest(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
         for part in ["shards", "components"] {
             File::open(self.path.join(part))?.sync_all()?;
         }
@@ -206,28 +196,27 @@ impl BackupDir {
         );
         Ok(())
     }
+}
 
-    /// Passes each row of a shard to `on_row`, in order. If this fails, for example because the file is
-    /// truncated, the rows already passed must be discarded.
-    pub(crate) fn rows(
-        &self,
-        entry: &ShardEntry,
-        mut on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
-    ) -> anyhow::Result<()> {
-        let mut file = BufReader::new(self.read(&entry.file.file)?);
-        let (mut reader, mut buffer) = (ShardReader::default(), vec![0; READ_BYTES]);
-        loop {
-            let count = file.read(&mut buffer).with_context(|| entry.file.file.clone())?;
-            if count == 0 {
-                break;
-            }
-            reader.feed(&buffer[..count], &mut on_row).with_context(|| entry.file.file.clone())?;
-        }
-        let (header, rows) = reader.finish().with_context(|| entry.file.file.clone())?;
+impl BackupFiles for BackupDir {
+    fn rows(&self, entry: &ShardEntry, sink: &mut RowSink<'_>) -> anyhow::Result<()> {
+        let file = self.read(&entry.file.file)?;
+        let (header, rows) = ShardReader::read_file(file, sink).with_context(|| entry.file.file.clone())?;
         let actual = (header.shard.0, header.tail.stamp.0, header.tail.position.0, rows);
         let is_intact = actual == (entry.shard, entry.stamp, entry.position, entry.rows);
         ensure!(is_intact, "the header or row count of {} does not match the manifest", entry.file.file);
         Ok(())
+    }
+
+    fn check_shard(&self, entry: &ShardEntry) -> anyhow::Result<()> {
+        self.check(&entry.file)
+    }
+
+    fn component(&self, entry: &FileEntry) -> anyhow::Result<Vec<u8>> {
+        self.check(entry)?;
+        let mut bytes = Vec::new();
+        self.read(&entry.file)?.read_to_end(&mut bytes).with_context(|| entry.file.clone())?;
+        Ok(bytes)
     }
 }
 
@@ -245,11 +234,6 @@ impl Drop for BackupDir {
     }
 }
 
-#[derive(Deserialize)]
-struct ManifestFormat {
-    format: u32,
-}
-
 /// An incremental parser for a shard's state.
 #[derive(Default)]
 pub(crate) struct ShardReader {
@@ -259,6 +243,20 @@ pub(crate) struct ShardReader {
 }
 
 impl ShardReader {
+    /// Parses a whole file and passes its rows to `on_row`. Returns the header and the row count.
+    pub(crate) fn read_file(
+        mut file: impl Read,
+        mut on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
+    ) -> anyhow::Result<(ShardFileHeader, u64)> {
+        let (mut reader, mut buffer) = (ShardReader::default(), vec![0; READ_BYTES]);
+        loop {
+            match file.read(&mut buffer)? {
+                0 => return reader.finish(),
+                count => reader.feed(&buffer[..count], &mut on_row)?,
+            }
+        }
+    }
+
     /// Parses the next chunk and passes its rows to `on_row`.
     pub(crate) fn feed(
         &mut self,
@@ -328,7 +326,7 @@ mod tests {
         let directory = BackupDir::create(&path).unwrap();
         let error = BackupDir::open(&path).unwrap_err().to_string();
         assert!(error.contains("interrupted"), "{error}");
-        directory.finish(&BackupManifest::new("c".into(), 0, 1)).unwrap();
+        directory.write_manifest(&BackupManifest::new("c".into(), 0, 1)).unwrap();
         let (_, manifest, name) = BackupDir::open(&path).unwrap();
         assert_eq!((manifest.cluster.as_str(), manifest.shard_count), ("c", 0));
         assert_eq!(BackupDir::open(&path).unwrap().2, name);
@@ -358,7 +356,7 @@ mod tests {
         fs::set_permissions(temp_dir.path(), Permissions::from_mode(0o755)).unwrap();
         let directory = BackupDir::create(temp_dir.path()).unwrap();
         directory.write(BackupDir::shard_file(0), |_| Ok(())).unwrap();
-        directory.finish(&BackupManifest::new("c".into(), 0, 1)).unwrap();
+        directory.write_manifest(&BackupManifest::new("c".into(), 0, 1)).unwrap();
         let mode =
             |path: &str| fs::metadata(temp_dir.path().join(path)).unwrap().permissions().mode() & 0o777;
         assert_eq!(["", "shards", "components"].map(mode), [DIRECTORY_MODE; 3]);
@@ -370,7 +368,7 @@ mod tests {
         let temp_dir = tempfile::tempdir().unwrap();
         let directory = BackupDir::create(temp_dir.path()).unwrap();
         let manifest = BackupManifest { format: FORMAT + 1, ..BackupManifest::new("c".into(), 0, 1) };
-        directory.finish(&manifest).unwrap();
+        directory.write_manifest(&manifest).unwrap();
         let error = BackupDir::open(temp_dir.path()).unwrap_err().to_string();
         assert!(error.contains("newer"), "{error}");
     }

@@ -18,18 +18,35 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::ensure;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use shardloom_api::spec_fields::SpecFields;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState, UndeployedWorkload};
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
+use shardloom_sharding::ids::{Epoch, Position, Tail};
 
 /// The format that this version writes, and the newest that it reads.
 pub(crate) const FORMAT: u32 = 1;
 
+/// Checks that the `format` field of a JSON document is at most `supported`.
+pub(crate) fn check_format(json: &[u8], supported: u32) -> anyhow::Result<()> {
+    #[derive(Deserialize)]
+    struct Versioned {
+        format: u32,
+    }
+    let format = serde_json::from_slice::<Versioned>(json)?.format;
+    ensure!(
+        format <= supported,
+        "the backup uses format {format}, but this release supports formats up to {supported}; use a newer \
+         release"
+    );
+    Ok(())
+}
+
 /// The contents of a backup.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct BackupManifest {
     /// The [`FORMAT`] of the writer.
     pub(crate) format: u32,
@@ -121,6 +138,12 @@ pub(crate) struct ShardEntry {
     pub(crate) position: u64,
 }
 
+impl ShardEntry {
+    pub(crate) fn tail(&self) -> Tail {
+        Tail { stamp: Epoch(self.stamp), position: Position(self.position) }
+    }
+}
+
 impl BackupManifest {
     /// Creates an empty manifest.
     pub(crate) fn new(cluster: String, shard_count: u32, started_at_unix_s: u64) -> BackupManifest {
@@ -196,6 +219,22 @@ impl BackupManifest {
         optional.sort_unstable();
         optional.dedup();
         optional
+    }
+
+    /// Checks that no shard and no required component is missing.
+    pub(crate) fn validate(&self) -> anyhow::Result<()> {
+        let in_order = self.shards.iter().map(|entry| entry.shard).eq(0..self.shard_count);
+        ensure!(in_order, "the manifest is invalid: it must list every shard once, in order");
+        let is_present = |digest: &Digest| self.components.iter().any(|file| file.sha256 == *digest);
+        ensure!(
+            self.required_components().iter().all(is_present),
+            "the manifest is missing a component that a workload needs"
+        );
+        Ok(())
+    }
+
+    pub(crate) fn rows(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.rows).sum()
     }
 
     /// Returns the total size of all files.

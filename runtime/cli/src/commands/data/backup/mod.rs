@@ -1,10 +1,12 @@
-//! `shardloom backup`: saves a running cluster's data to a directory.
+//! `shardloom backup`: saves a running cluster's data to a directory or a bucket.
 
 pub(super) mod contents;
 pub(super) mod conversion_plan;
 pub(super) mod dir;
+pub(super) mod files;
 pub(super) mod manifest;
 pub(super) mod sent_messages;
+pub(super) mod target;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,11 +14,14 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
+use indicatif::HumanBytes;
 use parking_lot::Mutex;
-use serde_json::json;
+use serde::Serialize;
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 use shardloom_api::backup::{BackupQuery, DELETIONS, NAMES, RELEASE, RETAIN};
 use shardloom_api::components::DOWNLOAD;
-use shardloom_api::operations::{COMPLETE, OperationState, OperationType, StartOperation};
+use shardloom_api::operations::{AdminOperation, COMPLETE, OperationState, OperationType, StartOperation};
 use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, Workload};
 use shardloom_api::{Code, restore, secrets, settings, weigher};
@@ -24,12 +29,17 @@ use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 
 use self::conversion_plan::ConversionPlan;
+use super::bucket::client::Bucket;
+use super::bucket::prune::{ABANDONED_AFTER, PruneJob, Retention};
+use super::bucket::upload::{BackupMode, BucketUpload, FULL_OPTION};
+use super::bucket::url::BucketUrl;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::global::Global;
 use crate::shard_work::{PART_IDLE_TIMEOUT, map_shards, with_retry};
 use crate::{bars, operation_client, progress};
 use dir::BackupDir;
 use manifest::{BackupManifest, FileEntry, ShardEntry, WorkloadEntry};
+use target::BackupTarget;
 
 /// The maximum number of attempts to save all shards, if state is deleted during each one.
 const ATTEMPTS_MAX: usize = 5;
@@ -37,7 +47,7 @@ const ATTEMPTS_MAX: usize = 5;
 /// The interval for renewing message retention. Much shorter than the retention period.
 const RETAIN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Back up a running cluster to a directory.
+/// Back up a running cluster to a directory or an S3 bucket.
 ///
 /// Each shard is saved as a point-in-time snapshot that includes every write acknowledged before the backup
 /// started. Shards are saved one after another, so the snapshots of different shards are from different
@@ -50,64 +60,126 @@ const RETAIN_INTERVAL: Duration = Duration::from_secs(60);
 ///
 /// Configuration and state may contain secrets, so the backup directory is readable only by the user who owns
 /// it.
+///
+/// A backup to a bucket is incremental: it uploads the rows that differ from earlier backups under the same
+/// prefix. Set `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_REGION`, and for a service other than
+/// AWS, `AWS_ENDPOINT_URL`. To use the role of the machine or pod instead of keys, set
+/// `SHARDLOOM_CLOUD_CREDENTIALS=true`.
 #[derive(Args)]
-#[command(after_help = "Example:
-  shardloom backup ./backup-monday")]
+#[command(after_help = "Examples:
+  shardloom backup ./backup-monday
+  shardloom backup s3://acme-backups/production --keep 14")]
 pub struct Backup {
-    /// Destination directory. It must be empty or not exist.
-    directory: PathBuf,
+    /// A directory that is empty or does not exist, or `s3://BUCKET/PREFIX`.
+    destination: PathBuf,
+    /// Upload everything, and reuse no data of earlier backups in the bucket.
+    #[arg(long)]
+    full: bool,
+    #[command(flatten)]
+    retention: Retention,
 }
 
 impl Backup {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let client = global.client()?;
+        let url = BucketUrl::detect(&self.destination)?;
+        url.as_ref().map_or(Ok(()), BucketUrl::ensure_prefix)?;
+        ensure!(
+            url.is_some() || !self.retention.is_set(),
+            "--keep and --keep-for apply only to backups in a bucket, such as s3://BUCKET/PREFIX"
+        );
+        let (bucket, client) = (url.as_ref().map(Bucket::open).transpose()?, global.client()?);
         // Fail before writing anything if a restore is in progress: a backup of a partial restore is useless.
         workload_metadata(&client)?;
-        self.write(global, &client, &BackupDir::create(&self.directory)?)
-    }
-
-    fn write(&self, global: &Global, client: &Client, directory: &BackupDir) -> anyhow::Result<()> {
-        let manifest = write_backup(client, directory, BTreeMap::new())?;
-        let rows: u64 = manifest.shards.iter().map(|shard| shard.rows).sum();
-        let reply = json!({
-            "directory": self.directory.display().to_string(),
-            "cluster_id": manifest.cluster,
-            "shards": manifest.shard_count,
-            "rows": rows,
-            "workloads": manifest.workloads.len(),
-            "undeployed": manifest.undeployed.len(),
-            "bytes": manifest.bytes(),
-        });
-        global.output().print(&reply, || {
-            format!(
-                "backup written to {}: {} shard(s) with {rows} row(s) and {} workload(s), {} bytes",
-                self.directory.display(),
-                manifest.shard_count,
-                manifest.workloads.len(),
-                manifest.bytes()
-            )
-        })
+        let mode = if self.full { BackupMode::Full } else { BackupMode::Incremental };
+        match bucket {
+            Some(bucket) => write_to_bucket(global, &client, &bucket, mode, self.retention),
+            None => write_to_directory(global, &client, &BackupDir::create(&self.destination)?),
+        }
     }
 }
 
-/// Replaces the interrupted backup `operation` with a new one in the same directory. No shard is reused,
-/// because a backup must contain every write that was acknowledged before it started.
-pub(crate) fn resume(global: &Global, client: &Client, operation: u64, path: &Path) -> anyhow::Result<()> {
+fn write_to_directory(global: &Global, client: &Client, directory: &BackupDir) -> anyhow::Result<()> {
+    let (reply, text) = describe(directory, &write_backup(client, directory, BTreeMap::new())?);
+    global.output().print(&reply, || text)
+}
+
+fn write_to_bucket(
+    global: &Global,
+    client: &Client,
+    bucket: &Bucket,
+    mode: BackupMode,
+    retention: Retention,
+) -> anyhow::Result<()> {
+    let upload = BucketUpload::start(bucket, mode)?;
+    let (mut reply, mut text) = describe(&upload, &write_backup(client, &upload, BTreeMap::new())?);
+    let (id, reused) = (upload.id(), upload.shards_reused());
+    // The upload's marker would protect the old backups' data from the prune.
+    drop(upload);
+    reply["id"] = json!(id);
+    reply["shards_reused"] = json!(reused);
+    reply["bytes_sent"] = json!(bucket.traffic.sent());
+    reply["bytes_received"] = json!(bucket.traffic.received());
+    text += &format!("\nsent {}; {reused} shard(s) were unchanged", HumanBytes(bucket.traffic.sent()));
+    let job = PruneJob { retention, abandoned_after: ABANDONED_AFTER, dry_run: false };
+    let pruned = retention.is_set().then(|| job.run(bucket)).transpose();
+    if let Ok(Some(report)) = &pruned {
+        reply["pruned"] = json!(report);
+        text += &format!("\n{}", report.to_text());
+    }
+    global.output().print(&reply, || text)?;
+    pruned.map(drop).context("the backup is complete, but pruning failed")
+}
+
+/// Returns the result of a backup as JSON and as text.
+fn describe(target: &dyn BackupTarget, manifest: &BackupManifest) -> (Value, String) {
+    let (location, rows) = (target.location().display().to_string(), manifest.rows());
+    let (shards, workloads, bytes) = (manifest.shard_count, manifest.workloads.len(), manifest.bytes());
+    let reply = json!({
+        "directory": location,
+        "cluster_id": manifest.cluster,
+        "shards": shards,
+        "rows": rows,
+        "workloads": workloads,
+        "undeployed": manifest.undeployed.len(),
+        "bytes": bytes,
+    });
+    let text = format!(
+        "backup written to {location}: {shards} shard(s) with {rows} row(s) and {workloads} workload(s), \
+         {bytes} bytes"
+    );
+    (reply, text)
+}
+
+/// Replaces an interrupted backup with a new one in the same directory or under the same prefix. None of its
+/// shards is reused, because a backup must contain every write that was acknowledged before it started.
+pub(crate) fn resume(
+    global: &Global,
+    client: &Client,
+    operation: &AdminOperation,
+    path: &Path,
+) -> anyhow::Result<()> {
+    if let Some(url) = BucketUrl::detect(path)? {
+        let bucket = Bucket::open(&url)?;
+        let is_full = operation.options.iter().any(|option| option == FULL_OPTION);
+        let mode = if is_full { BackupMode::Full } else { BackupMode::Incremental };
+        operation_client::abort(client, operation.summary.id)?;
+        return write_to_bucket(global, client, &bucket, mode, Retention::default());
+    }
     let (directory, display_path) = (BackupDir::lock(path)?, path.display());
     ensure!(
         ConversionPlan::read(path).is_none(),
         "this backup is a step of `to-objects`: resume that operation"
     );
     ensure!(directory.is_unfinished(), "{display_path} does not contain an interrupted backup");
-    operation_client::abort(client, operation)?;
-    Backup { directory: path.to_owned() }.write(global, client, &directory)
+    operation_client::abort(client, operation.summary.id)?;
+    write_to_directory(global, client, &directory)
 }
 
 /// Writes a backup. The entries in `overrides` replace the cluster's metadata for those workloads. On
-/// failure, the directory does not contain a valid backup.
+/// failure, the target does not contain a valid backup.
 pub(crate) fn write_backup(
     client: &Client,
-    directory: &BackupDir,
+    target: &dyn BackupTarget,
     overrides: BTreeMap<String, SavedWorkloadState>,
 ) -> anyhow::Result<BackupManifest> {
     let status = client.read(&STATUS)?.value;
@@ -115,18 +187,18 @@ pub(crate) fn write_backup(
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_secs());
     let mut manifest = BackupManifest::new(status.cluster_id, status.shard_count, now);
     let query = BackupQuery { backup: getrandom::u64().ok() };
-    let save_result = save_shards(client, directory, status.shard_count, &query);
+    let save_result = save_shards(client, target, &manifest, &query);
     // If this fails, as it does with older nodes, the messages are released after 15 minutes.
     let _ = client.request(&RELEASE, "", &query, &(), SHORT_TIMEOUT);
     let (shards, mut names) = save_result?;
     names.extend(overrides);
-    manifest.shards = sent_messages::remove_delivered(directory, &shards)?;
+    manifest.shards = target.remove_delivered(shards)?;
     manifest.secrets = secret_names(client, names.keys())?;
     manifest.add_workloads(names);
     add_weigher(client, &mut manifest)?;
     manifest.settings = settings(client)?;
-    save_components(client, directory, &mut manifest)?;
-    directory.finish(&manifest)?;
+    save_components(client, target, &mut manifest)?;
+    target.finish(&manifest)?;
     Ok(manifest)
 }
 
@@ -153,24 +225,34 @@ fn secret_names<'a>(
 /// because a shard saved earlier would bring that state back for whichever workload then has the name.
 fn save_shards(
     client: &Client,
-    directory: &BackupDir,
-    shards: u32,
+    target: &dyn BackupTarget,
+    manifest: &BackupManifest,
     query: &BackupQuery,
 ) -> anyhow::Result<(Vec<ShardEntry>, BTreeMap<String, SavedWorkloadState>)> {
+    let shards = manifest.shard_count;
     for _ in 0..ATTEMPTS_MAX {
         let last_retained_at = Mutex::new(Instant::now());
-        let guard = ConsistencyGuard::start(client, directory, query)?;
+        let guard = ConsistencyGuard::start(client, target, query)?;
         let bar = progress::count("shards saved", u64::from(shards));
-        let saved_shards = map_shards(0..shards, |shard| {
+        let save_shard = |shard| {
             {
                 let mut retained_at = last_retained_at.lock();
                 if retained_at.elapsed() > RETAIN_INTERVAL {
                     *retained_at = retain(client, query)?;
                 }
             }
-            let entry = save_shard(client, directory, shard)?;
+            let entry = target.save_shard(client, shard)?;
+            if let Some(bytes) = target.bytes_sent() {
+                bar.set_prefix(format!("{} sent", HumanBytes(bytes)));
+            }
             bar.inc(1);
             Ok(entry)
+        };
+        // The guard detects any later change of the generation.
+        let saved_shards = StateGeneration::read(client).and_then(|generation| {
+            let identity = serde_json::to_vec(&(&manifest.cluster, generation))?;
+            target.start_attempt(Digest(Sha256::digest(identity).into()));
+            map_shards(0..shards, save_shard)
         });
         bar.finish_and_clear();
         // Read the metadata after the shards: a component must be able to read state written by earlier
@@ -209,11 +291,14 @@ impl ConsistencyGuard {
     /// Starts retaining messages. Fails during a restore.
     fn start(
         client: &Client,
-        directory: &BackupDir,
+        target: &dyn BackupTarget,
         query: &BackupQuery,
     ) -> anyhow::Result<ConsistencyGuard> {
-        let invocation =
-            operation_client::invocation(&operation_client::list(client)?, directory.path(), Vec::new());
+        let invocation = operation_client::invocation(
+            &operation_client::list(client)?,
+            &target.location(),
+            target.options(),
+        );
         if let (Some(invocation), Some(token)) = (invocation, query.backup) {
             let request = StartOperation { kind: OperationType::Backup, token, workload: None, invocation };
             return operation_client::start(client, &request).map(ConsistencyGuard::Operation);
@@ -241,7 +326,7 @@ impl ConsistencyGuard {
 }
 
 /// Changes whenever the state of a workload is deleted or replaced by a restore.
-#[derive(PartialEq)]
+#[derive(PartialEq, Serialize)]
 struct StateGeneration {
     deletions: BTreeMap<String, u64>,
     /// A restore of the whole cluster deletes nothing, so it is tracked separately.
@@ -275,14 +360,6 @@ fn retain(client: &Client, query: &BackupQuery) -> anyhow::Result<Instant> {
         result => drop(result?),
     }
     Ok(started_at)
-}
-
-fn save_shard(client: &Client, directory: &BackupDir, shard: u32) -> anyhow::Result<ShardEntry> {
-    let (file, (header, contents)) = with_retry(&format!("shard {shard}"), || {
-        directory.write(BackupDir::shard_file(shard), |file| contents::read(client, shard, file))
-    })?;
-    let (stamp, position) = (header.tail.stamp.0, header.tail.position.0);
-    Ok(ShardEntry { shard, file, rows: contents.rows, stamp, position })
 }
 
 /// Returns the cluster's metadata for each workload name.
@@ -323,20 +400,20 @@ fn settings(client: &Client) -> anyhow::Result<BTreeMap<String, String>> {
 
 fn save_components(
     client: &Client,
-    directory: &BackupDir,
+    target: &dyn BackupTarget,
     manifest: &mut BackupManifest,
 ) -> anyhow::Result<()> {
     let (required_digests, optional) = (manifest.required_components(), manifest.optional_components());
     let bar = progress::count("components saved", (required_digests.len() + optional.len()) as u64);
     for component in required_digests {
-        manifest.components.push(save_component(client, directory, component)?);
+        manifest.components.push(save_component(client, target, component)?);
         bar.inc(1);
     }
     for component in optional {
-        match save_component(client, directory, component) {
+        match save_component(client, target, component) {
             Ok(saved) => manifest.components.push(saved),
             // No deployed workload needs this component, so the nodes may have removed it.
-            Err(error) if is_not_found(&error) => directory.remove(&BackupDir::component_file(&component))?,
+            Err(error) if is_not_found(&error) => {}
             Err(error) => return Err(error),
         }
         bar.inc(1);
@@ -350,11 +427,18 @@ fn is_not_found(error: &anyhow::Error) -> bool {
     matches!(client_error, Some(ClientError::Rejected { problem, .. }) if problem.is(Code::NotFound))
 }
 
-fn save_component(client: &Client, directory: &BackupDir, component: Digest) -> anyhow::Result<FileEntry> {
-    let path = DOWNLOAD.target(&component.to_string(), &());
-    let (entry, ()) = directory.write(BackupDir::component_file(&component), |file| {
-        client.download(&path, PART_IDLE_TIMEOUT, file).with_context(|| format!("component {component}"))
-    })?;
-    ensure!(entry.sha256 == component, "the download of component {component} does not match its digest");
-    Ok(entry)
+fn save_component(
+    client: &Client,
+    target: &dyn BackupTarget,
+    component: Digest,
+) -> anyhow::Result<FileEntry> {
+    let (path, mut bytes) = (DOWNLOAD.target(&component.to_string(), &()), Vec::new());
+    client
+        .download(&path, PART_IDLE_TIMEOUT, &mut bytes)
+        .with_context(|| format!("component {component}"))?;
+    ensure!(
+        Digest(Sha256::digest(&bytes).into()) == component,
+        "the download of component {component} does not match its digest"
+    );
+    target.save_component(component, &bytes)
 }

@@ -5,23 +5,24 @@ use std::io::{BufWriter, Write};
 use bytes::Bytes;
 use shardloom_objects::in_flight::{DeliveryMarks, OutgoingMessage};
 use shardloom_protocol::shard_file::{ShardFileEncoder, ShardFileHeader, StateRow};
-use shardloom_sharding::ids::{Epoch, Position, ShardId, Tail};
+use shardloom_sharding::ids::ShardId;
 
 use super::dir::BackupDir;
+use super::files::BackupFiles;
 use super::manifest::{FileEntry, ShardEntry};
 use crate::shard_work::map_shards;
 
 /// Returns the messages that were in flight to an object, as rows of its extract.
 pub(crate) fn in_flight_to(
-    directory: &BackupDir,
+    files: &dyn BackupFiles,
     shards: &[ShardEntry],
     workload: &str,
     key: &str,
 ) -> anyhow::Result<Vec<(Bytes, Bytes)>> {
     let mut candidates = Vec::new();
     for entry in shards {
-        directory.rows(entry, |row| {
-            if let Some(message) = outgoing(entry, &row)?
+        files.rows(entry, &mut |row| {
+            if let Some(message) = outgoing(entry.shard, &row)?
                 && let Some(extracted) = message.extract_row(workload, key, &row.value)?
             {
                 candidates.push((message, extracted));
@@ -29,7 +30,7 @@ pub(crate) fn in_flight_to(
             Ok(())
         })?;
     }
-    let marks = read_marks(directory, shards, candidates.iter().map(|(message, _)| message))?;
+    let marks = read_marks(files, shards, candidates.iter().map(|(message, _)| message))?;
     Ok(candidates
         .into_iter()
         .filter(|(message, _)| !marks.is_delivered(message))
@@ -56,21 +57,24 @@ pub(crate) fn remove_delivered(
 }
 
 /// Reads the delivery marks of all channels that have messages.
-pub(crate) fn delivery_marks(directory: &BackupDir, shards: &[ShardEntry]) -> anyhow::Result<DeliveryMarks> {
-    read_marks(directory, shards, oldest_per_channel(directory, shards)?.iter().flatten())
+pub(crate) fn delivery_marks(
+    files: &dyn BackupFiles,
+    shards: &[ShardEntry],
+) -> anyhow::Result<DeliveryMarks> {
+    read_marks(files, shards, oldest_per_channel(files, shards)?.iter().flatten())
 }
 
 /// Returns the first message of each channel, by sending shard.
 fn oldest_per_channel(
-    directory: &BackupDir,
+    files: &dyn BackupFiles,
     shards: &[ShardEntry],
 ) -> anyhow::Result<Vec<Vec<OutgoingMessage>>> {
     map_shards(shards, |entry| {
         let mut oldest: Vec<OutgoingMessage> = Vec::new();
-        directory.rows(entry, |row| {
+        files.rows(entry, &mut |row| {
             let is_first =
                 |message: &OutgoingMessage| oldest.last().is_none_or(|last| !last.shares_channel(message));
-            let first = outgoing(entry, &row)?.filter(is_first);
+            let first = outgoing(entry.shard, &row)?.filter(is_first);
             oldest.extend(first);
             Ok(())
         })?;
@@ -78,20 +82,21 @@ fn oldest_per_channel(
     })
 }
 
-fn outgoing(entry: &ShardEntry, row: &StateRow) -> anyhow::Result<Option<OutgoingMessage>> {
+/// Parses a row of `shard`, if it is an outgoing message.
+pub(crate) fn outgoing(shard: u32, row: &StateRow) -> anyhow::Result<Option<OutgoingMessage>> {
     let (workload, key) = row.split_key()?;
-    Ok(OutgoingMessage::parse(ShardId(entry.shard), workload, &key))
+    Ok(OutgoingMessage::parse(ShardId(shard), workload, &key))
 }
 
 fn read_marks<'a>(
-    directory: &BackupDir,
+    files: &dyn BackupFiles,
     shards: &[ShardEntry],
     messages: impl IntoIterator<Item = &'a OutgoingMessage>,
 ) -> anyhow::Result<DeliveryMarks> {
     let mut marks = DeliveryMarks::for_messages(messages);
     let receivers = marks.shards();
     for entry in shards.iter().filter(|entry| receivers.contains(&ShardId(entry.shard))) {
-        directory.rows(entry, |row| {
+        files.rows(entry, &mut |row| {
             let (workload, key) = row.split_key()?;
             marks.add_row(ShardId(entry.shard), workload, key, &row.value);
             Ok(())
@@ -104,10 +109,10 @@ fn read_marks<'a>(
 fn rewrite(directory: &BackupDir, entry: &ShardEntry, marks: &DeliveryMarks) -> anyhow::Result<ShardEntry> {
     let (draft, rows) = directory.write(format!("{}.new", entry.file.file), |file| {
         let (mut file, mut encoder, mut rows) = (BufWriter::new(file), ShardFileEncoder::default(), 0);
-        let tail = Tail { stamp: Epoch(entry.stamp), position: Position(entry.position) };
+        let tail = entry.tail();
         file.write_all(&encoder.header(&ShardFileHeader { shard: ShardId(entry.shard), tail }))?;
-        directory.rows(entry, |row| {
-            if !outgoing(entry, &row)?.is_some_and(|message| marks.is_delivered(&message)) {
+        directory.rows(entry, &mut |row| {
+            if !outgoing(entry.shard, &row)?.is_some_and(|message| marks.is_delivered(&message)) {
                 file.write_all(&encoder.rows(&[row])?)?;
                 rows += 1;
             }
@@ -122,19 +127,20 @@ fn rewrite(directory: &BackupDir, entry: &ShardEntry, marks: &DeliveryMarks) -> 
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use shardloom_objects::messages::{Channel, InboxMessage, RETAINED, SentMessage, decode, encode};
+    use shardloom_sharding::ids::{Epoch, Position, Tail};
     use shardloom_sharding::messages::MessageName;
     use shardloom_sharding::protocol::rules::AllRules;
 
     use super::*;
 
-    fn name(position: u64) -> MessageName {
+    pub(crate) fn name(position: u64) -> MessageName {
         MessageName::new(AllRules, Epoch(1), Position(position), 0)
     }
 
     /// Returns a message from shard 0 to shard 1 that is retained for a backup.
-    fn retained(position: u64, to: &str) -> StateRow {
+    pub(crate) fn retained(position: u64, to: &str) -> StateRow {
         let row = Channel { workload: "w", shard: ShardId(1), origin: 0 }.row(name(position));
         let (from, method, body) = ("till".into(), "add".into(), position.to_string().into());
         let value = encode(&SentMessage { from, to: to.into(), method, body, known: 0 }).unwrap();
@@ -170,11 +176,11 @@ mod tests {
         for (entry, expected) in shards.iter().zip([&sender[1..], &receiver[..]]) {
             directory.check(&entry.file).unwrap();
             let mut rows = Vec::new();
-            let collect = |row| {
+            let mut collect = |row| {
                 rows.push(row);
                 Ok(())
             };
-            directory.rows(entry, collect).unwrap();
+            directory.rows(entry, &mut collect).unwrap();
             assert_eq!(rows, expected);
         }
         assert_eq!(std::fs::read_dir(temporary.path().join("shards")).unwrap().count(), 2);

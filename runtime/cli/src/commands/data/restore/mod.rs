@@ -52,14 +52,18 @@ const PAUSED_UNTIL_DEPLOYED: &str =
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom restore ./backup-monday
+  shardloom restore s3://acme-backups/production
   shardloom restore ./backup-monday --workload carts
   shardloom restore ./backup-monday --workload carts --key customer-7
   shardloom restore ./backup-monday --workload carts --shard-function carts=by-tenant.wasm
   shardloom restore ./backup-monday --no-deploy
   shardloom restore --abort")]
 pub struct Restore {
-    /// Backup directory.
-    #[arg(required_unless_present = "give_up")]
+    /// Backup directory, `s3://BUCKET/PREFIX` for the newest backup there, or `s3://BUCKET/PREFIX/ID`.
+    ///
+    /// A backup in a bucket is first downloaded to `TMPDIR`. See `shardloom backup --help` for the
+    /// credentials.
+    #[arg(value_name = "BACKUP", required_unless_present = "give_up")]
     directory: Option<PathBuf>,
     /// Restore only this workload, replacing its current state. Can be repeated.
     #[arg(long, value_name = "NAME")]
@@ -105,8 +109,11 @@ impl Restore {
         };
         let mut options = Vec::from_iter(self.no_deploy.then(|| "--no-deploy".to_owned()));
         options.extend(self.shard_function.iter().map(FunctionOverride::to_option));
-        let invocation = operation_client::invocation(known_operations, path, options);
         let mut backup = VerifiedBackup::open(path)?;
+        if backup.location != *path {
+            output::print_stderr(format!("shardloom: using the backup {}", backup.location.display()));
+        }
+        let invocation = operation_client::invocation(known_operations, &backup.location, options);
         let mut names = backup.names();
         if self.no_deploy {
             for saved in names.values_mut() {
@@ -158,7 +165,7 @@ impl Restore {
             backup,
         )?;
         object::replace(client, workload, key, &rows)?;
-        let reply = json!({ "directory": self.directory_string(), "workload": workload, "key": key, "rows": rows.len() });
+        let reply = json!({ "directory": backup.location.display().to_string(), "workload": workload, "key": key, "rows": rows.len() });
         global
             .output()
             .print(&reply, || format!("restored object {key} of {workload} ({} row(s))", rows.len()))
@@ -185,7 +192,7 @@ impl Restore {
         let rows = partial::restore(client, backup, &names, invocation)?;
         let follow_up = backup.follow_up(client, &names);
         let reply = json!({
-            "directory": self.directory_string(),
+            "directory": backup.location.display().to_string(),
             "from_cluster_id": backup.manifest.cluster,
             "access_changes": access_changes,
             "names": Vec::from_iter(names.keys()),
@@ -198,11 +205,6 @@ impl Restore {
             let note = if is_undeployed { PAUSED_UNTIL_DEPLOYED } else { "" };
             format!("restored {name_list} ({rows} row(s)){note}{}", follow_up.instructions())
         })
-    }
-
-    /// Returns the directory as a string. JSON cannot hold a path that is not UTF-8.
-    fn directory_string(&self) -> Option<String> {
-        self.directory.as_ref().map(|path| path.display().to_string())
     }
 
     /// Asks for confirmation before `target` is replaced.
@@ -226,7 +228,7 @@ impl Restore {
         let rows: u64 = job.backup.contents.iter().map(|shard| shard.rows).sum();
         let workloads = if self.no_deploy { 0 } else { manifest.workloads.len() };
         let reply = json!({
-            "directory": self.directory_string(),
+            "directory": job.backup.location.display().to_string(),
             "from_cluster_id": manifest.cluster,
             "shards": job.backup.shard_count(),
             "from_shards": manifest.shard_count,

@@ -32,7 +32,7 @@ pub(crate) fn find(
     for (entry, _) in shards.filter(|(_, contents)| contents.names.contains(workload)) {
         let mut extract = ObjectExtract::new(key);
         let read_rows = |extract: &mut ObjectExtract<'_>| {
-            backup.directory.rows(entry, |row| match row.split_key()? {
+            backup.files.rows(entry, &mut |row| match row.split_key()? {
                 (name, key) if name == workload => Ok(extract.add_row(key, row.value.clone())?),
                 _ => Ok(()),
             })
@@ -46,7 +46,7 @@ pub(crate) fn find(
             break;
         }
     }
-    rows.extend(sent_messages::in_flight_to(&backup.directory, &backup.manifest.shards, workload, key)?);
+    rows.extend(sent_messages::in_flight_to(&*backup.files, &backup.manifest.shards, workload, key)?);
     ensure!(exists(&rows), "the backup has no object {key:?} of {workload}; nothing was changed");
     let moved = reshard::moved_since(client, backup)?;
     enqueue_in_flight(key, &mut rows, |sender| moved.contains(sender) || moved.contains(workload));

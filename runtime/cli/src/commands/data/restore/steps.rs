@@ -1,7 +1,7 @@
 //! Steps shared by full and partial restores.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use shardloom_api::components::UploadQuery;
@@ -9,14 +9,19 @@ use shardloom_api::restore::{self, ROWS, RestoredShard, Step, Which};
 use shardloom_api::secrets;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
-use shardloom_protocol::shard_file::{StateRow, encode_rows};
+use shardloom_protocol::shard_file::encode_rows;
 
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::commands::data::backup::contents::ShardSummary;
 use crate::commands::data::backup::dir::BackupDir;
+use crate::commands::data::backup::files::BackupFiles;
+pub(crate) use crate::commands::data::backup::files::RowSink;
 use crate::commands::data::backup::manifest::BackupManifest;
+use crate::commands::data::bucket::client::Bucket;
+use crate::commands::data::bucket::download::{self, DownloadedBackup};
+use crate::commands::data::bucket::url::BucketUrl;
 use crate::progress;
-use crate::shard_work::with_retry;
+use crate::shard_work::{map_shards, with_retry};
 use crate::upload::upload_bytes;
 
 /// Size of the rows in one request, below a node's body limit.
@@ -25,15 +30,14 @@ const BATCH_BYTES: usize = 768 << 10;
 /// Maximum number of paused workloads listed after a restore, so that a long list does not hide other output.
 const PAUSED_LISTED_MAX: usize = 10;
 
-/// Receives rows one at a time.
-pub(crate) type RowSink<'a> = dyn FnMut(StateRow) -> anyhow::Result<()> + 'a;
-
 /// Produces the rows to restore to a shard.
 pub(crate) type RowSource<'a> = dyn Fn(u32, &mut RowSink<'_>) -> anyhow::Result<()> + Sync + 'a;
 
 /// A backup whose files have been verified.
 pub(crate) struct VerifiedBackup {
-    pub(crate) directory: BackupDir,
+    /// The directory, or the URL including the ID.
+    pub(crate) location: PathBuf,
+    pub(crate) files: Box<dyn BackupFiles>,
     pub(crate) manifest: BackupManifest,
     /// Identifies the restore: the digest of the manifest, combined with any new shard functions.
     pub(crate) digest: Digest,
@@ -54,26 +58,54 @@ pub(crate) struct RestoreFollowUp {
 }
 
 impl VerifiedBackup {
-    /// Opens a backup, and reads and verifies all its files.
-    pub(crate) fn open(path: &Path) -> anyhow::Result<VerifiedBackup> {
-        let (directory, manifest, digest) = BackupDir::open(path)?;
+    /// Opens a backup in a directory or a bucket, and reads and verifies all its files.
+    pub(crate) fn open(location: &Path) -> anyhow::Result<VerifiedBackup> {
+        let Some(url) = BucketUrl::detect(location)? else {
+            let (directory, manifest, digest) = BackupDir::open(location)?;
+            return VerifiedBackup::verify(location.to_owned(), Box::new(directory), manifest, digest);
+        };
+        let bucket = Bucket::open(&url)?;
+        let (id, index, digest) = download::find(&bucket, url.backup)?;
+        let (files, manifest) = DownloadedBackup::fetch(&bucket, index)?;
+        VerifiedBackup::verify(
+            url.with_backup(Some(id)).to_string().into(),
+            Box::new(files),
+            manifest,
+            digest,
+        )
+    }
+
+    /// Returns the digest that identifies a backup, without reading its files.
+    pub(crate) fn identify(location: &Path) -> anyhow::Result<Digest> {
+        Ok(match BucketUrl::detect(location)? {
+            Some(url) => download::find(&Bucket::open(&url)?, url.backup)?.2,
+            None => BackupDir::open(location)?.2,
+        })
+    }
+
+    fn verify(
+        location: PathBuf,
+        files: Box<dyn BackupFiles>,
+        manifest: BackupManifest,
+        digest: Digest,
+    ) -> anyhow::Result<VerifiedBackup> {
         let total = manifest.shards.len() + manifest.components.len();
         let bar = progress::count("files checked", total as u64);
         for component in &manifest.components {
-            directory.check(component)?;
+            files.component(component)?;
             bar.inc(1);
         }
-        let mut contents = Vec::with_capacity(manifest.shards.len());
-        for shard in &manifest.shards {
-            directory.check(&shard.file)?;
-            let mut shard_contents = ShardSummary::default();
-            directory.rows(shard, |row| shard_contents.add(&row))?;
-            contents.push(shard_contents);
+        let contents = map_shards(&manifest.shards, |shard| {
+            files.check_shard(shard)?;
+            let mut contents = ShardSummary::default();
+            files.rows(shard, &mut |row| contents.add(&row))?;
             bar.inc(1);
-        }
+            Ok(contents)
+        })?;
         bar.finish_and_clear();
         Ok(VerifiedBackup {
-            directory,
+            location,
+            files,
             manifest,
             digest,
             contents,
@@ -98,7 +130,7 @@ impl VerifiedBackup {
     pub(crate) fn rows(&self, shard: u32, sink: &mut RowSink<'_>) -> anyhow::Result<()> {
         match &self.resharded_rows {
             Some(rows_of) => rows_of(shard, sink),
-            None => self.directory.rows(&self.manifest.shards[shard as usize], sink),
+            None => self.files.rows(&self.manifest.shards[shard as usize], sink),
         }
     }
 
@@ -107,12 +139,8 @@ impl VerifiedBackup {
         if let Some(bytes) = self.added_components.get(digest) {
             return Ok(Some(bytes.clone()));
         }
-        let Some(entry) = self.manifest.components.iter().find(|entry| entry.sha256 == *digest) else {
-            return Ok(None);
-        };
-        let mut bytes = Vec::new();
-        std::io::Read::read_to_end(&mut self.directory.read(&entry.file)?, &mut bytes)?;
-        Ok(Some(bytes))
+        let entry = self.manifest.components.iter().find(|entry| entry.sha256 == *digest);
+        entry.map(|entry| self.files.component(entry)).transpose()
     }
 
     /// Uploads the components that are `required_digests` or `is_useful`. Ignores the rejection of one that

@@ -219,7 +219,7 @@ fn split(
     functions: BTreeMap<String, Option<Digest>>,
 ) -> anyhow::Result<(Spool, SplitSummary)> {
     let functions = ShardFunctions::load(backup, functions, plan.new_shard_count)?;
-    let marks = sent_messages::delivery_marks(&backup.directory, &backup.manifest.shards)?;
+    let marks = sent_messages::delivery_marks(&*backup.files, &backup.manifest.shards)?;
     let lookup = |workload: &str, key: &str| functions.shard_of(workload, key);
     let mut splitter = Splitter::new(plan, &lookup, &marks);
     let mut spool = Spool::create(plan.new_shard_count)?;

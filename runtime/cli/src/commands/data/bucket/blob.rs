@@ -1,0 +1,77 @@
+//! Blobs: the compressed, immutable objects that hold a backup's data.
+
+use anyhow::Context;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use shardloom_protocol::digest::Digest;
+
+use super::client::Bucket;
+use super::url::BackupId;
+
+pub(super) const DIRECTORY: &str = "data";
+/// The zstd level. Higher levels would make compression slower than most networks.
+const COMPRESSION_LEVEL: i32 = 3;
+
+/// A reference to a blob.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Blob {
+    /// The backup that uploaded the blob.
+    pub(super) backup: BackupId,
+    /// The digest of the uncompressed contents.
+    pub(super) sha256: Digest,
+    /// The compressed size.
+    pub(super) bytes: u64,
+}
+
+pub(super) fn digest(bytes: &[u8]) -> Digest {
+    Digest(Sha256::digest(bytes).into())
+}
+
+/// Returns the backup that uploaded the object `key`, or `None` if the object is not a blob.
+pub(super) fn uploader(key: &str) -> Option<BackupId> {
+    let (backup, sha256) = key.strip_prefix(DIRECTORY)?.strip_prefix('/')?.split_once('/')?;
+    sha256.parse::<Digest>().ok().and(backup.parse().ok())
+}
+
+impl Blob {
+    /// Uploads `contents`, whose digest is `sha256`.
+    pub(super) fn upload(
+        bucket: &Bucket,
+        backup: BackupId,
+        sha256: Digest,
+        contents: &[u8],
+    ) -> anyhow::Result<Blob> {
+        let compressed = zstd::bulk::compress(contents, COMPRESSION_LEVEL)?;
+        let blob = Blob { backup, sha256, bytes: compressed.len() as u64 };
+        bucket.put(&blob.key(), compressed)?;
+        Ok(blob)
+    }
+
+    pub(super) fn key(&self) -> String {
+        format!("{DIRECTORY}/{}/{}", self.backup, self.sha256)
+    }
+
+    /// Downloads the compressed contents.
+    pub(super) fn download(&self, bucket: &Bucket) -> anyhow::Result<Bytes> {
+        bucket.get(&self.key())?.with_context(|| {
+            format!(
+                "{}/{} is missing: the backup was pruned, or the object was deleted",
+                bucket.url,
+                self.key()
+            )
+        })
+    }
+
+    /// Decompresses and verifies the contents.
+    pub(super) fn decode(&self, compressed: &[u8]) -> anyhow::Result<Bytes> {
+        let contents = zstd::decode_all(compressed).ok().filter(|contents| digest(contents) == self.sha256);
+        contents.map(Bytes::from).with_context(|| {
+            format!(
+                "{} is corrupt: its checksum does not match the index. Use another backup, and run \
+                 `shardloom backup --full` so that new backups do not reuse this object",
+                self.key()
+            )
+        })
+    }
+}

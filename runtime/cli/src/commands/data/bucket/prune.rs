@@ -1,0 +1,210 @@
+//! Deletes old backups, and then the blobs that no other backup needs.
+//!
+//! Indexes are deleted before blobs, so an interrupted prune leaves only unused blobs.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
+
+use anyhow::{Context, bail};
+use clap::Args;
+use indicatif::HumanBytes;
+use serde::Serialize;
+use shardloom_api::calendar;
+
+use super::blob::{self, Blob};
+use super::client::{Bucket, ListedObject};
+use super::index::{self, BackupIndex};
+use super::marker::{self, UploadMarker};
+use super::url::BackupId;
+use crate::duration::Age;
+use crate::progress;
+
+/// The default time without an upload after which an incomplete backup counts as abandoned. A running backup
+/// can go without one while it reads unchanged data.
+pub(crate) const ABANDONED_AFTER: Age = Age { seconds: 12 * 3_600 };
+/// The number of times that the references are read, if a backup completes during each reading.
+const ATTEMPTS_MAX: usize = 5;
+
+/// The backups to keep. The newest is always kept.
+#[derive(Args, Clone, Copy, Default)]
+#[group(id = "retention")]
+pub(crate) struct Retention {
+    /// Keep this many of the newest backups in the bucket, and delete the others.
+    #[arg(long, value_name = "COUNT")]
+    keep: Option<NonZeroUsize>,
+    /// Keep the backups that are younger than this, such as 30d, and delete the others.
+    ///
+    /// With `--keep`, a backup is kept if either option keeps it. The newest backup is never deleted.
+    #[arg(long, value_name = "DURATION")]
+    keep_for: Option<Age>,
+}
+
+impl Retention {
+    pub(crate) fn is_set(&self) -> bool {
+        self.keep.is_some() || self.keep_for.is_some()
+    }
+
+    /// Selects the backups to delete from `ids`, which is sorted oldest first.
+    fn expired(&self, ids: &[BackupId], now_unix_s: u64) -> Vec<BackupId> {
+        let older = &ids[..ids.len().saturating_sub(self.keep.map_or(1, usize::from))];
+        let is_young = |id: &BackupId| {
+            self.keep_for.is_some_and(|age| now_unix_s.saturating_sub(id.unix_s) < age.seconds)
+        };
+        older.iter().copied().filter(|id| self.is_set() && !is_young(id)).collect()
+    }
+}
+
+/// The backups and blobs that a prune deletes.
+#[derive(Serialize)]
+pub(crate) struct PruneReport {
+    deleted: Vec<BackupId>,
+    /// Incomplete backups that were discarded.
+    abandoned: Vec<BackupId>,
+    /// Incomplete backups that may still be running.
+    incomplete: Vec<BackupId>,
+    kept: usize,
+    bytes_freed: u64,
+    dry_run: bool,
+}
+
+impl PruneReport {
+    pub(crate) fn to_text(&self) -> String {
+        let verb = if self.dry_run { "would delete" } else { "deleted" };
+        let deleted = self.deleted.iter().map(|id| format!("{verb} {id}\n"));
+        let abandoned = self.abandoned.iter().map(|id| format!("{verb} the abandoned backup {id}\n"));
+        let incomplete =
+            self.incomplete.iter().map(|id| format!("kept the data of {id}, which may still be running\n"));
+        let lines: String = deleted.chain(abandoned).chain(incomplete).collect();
+        format!(
+            "{lines}{verb} {} of unused data; {} backup(s) remain",
+            HumanBytes(self.bytes_freed),
+            self.kept
+        )
+    }
+}
+
+pub(crate) struct PruneJob {
+    pub(crate) retention: Retention,
+    pub(crate) abandoned_after: Age,
+    pub(crate) dry_run: bool,
+}
+
+impl PruneJob {
+    pub(crate) fn run(&self, bucket: &Bucket) -> anyhow::Result<PruneReport> {
+        let spinner = progress::spinner("pruning old backups");
+        let report = self.prune(bucket);
+        spinner.finish_and_clear();
+        report
+    }
+
+    fn prune(&self, bucket: &Bucket) -> anyhow::Result<PruneReport> {
+        let now_unix_s = calendar::now_unix_ms() / 1_000;
+        // Only these can be deleted. Their uploader's marker or index is older than this listing.
+        let blobs = bucket.list(blob::DIRECTORY)?;
+        let (complete, markers) = (index::list(bucket)?, bucket.list(marker::DIRECTORY)?);
+        let deleted = self.retention.expired(&complete, now_unix_s);
+        let (abandoned, incomplete): (Vec<BackupId>, Vec<BackupId>) =
+            marker::list(bucket)?.into_iter().partition(|id| {
+                let marker_key = marker::key(*id);
+                let own_blobs = blobs.iter().filter(|object| blob::uploader(&object.key) == Some(*id));
+                let own_objects = own_blobs.chain(markers.iter().filter(|object| object.key == marker_key));
+                let last_upload = own_objects.map(|object| object.modified_unix_s).max();
+                last_upload
+                    .is_some_and(|time| now_unix_s.saturating_sub(time) >= self.abandoned_after.seconds)
+            });
+        if !self.dry_run {
+            bucket.delete(deleted.iter().copied().map(index::key))?;
+            bucket.delete(abandoned.iter().copied().map(marker::key))?;
+        }
+        let references = References::read(bucket, &deleted, &abandoned)
+            .context("no data was deleted, because the data that is in use could not be determined")?;
+        let unused: Vec<ListedObject> =
+            blobs.into_iter().filter(|blob| references.is_unused(&blob.key)).collect();
+        let bytes_freed = unused.iter().map(|blob| blob.bytes).sum();
+        if !self.dry_run {
+            bucket.delete(unused.into_iter().map(|blob| blob.key))?;
+        }
+        let kept = complete.len() - deleted.len();
+        Ok(PruneReport { deleted, abandoned, incomplete, kept, bytes_freed, dry_run: self.dry_run })
+    }
+}
+
+/// The blobs that complete and running backups need.
+#[derive(Default)]
+struct References {
+    keys: BTreeSet<String>,
+    /// The backups whose blobs are all protected by a marker.
+    uploaders: BTreeSet<BackupId>,
+}
+
+impl References {
+    /// Reads all indexes except those of `deleted`, and all markers except those of `abandoned`.
+    fn read(bucket: &Bucket, deleted: &[BackupId], abandoned: &[BackupId]) -> anyhow::Result<References> {
+        let mut references = References::default();
+        let mut known: BTreeSet<BackupId> = deleted.iter().copied().collect();
+        for attempt in 0..=ATTEMPTS_MAX {
+            let new: Vec<BackupId> =
+                index::list(bucket)?.into_iter().filter(|id| known.insert(*id)).collect();
+            // A backup writes its index before it deletes its marker. If no index has appeared since the
+            // markers were read, no backup was missed.
+            if attempt > 0 && new.is_empty() {
+                return Ok(references);
+            }
+            for id in new {
+                let index = BackupIndex::fetch(bucket, id)?;
+                references.keys.extend(index.iter().flat_map(BackupIndex::blobs).map(Blob::key));
+            }
+            for id in marker::list(bucket)?.into_iter().filter(|id| !abandoned.contains(id)) {
+                let reuses = UploadMarker::fetch(bucket, id)?.unwrap_or_default().reuses;
+                references.uploaders.extend(reuses.into_iter().chain([id]));
+            }
+        }
+        bail!("other backups keep completing; run the prune again")
+    }
+
+    /// Returns false for objects that are not blobs.
+    fn is_unused(&self, key: &str) -> bool {
+        !self.keys.contains(key) && blob::uploader(key).is_some_and(|id| !self.uploaders.contains(&id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keeps_backup_if_either_rule_does() {
+        let ids = [10, 20, 30, 40].map(|unix_s| BackupId::generate(unix_s).unwrap());
+        for (keep, keep_for, expired) in [
+            (0, None, 0),
+            (1, None, 3),
+            (9, None, 0),
+            (0, Some(1), 3),
+            (0, Some(75), 2),
+            (3, Some(75), 1),
+            (1, Some(85), 1),
+        ] {
+            let retention = Retention {
+                keep: NonZeroUsize::new(keep),
+                keep_for: keep_for.map(|seconds| Age { seconds }),
+            };
+            assert_eq!(retention.expired(&ids, 100), ids[..expired], "{keep} {keep_for:?}");
+        }
+    }
+
+    #[test]
+    fn spares_foreign_objects_and_stops_at_unreadable_index() {
+        let (bucket, id) = (Bucket::in_memory(), BackupId::generate(1).unwrap());
+        let retention = Retention { keep: NonZeroUsize::new(1), keep_for: None };
+        let job = PruneJob { retention, abandoned_after: ABANDONED_AFTER, dry_run: false };
+        let keys = || Vec::from_iter(bucket.list("data").unwrap().into_iter().map(|object| object.key));
+        Blob::upload(&bucket, id, blob::digest(b"rows"), b"rows").unwrap();
+        bucket.put("data/notes.txt", Vec::new()).unwrap();
+        bucket.put(&index::key(id), br#"{"format": 2}"#.to_vec()).unwrap();
+        assert!(job.run(&bucket).is_err_and(|error| format!("{error:#}").contains("newer release")));
+        assert_eq!(keys().len(), 2);
+        bucket.delete([index::key(id)]).unwrap();
+        job.run(&bucket).unwrap();
+        assert_eq!(keys(), ["data/notes.txt"]);
+    }
+}
