@@ -8,7 +8,7 @@ pub(crate) mod shard_handler {
         // The larger of the two worlds. A component imports only the parts that it uses.
         world: "shard-handler-keyvalue",
         // A failure to read state aborts the call.
-        imports: { "shardloom:shard/store": trappable, "shardloom:shard/timers": trappable, "shardloom:shard/calendar": trappable, "shardloom:shard/messages": trappable, "shardloom:shard/expiry": trappable, "shardloom:shard/erasure": trappable, "shardloom:shard/feed": trappable, "shardloom:shard/binary-feed": trappable, "shardloom:shard/questions": async | trappable, "wasi:keyvalue": trappable },
+        imports: { "shardloom:shard/store": trappable, "shardloom:shard/timers": trappable, "shardloom:shard/calendar": trappable, "shardloom:shard/messages": trappable, "shardloom:shard/expiry": trappable, "shardloom:shard/erasure": trappable, "shardloom:shard/ranges": trappable, "shardloom:shard/feed": trappable, "shardloom:shard/binary-feed": trappable, "shardloom:shard/questions": async | trappable, "wasi:keyvalue": trappable },
         exports: { default: async },
         with: {
             "wasi:keyvalue/store@0.2.0-draft.bucket": crate::buckets::Bucket,

@@ -5,7 +5,7 @@ use wasmtime::component::{HasSelf, Linker};
 use crate::bindings::class::shardloom::shard::{sockets, transaction};
 use crate::bindings::crypto::shardloom::shard::crypto;
 use crate::bindings::shard_handler::shardloom::shard::{
-    binary_feed, calendar, erasure, expiry, feed, messages, questions, shard_info, store, timers,
+    binary_feed, calendar, erasure, expiry, feed, messages, questions, ranges, shard_info, store, timers,
 };
 use crate::bindings::shard_handler::wasi::config::store as config;
 use crate::bindings::shard_handler::wasi::logging::logging;
@@ -28,6 +28,7 @@ pub(crate) fn link<'a>(
     }
     store::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     keyvalue::link(linker)?;
+    ranges::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     timers::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     calendar::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     expiry::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

@@ -19,7 +19,7 @@
 //!   `cpu_time`, `slots`, `ticker`, `scheduler`, `background`, [`logs`] and `bindings`.
 //! - State access, under the rules of [`shardloom_objects`]: `transaction_slot`, and the import adapters
 //!   `plain_store`, `buckets`, `keyvalue`, `timers` (with `clock`), `messages` (with `recipients`), `expiry`,
-//!   `erasure`, `sockets`, `discard`, and `queries` and `feed` (with `gateway`).
+//!   `erasure`, `ranges`, `sockets`, `discard`, and `queries` and `feed` (with `gateway`).
 //! - Cryptography for guests: `crypto`, built on [`shardloom_crypto`].
 //! - Plug-ins: [`shard_function`] and [`weigher`], built on `pure`.
 
@@ -71,6 +71,7 @@ mod outline;
 mod plain_store;
 mod pure;
 mod queries;
+mod ranges;
 mod recipients;
 mod resident_memory;
 mod scheduler;
@@ -109,7 +110,7 @@ pub use scheduler::parallelism;
 pub use shard_function::{ShardFunction, ShardFunctionError};
 pub use shardloom_objects::queries::InvocationKind;
 pub use shardloom_objects::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
-pub use shardloom_objects::{ScanFn, StateError, StateView, Write};
+pub use shardloom_objects::{StateError, StateView, Write};
 pub use slots::instances_max;
 pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStreamError};

@@ -1,8 +1,8 @@
 //! `shardloom:shard/store`: point reads, writes and ordered scans of the workload's state.
 
-use bytes::Bytes;
 use shardloom_objects::key_layout::KeySpace;
 use shardloom_objects::limits::Rejection;
+use shardloom_objects::scan::ScanPage;
 
 use crate::bindings::shard_handler::shardloom::shard::store;
 use crate::guest::Guest;
@@ -37,9 +37,12 @@ impl store::Host for Guest {
         let page = self
             .transaction
             .with(|transaction| transaction.scan(&KeySpace::plain(), &start, end, limit))??;
-        let bytes = |(key, value): (Bytes, Bytes)| (Vec::from(key), Vec::from(value));
-        Ok(page.rows.into_iter().map(bytes).collect())
+        Ok(to_guest_rows(page))
     }
+}
+
+pub(crate) fn to_guest_rows(page: ScanPage) -> Vec<(Vec<u8>, Vec<u8>)> {
+    page.rows.into_iter().map(|(key, value)| (Vec::from(key), Vec::from(value))).collect()
 }
 
 /// Converts the result of a write for the guest. Reads have no error type, so a failed read traps instead.

@@ -20,7 +20,7 @@ pub enum World {
 
 /// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
 /// versions only add functions.
-const HANDLER_GRANTS: [&str; 21] = [
+const HANDLER_GRANTS: [&str; 22] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
@@ -32,6 +32,7 @@ const HANDLER_GRANTS: [&str; 21] = [
     BINARY_FEED,
     SOCKETS,
     TRANSACTION,
+    RANGES,
     "shardloom:shard/shard-info@0.1.",
     CRYPTO,
     "wasi:logging/logging@0.1.0-draft",
@@ -69,9 +70,10 @@ const FEED: &str = "shardloom:shard/feed@0.1.";
 const BINARY_FEED: &str = "shardloom:shard/binary-feed@0.1.";
 const SOCKETS: &str = "shardloom:shard/sockets@0.1.";
 const TRANSACTION: &str = "shardloom:shard/transaction@0.1.";
+const RANGES: &str = "shardloom:shard/ranges@0.1.";
 
 /// The imports that nodes have from format level 10.
-const LEVEL_10_IMPORTS: &[&str] = &[BINARY_FEED, CRYPTO, SOCKETS, TRANSACTION];
+const LEVEL_10_IMPORTS: &[&str] = &[BINARY_FEED, CRYPTO, RANGES, SOCKETS, TRANSACTION];
 
 /// The export of a shard handler.
 const HANDLER: &str = "shardloom:shard/handler@0.1.";
@@ -258,6 +260,16 @@ mod tests {
         assert!(World::ShardHandler.is_granted("wasi:keyvalue/store@0.2.0-draft2"));
         assert!(!World::ShardHandler.is_granted("wasi:keyvalue/store@0.2.0-draft3"));
         assert!(!World::ShardFunction.is_granted("wasi:logging/logging@0.1.0-draft"));
+    }
+
+    #[test]
+    fn range_scans_need_level_10() {
+        let imports = ["shardloom:shard/store@0.1.0", "shardloom:shard/ranges@0.1.0"].map(str::to_owned);
+        for world in [World::ShardHandler, World::HttpHandler] {
+            assert!(missing_imports(world, &imports).is_empty());
+            assert_eq!(level_10_import(world, &imports), Some(&imports[1]));
+            assert_eq!(level_10_import(world, &imports[..1]), None);
+        }
     }
 
     #[test]

@@ -50,6 +50,11 @@ pub fn bucket(name: &str) -> Result<KeySpace, Rejection> {
     })
 }
 
+/// Returns the key space of a bucket, or the plain key space for `None`.
+pub fn key_space(bucket_name: Option<&str>) -> Result<KeySpace, Rejection> {
+    bucket_name.map_or_else(|| Ok(KeySpace::plain()), bucket)
+}
+
 impl Transaction {
     /// Writes a value that expires at `time`, into a bucket or into the plain state.
     pub fn set_expiring(
@@ -62,7 +67,7 @@ impl Transaction {
         if into.is_some() && str::from_utf8(key).is_err() {
             return Ok(Err(Rejection::Invalid("a key in a bucket must be valid UTF-8".into())));
         }
-        match into.map_or_else(|| Ok(KeySpace::plain()), bucket) {
+        match key_space(into) {
             Ok(space) => self.set_until(&space, key, value, time),
             Err(rejection) => Ok(Err(rejection)),
         }

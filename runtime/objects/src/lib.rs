@@ -63,4 +63,4 @@ pub mod transaction;
 pub mod unexpired;
 pub mod waits;
 
-pub use state::{ScanFn, StateError, StateView, Write};
+pub use state::{StateError, StateView, Write};

@@ -1,7 +1,8 @@
 //! An in-memory store of a workload's rows, for the simulation and tests.
 
 use std::collections::BTreeMap;
-use std::ops::Bound::{Included, Unbounded};
+use std::collections::btree_map::Range;
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use bytes::Bytes;
 
@@ -21,6 +22,25 @@ impl MemoryState {
             };
         }
     }
+
+    fn range(&self, start: &[u8], end: Option<&[u8]>) -> Range<'_, Bytes, Bytes> {
+        // `BTreeMap::range` panics if the end is before the start.
+        let end = end.map_or(Unbounded, |end| Excluded(end.max(start)));
+        self.0.range::<[u8], _>((Included(start), end))
+    }
+}
+
+/// Collects rows up to and including the one that brings their size to `bytes`.
+fn page<'a>(rows: impl Iterator<Item = (&'a Bytes, &'a Bytes)>, bytes: usize) -> Vec<(Bytes, Bytes)> {
+    let (mut page, mut sum) = (Vec::new(), 0);
+    for (key, value) in rows {
+        sum += key.len() + value.len();
+        page.push((key.clone(), value.clone()));
+        if sum >= bytes {
+            break;
+        }
+    }
+    page
 }
 
 impl StateView for MemoryState {
@@ -35,18 +55,17 @@ impl StateView for MemoryState {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let rows_from_start = self.0.range::<[u8], _>((Included(start), Unbounded));
-        let (mut page, mut sum) = (Vec::new(), 0);
-        for (key, value) in
-            rows_from_start.take_while(|(key, _)| end.is_none_or(|end| &key[..] < end)).take(rows)
-        {
-            sum += key.len() + value.len();
-            page.push((key.clone(), value.clone()));
-            if sum >= bytes {
-                break;
-            }
-        }
-        Ok(page)
+        Ok(page(self.range(start, end).take(rows), bytes))
+    }
+
+    fn scan_reverse(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows: usize,
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        Ok(page(self.range(start, end).rev().take(rows), bytes))
     }
 
     fn bytes(&self) -> u64 {

@@ -16,7 +16,8 @@ use shardloom_protocol::workload::StateScope;
 use crate::expiry::{parse_ttl_row, ttl_row};
 use crate::key_layout::{OUTBOX, TIMERS};
 use crate::rows::{ERASED, EVENTS, RowKind, WATCHED};
-use crate::state::{ScanFn, StateError, StateView, Write};
+use crate::scan::ScanMode;
+use crate::state::{StateError, StateView, Write};
 
 /// Maximum size of an object's key. Together with the guest's key, the bucket name and separators, a state
 /// key is at most 2 KiB.
@@ -108,22 +109,21 @@ impl ObjectState {
         end
     }
 
-    /// Scans the object's rows with `scan`.
     fn scan_by(
         &self,
-        scan: ScanFn,
+        mode: ScanMode,
         start: &[u8],
         end: Option<&[u8]>,
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         if start.first() == Some(&TIMERS) || start.starts_with(&WATCHED) {
-            return scan(&*self.workload, start, end, rows, bytes);
+            return mode.read(&*self.workload, start, end, rows, bytes);
         }
         let end = end.map_or_else(|| self.end(), |end| self.state_key(end));
         // The prefix does not count towards the guest's byte limit.
         let prefix_bytes = self.prefix.len().saturating_mul(rows);
-        let stored_rows = scan(
+        let stored_rows = mode.read(
             &*self.workload,
             &self.state_key(start),
             Some(&end),
@@ -154,7 +154,17 @@ impl StateView for ObjectState {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        self.scan_by(<dyn StateView>::scan, start, end, rows, bytes)
+        self.scan_by(ScanMode::Forward, start, end, rows, bytes)
+    }
+
+    fn scan_reverse(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows: usize,
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        self.scan_by(ScanMode::Reverse, start, end, rows, bytes)
     }
 
     fn scan_keys(
@@ -164,7 +174,7 @@ impl StateView for ObjectState {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        self.scan_by(<dyn StateView>::scan_keys, start, end, rows, bytes)
+        self.scan_by(ScanMode::Keys, start, end, rows, bytes)
     }
 
     fn bytes(&self) -> u64 {

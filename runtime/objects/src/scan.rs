@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::key_layout::KeySpace;
+use crate::state::{StateError, StateView};
 
 /// Maximum rows per page, regardless of the guest's limit, because the host buffers them until the guest has
 /// them.
@@ -10,6 +11,37 @@ pub const SCAN_ROWS_MAX: usize = 1_000;
 
 /// A page ends with the row that brings its keys and values to this size.
 pub const SCAN_BYTES_MAX: usize = 1 << 20;
+
+/// Selects one of the scan methods of [`StateView`], for code that wraps all of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ScanMode {
+    Forward,
+    Reverse,
+    /// Forward. Large values may be omitted.
+    Keys,
+}
+
+impl ScanMode {
+    pub(crate) fn read(
+        self,
+        view: &dyn StateView,
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows: usize,
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        match self {
+            ScanMode::Forward => view.scan(start, end, rows, bytes),
+            ScanMode::Reverse => view.scan_reverse(start, end, rows, bytes),
+            ScanMode::Keys => view.scan_keys(start, end, rows, bytes),
+        }
+    }
+
+    /// Whether a scan reaches `key` before `other`.
+    fn is_before(self, key: &[u8], other: &[u8]) -> bool {
+        if self == ScanMode::Reverse { key > other } else { key < other }
+    }
+}
 
 /// One page of a scan.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,11 +58,12 @@ pub(crate) struct PageBuilder {
     rows: Vec<(Bytes, Bytes)>,
     bytes: usize,
     rows_max: usize,
+    mode: ScanMode,
 }
 
 impl PageBuilder {
-    pub(crate) fn new(rows_max: usize) -> PageBuilder {
-        PageBuilder { rows: Vec::new(), bytes: 0, rows_max: rows_max.min(SCAN_ROWS_MAX) }
+    pub(crate) fn new(mode: ScanMode, rows_max: usize) -> PageBuilder {
+        PageBuilder { rows: Vec::new(), bytes: 0, rows_max: rows_max.min(SCAN_ROWS_MAX), mode }
     }
 
     /// Returns the rows and bytes that still fit, or `None` if the page is full.
@@ -40,7 +73,7 @@ impl PageBuilder {
     }
 
     /// Adds stored rows, overlaid with the changes to the same key range, until the page is full. Both inputs
-    /// must be sorted.
+    /// must be in the order of the scan.
     pub(crate) fn merge(
         &mut self,
         stored_rows: Vec<(Bytes, Bytes)>,
@@ -49,7 +82,9 @@ impl PageBuilder {
         let (mut stored_rows, mut changes) = (stored_rows.into_iter().peekable(), changes.peekable());
         while self.remaining().is_some() {
             let row = match (stored_rows.peek(), changes.peek()) {
-                (Some((stored_key, _)), Some((changed_key, _))) if stored_key < changed_key => {
+                (Some((stored_key, _)), Some((changed_key, _)))
+                    if self.mode.is_before(stored_key, changed_key) =>
+                {
                     stored_rows.next()
                 }
                 (Some(_), None) => stored_rows.next(),

@@ -2,15 +2,6 @@
 
 use bytes::Bytes;
 
-/// [`StateView::scan`], or [`StateView::scan_keys`].
-pub type ScanFn = fn(
-    &(dyn StateView + 'static),
-    &[u8],
-    Option<&[u8]>,
-    usize,
-    usize,
-) -> Result<Vec<(Bytes, Bytes)>, StateError>;
-
 /// One workload's state on one shard, as of the start of a call. It does not change while the call runs.
 ///
 /// A guest's reads are served here, on the guest's own fiber. They may wait for the disk, but for nothing
@@ -25,6 +16,15 @@ pub trait StateView: Send + Sync {
     /// values to at least `max_bytes`. A page that reaches neither limit is the last. An error aborts the
     /// call.
     fn scan(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        max_rows: usize,
+        max_bytes: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError>;
+
+    /// Like [`StateView::scan`], but starts at the last row of the range, and reads in descending order.
+    fn scan_reverse(
         &self,
         start: &[u8],
         end: Option<&[u8]>,

@@ -8,10 +8,11 @@
 
 #[cfg(test)]
 mod model;
+#[cfg(test)]
+mod scan_model;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,9 +23,9 @@ use crate::key_layout::KeySpace;
 use crate::limits::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, KEY_BYTES_MAX, Rejection, WriteLimits};
 use crate::parts::PART_BYTES;
 use crate::rows::{EVENTS, next_key};
-use crate::scan::{PageBuilder, ScanPage};
+use crate::scan::{PageBuilder, ScanMode, ScanPage};
 use crate::sockets::NewSocket;
-use crate::state::{ScanFn, StateError, StateView, Write};
+use crate::state::{StateError, StateView, Write};
 
 /// The buffered changes of a running call.
 pub struct Transaction {
@@ -292,7 +293,18 @@ impl Transaction {
         end: Option<&[u8]>,
         rows_max: usize,
     ) -> Result<ScanPage, StateError> {
-        self.scan_by(<dyn StateView>::scan, space, start, end, rows_max)
+        self.scan_by(ScanMode::Forward, space, start, end, rows_max)
+    }
+
+    /// Like [`Transaction::scan`], but starts at the last row of the range, and reads in descending order.
+    pub fn scan_reverse(
+        &self,
+        space: &KeySpace,
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows_max: usize,
+    ) -> Result<ScanPage, StateError> {
+        self.scan_by(ScanMode::Reverse, space, start, end, rows_max)
     }
 
     /// Like [`Transaction::scan`], for keys only. Values may be omitted.
@@ -302,36 +314,39 @@ impl Transaction {
         start: &[u8],
         rows_max: usize,
     ) -> Result<ScanPage, StateError> {
-        self.scan_by(<dyn StateView>::scan_keys, space, start, None, rows_max)
+        self.scan_by(ScanMode::Keys, space, start, None, rows_max)
     }
 
     fn scan_by(
         &self,
-        scan: ScanFn,
+        mode: ScanMode,
         space: &KeySpace,
         start: &[u8],
         end: Option<&[u8]>,
         rows_max: usize,
     ) -> Result<ScanPage, StateError> {
-        let mut scan_start = space.key(start);
-        let end = end.map_or_else(|| space.end(), |end| space.key(end));
-        let mut builder = PageBuilder::new(rows_max);
+        let mut unread = space.key(start)..end.map_or_else(|| space.end(), |end| space.key(end));
+        let mut builder = PageBuilder::new(mode, rows_max);
         loop {
             let Some((rows, bytes)) = builder.remaining() else { return Ok(builder.finish(space, false)) };
-            if scan_start >= end {
+            if unread.is_empty() {
                 return Ok(builder.finish(space, true));
             }
-            let stored_rows = scan(&*self.view, &scan_start, Some(&end), rows, bytes)?;
+            let stored_rows = mode.read(&*self.view, &unread.start, Some(&unread.end), rows, bytes)?;
             let stored_bytes: usize = stored_rows.iter().map(|(key, value)| key.len() + value.len()).sum();
-            // The end of the key range that this read covers.
-            let scan_end = match stored_rows.last() {
-                Some((last, _)) if stored_rows.len() >= rows || stored_bytes >= bytes => next_key(last),
-                _ => end.clone(),
-            };
-            let range = (Bound::Included(&scan_start[..]), Bound::Excluded(&scan_end[..]));
-            let changes = self.changes.range::<[u8], _>(range);
-            builder.merge(stored_rows, changes.map(|(key, change)| (key.clone(), change.value.clone())));
-            scan_start = scan_end;
+            // A full read covers the keys up to its last row. Any other read covers the rest of the range.
+            let last = stored_rows.last().filter(|_| stored_rows.len() >= rows || stored_bytes >= bytes);
+            let to_row = |(key, change): (&Bytes, &PendingChange)| (key.clone(), change.value.clone());
+            if mode == ScanMode::Reverse {
+                let boundary = last.map_or(&unread.start, |(key, _)| key).clone();
+                builder
+                    .merge(stored_rows, self.changes.range(boundary.clone()..unread.end).rev().map(to_row));
+                unread.end = boundary;
+            } else {
+                let boundary = last.map_or_else(|| unread.end.clone(), |(key, _)| next_key(key));
+                builder.merge(stored_rows, self.changes.range(unread.start..boundary.clone()).map(to_row));
+                unread.start = boundary;
+            }
         }
     }
 

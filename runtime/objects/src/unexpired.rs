@@ -8,7 +8,8 @@ use bytes::Bytes;
 use crate::expiry::{decode_expiry, ttl_row};
 use crate::parts::is_value;
 use crate::rows::next_key;
-use crate::state::{ScanFn, StateError, StateView};
+use crate::scan::ScanMode;
+use crate::state::{StateError, StateView};
 
 /// Minimum rows and bytes per scan, because most of the rows may have expired.
 const PAGE_MIN: (usize, usize) = (64, 64 << 10);
@@ -32,17 +33,22 @@ impl UnexpiredView {
 
     fn scan_by(
         &self,
-        scan: ScanFn,
+        mode: ScanMode,
         start: &[u8],
         end: Option<&[u8]>,
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let (mut live_rows, mut sum, mut cursor) = (Vec::new(), 0, Bytes::copy_from_slice(start));
+        let (mut live_rows, mut sum) = (Vec::new(), 0);
+        let (mut start, mut end) = (Bytes::copy_from_slice(start), end.map(Bytes::copy_from_slice));
         while live_rows.len() < rows {
-            let page = scan(&*self.inner, &cursor, end, rows.max(PAGE_MIN.0), bytes.max(PAGE_MIN.1))?;
+            let page =
+                mode.read(&*self.inner, &start, end.as_deref(), rows.max(PAGE_MIN.0), bytes.max(PAGE_MIN.1))?;
             let Some((last, _)) = page.last() else { break };
-            cursor = next_key(last);
+            match mode {
+                ScanMode::Forward | ScanMode::Keys => start = next_key(last),
+                ScanMode::Reverse => end = Some(last.clone()),
+            }
             for (key, value) in page {
                 // The order matters: a concurrent call may have removed both the value and its TTL row since
                 // the scan.
@@ -74,7 +80,17 @@ impl StateView for UnexpiredView {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        self.scan_by(<dyn StateView>::scan, start, end, rows, bytes)
+        self.scan_by(ScanMode::Forward, start, end, rows, bytes)
+    }
+
+    fn scan_reverse(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows: usize,
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        self.scan_by(ScanMode::Reverse, start, end, rows, bytes)
     }
 
     fn scan_keys(
@@ -84,7 +100,7 @@ impl StateView for UnexpiredView {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        self.scan_by(<dyn StateView>::scan_keys, start, end, rows, bytes)
+        self.scan_by(ScanMode::Keys, start, end, rows, bytes)
     }
 
     fn bytes(&self) -> u64 {
@@ -111,8 +127,14 @@ mod tests {
         }
         let unexpired_view = UnexpiredView::new(Arc::new(full_state), 10);
         for (rows, bytes) in [(0, 9), (1, 0), (2, 1000), (100, 10), (100, 1000)] {
-            let scan = |view: &dyn StateView| view.scan(b"\0", Some(b"\x01"), rows, bytes);
-            assert_eq!(scan(&unexpired_view), scan(&unexpired_state), "{rows} rows, {bytes} bytes");
+            for mode in [ScanMode::Forward, ScanMode::Reverse] {
+                let scan = |view: &dyn StateView| mode.read(view, b"\0", Some(b"\x01"), rows, bytes);
+                assert_eq!(
+                    scan(&unexpired_view),
+                    scan(&unexpired_state),
+                    "{mode:?}, {rows} rows, {bytes} bytes"
+                );
+            }
         }
         assert_eq!(
             [unexpired_view.get(b"\x00098"), unexpired_view.get(b"\x00099")],

@@ -20,11 +20,12 @@ pub(super) struct ConformanceCase {
 const FIRES_WITHIN: Duration = Duration::from_secs(30);
 
 /// The cases for both styles, in the order in which they run.
-pub(super) const CASES: [ConformanceCase; 24] = [
+pub(super) const CASES: [ConformanceCase; 25] = [
     ConformanceCase { name: "echo", check: echo },
     ConformanceCase { name: "state", check: state },
     ConformanceCase { name: "unicode keys", check: unicode_keys },
     ConformanceCase { name: "scan", check: scan },
+    ConformanceCase { name: "reverse scan", check: reverse_scan },
     ConformanceCase { name: "objects", check: objects },
     ConformanceCase { name: "erasure", check: erasure },
     ConformanceCase { name: "rollback", check: rollback },
@@ -111,6 +112,24 @@ fn scan(client: &HandlerClient<'_>) -> Result<()> {
     Ok(())
 }
 
+fn reverse_scan(client: &HandlerClient<'_>) -> Result<()> {
+    for key in ["last.", "last/", "last/b", "last/a", "last/ü", "last/c", "last0"] {
+        client.expect_reply(key, "put", &format!("{key} "), "")?;
+    }
+    client.expect_reply("k", "last", "last/", "last/ü last/c last/b ")?;
+    client.expect_reply("k", "last", "last/a", "last/a ")?;
+    client.expect_reply("k", "last", "nothing", "")?;
+    // These values are stored in parts, and together they fill a page.
+    let (first, second) = ("1".repeat(600_000), "2".repeat(600_000));
+    client.expect_reply("last/x", "put", &first, "")?;
+    client.expect_reply("last/y", "put", &second, "")?;
+    client.expect_reply("last/ü", "delete", "", "")?;
+    let body = client.call("k", "last", b"last/")?.ensure_ok()?.body;
+    ensure!(body == format!("{second}{first}last/c ").as_bytes(), "the values differ ({} bytes)", body.len());
+    client.expect_reply("last/x", "delete", "", "")?;
+    client.expect_reply("last/y", "delete", "", "")
+}
+
 /// Objects cannot see each other's state, even on the same shard.
 fn objects(client: &HandlerClient<'_>) -> Result<()> {
     const TENANTS: usize = 50;
@@ -123,6 +142,7 @@ fn objects(client: &HandlerClient<'_>) -> Result<()> {
         scoped_client.expect_reply(tenant, "get", "", &format!("of {tenant}"))?;
         let rows: Value = scoped_client.call(tenant, "scan", b"")?.ensure_ok()?.json()?;
         ensure!(rows == json!([tenant]), "{tenant} finds {rows}");
+        scoped_client.expect_reply(tenant, "last", "", &format!("of {tenant}"))?;
     }
     Ok(())
 }

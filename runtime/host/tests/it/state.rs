@@ -1,7 +1,5 @@
 //! An in-memory stand-in for a replica's state. Calls read from it, and their writes are applied to it.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
@@ -9,36 +7,25 @@ use bytes::Bytes;
 use shardloom_host::{
     CallError, CallOutput, Failure, HandlerInstance, Reply, Request, StateError, StateView, Write,
 };
+use shardloom_objects::memory::MemoryState;
 
 use crate::fixture::{far_deadline, request, text};
 
-type Rows = BTreeMap<Bytes, Bytes>;
-
 /// One workload's state on one shard.
 #[derive(Clone, Default)]
-pub(crate) struct TestState(Arc<Mutex<Arc<Rows>>>);
-
-/// The state as of the start of a call.
-struct Snapshot(Arc<Rows>);
+pub(crate) struct TestState(Arc<Mutex<Arc<MemoryState>>>);
 
 /// A state view whose reads always fail, as on a broken disk.
 pub(crate) struct FailingState;
 
 impl TestState {
     pub(crate) fn view(&self) -> Arc<dyn StateView> {
-        Arc::new(Snapshot(Arc::clone(&self.0.lock().unwrap())))
+        Arc::<MemoryState>::clone(&self.0.lock().unwrap())
     }
 
     pub(crate) fn apply(&self, writes: &[Write]) {
         assert!(writes.is_sorted_by(|a, b| a.key < b.key), "sorted, each key once");
-        let mut rows = self.0.lock().unwrap();
-        let rows = Arc::make_mut(&mut rows);
-        for Write { key, value } in writes {
-            match value {
-                Some(value) => rows.insert(key.clone(), value.clone()),
-                None => rows.remove(key),
-            };
-        }
+        Arc::make_mut(&mut *self.0.lock().unwrap()).apply(writes.iter().cloned());
     }
 
     /// Inserts rows. The keys are as the guest's `store` sees them.
@@ -54,7 +41,7 @@ impl TestState {
 
     pub(crate) fn rows(&self) -> Vec<(Bytes, Bytes)> {
         let rows = self.0.lock().unwrap();
-        rows.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
+        rows.0.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -110,41 +97,22 @@ impl TestState {
     }
 }
 
-impl StateView for Snapshot {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
-        Ok(self.0.get(key).cloned())
-    }
-
-    fn scan(
-        &self,
-        start: &[u8],
-        end: Option<&[u8]>,
-        rows: usize,
-        bytes: usize,
-    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let end = end.map_or(Bound::Unbounded, Bound::Excluded);
-        let (mut page, mut found_bytes) = (Vec::new(), 0);
-        for (key, value) in self.0.range::<[u8], _>((Bound::Included(start), end)) {
-            if page.len() >= rows || found_bytes >= bytes {
-                break;
-            }
-            found_bytes += key.len() + value.len();
-            page.push((key.clone(), value.clone()));
-        }
-        Ok(page)
-    }
-
-    fn bytes(&self) -> u64 {
-        self.0.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum()
-    }
-}
-
 impl StateView for FailingState {
     fn get(&self, _: &[u8]) -> Result<Option<Bytes>, StateError> {
         Err(StateError::new("input/output error"))
     }
 
     fn scan(
+        &self,
+        _: &[u8],
+        _: Option<&[u8]>,
+        _: usize,
+        _: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        Err(StateError::new("input/output error"))
+    }
+
+    fn scan_reverse(
         &self,
         _: &[u8],
         _: Option<&[u8]>,

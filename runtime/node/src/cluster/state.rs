@@ -73,6 +73,20 @@ impl ShardState {
             .map_err(to_state_error)
     }
 
+    /// Like [`ShardState::scan`], but starts at the last row of the range, and reads in descending order.
+    pub fn scan_reverse(
+        &self,
+        workload: &str,
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows: usize,
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        self.served
+            .scan_reverse(&self.namespace(workload), start, end, ScanLimit { rows, bytes })
+            .map_err(to_state_error)
+    }
+
     /// Returns the size of the workload's keys and values on the shard.
     pub fn bytes(&self, workload: &str) -> u64 {
         self.served.bytes(&self.namespace(workload))

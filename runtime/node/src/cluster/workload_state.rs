@@ -136,6 +136,35 @@ impl WorkloadState {
             bytes.fetch_add(growth, Ordering::Relaxed);
         }
     }
+
+    /// Reassembles the large values in a page of either direction, and ends the page at the row that brings
+    /// its size to `bytes`.
+    fn reassemble(
+        &self,
+        mut page: Vec<(Bytes, Bytes)>,
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        let may_be_chunked = |(key, value): &&(Bytes, Bytes)| value.is_empty() && is_value(key);
+        let (first, last) = (page.iter().find(may_be_chunked), page.iter().rfind(may_be_chunked));
+        let Some(((first, _), (last, _))) = first.zip(last) else { return Ok(page) };
+        let (start, end) = manifest_range(first.min(last), first.max(last));
+        if self.rows.scan(&self.namespace, &start, Some(&end), 1, 0)?.is_empty() {
+            return Ok(page);
+        }
+        let (mut sum, mut full) = (0, page.len());
+        for (index, (key, value)) in page.iter_mut().enumerate() {
+            if value.is_empty() {
+                *value = self.get(key)?.unwrap_or_default();
+            }
+            sum += key.len() + value.len();
+            if sum >= bytes {
+                full = index + 1;
+                break;
+            }
+        }
+        page.truncate(full);
+        Ok(page)
+    }
 }
 
 impl StateView for WorkloadState {
@@ -153,27 +182,17 @@ impl StateView for WorkloadState {
         rows: usize,
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let mut page = self.scan_keys(start, end, rows, bytes)?;
-        let may_be_chunked = |(key, value): &&(Bytes, Bytes)| value.is_empty() && is_value(key);
-        let (first, last) = (page.iter().find(may_be_chunked), page.iter().rfind(may_be_chunked));
-        let Some(((first, _), (last, _))) = first.zip(last) else { return Ok(page) };
-        let (start, end) = manifest_range(first, last);
-        if self.rows.scan(&self.namespace, &start, Some(&end), 1, 0)?.is_empty() {
-            return Ok(page);
-        }
-        let (mut sum, mut full) = (0, page.len());
-        for (index, (key, value)) in page.iter_mut().enumerate() {
-            if value.is_empty() {
-                *value = self.get(key)?.unwrap_or_default();
-            }
-            sum += key.len() + value.len();
-            if sum >= bytes {
-                full = index + 1;
-                break;
-            }
-        }
-        page.truncate(full);
-        Ok(page)
+        self.reassemble(self.scan_keys(start, end, rows, bytes)?, bytes)
+    }
+
+    fn scan_reverse(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows: usize,
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        self.reassemble(self.rows.scan_reverse(&self.namespace, start, end, rows, bytes)?, bytes)
     }
 
     fn scan_keys(

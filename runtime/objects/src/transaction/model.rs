@@ -42,6 +42,16 @@ impl StateView for PageCheckedState {
         self.0.scan(start, end, rows, bytes)
     }
 
+    fn scan_reverse(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        rows: usize,
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        self.0.scan_reverse(start, end, rows, bytes)
+    }
+
     fn bytes(&self) -> u64 {
         self.0.bytes()
     }

@@ -2,11 +2,12 @@
 
 use anyhow::bail;
 use shardloom_objects::calendar::CalendarSpec;
-use shardloom_objects::call::{TimerSpec, bucket};
+use shardloom_objects::call::{TimerSpec, key_space};
 use shardloom_objects::key_layout::KeySpace;
 use shardloom_objects::limits::Rejection;
 use shardloom_objects::test_host::TestCall;
 use shardloom_objects::timers::TimerName;
+use shardloom_objects::transaction::Transaction;
 
 use super::codec::{LineBuilder, LineReader};
 
@@ -30,9 +31,13 @@ pub(super) fn execute_import(
                 .map(|()| reply)?
         }
         "delete" => state.delete(&read_space(&mut args)?, &args.bytes()?)?.map(|()| reply)?,
-        "scan" => {
-            let (start, end) = (args.bytes()?, args.optional_bytes()?);
-            let page = state.scan(&KeySpace::plain(), &start, end.as_deref(), args.next()?)?;
+        "scan" | "scan-range" => {
+            let is_range = name == "scan-range";
+            let space = if is_range { read_space(&mut args)? } else { KeySpace::plain() };
+            let (start, end, limit) = (args.bytes()?, args.optional_bytes()?, args.next()?);
+            let is_reverse = is_range && args.next::<bool>()?;
+            let scan = if is_reverse { Transaction::scan_reverse } else { Transaction::scan };
+            let page = scan(state, &space, &start, end.as_deref(), limit)?;
             page.rows.into_iter().fold(reply, |reply, (key, value)| reply.bytes(key).bytes(value))
         }
         "keys" => {
@@ -94,7 +99,7 @@ pub(super) fn rejection_reply(rejection: &Rejection) -> LineBuilder {
 
 /// Reads an optional bucket name. Without one, returns the plain key space.
 fn read_space(args: &mut LineReader<'_>) -> anyhow::Result<KeySpace> {
-    Ok(args.optional::<String>()?.as_deref().map_or_else(|| Ok(KeySpace::plain()), bucket)?)
+    Ok(key_space(args.optional::<String>()?.as_deref())?)
 }
 
 fn read_due(args: &mut LineReader<'_>) -> anyhow::Result<TimerSpec<'static>> {
