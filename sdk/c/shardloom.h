@@ -31,6 +31,8 @@ typedef exports_shardloom_shard_handler_request_t sl_request;
 typedef exports_shardloom_shard_handler_reply_t sl_reply;
 typedef exports_shardloom_shard_handler_failure_t sl_failure;
 typedef sl_failure sl_refusal;
+typedef shard_handler_list_tuple2_list_u8_list_u8_t sl_rows;
+#define sl_rows_free shard_handler_list_tuple2_list_u8_list_u8_free
 
 enum sl_failure_tag {
   SL_INVALID = EXPORTS_SHARDLOOM_SHARD_HANDLER_FAILURE_INVALID,
@@ -48,6 +50,7 @@ enum sl_failure_tag {
   }
 
 #include "shardloom_base.h"
+#include "shardloom_scan.h"
 
 // Frees all of a request. What the bindings have for it leaves headers and body alone.
 static inline void sl_request_free(sl_request *request) {
@@ -160,54 +163,32 @@ static inline bool sl_delete(sl_bytes key, sl_failure *failure) {
   return shardloom_shard_store_delete(&key, &error) || sl_not_taken(failure, &error);
 }
 
-// A walk over the keys that begin with a prefix, in order: `sl_scan_prefix`, `sl_next` while it is true, `sl_scan_end`.
-typedef struct {
-  sl_bytes start;
-  sl_bytes end;
-  bool bounded;
-  size_t at;
-  shard_handler_list_tuple2_list_u8_list_u8_t rows;
-} sl_scan;
-
-static inline sl_scan sl_scan_prefix(sl_bytes prefix) {
-  sl_scan scan = {.start = sl_copy(prefix.ptr, prefix.len)};
-  // The first key after those with the prefix; one of 0xff only has none.
-  size_t len = prefix.len;
-  while (len > 0 && prefix.ptr[len - 1] == 0xff) len--;
-  scan.bounded = len > 0;
-  if (scan.bounded) {
-    scan.end = sl_copy(prefix.ptr, len);
-    scan.end.ptr[len - 1]++;
-  }
-  return scan;
-}
-
-// Reads the next row; key and value stay the scan's, until the next call.
-static inline bool sl_next(sl_scan *scan, sl_bytes *key, sl_bytes *value) {
-  if (scan->at == scan->rows.len) {
-    if (scan->rows.len > 0) {
-      sl_bytes last = scan->rows.ptr[scan->rows.len - 1].f0;
-      sl_free(&scan->start);
-      scan->start = (sl_bytes){sl_alloc(last.len + 1), last.len + 1};
-      if (last.len > 0) memcpy(scan->start.ptr, last.ptr, last.len);
-      scan->start.ptr[last.len] = 0;
-      shard_handler_list_tuple2_list_u8_list_u8_free(&scan->rows);
-    }
-    shardloom_shard_store_scan(&scan->start, scan->bounded ? &scan->end : NULL, 1000, &scan->rows);
-    scan->at = 0;
-    if (scan->rows.len == 0) return false;
-  }
-  *key = scan->rows.ptr[scan->at].f0;
-  *value = scan->rows.ptr[scan->at].f1;
-  scan->at++;
+// Reads a page with `store`, which older nodes have too.
+static inline bool sl_read_forward(sl_scan *scan, uint32_t rows, sl_text *error) {
+  (void)error;
+  shardloom_shard_store_scan(&scan->start, scan->bounded ? &scan->end : NULL, rows, &scan->rows);
   return true;
 }
 
-static inline void sl_scan_end(sl_scan *scan) {
-  sl_free(&scan->start);
-  sl_free(&scan->end);
-  shard_handler_list_tuple2_list_u8_list_u8_free(&scan->rows);
-  *scan = (sl_scan){0};
+static inline sl_scan sl_in_state(sl_scan scan) {
+  scan.read_page = sl_read_forward;
+  return scan;
+}
+
+// Starts a scan of the keys with a prefix, in key order. Call `sl_next` until it returns false, and then `sl_scan_end`. For the
+// last 20 rows, use `sl_limit(sl_reverse(sl_scan_prefix(prefix)), 20)`.
+static inline sl_scan sl_scan_prefix(sl_bytes prefix) { return sl_in_state(sl_prefix_bounds(prefix)); }
+
+// Starts a scan from `start` (inclusive) to `end` (exclusive). An empty `end` is unbounded.
+static inline sl_scan sl_scan_range(sl_bytes start, sl_bytes end) { return sl_in_state(sl_range_bounds(start, end)); }
+
+// Reads the next row. The key and value belong to the scan, and are valid until the next call.
+static inline bool sl_next(sl_scan *scan, sl_bytes *key, sl_bytes *value) {
+  sl_text error;
+  bool found = sl_scan_advance(scan, key, value, &error);
+  // The only errors concern buckets and streamed responses, and a shard handler uses neither.
+  if (scan->failed) __builtin_trap();
+  return found;
 }
 
 #endif

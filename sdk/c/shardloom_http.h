@@ -53,8 +53,11 @@ typedef struct {
 } sl_response;
 
 typedef sl_response sl_refusal;
+typedef http_proxy_placed_list_tuple2_list_u8_list_u8_t sl_rows;
+#define sl_rows_free http_proxy_placed_list_tuple2_list_u8_list_u8_free
 
 #include "shardloom_base.h"
+#include "shardloom_scan.h"
 
 // Responses
 
@@ -267,6 +270,32 @@ static inline bool sl_next(sl_keys *keys, sl_bytes *key, sl_response *response) 
   }
   *key = sl_view(keys->page.keys.ptr[keys->at++]);
   return true;
+}
+
+static inline sl_scan sl_in_bucket(sl_bucket bucket, sl_scan scan) {
+  scan.bucket = (sl_option_text){.is_some = true, .val = bucket.name};
+  scan.read_page = sl_read_range;
+  return scan;
+}
+
+// Starts a scan of the keys with a prefix, in key order. Call `sl_next_row` until it returns false, and then `sl_scan_end`, before
+// you close the bucket. For the last 20 rows, use `sl_limit(sl_reverse(sl_scan_prefix(bucket, prefix)), 20)`. Scans work only on
+// Shardloom.
+static inline sl_scan sl_scan_prefix(sl_bucket bucket, sl_bytes prefix) { return sl_in_bucket(bucket, sl_prefix_bounds(prefix)); }
+
+// Starts a scan from `start` (inclusive) to `end` (exclusive). An empty `end` is unbounded.
+static inline sl_scan sl_scan_range(sl_bucket bucket, sl_bytes start, sl_bytes end) {
+  return sl_in_bucket(bucket, sl_range_bounds(start, end));
+}
+
+// Reads the next row. The key and value belong to the scan, and are valid until the next call. An error ends the scan, sets
+// `scan->failed`, and becomes the response.
+static inline bool sl_next_row(sl_scan *scan, sl_bytes *key, sl_bytes *value, sl_response *response) {
+  if (scan->failed) return false;
+  sl_text error;
+  bool found = sl_scan_advance(scan, key, value, &error);
+  if (scan->failed) sl_respond_take(response, 500, "text/plain; charset=utf-8", sl_view(error));
+  return found;
 }
 
 #include "shardloom_http_serve.h"

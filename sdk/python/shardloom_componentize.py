@@ -22,14 +22,16 @@ HERE = Path(__file__).resolve().parent
 WORLDS = {"Handler": "shard-handler", "IncomingHandler": "http-proxy"}
 #: The modules of both packages whose interfaces not every world has.
 APART = ["timers", "messages", "expiry", "erasure", "questions", "feed"]
+#: The module for reverse scans and bucket scans. A handler that names either counts as importing it.
+SCANS = "shardloom_scan"
 #: What is behind the name of a world, in this order, for modules that import any of these.
 MORE = {
     "shard-handler": {
-        "-timed": {f"shardloom_guest.{name}" for name in APART},
+        "-timed": {SCANS, *(f"shardloom_guest.{name}" for name in APART)},
         "-sending": {"shardloom_guest.fetch", "shardloom_guest.aiofetch"},
     },
     "http-proxy": {
-        "-placed": {f"shardloom_http.{name}" for name in ["where", *APART]},
+        "-placed": {SCANS, *(f"shardloom_http.{name}" for name in ["where", *APART])},
         "-sending": {"shardloom_http.fetch"},
     },
 }
@@ -78,6 +80,7 @@ def modules_of(handler: Path) -> set[str]:
     """What a handler imports, also by the modules beside it that it imports."""
     modules: set[str] = set()
     sources = [handler]
+    has_scan = False
     for source in sources:
         package = source.relative_to(handler.parent).parts[:-1]
         for step in ast.walk(ast.parse(source.read_bytes(), str(source))):
@@ -88,13 +91,18 @@ def modules_of(handler: Path) -> set[str]:
                     modules |= {".".join(filter(None, [*above, module, one.name])) for one in imported}
                 case ast.Import(names=imported):
                     modules |= {one.name for one in imported}
+                case ast.Call(func=ast.Attribute(attr="scan") | ast.Name(id="scan"), keywords=keywords):
+                    has_scan = True
+                    # A keyword without a name is `**options`.
+                    if any(keyword.arg in ("reverse", None) for keyword in keywords):
+                        modules.add(SCANS)
         modules |= {name[:at] for name in modules for at, letter in enumerate(name) if letter == "."}
         for name in sorted(modules):
             place = handler.parent.joinpath(*name.split("."))
             for file in [place.with_suffix(".py"), place / "__init__.py"]:
                 if not name.startswith("shardloom_") and file not in sources and file.is_file():
                     sources.append(file)
-    return modules
+    return modules | {SCANS} if has_scan and "shardloom_http" in modules else modules
 
 
 def logs(handler: Path) -> bool:

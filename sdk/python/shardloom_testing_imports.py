@@ -154,6 +154,17 @@ class Host:
             case = {"invalid": INVALID, "refused": NOT_GRANTED, "too-large": TOO_LARGE}.get(declined.case)
             raise Err(case(declined.words) if case else QUOTA_EXCEEDED()) from None
 
+    def _scan(
+        self, bucket: str | None, start: bytes, end: bytes | None, limit: int, reverse: bool
+    ) -> list[tuple[bytes | None, ...]]:
+        if self.buckets.closed:
+            raise Err(http.RESPONSE_BEGUN)
+        try:
+            rows = pipe.rows(2, "scan-range", bucket, _bytes(start), end, limit, "true" if reverse else "false")
+        except Declined as declined:
+            raise Err(declined.words) from None
+        return [tuple(row) for row in rows]
+
     def _set_timer(self, name: str, due: Due, method: str, body: bytes) -> None:
         self._write_timer("set-timer", name, type(due).__name__.lower(), due.value, method, _bytes(body))
 
@@ -293,6 +304,7 @@ def install(world: Host) -> None:
         messages=messages,
         expiry=expiry,
         erasure=erasure,
+        ranges=_module("wit_world.imports.ranges", scan=lambda *arguments: world._scan(*arguments)),
         questions=questions,
         feed=feed,
         binary_feed=binary_feed,

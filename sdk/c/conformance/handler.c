@@ -55,6 +55,15 @@ static bool scan(sl_request *request, sl_reply *reply, sl_failure *failure) {
   return sl_reply_take_json(reply, json);
 }
 
+static bool last(sl_request *request, sl_reply *reply, sl_failure *failure) {
+  (void)failure;
+  sl_buffer values = {0};
+  sl_scan scan = sl_limit(sl_reverse(sl_scan_prefix(request->body)), 3);
+  for (sl_bytes key, value; sl_next(&scan, &key, &value);) sl_append(&values, value.ptr, value.len);
+  sl_scan_end(&scan);
+  return sl_reply_take_text(reply, values);
+}
+
 static bool rollback(sl_request *request, sl_reply *reply, sl_failure *failure) {
   (void)reply;
   return sl_set(sl_view(request->key), request->body, failure) && sl_failed(failure, "rolled back");
@@ -298,6 +307,7 @@ static const struct {
     {"timers", timers},   {"cancel", cancel},   {"send", send},       {"log", log_body},  {"trap", trap},
     {"spin", spin},       {"alloc", alloc},     {"erase", erase},     {"ask", ask},       {"view", view},
     {"publish", publish}, {"publish-binary", publish_binary}, {"socket", describe_socket}, {"fetch", fetch}, {"sleep", sleep_for},
+    {"last", last},
 };
 
 static bool answer_by_method(sl_request *request, sl_reply *reply, sl_failure *failure) {
@@ -305,7 +315,7 @@ static bool answer_by_method(sl_request *request, sl_reply *reply, sl_failure *f
     if (sl_is(request->method, methods[at].name)) return methods[at].answer(request, reply, failure);
   }
   return sl_no_method(failure, request->method,
-                      "echo, put, get, delete, scan, rollback, invalid, not-found, conflict, failed, large, place, config, "
+                      "echo, put, get, delete, scan, last, rollback, invalid, not-found, conflict, failed, large, place, config, "
                       "later, repeat, timers, cancel, erase, send, ask, view, publish, publish-binary, socket, fetch, sleep, "
                       "log, trap, spin, alloc");
 }

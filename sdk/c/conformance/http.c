@@ -64,6 +64,15 @@ static void scan(call *call) {
   else sl_respond_take_json(call->response, 200, json);
 }
 
+static void last(call *call) {
+  sl_buffer values = {0};
+  sl_scan scan = sl_limit(sl_reverse(sl_scan_prefix(call->kept, call->request->body)), 3);
+  for (sl_bytes key, value; sl_next_row(&scan, &key, &value, call->response);) sl_append(&values, value.ptr, value.len);
+  if (scan.failed) free(values.ptr);
+  else sl_respond_take_text(call->response, 200, values);
+  sl_scan_end(&scan);
+}
+
 static void rollback(call *call) {
   if (sl_set(call->kept, call->key, call->request->body, call->response)) sl_respond(call->response, 500, "rolled back");
 }
@@ -228,7 +237,7 @@ static const struct {
     {"large", large},     {"place", place},     {"config", config},   {"later", later},   {"repeat", repeat},
     {"timers", timers},   {"cancel", cancel},   {"send", send},       {"log", log_body},  {"trap", trap},
     {"spin", spin},       {"alloc", alloc},     {"erase", erase},     {"ask", ask},       {"view", view},
-    {"publish", publish},
+    {"publish", publish}, {"last", last},
 };
 
 static void answer_by_method(call *call, sl_bytes method) {

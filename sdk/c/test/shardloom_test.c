@@ -75,12 +75,12 @@ static void a_write_that_is_not_taken_is_a_refusal(void) {
   CHECK(world.rows_len == 0);
 }
 
-static size_t count(sl_bytes prefix, const char *last) {
-  sl_scan scan = sl_scan_prefix(prefix);
+// Returns the number of rows, and checks the key of the final one.
+static size_t count(sl_scan scan, const char *final) {
   sl_bytes key, value;
   size_t count = 0;
   bool right = true;
-  for (; sl_next(&scan, &key, &value); count++) right = says(key, last);
+  for (; sl_next(&scan, &key, &value); count++) right = says(key, final);
   sl_scan_end(&scan);
   CHECK(right || count == 0);
   return count;
@@ -95,11 +95,22 @@ static void a_scan_goes_over_all_pages_of_a_prefix(void) {
   }
   CHECK(sl_set(sl_c("j"), sl_c(""), &failure) && sl_set(sl_c("l"), sl_c(""), &failure));
   CHECK(sl_set(sl_c("\xff"), sl_c(""), &failure) && sl_set(sl_c("\xff\xff"), sl_c(""), &failure));
-  CHECK(count(sl_c("k"), "k2499") == 2500);
-  CHECK(count(sl_c("k249"), "k2499") == 10);
-  CHECK(count(sl_c("m"), "") == 0);
-  CHECK(count(sl_c("\xff"), "\xff\xff") == 2);
-  CHECK(count(sl_c(""), "\xff\xff") == 2504);
+  CHECK(count(sl_scan_prefix(sl_c("k")), "k2499") == 2500);
+  CHECK(count(sl_scan_prefix(sl_c("k249")), "k2499") == 10);
+  CHECK(count(sl_scan_prefix(sl_c("m")), "") == 0);
+  CHECK(count(sl_scan_prefix(sl_c("\xff")), "\xff\xff") == 2);
+  CHECK(count(sl_scan_prefix(sl_c("")), "\xff\xff") == 2504);
+  CHECK(count(sl_limit(sl_scan_prefix(sl_c("k")), 1200), "k1199") == 1200);
+  CHECK(count(sl_limit(sl_scan_prefix(sl_c("k")), 0), "") == 0);
+  CHECK(count(sl_reverse(sl_scan_prefix(sl_c("k"))), "k0000") == 2500);
+  CHECK(count(sl_reverse(sl_scan_range(sl_c("k0007"), sl_c("k0010"))), "k0007") == 3);
+  CHECK(sl_set(sl_c(""), sl_c(""), &failure));
+  CHECK(count(sl_reverse(sl_scan_prefix(sl_c(""))), "") == 2505);
+
+  sl_scan newest = sl_limit(sl_reverse(sl_scan_prefix(sl_c("k"))), 20);
+  sl_bytes first, value;
+  CHECK(sl_next(&newest, &first, &value) && says(first, "k2499") && newest.rows.len == 20);
+  CHECK(count(newest, "k2480") == 19);
   world_reset();
 }
 

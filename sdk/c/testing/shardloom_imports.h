@@ -131,14 +131,25 @@ bool shardloom_shard_erasure_erase(shardloom_shard_store_store_error_t *error) {
   return world_stored(world_write("erase", NULL, 0), error);
 }
 
-void shardloom_shard_store_scan(sl_bytes *start, sl_bytes *end, uint32_t limit, shard_handler_list_tuple2_list_u8_list_u8_t *page) {
-  world_said said = WORLD_ASK("scan", *start, end ? *end : WORLD_NONE, world_decimal(limit));
-  page->len = said.len / 2;
-  page->ptr = page->len ? sl_alloc(page->len * sizeof *page->ptr) : NULL;
-  for (size_t at = 0; at < page->len; at++) {
-    page->ptr[at].f0 = world_copy(said.values[2 * at]);
-    page->ptr[at].f1 = world_copy(said.values[2 * at + 1]);
+static inline sl_rows world_page(world_said said) {
+  sl_rows page = {.len = said.len / 2};
+  page.ptr = page.len ? sl_alloc(page.len * sizeof *page.ptr) : NULL;
+  for (size_t at = 0; at < page.len; at++) {
+    page.ptr[at].f0 = world_copy(said.values[2 * at]);
+    page.ptr[at].f1 = world_copy(said.values[2 * at + 1]);
   }
+  return page;
+}
+
+void shardloom_shard_store_scan(sl_bytes *start, sl_bytes *end, uint32_t limit, sl_rows *page) {
+  *page = world_page(WORLD_ASK("scan", *start, end ? *end : WORLD_NONE, world_decimal(limit)));
+}
+
+bool shardloom_shard_ranges_scan(sl_text *bucket, sl_bytes *start, sl_bytes *end, uint32_t limit, bool reverse, sl_rows *page, sl_text *error) {
+  world_said said = WORLD_ASK("scan-range", world_maybe(bucket), *start, end ? *end : WORLD_NONE, world_decimal(limit), sl_c(reverse ? "true" : "false"));
+  if (said.tag == WORLD_OK) *page = world_page(said);
+  else *error = world_text(world_copy(said.values[0]));
+  return said.tag == WORLD_OK;
 }
 
 // Timers and messages

@@ -4,7 +4,9 @@ import (
 	"iter"
 	"time"
 
+	"shardloom"
 	"shardloom/internal/host"
+	"shardloom/internal/scan"
 )
 
 // Get reads a value of the state; false where the key has none.
@@ -21,37 +23,29 @@ func SetFor(key string, value []byte, stays time.Duration) error {
 // Delete removes a key and its value; it is no error where there is none.
 func Delete(key string) error { return host.Delete(key) }
 
-// Scan reads the rows whose keys begin with a prefix, in order, page by page.
-func Scan(prefix string) iter.Seq2[string, []byte] { return Range(prefix, after(prefix)) }
+// Scan iterates in key order over the rows whose keys start with a prefix, fetching one page at a time. The options are
+// [shardloom.Reverse] and [shardloom.Limit].
+func Scan(prefix string, options ...shardloom.ScanOption) iter.Seq2[string, []byte] {
+	return Range(prefix, scan.PrefixEnd(prefix), options...)
+}
 
-// Range reads the rows from one key to before another, in order, page by page; an empty end is behind the last key.
-func Range(start, end string) iter.Seq2[string, []byte] {
+// Range is like [Scan], for the keys from start (inclusive) to end (exclusive). An empty end is unbounded.
+func Range(start, end string, options ...shardloom.ScanOption) iter.Seq2[string, []byte] {
+	rows := scan.Scan{Start: start, End: end, ReadPage: readForward}.Rows(options)
 	return func(yield func(string, []byte) bool) {
-		for {
-			page := host.Scan(start, end, 1000)
-			if len(page) == 0 {
+		for row, err := range rows {
+			// The only errors concern buckets and streamed responses, and a shard handler uses neither.
+			if err != nil {
+				panic(err)
+			}
+			if !yield(row.Key, row.Value) {
 				return
 			}
-			for _, row := range page {
-				if !yield(row.Key, row.Value) {
-					return
-				}
-			}
-			start = page[len(page)-1].Key + "\x00"
 		}
 	}
 }
 
-// after is the first key behind all that begin with a prefix; empty where there is none.
-func after(prefix string) string {
-	bytes := []byte(prefix)
-	for len(bytes) > 0 {
-		last := len(bytes) - 1
-		if bytes[last] < 0xff {
-			bytes[last]++
-			return string(bytes)
-		}
-		bytes = bytes[:last]
-	}
-	return ""
+// readForward uses the interface `store`, which older nodes have too.
+func readForward(_ *string, start, end string, limit uint32, _ bool) ([]host.Row, error) {
+	return host.Scan(start, end, limit), nil
 }

@@ -4,7 +4,9 @@ import (
 	"iter"
 	"time"
 
+	"shardloom"
 	"shardloom/internal/host"
+	"shardloom/internal/scan"
 )
 
 // Bucket is a part of the state, by its name: values under keys of text.
@@ -32,6 +34,21 @@ func (bucket Bucket) Delete(key string) error { return host.BucketDelete(string(
 // Increment adds to a number, which is 0 at first, and gives the sum.
 func (bucket Bucket) Increment(key string, delta int64) (int64, error) {
 	return host.BucketIncrement(string(bucket), key, delta)
+}
+
+// Row is a key of a bucket, and its value.
+type Row = host.Row
+
+// Scan iterates in key order over the rows whose keys start with a prefix, fetching one page at a time. The options are
+// [shardloom.Reverse] and [shardloom.Limit]. An error ends the iteration. Scans work only on Shardloom.
+func (bucket Bucket) Scan(prefix string, options ...shardloom.ScanOption) iter.Seq2[Row, error] {
+	return bucket.Range(prefix, scan.PrefixEnd(prefix), options...)
+}
+
+// Range is like [Bucket.Scan], for the keys from start (inclusive) to end (exclusive). An empty end is unbounded.
+func (bucket Bucket) Range(start, end string, options ...shardloom.ScanOption) iter.Seq2[Row, error] {
+	name := string(bucket)
+	return scan.Scan{Bucket: &name, Start: start, End: end, ReadPage: host.ScanRange}.Rows(options)
 }
 
 // Keys reads all keys, page by page. An error is the last thing that it gives.

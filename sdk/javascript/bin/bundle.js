@@ -16,6 +16,7 @@ import { Named, namedBy, usedBy } from "./intl/named.js";
 import { NODE_POLYFILLS, PACKAGE_OPTIONS, nodeModules } from "./node-modules.js";
 import { GENERATED, placesOf } from "./places.js";
 import { POLYFILLS, withoutNativeEncodings } from "./polyfills.js";
+import { SCAN_MODULES, rangesFor } from "./range-scans.js";
 import { withoutDom } from "./without-dom.js";
 
 const HTTP = "wasi:http/types@0.3.0";
@@ -87,8 +88,10 @@ export async function survey(handler, minify) {
     named.add(isOwn ? namedBy(text) : usedBy(text));
     for (const [name] of isOwn ? text.matchAll(INTL_ABSENT) : []) notes.add(`components do not support ${name}: install a polyfill, such as one from FormatJS`);
   }
+  const hasClass = uses("src/class/durable.js");
+  const ranges = rangesFor(code, { hasBucket: uses("src/bucket.js"), hasClass });
   async function bundle(entry) {
-    const shared = [generated({ entry, globals, isAsync, isHttp }), standIns({ "src/web/locales.js": named.module(), "src/class/features.js": featuresFor(code) }), own(source)];
+    const shared = [generated({ entry, globals, isAsync, isHttp }), standIns({ "src/web/locales.js": named.module(), "src/class/features.js": featuresFor(code), ...ranges }), own(source)];
     const isDescription = entry === "described";
     const common = isHttp && (await bundleWith({ project, minify, plugins: [...WITHIN_COMMON, ...shared] }));
     const isCommon = common && common.imports.every((one) => COMMON.includes(one));
@@ -96,7 +99,7 @@ export async function survey(handler, minify) {
     const { script, columnOf } = isAsync ? instrument(built.script) : built;
     return { script: isDescription ? tolerant(script) : script, places: placesOf(JSON.parse(built.map), project, SDK, columnOf), imports: built.imports, exported, isAsync };
   }
-  return { notes: [...notes], bundle, code, hasClass: uses("src/class/durable.js") };
+  return { notes: [...notes], bundle, code, hasClass };
 }
 
 /** Bundles a handler with the globals that it uses, and with those that their modules use in turn. */
@@ -112,12 +115,13 @@ async function withGlobals(source, project) {
   }
 }
 
-/** Returns a bundle without the polyfills, and without `serve` and the class runtime, which merely accept promises. esbuild starts each module with its path. */
+/** Returns a bundle without the polyfills and `SCAN_MODULES`, and without `serve` and the class runtime, which merely accept promises. esbuild starts each module with its path. */
 function codeToScan({ script, inputs }) {
   const headings = new Set(inputs.map((input) => `// ${input}`));
+  const skipped = ["src/index.js", ...SCAN_MODULES].map((path) => join(SDK, path));
   let isSkipped = false;
   const lines = script.split("\n").filter((line) => {
-    if (headings.has(line)) isSkipped = POLYFILLS.test(line) || resolve(line.slice(3)) === join(SDK, "src/index.js") || resolve(line.slice(3)).startsWith(join(SDK, "src/class", sep));
+    if (headings.has(line)) isSkipped = POLYFILLS.test(line) || skipped.includes(resolve(line.slice(3))) || resolve(line.slice(3)).startsWith(join(SDK, "src/class", sep));
     return !isSkipped && !line.startsWith("//");
   });
   return lines.join("\n");

@@ -14,6 +14,7 @@ export const STRING_IMPORTS = {
   "shardloom:shard/feed@0.1.0": ["publish", "hint", "recheck"],
   "shardloom:shard/messages@0.1.0": ["send"],
   "shardloom:shard/questions@0.1.0": ["ask"],
+  "shardloom:shard/ranges@0.1.0": ["scan"],
   "shardloom:shard/sockets@0.1.0": ["send", "broadcast", "close", "attach", "attachment", "list"],
   "shardloom:shard/timers@0.1.0": ["set", "cancel", "list"],
   "wasi:config/store@0.2.0-rc.1": ["get", "getAll"],

@@ -34,6 +34,7 @@ export const handler = methods({
   },
   delete: ({ key }) => state.delete(key),
   scan: ({ body }) => json([...state.scan({ prefix: body })].map((row) => row.keyText())),
+  last: ({ body }) => [...state.scan({ prefix: body, reverse: true, limit: 3 })].map((row) => row.text()).join(""),
   rollback: ({ key, body }) => {
     state.set(key, body);
     throw new Failed("rolled back");

@@ -29,6 +29,7 @@ const methods: Record<string, (request: Request, key: string) => Response | stri
     const prefix = request.text();
     return Response.json([...kept.keys()].filter((key) => key.startsWith(prefix)));
   },
+  last: (request) => [...kept.scan({ prefix: request.text(), reverse: true, limit: 3 })].map((row) => row.text()).join(""),
   rollback: ({ body }, key) => {
     kept.set(key, body);
     throw new HttpError(500, "rolled back");

@@ -5,6 +5,8 @@ import { open } from "wasi:keyvalue/store@0.2.0-draft2";
 
 import { bytesOf } from "./bytes.js";
 import { ServerError } from "./http-error.js";
+import { readRange } from "./ranges.js";
+import { rowsOf, scanOf } from "./scan.js";
 import { expectCall } from "./starting.js";
 import { decode, encode } from "./utf8.js";
 import { Expiry, wordsOf } from "./write.js";
@@ -30,6 +32,27 @@ function numberOf(value) {
   return number;
 }
 
+function textOf(value) {
+  const text = decode(value);
+  if (text === undefined) throw new ServerError("the value is not text");
+  return text;
+}
+
+class BucketRow {
+  constructor(key, value) {
+    this.key = decode(key);
+    this.value = value;
+  }
+
+  text() {
+    return textOf(this.value);
+  }
+
+  json() {
+    return JSON.parse(this.text());
+  }
+}
+
 class Bucket {
   #name;
   #opened;
@@ -46,10 +69,7 @@ class Bucket {
   /** The text under a key; undefined where there is nothing. */
   getText(key) {
     const value = this.get(key);
-    if (value === undefined) return undefined;
-    const text = decode(value);
-    if (text === undefined) throw new ServerError("the value is not text");
-    return text;
+    return value && textOf(value);
   }
 
   /** The JSON value under a key; undefined where there is nothing. */
@@ -94,6 +114,12 @@ class Bucket {
     }
   }
 
+  /** Iterates over a range of rows, fetching one page at a time. */
+  *scan(range) {
+    const readPage = ({ start, end, limit, reverse }) => this.#ask(() => readRange(this.#name, start, end, limit, reverse));
+    for (const [key, value] of rowsOf(scanOf(range), readPage)) yield new BucketRow(key, value);
+  }
+
   /** Adds to the number under a key, which is 0 where there is nothing; returns the sum. */
   increment(key, by = 1) {
     const number = numberOf(this.get(key));
@@ -112,6 +138,7 @@ class Bucket {
       this.#opened ??= open(this.#name);
       return what(this.#opened);
     } catch (error) {
+      if (typeof error?.payload === "string") throw new ServerError(error.payload);
       if (error?.payload?.tag === undefined) throw error;
       throw new ServerError(wordsOf(error.payload));
     }

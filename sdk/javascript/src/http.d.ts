@@ -115,6 +115,20 @@ export class FetchError extends TypeError {
   readonly cause?: Error & { code: string };
 }
 
+/** The keys that start with `prefix`, or those from `start` (inclusive) to `end` (exclusive). `reverse` starts at the last of them. */
+export type BucketRange =
+  | { prefix: string; limit?: number; reverse?: boolean; start?: never; end?: never }
+  | { start?: string; end?: string; limit?: number; reverse?: boolean; prefix?: never };
+
+/** A key of a bucket, and its value. */
+export interface BucketRow {
+  readonly key: string;
+  readonly value: Uint8Array;
+  /** Returns the value as text. Throws an HttpError with status 500 if it is not UTF-8. */
+  text(): string;
+  json(): unknown;
+}
+
 /** A part of the state: values under keys of text. A request is one transaction. */
 export interface Bucket {
   /** The bytes under a key; undefined where there is nothing. */
@@ -133,6 +147,8 @@ export interface Bucket {
   has(key: string): boolean;
   /** All keys, read page by page as they are asked for. */
   keys(): Generator<string, void, undefined>;
+  /** Iterates over rows in the order of their keys' UTF-8 bytes, fetching one page at a time. Works only on Shardloom. */
+  scan(range?: BucketRange): Generator<BucketRow, void, undefined>;
   /** Adds to the number under a key, which is 0 where there is nothing; returns the sum. */
   increment(key: string, by?: number): number;
 }

@@ -111,10 +111,10 @@ export interface Row {
   json(): unknown;
 }
 
-/** Those keys that begin with a prefix, or from `start` and before `end`; at most `limit`. */
+/** Those keys that begin with a prefix, or from `start` and before `end`; at most `limit`. `reverse` starts at the last key, and reads in descending order. */
 export type Range =
-  | { prefix: Bytes; limit?: number; start?: never; end?: never }
-  | { start?: Bytes; end?: Bytes; limit?: number; prefix?: never };
+  | { prefix: Bytes; limit?: number; reverse?: boolean; start?: never; end?: never }
+  | { start?: Bytes; end?: Bytes; limit?: number; reverse?: boolean; prefix?: never };
 
 /**
  * The shard's state of this workload, ordered by the bytes of its keys. A call is one transaction. A write over a bound

@@ -4,12 +4,11 @@ import * as store from "shardloom:shard/store@0.1.0";
 
 import { bytesOf } from "./bytes.js";
 import { Failed } from "./failure.js";
+import { readRange } from "./ranges.js";
+import { rowsOf, scanOf } from "./scan.js";
 import { expectCall } from "./starting.js";
 import { decode } from "./utf8.js";
 import { Expiry, written } from "./write.js";
-
-/** The most rows that the host gives at once. */
-const PAGE_ROWS = 1000;
 
 /** One key with its value. */
 class Row {
@@ -68,46 +67,21 @@ export const state = Object.freeze({
     written(() => store.delete(bytesOf(key)));
   },
 
-  /**
-   * Reads rows in order of their keys, page by page as they are asked for: those that begin with `prefix`, or from `start`
-   * and before `end`; at most `limit`.
-   */
-  *scan({ prefix, start, end, limit = Infinity } = {}) {
-    if (prefix !== undefined && (start !== undefined || end !== undefined)) {
-      throw new TypeError("a scan accepts either a prefix or start and end, but not both");
-    }
+  /** Iterates over a range of rows, fetching one page at a time. */
+  *scan(range) {
+    const scan = scanOf(range);
     expectCall("state can be read");
-    let from = bytesOf(prefix ?? start ?? "");
-    const before = prefix === undefined ? (end === undefined ? null : bytesOf(end)) : after(from);
-    for (let left = limit; left > 0; ) {
-      const rows = store.scan(from, before, Math.min(left, PAGE_ROWS));
-      if (rows.length === 0) return;
-      for (const [key, value] of rows) yield new Row(key, value);
-      left -= rows.length;
-      from = next(rows[rows.length - 1][0]);
-    }
+    for (const [key, value] of rowsOf(scan, readPage)) yield new Row(key, value);
   },
 });
+
+/** A forward scan uses `store`, which older nodes have too. */
+function readPage({ start, end, limit, reverse }) {
+  return reverse ? readRange(null, start, end, limit, true) : store.scan(start, end, limit);
+}
 
 function textOf(bytes, what) {
   const text = decode(bytes);
   if (text === undefined) throw new Failed(`${what} is not text`);
   return text;
-}
-
-/** The first key after those that begin with a prefix; null where there is none. */
-function after(prefix) {
-  let length = prefix.length;
-  while (length > 0 && prefix[length - 1] === 0xff) length--;
-  if (length === 0) return null;
-  const end = prefix.slice(0, length);
-  end[length - 1]++;
-  return end;
-}
-
-/** The least key after a key. */
-function next(key) {
-  const longer = new Uint8Array(key.length + 1);
-  longer.set(key);
-  return longer;
 }

@@ -81,6 +81,12 @@ declare module "shardloom:shard/expiry@0.1.0" {
   export function set(bucket: string | null, key: Uint8Array, value: Uint8Array, after: number): void;
 }
 
+/** Scans of the state or of a bucket, in either direction. */
+declare module "shardloom:shard/ranges@0.1.0" {
+  /** Reads one page, like `scan` of the store. With `reverse`, it starts at the last row of the range. Throws with a message as the payload. */
+  export function scan(bucket: string | null, start: Uint8Array, end: Uint8Array | null, limit: number, reverse: boolean): [Uint8Array, Uint8Array][];
+}
+
 /** Has an object forgotten. */
 declare module "shardloom:shard/erasure@0.1.0" {
   /** Erases the object of the call, once the call has replied. Throws with a StoreError. */

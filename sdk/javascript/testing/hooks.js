@@ -6,6 +6,7 @@ import { loadAsBuilt, resolveAsBuilt } from "./as-built.js";
 
 const NAMES = {
   "shardloom:shard/store@0.1.0": ["store", ["get", "set", "delete", "scan"]],
+  "shardloom:shard/ranges@0.1.0": ["ranges", ["scan"]],
   "shardloom:shard/timers@0.1.0": ["timing", ["set", "cancel", "list"]],
   "shardloom:shard/calendar@0.1.0": ["timing", ["repeat"]],
   "shardloom:shard/messages@0.1.0": ["posting", ["send"]],

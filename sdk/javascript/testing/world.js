@@ -43,6 +43,12 @@ class World {
       delete: (key) => void change("delete", null, key),
       scan: (start, end, limit) => rows(2, "scan", start, end, limit),
     };
+    this.ranges = {
+      scan: (bucket, start, end, limit, reverse) => {
+        if (this.underWay?.isClosed) throw Object.assign(new Error(CLOSED), { payload: CLOSED });
+        return rows(2, "scan-range", bucket, start, end, limit, String(reverse));
+      },
+    };
     this.timing = {
       set: (name, { tag, val }, method, body) => this.writeTimer("set-timer", name, tag, BigInt(val), method, body),
       repeat: (name, { every, first, zone }, method, body) => this.writeTimer("repeat-timer", name, every, first, zone, method, body),

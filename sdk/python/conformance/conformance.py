@@ -51,6 +51,10 @@ def scan(request: Request) -> Reply:
     return json_reply([row.key_text() for row in state.scan(prefix=request.body)])
 
 
+def last(request: Request) -> bytes:
+    return b"".join(row.value for row in state.scan(prefix=request.body, reverse=True, limit=3))
+
+
 def rollback(request: Request) -> None:
     state.set(request.key, request.body)
     raise Failed("rolled back")
@@ -180,6 +184,7 @@ Handler = methods(
         "get": get,
         "delete": delete,
         "scan": scan,
+        "last": last,
         "rollback": rollback,
         "invalid": refuse(Invalid),
         "not-found": refuse(NotFound),

@@ -51,6 +51,10 @@ def scan(request: Request, _: str) -> Response:
     return json_response([key for key in kept.keys() if key.startswith(prefix)])
 
 
+def last(request: Request, _: str) -> str:
+    return "".join(row.text() for row in kept.scan(prefix=request.text(), reverse=True, limit=3))
+
+
 def rollback(request: Request, key: str) -> None:
     kept.set(key, request.body)
     raise HttpError(500, "rolled back")
@@ -166,6 +170,7 @@ METHODS = {
     "get": get,
     "delete": delete,
     "scan": scan,
+    "last": last,
     "rollback": rollback,
     "invalid": refuse(400),
     "not-found": refuse(404),

@@ -13,13 +13,11 @@ from typing import Any
 
 from componentize_py_types import Err
 from shardloom_expiry import Expiry
+from shardloom_scan import Page, Scan, read_range
 from shardloom_text import bytes_of, json_text
 from wit_world.imports import shardloom_shard_store as store
 
 from .failure import Failed, Invalid
-
-#: The most rows that the host gives at once.
-PAGE_ROWS = 1000
 
 
 @dataclass(frozen=True)
@@ -85,39 +83,19 @@ def scan(
     start: str | bytes | None = None,
     end: str | bytes | None = None,
     limit: int | None = None,
+    reverse: bool = False,
 ) -> Iterator[Row]:
-    """Reads rows in order of their keys, page by page as they are asked for.
+    """Iterates over at most `limit` rows in key order, fetching one page at a time.
 
-    Those that begin with `prefix`, or from `start` and before `end`; at most `limit`.
+    The keys start with `prefix`, or range from `start` (inclusive) to `end` (exclusive). With `reverse`, the scan
+    starts at the last of them.
     """
-    if prefix is not None and (start is not None or end is not None):
-        raise TypeError("a scan accepts either a prefix or start and end, but not both")
-    if prefix is not None:
-        first = bytes_of(prefix)
-        before = _after(first)
-    else:
-        first = bytes_of(start or b"")
-        before = None if end is None else bytes_of(end)
-    return _rows(first, before, limit)
+    return (Row(key, value) for key, value in Scan.of(prefix, start, end, reverse).rows(limit, _read_page))
 
 
-def _rows(first: bytes, before: bytes | None, limit: int | None) -> Iterator[Row]:
-    left = limit
-    while left is None or left > 0:
-        page = store.scan(first, before, PAGE_ROWS if left is None else min(left, PAGE_ROWS))
-        if not page:
-            return
-        for key, value in page:
-            yield Row(key, value)
-        left = None if left is None else left - len(page)
-        # The least key after the last one.
-        first = page[-1][0] + b"\0"
-
-
-def _after(prefix: bytes) -> bytes | None:
-    """The first key after those that begin with a prefix; none after those that begin with 0xff only."""
-    trimmed = prefix.rstrip(b"\xff")
-    return trimmed[:-1] + bytes([trimmed[-1] + 1]) if trimmed else None
+def _read_page(unread: Scan, limit: int) -> Page:
+    # A forward scan uses `store`, which older nodes have too.
+    return read_range(None, unread, limit) if unread.reverse else store.scan(unread.start, unread.end, limit)
 
 
 def _text(value: bytes, what: str) -> str:

@@ -17,7 +17,7 @@ import shardloom_log as log
 from shardloom_sender import Asker, Sender
 from shardloom_start import at_start
 
-from .bucket import Bucket
+from .bucket import Bucket, BucketRow
 from .error import HttpError
 from .gateway import wsgi
 from .message import Request, Response, json_response
@@ -27,6 +27,7 @@ from .setting import config
 __all__ = [
     "Asker",
     "Bucket",
+    "BucketRow",
     "HttpError",
     "Request",
     "Response",

@@ -6,15 +6,33 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Any
 
 from componentize_py_types import Err
 from shardloom_expiry import Expiry
+from shardloom_scan import Page, Scan, read_range
 from shardloom_text import bytes_of, json_text
 from wit_world.imports import atomics
 from wit_world.imports import wasi_keyvalue_store as store
 
 from .error import HttpError
+
+
+@dataclass(frozen=True)
+class BucketRow:
+    """A key of a bucket, and its value."""
+
+    key: str
+    value: bytes
+
+    def text(self) -> str:
+        """Returns the value as text. Raises an HttpError with status 500 if it is not UTF-8."""
+        return _text(self.value)
+
+    def json(self) -> Any:
+        """Parses the value as JSON."""
+        return json.loads(self.text())
 
 
 class Bucket:
@@ -38,10 +56,7 @@ class Bucket:
     def get_text(self, key: str) -> str | None:
         """The text under a key."""
         value = self.get(key)
-        try:
-            return None if value is None else value.decode()
-        except UnicodeDecodeError:
-            raise HttpError(500, "the value is not text") from None
+        return None if value is None else _text(value)
 
     def get_json(self, key: str, default: Any = None) -> Any:
         """The JSON value under a key, or the default where there is nothing."""
@@ -81,6 +96,23 @@ class Bucket:
             if cursor is None:
                 return
 
+    def scan(
+        self,
+        *,
+        prefix: str | None = None,
+        start: str | None = None,
+        end: str | None = None,
+        limit: int | None = None,
+        reverse: bool = False,
+    ) -> Iterator[BucketRow]:
+        """Iterates over at most `limit` rows in key order, fetching one page at a time. Works only on Shardloom.
+
+        The keys start with `prefix`, or range from `start` (inclusive) to `end` (exclusive). With `reverse`, the
+        scan starts at the last of them.
+        """
+        rows = Scan.of(prefix, start, end, reverse).rows(limit, self._read_page)
+        return (BucketRow(key.decode(), value) for key, value in rows)
+
     def increment(self, key: str, by: int = 1) -> int:
         """Adds to the number under a key, which is 0 where there is nothing; returns the sum."""
         with self._open() as bucket:
@@ -94,6 +126,12 @@ class Bucket:
             bucket.set(key, str(total).encode())
             return total
 
+    def _read_page(self, unread: Scan, limit: int) -> Page:
+        try:
+            return read_range(self._name, unread, limit)
+        except Err as error:
+            raise HttpError(500, error.value) from None
+
     @contextmanager
     def _open(self) -> Iterator[store.Bucket]:
         try:
@@ -103,6 +141,13 @@ class Bucket:
         except Err as refused:
             words = getattr(refused.value, "value", "the state is not accessible")
             raise HttpError(500, words) from None
+
+
+def _text(value: bytes) -> str:
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        raise HttpError(500, "the value is not text") from None
 
 
 def _number(value: bytes | None) -> int:

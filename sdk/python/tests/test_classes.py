@@ -299,6 +299,7 @@ class Members(Base):
         self.assertEqual(act(lambda self: list(self.state.keys())), ["$5", "a/1", "a/2", "a/é", "b", "raw"])
         self.assertEqual(act(lambda self: list(self.state.keys("a/", start="a/2"))), ["a/2", "a/é"])
         self.assertEqual(act(lambda self: list(self.state.keys(start="a", end="b", limit=1))), ["a/1"])
+        self.assertEqual(act(lambda self: list(self.state.keys("a/", reverse=True, limit=2))), ["a/é", "a/2"])
         act(lambda self: LEAKED.extend([*self.state.items("b", type=Entry), self.state.get("b", Entry(0))]))
         self.assertEqual(LEAKED, [("b", Entry(1)), Entry(1)])
         with self.assertRaisesRegex(TypeError, "the stored value 'raw' is not JSON"):

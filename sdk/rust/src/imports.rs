@@ -26,7 +26,8 @@ pub mod bindings {
 
 use bindings::exports::shardloom::shard::handler;
 use bindings::shardloom::shard::{
-    binary_feed, calendar, erasure, expiry, feed, messages, questions, shard_info, store, timers, transaction,
+    binary_feed, calendar, erasure, expiry, feed, messages, questions, ranges, shard_info, store, timers,
+    transaction,
 };
 use bindings::wasi::{config, logging::logging};
 
@@ -152,6 +153,12 @@ pub(crate) fn repeat_timer(
     let Dates { every, first, zone } = dates;
     let dates = calendar::Dates { every: every.into(), first: first.into(), zone: zone.into() };
     calendar::repeat(name, &dates, method, body).map_err(from_timer_error)
+}
+
+/// Reads one page of rows, in descending order.
+pub(crate) fn scan_reverse(start: &[u8], end: Option<&[u8]>, rows_max: u32) -> Vec<Row> {
+    // The only errors concern buckets and streamed responses, and a shard handler uses neither.
+    ranges::scan(None, start, end, rows_max, true).unwrap_or_else(|message| panic!("{message}"))
 }
 
 /// Erases the call's object.

@@ -68,6 +68,7 @@ mod payload;
 mod queries;
 mod query_error;
 mod reply;
+mod rows;
 mod sender;
 mod socket;
 mod sockets;
@@ -91,6 +92,7 @@ pub use payload::{FromPayload, HookReply, Payload};
 pub use queries::Questions;
 pub use query_error::AskError;
 pub use reply::Reply;
+pub use rows::Rows;
 pub use sender::{Origin, Sender};
 /// Defines a class. The README describes the options, the methods' signatures and the hooks.
 ///
@@ -142,7 +144,7 @@ pub use shardloom_guest_macros::remote;
 pub use shardloom_guest_macros::{call, internal, query};
 pub use socket::Frame;
 pub use sockets::{Socket, Sockets};
-pub use state::{Rows, State};
+pub use state::State;
 pub use state_error::StateError;
 pub use timer::{Dates, Due, Timer};
 pub use timers::Timers;

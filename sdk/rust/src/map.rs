@@ -91,12 +91,12 @@ impl<K: Key, V: Serialize + DeserializeOwned> Map<K, V> {
         state.delete(self.row_key(key))
     }
 
-    /// Iterates over all entries in key order. Yields [`StateError::Damaged`] for an entry that cannot be
-    /// decoded.
+    /// Iterates over all entries in key order, or in descending order with `rev`. Yields
+    /// [`StateError::Damaged`] for an entry that cannot be decoded.
     pub fn iter<'a>(
         &self,
         state: &'a State,
-    ) -> impl Iterator<Item = Result<(K, V), StateError>> + use<'a, K, V> {
+    ) -> impl DoubleEndedIterator<Item = Result<(K, V), StateError>> + use<'a, K, V> {
         let (prefix, row_prefix) = (self.prefix, self.row_prefix());
         state.scan_prefix(&row_prefix).map(move |(row, value)| {
             let key = K::decode(&row[row_prefix.len()..]);

@@ -8,15 +8,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::feed::Feed;
-use crate::host::{Host, Row};
+use crate::host::Host;
 use crate::messages::Messages;
 use crate::queries::Questions;
+use crate::rows::Rows;
 use crate::sockets::Sockets;
 use crate::state_error::StateError;
 use crate::timers::Timers;
-
-/// Rows requested per page of a scan. This is the host's maximum.
-const PAGE_ROWS: u32 = 1_000;
 
 /// The workload's key-value state. In object scope it is private to the call's key. In shard scope, all keys
 /// of the shard share it.
@@ -176,17 +174,24 @@ impl State {
     }
 
     /// Iterates in key order from `start` (inclusive) to `end` (exclusive), or to the last row if `end` is
-    /// `None`. Rows are fetched lazily, one page at a time.
+    /// `None`. Rows are fetched lazily, one page at a time. Use `rev` for descending order.
     pub fn scan(&self, start: impl AsRef<[u8]>, end: Option<&[u8]>) -> Rows<'_> {
-        Rows {
-            state: self,
-            next: Some(start.as_ref().to_vec()),
-            end: end.map(<[u8]>::to_vec),
-            page: Vec::new().into_iter(),
-        }
+        Rows::new(&*self.host, start.as_ref(), end)
     }
 
-    /// Iterates in key order over the rows whose keys start with `prefix`.
+    /// Iterates in key order over the rows whose keys start with `prefix`. Use `rev` for descending order.
+    ///
+    /// ```
+    /// use shardloom_guest::Reply;
+    /// use shardloom_guest::testing::Shard;
+    ///
+    /// let shard = Shard::new(|_, state| {
+    ///     let newest = state.scan_prefix("log/").rev().take(2);
+    ///     Ok(Reply::bytes(newest.flat_map(|(_, value)| value).collect::<Vec<u8>>()))
+    /// });
+    /// let mut shard = shard.with_row("log/1", "a").with_row("log/2", "b").with_row("log/3", "c");
+    /// assert_eq!(shard.call("k", "", "").unwrap().body, b"cb");
+    /// ```
     pub fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Rows<'_> {
         let prefix = prefix.as_ref();
         self.scan(prefix, prefix_upper_bound(prefix).as_deref())
@@ -211,41 +216,9 @@ pub(crate) fn encode(value: &(impl Serialize + ?Sized)) -> Result<Vec<u8>, State
         .map_err(|error| StateError::Damaged(format!("a value cannot be serialized as JSON: {error}")))
 }
 
-/// An iterator over the rows of a scan, in key order.
-pub struct Rows<'a> {
-    state: &'a State,
-    /// The start of the next page, or `None` after the last page.
-    next: Option<Vec<u8>>,
-    end: Option<Vec<u8>>,
-    page: std::vec::IntoIter<Row>,
-}
-
-impl Iterator for Rows<'_> {
-    type Item = Row;
-
-    fn next(&mut self) -> Option<Row> {
-        if let Some(row) = self.page.next() {
-            return Some(row);
-        }
-        let start = self.next.take()?;
-        let page = self.state.host.scan(&start, self.end.as_deref(), PAGE_ROWS);
-        // Continue just after the last key. A short page is not necessarily the last, because pages also have
-        // a byte limit.
-        self.next = page.last().map(|(key, _)| [key, &[0][..]].concat());
-        self.page = page.into_iter();
-        self.page.next()
-    }
-}
-
 impl fmt::Debug for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("State")
-    }
-}
-
-impl fmt::Debug for Rows<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Rows").field("next", &self.next).field("end", &self.end).finish_non_exhaustive()
     }
 }
 

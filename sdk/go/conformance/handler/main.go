@@ -27,6 +27,7 @@ func init() {
 		"get":            get,
 		"delete":         remove,
 		"scan":           scan,
+		"last":           last,
 		"rollback":       rollback,
 		"invalid":        refuse(shard.Invalid),
 		"not-found":      refuse(shard.NotFound),
@@ -81,6 +82,14 @@ func scan(request *shard.Request) (shard.Reply, error) {
 		keys = append(keys, key)
 	}
 	return shard.JSON(keys)
+}
+
+func last(request *shard.Request) (shard.Reply, error) {
+	var values []byte
+	for _, value := range shard.Scan(string(request.Body), shardloom.Reverse(), shardloom.Limit(3)) {
+		values = append(values, value...)
+	}
+	return shard.Reply{Body: values}, nil
 }
 
 func rollback(request *shard.Request) (shard.Reply, error) {

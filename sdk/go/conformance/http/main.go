@@ -39,6 +39,7 @@ var methods = map[string]func(*call) error{
 		return kept.Delete(call.key)
 	},
 	"scan":      scan,
+	"last":      last,
 	"rollback":  rollback,
 	"invalid":   refuse(http.StatusBadRequest),
 	"not-found": refuse(http.StatusNotFound),
@@ -168,6 +169,18 @@ func scan(call *call) error {
 		}
 	}
 	return call.json(keys)
+}
+
+func last(call *call) error {
+	var values []byte
+	for row, err := range kept.Scan(string(call.body), shardloom.Reverse(), shardloom.Limit(3)) {
+		if err != nil {
+			return err
+		}
+		values = append(values, row.Value...)
+	}
+	_, err := call.Write(values)
+	return err
 }
 
 func rollback(call *call) error {

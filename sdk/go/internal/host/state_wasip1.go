@@ -1,6 +1,10 @@
 package host
 
-import "shardloom/internal/abi"
+import (
+	"errors"
+
+	"shardloom/internal/abi"
+)
 
 //go:wasmimport shardloom:shard/store@0.1.0 get
 func stateGet(key string, answer *abi.Answer)
@@ -13,6 +17,9 @@ func stateDelete(key string, answer *abi.Answer)
 
 //go:wasmimport shardloom:shard/store@0.1.0 scan
 func stateScan(start string, hasEnd bool, end string, limit uint32, answer *abi.Answer)
+
+//go:wasmimport shardloom:shard/ranges@0.1.0 scan
+func rangesScan(isBucket bool, bucket, start string, hasEnd bool, end string, limit uint32, reverse bool, answer *abi.Answer)
 
 //go:wasmimport shardloom:shard/expiry@0.1.0 set
 func expirySet(isBucket bool, bucket, key, value string, after uint64, answer *abi.Answer)
@@ -60,7 +67,27 @@ func Scan(start, end string, limit uint32) []Row {
 	defer abi.End()
 	var answer abi.Answer
 	stateScan(start, end != "", end, limit, &answer)
-	records := answer.Record().List(0, 16)
+	return readRows(answer.Record().List(0, 16))
+}
+
+// ScanRange reads a page of a bucket, or of the state if bucket is nil. An empty end is unbounded.
+func ScanRange(bucket *string, start, end string, limit uint32, reverse bool) ([]Row, error) {
+	name := ""
+	if bucket != nil {
+		name = *bucket
+	}
+	abi.Begin()
+	defer abi.End()
+	var answer abi.Answer
+	rangesScan(bucket != nil, name, start, end != "", end, limit, reverse, &answer)
+	record := answer.Record()
+	if record.Byte(0) == 1 {
+		return nil, errors.New(record.Text(4))
+	}
+	return readRows(record.List(4, 16)), nil
+}
+
+func readRows(records []abi.Record) []Row {
 	rows := make([]Row, len(records))
 	for i, record := range records {
 		rows[i] = Row{Key: record.Text(0), Value: record.Bytes(8)}

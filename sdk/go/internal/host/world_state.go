@@ -43,8 +43,22 @@ func Erase() error { return failure(try("erase")) }
 
 // Scan reads a page of rows, in order; an empty end is the last key's.
 func Scan(start, end string, limit uint32) []Row {
+	return readRows(ask("scan", start, orNone(end), limit))
+}
+
+// ScanRange reads a page of a bucket, or of the state if bucket is nil. An empty end is unbounded.
+func ScanRange(bucket *string, start, end string, limit uint32, reverse bool) ([]Row, error) {
+	var name any
+	if bucket != nil {
+		name = *bucket
+	}
+	values, err := try("scan-range", name, start, orNone(end), limit, reverse)
+	return readRows(values), err
+}
+
+func readRows(values [][]byte) []Row {
 	var rows []Row
-	for row := range slices.Chunk(ask("scan", start, orNone(end), limit), 2) {
+	for row := range slices.Chunk(values, 2) {
 		rows = append(rows, Row{string(row[0]), row[1]})
 	}
 	return rows

@@ -6,6 +6,7 @@ import * as store from "shardloom:shard/store@0.1.0";
 
 import { bytesOf } from "../bytes.js";
 import { after } from "../expiry.js";
+import { prefixEnd, scanOf } from "../scan.js";
 import { expectCall } from "../starting.js";
 import { state as rows } from "../state.js";
 import { decode, encode } from "../utf8.js";
@@ -101,20 +102,33 @@ export class State {
   /** @param {KeyRange} range */
   listBytes(range = {}) {
     this.#session.current();
-    const { limit = Infinity, ...bounds } = typeof range === "string" ? { prefix: range } : range;
-    const unknown = Object.keys(bounds).find((name) => !["prefix", "start", "end"].includes(name));
-    if (unknown) throw new TypeError(`a key range has no option "${unknown}". The options are prefix, start, end and limit`);
-    const { reservedPrefix } = this.#session.definition;
-    /** @type {[string, Uint8Array][]} */
-    const found = [];
-    // Reserved rows must not count towards the limit.
-    for (const row of rows.scan(Object({ ...bounds, limit: reservedPrefix === undefined ? limit : Infinity }))) {
-      if (found.length >= limit) break;
-      const key = row.keyText();
-      if (reservedPrefix === undefined || !key.startsWith(reservedPrefix)) found.push([key, row.value]);
-    }
-    return found;
+    const options = typeof range === "string" ? { prefix: range } : range;
+    const unknown = Object.keys(options).find((name) => !["prefix", "start", "end", "limit", "reverse"].includes(name));
+    if (unknown) throw new TypeError(`a key range has no option "${unknown}". The options are prefix, start, end, limit and reverse`);
+    return listAround(scanOf(options), this.#session.definition.reservedPrefix);
   }
+}
+
+/**
+ * Lists the rows of a scan, except those with the reserved prefix. These do not count towards the limit, and the scan jumps over them.
+ *
+ * @param {import("../scan.js").Scan} scan
+ * @param {string | undefined} reservedPrefix
+ * @returns {[string, Uint8Array][]}
+ */
+function listAround(scan, reservedPrefix) {
+  /** @type {[string, Uint8Array][]} */
+  const found = [];
+  for (const row of rows.scan({ ...scan, end: scan.end ?? undefined })) {
+    const key = row.keyText();
+    if (reservedPrefix !== undefined && key.startsWith(reservedPrefix)) {
+      const reserved = encode(reservedPrefix);
+      const rest = scan.reverse ? { end: reserved } : { start: prefixEnd(reserved) ?? reserved };
+      return found.concat(listAround({ ...scan, ...rest, limit: scan.limit - found.length }, undefined));
+    }
+    found.push([key, row.value]);
+  }
+  return found;
 }
 
 // An assignment to an unknown property ends here, at no cost to the methods.

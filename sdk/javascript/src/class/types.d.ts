@@ -23,10 +23,10 @@ export interface Settings {
   limits?: Record<string, number>;
 }
 
-/** The keys that start with `prefix`, or those from `start` (inclusive) to `end` (exclusive). */
+/** The keys that start with `prefix`, or those from `start` (inclusive) to `end` (exclusive). `reverse` starts at the last of them. */
 export type KeyRange =
-  | { prefix: string; limit?: number; start?: never; end?: never }
-  | { start?: string; end?: string; limit?: number; prefix?: never };
+  | { prefix: string; limit?: number; reverse?: boolean; start?: never; end?: never }
+  | { start?: string; end?: string; limit?: number; reverse?: boolean; prefix?: never };
 
 export interface WriteOptions {
   /** The value's time to live. A later write replaces it. */
@@ -40,7 +40,7 @@ export interface State {
   set(key: string, value: unknown, options?: WriteOptions): void;
   has(key: string): boolean;
   delete(key: string): void;
-  /** Returns keys and values in key order. A string is a prefix. */
+  /** Returns keys and values in key order, or in descending order with `reverse`. A string is a prefix. */
   list<T = unknown>(range?: KeyRange | string): [key: string, value: T][];
   getBytes(key: string): Uint8Array | undefined;
   setBytes(key: string, value: Uint8Array, options?: WriteOptions): void;

@@ -26,7 +26,7 @@ const SIGNAL_DIGITS = 6;
 const padded = (number, digits = INDEX_DIGITS) => String(number).padStart(digits, "0");
 
 /** @param {string | Uint8Array} prefix */
-const rowsUnder = (prefix) => state.scan(Object({ prefix }));
+const rowsUnder = (prefix) => state.scan({ prefix });
 
 /** @param {{ status: string }} record A run or a step. */
 export const isFinished = ({ status }) => status === "completed" || status === "failed" || status === "cancelled";
@@ -154,7 +154,7 @@ function oldestSignal(name) {
   const keyBytes = encode(prefix).length + SIGNAL_DIGITS;
   // The prefix also matches longer names, such as "order/paid" for "order". Without those, one row is enough.
   for (const limit of [1, Infinity]) {
-    for (const row of state.scan(Object({ prefix, limit }))) if (row.key.length === keyBytes) return row;
+    for (const row of state.scan({ prefix, limit })) if (row.key.length === keyBytes) return row;
   }
   return undefined;
 }

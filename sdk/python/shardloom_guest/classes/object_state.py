@@ -80,7 +80,13 @@ class State:
 
     @overload
     def items(
-        self, prefix: str = "", *, start: str = "", end: str | None = None, limit: int | None = None
+        self,
+        prefix: str = "",
+        *,
+        start: str = "",
+        end: str | None = None,
+        limit: int | None = None,
+        reverse: bool = False,
     ) -> Iterator[tuple[str, Any]]: ...
     @overload
     def items(
@@ -90,6 +96,7 @@ class State:
         start: str = "",
         end: str | None = None,
         limit: int | None = None,
+        reverse: bool = False,
         type: builtins.type[T],
     ) -> Iterator[tuple[str, T]]: ...
     def items(
@@ -99,35 +106,45 @@ class State:
         start: str = "",
         end: str | None = None,
         limit: int | None = None,
+        reverse: bool = False,
         type: Any = Any,
     ) -> Iterator[tuple[str, Any]]:
         """Iterates over the keys that have `prefix`, from `start` and before `end`, with their JSON values.
 
-        With `type=bytes`, the values are not parsed.
+        With `reverse`, it starts at the last of them. With `type=bytes`, the values are not parsed.
         """
-        rows = islice(self._rows(prefix, start, end, limit), limit)
+        rows = islice(self._rows(prefix, start, end, limit, reverse), limit)
         if type is bytes:
             return rows
         convert = converter(type)
         return ((key, read_json(data, convert, f"the stored value {key!r}")) for key, data in rows)
 
     def keys(
-        self, prefix: str = "", *, start: str = "", end: str | None = None, limit: int | None = None
+        self,
+        prefix: str = "",
+        *,
+        start: str = "",
+        end: str | None = None,
+        limit: int | None = None,
+        reverse: bool = False,
     ) -> Iterator[str]:
         """Like `items`, without the values."""
-        return (key for key, _ in self.items(prefix, start=start, end=end, limit=limit, type=bytes))
+        rows = self.items(prefix, start=start, end=end, limit=limit, reverse=reverse, type=bytes)
+        return (key for key, _ in rows)
 
     def _rows(
-        self, prefix: str, start: str, end: str | None, limit: int | None
+        self, prefix: str, start: str, end: str | None, limit: int | None, reverse: bool
     ) -> Iterator[tuple[str, bytes]]:
         # No UTF-8 text contains the byte 0xff.
         first, stop = max(prefix, start).encode(), prefix.encode() + b"\xff"
         if end is not None:
             stop = min(stop, end.encode())
         reserved = (self._context.reserved_prefix or "").encode()
-        ranges = [(first, min(stop, reserved)), (max(first, reserved + b"\xff"), stop)]
-        for low, high in ranges if reserved else [(first, stop)]:
-            rows = state.scan(start=low, end=high, limit=limit)
+        ranges = [(first, stop)]
+        if reserved:
+            ranges = [(first, min(stop, reserved)), (max(first, reserved + b"\xff"), stop)]
+        for low, high in reversed(ranges) if reverse else ranges:
+            rows = state.scan(start=low, end=high, limit=limit, reverse=reverse)
             while low < high:
                 self._context.check_read("state.items")
                 row = next(rows, None)

@@ -9,7 +9,7 @@ use serde_json::json;
 use shardloom::shard::calendar::{self, Dates};
 use shardloom::shard::questions::{self, AskError};
 use shardloom::shard::timers::{self, Due};
-use shardloom::shard::{erasure, feed, messages, shard_info};
+use shardloom::shard::{erasure, feed, messages, ranges, shard_info};
 use wasi::config::store as settings;
 use wasi::keyvalue0_2_0_draft2::store::{self, Bucket};
 use wasi::logging::logging::{self, Level};
@@ -29,6 +29,7 @@ wit_bindgen::generate!({
             import shardloom:shard/erasure@0.1.0;
             import shardloom:shard/questions@0.1.0;
             import shardloom:shard/feed@0.1.0;
+            import shardloom:shard/ranges@0.1.0;
         }
     ",
     path: "../../../wit",
@@ -105,6 +106,7 @@ fn call(method: &str, request: BufferedRequest) -> Result<BufferedResponse, Buff
         }
         "delete" => bucket()?.delete(&request.key).map(|()| bytes(Vec::new())).map_err(store_error),
         "scan" => Ok(json_response(&json!(keys(&bucket()?, request.text()?)?))),
+        "last" => last_values(request.text()?, 3).map(bytes),
         "rollback" => {
             bucket()?.set(&request.key, &request.body).map_err(store_error)?;
             Err(text(500, "rolled back"))
@@ -209,6 +211,25 @@ fn keys(bucket: &Bucket, prefix: &str) -> Result<Vec<String>, BufferedResponse> 
             return Ok(keys);
         }
     }
+}
+
+/// Concatenates the values of the last `count` rows with the prefix, in descending key order.
+fn last_values(prefix: &str, mut count: u32) -> Result<Vec<u8>, BufferedResponse> {
+    // UTF-8 never contains the byte 0xff.
+    let (mut values, mut end) = (Vec::new(), [prefix.as_bytes(), &[0xff]].concat());
+    while count > 0 {
+        let page = ranges::scan(Some("kept"), prefix.as_bytes(), Some(&end), count, true);
+        let page = page.map_err(|message| text(500, &message))?;
+        if page.is_empty() {
+            break;
+        }
+        for (key, value) in page {
+            values.extend(value);
+            end = key;
+            count -= 1;
+        }
+    }
+    Ok(values)
 }
 
 fn allocate_forever(chunk_bytes: usize) -> ! {

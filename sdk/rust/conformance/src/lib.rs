@@ -13,12 +13,13 @@ use shardloom_guest::{Call, Dates, Due, Failure, Frame, Level, Reply, State};
 
 shardloom_guest::handler!(handle);
 
-const METHODS: [&str; 30] = [
+const METHODS: [&str; 31] = [
     "echo",
     "put",
     "get",
     "delete",
     "scan",
+    "last",
     "rollback",
     "invalid",
     "not-found",
@@ -69,6 +70,10 @@ fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
             let keys =
                 state.scan_prefix(call.text()?).map(|(key, _)| String::from_utf8_lossy(&key).into_owned());
             Reply::json(&keys.collect::<Vec<String>>())
+        }
+        "last" => {
+            let rows = state.scan_prefix(call.text()?).rev().take(3);
+            Ok(Reply::bytes(rows.map(|(_, value)| value).collect::<Vec<_>>().concat()))
         }
         "rollback" => {
             state.set(call.key(), call.body())?;

@@ -116,6 +116,11 @@ fn text_arg(text: &str) -> Argument<'_> {
     Some(text.as_bytes())
 }
 
+fn to_rows(response: ResponseValues) -> Vec<Row> {
+    let mut fields = response.into_iter().flatten();
+    std::iter::from_fn(|| fields.next().zip(fields.next())).collect()
+}
+
 fn milliseconds(duration: Duration) -> String {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX).to_string()
 }
@@ -146,11 +151,17 @@ impl Host for TestHost {
     }
 
     fn scan(&self, start: &[u8], end: Option<&[u8]>, rows_max: u32) -> Vec<Row> {
-        let mut fields = self
-            .infallible_command("scan", &[Some(start), end, text_arg(&rows_max.to_string())])
-            .into_iter()
-            .flatten();
-        std::iter::from_fn(|| fields.next().zip(fields.next())).collect()
+        to_rows(self.infallible_command("scan", &[Some(start), end, text_arg(&rows_max.to_string())]))
+    }
+
+    fn scan_reverse(&self, start: &[u8], end: Option<&[u8]>, rows_max: u32) -> Vec<Row> {
+        let limit = rows_max.to_string();
+        to_rows(
+            self.infallible_command(
+                "scan-range",
+                &[None, Some(start), end, text_arg(&limit), text_arg("true")],
+            ),
+        )
     }
 
     fn set_timer(&self, name: &str, due: Due, method: &str, body: &[u8]) -> Result<(), StateError> {
