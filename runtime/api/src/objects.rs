@@ -166,6 +166,9 @@ pub struct RowsQuery {
     /// Pagination cursor: `next` from the previous page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
+    /// Whether to start at the last row, and list in descending order.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reverse: bool,
 }
 
 /// A page of an object's rows.

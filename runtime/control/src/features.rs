@@ -77,6 +77,8 @@ pub const NOTICES: FormatLevel = FormatLevel(10);
 pub const OPERATIONS: FormatLevel = FormatLevel(10);
 /// A node requests current call counts before it rejects a call because of other nodes' reports.
 pub const RECHECK: FormatLevel = FormatLevel(10);
+/// Owners list an object's rows in descending order.
+pub const REVERSE_ROWS: FormatLevel = FormatLevel(10);
 /// The control log rejects a hostname that another workload uses.
 pub const UNIQUE_HOSTS: FormatLevel = FormatLevel(10);
 /// Shard handlers can be asynchronous and send HTTP requests, and all nodes have the imports that came with

@@ -37,6 +37,6 @@ pub struct ObjectRowsRequest {
     pub key: String,
     /// The object's shard.
     pub shard: ShardId,
-    /// The key within the object after which to start.
+    /// The key within the object after which to start, in the order of the listing.
     pub after: Option<Vec<u8>>,
 }

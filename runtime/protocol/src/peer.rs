@@ -159,6 +159,8 @@ pub enum PeerRequest {
     LoadReports { workloads_max: u32 },
     /// Fetches the busiest workloads, shards and keys of the receiver. Since format level 10.
     LoadSummary(SummaryRequest),
+    /// Like `ObjectRows`, in descending order. Since format level 10.
+    ObjectRowsReverse(ObjectRowsRequest),
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.

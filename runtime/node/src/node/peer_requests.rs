@@ -220,9 +220,12 @@ impl NodeServer {
             PeerRequest::Objects(params) => {
                 PeerReply::Objects(Box::pin(inspect::local_objects(self, &params)).await)
             }
-            PeerRequest::ObjectRows(params) => {
-                PeerReply::ObjectRows(Box::pin(inspect::local_rows(self, &params)).await)
-            }
+            PeerRequest::ObjectRows(params) => PeerReply::ObjectRows(
+                Box::pin(inspect::local_rows(self, &params, inspect::RowOrder::Ascending)).await,
+            ),
+            PeerRequest::ObjectRowsReverse(params) => PeerReply::ObjectRows(
+                Box::pin(inspect::local_rows(self, &params, inspect::RowOrder::Descending)).await,
+            ),
             PeerRequest::Compiling(node) => {
                 self.cluster.report_compiling(node);
                 PeerReply::Applied(self.cluster.view().applied)

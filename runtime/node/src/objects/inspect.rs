@@ -10,10 +10,10 @@ use sha2::{Digest as _, Sha256};
 use shardloom_api::objects::{
     Erased, ObjectListQuery, Objects, Row, RowChange, RowPatch, RowPatchResult, Rows, RowsQuery,
 };
-use shardloom_control::FormatLevel;
+use shardloom_control::{FormatLevel, features};
 use shardloom_host::{StateError, StateView as _};
 use shardloom_objects::object::{self, ObjectState};
-use shardloom_objects::rows::ERASED_SINCE;
+use shardloom_objects::rows::{ERASED_SINCE, next_key};
 use shardloom_objects::{extract, key_layout};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::objects::{ObjectRowsRequest, ObjectsRequest, RowChanges};
@@ -45,6 +45,13 @@ const ROWS_MAX: usize = 1_000;
 const ROWS_BYTES: usize = 1 << 20;
 /// Maximum number of rows per edit, which is about as many as an operator can review.
 const CHANGES_MAX: usize = 100;
+
+/// The order in which an object's rows are listed.
+#[derive(Clone, Copy, Debug)]
+pub enum RowOrder {
+    Ascending,
+    Descending,
+}
 
 /// Returns a page of a workload's objects across all shards. Fails if the workload does not exist or uses
 /// shard scope.
@@ -120,7 +127,14 @@ fn first_object(
 /// workload does not exist or uses shard scope, or if the shard is not being served.
 pub async fn rows(server: &NodeServer, name: &str, query: RowsQuery) -> Result<Rows, Problem> {
     let after = query.after.as_deref().map(unescape).transpose()?;
-    let (rows, is_full) = stored_rows(server, name, &query.key, after).await?;
+    if query.reverse {
+        let is_reached = builds::wait_for_level(&server.cluster, features::REVERSE_ROWS).await;
+        is_reached.map_err(|message| {
+            Problem::new(Code::Refused, format!("cannot list rows in reverse: {message}"))
+        })?;
+    }
+    let order = if query.reverse { RowOrder::Descending } else { RowOrder::Ascending };
+    let (rows, is_full) = stored_rows(server, name, &query.key, after, order).await?;
     let next = rows.last().filter(|_| is_full).map(|row| escape(&row.key));
     Ok(Rows { rows: rows.iter().map(to_api_row).collect(), next })
 }
@@ -131,6 +145,7 @@ pub(super) async fn stored_rows(
     name: &str,
     key: &str,
     after: Option<Vec<u8>>,
+    order: RowOrder,
 ) -> Result<(Vec<StateRow>, bool), Problem> {
     let workload = object_scoped_workload(server, name)?;
     object_key::check(key)?;
@@ -138,10 +153,17 @@ pub(super) async fn stored_rows(
     let shard = server.router.shard_for_key(&view, &workload, key).await?;
     let params = ObjectRowsRequest { workload: name.to_owned(), key: key.to_owned(), shard, after };
     let rows = match view.map.owner(shard) {
-        Some(owner) if owner == view.this_node => local_rows(server, &params).await,
+        Some(owner) if owner == view.this_node => local_rows(server, &params, order).await,
         Some(owner) => {
-            let (request, deadline) = (rpc::ObjectRows(params), Instant::now() + PEER_TIMEOUT);
-            let reply = server.cluster.rpc(owner, TrafficClass::Control, request, deadline).await;
+            let (class, deadline) = (TrafficClass::Control, Instant::now() + PEER_TIMEOUT);
+            let reply = match order {
+                RowOrder::Ascending => {
+                    server.cluster.rpc(owner, class, rpc::ObjectRows(params), deadline).await
+                }
+                RowOrder::Descending => {
+                    server.cluster.rpc(owner, class, rpc::ObjectRowsReverse(params), deadline).await
+                }
+            };
             reply.unwrap_or_else(|error| {
                 tracing::warn!(%owner, %error, "failed to fetch an object's state from its owner");
                 Err(TransferError::NotServed)
@@ -163,14 +185,19 @@ pub(super) async fn stored_rows(
 pub async fn local_rows(
     server: &NodeServer,
     params: &ObjectRowsRequest,
+    order: RowOrder,
 ) -> Result<Vec<StateRow>, TransferError> {
     let permit = server.cluster.enter(params.shard).map_err(|_| TransferError::NotServed)?;
     let state = server.cluster.state(params.shard, permit.epoch()).ok_or(TransferError::NotServed)?;
     let workload = WorkloadState::new(Arc::clone(&state), Arc::from(&*params.workload));
     let object = ObjectState::new(Arc::new(workload), &params.key);
-    let start =
-        params.after.as_ref().map_or_else(Bytes::new, |after| shardloom_objects::rows::next_key(after));
-    let rows = object.scan(&start, None, ROWS_MAX, ROWS_BYTES);
+    let after = params.after.as_deref();
+    let rows = match order {
+        RowOrder::Ascending => {
+            object.scan(&after.map(next_key).unwrap_or_default(), None, ROWS_MAX, ROWS_BYTES)
+        }
+        RowOrder::Descending => object.scan_reverse(&[], after, ROWS_MAX, ROWS_BYTES),
+    };
     let rows = rows.map_err(|error| TransferError::Failed(error.to_string()))?;
     state.await_commit(state.last_write_position()).await?;
     if !permit.may_reply() {

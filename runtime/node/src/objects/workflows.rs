@@ -181,8 +181,14 @@ impl RunReader<'_> {
         after.push(u8::MAX);
         let mut found = Vec::new();
         loop {
-            let (rows, is_full) =
-                inspect::stored_rows(self.server, self.workload, self.key, Some(after.clone())).await?;
+            let (rows, is_full) = inspect::stored_rows(
+                self.server,
+                self.workload,
+                self.key,
+                Some(after.clone()),
+                inspect::RowOrder::Ascending,
+            )
+            .await?;
             for row in rows {
                 after = row.key.to_vec();
                 match row.key.strip_prefix(&prefix[..]) {

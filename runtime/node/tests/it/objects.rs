@@ -133,6 +133,31 @@ async fn invalid_object_keys_are_rejected() {
     assert_eq!(get_listing(&client, "objects?prefix=%C3%A4").await["objects"], json!(["\u{e4}\u{1f375}"]));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_are_listed_in_reverse() {
+    let cluster = TestCluster::start(2).await;
+    let client = cluster.client(0);
+    deploy(&client, "w", "scripted", "object").await;
+    let sizes = |page: &Value| -> Vec<String> {
+        let size = |row: &Value| {
+            format!("{}={}", row["key"].as_str().unwrap(), row["value"].as_str().unwrap().len())
+        };
+        page["rows"].as_array().unwrap().iter().map(size).collect()
+    };
+    for owner in 0..2 {
+        let key = key_owned_by(&cluster, owner);
+        // The large values are stored in parts, and two of them fill a page.
+        run_script(&client, &key, "set a 1\nset-bytes b 0\nset-bytes c 600000\nset-bytes d 600001\nset e 22")
+            .await;
+        let first = get_listing(&client, &format!("rows?key={key}&reverse=true")).await;
+        assert_eq!(sizes(&first), ["e=2", "d=600001", "c=600000"]);
+        let after = first["next"].as_str().unwrap().replace('\\', "%5C");
+        let second = get_listing(&client, &format!("rows?key={key}&reverse=true&after={after}")).await;
+        assert_eq!(sizes(&second), ["b=0", "a=1"]);
+        assert_eq!(second["next"], Value::Null);
+    }
+}
+
 async fn edit_rows(client: &Client, key: &str, changes: Value) -> Reply {
     let request = json!({ "key": key, "changes": changes }).to_string();
     client.admin("POST", "/v1/workloads/w/rows", request.as_bytes()).await

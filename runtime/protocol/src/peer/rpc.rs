@@ -133,6 +133,7 @@ rpcs! {
     // Objects, timers and messages
     Objects(ObjectsRequest) => Objects(Result<NodePage<String>, String>);
     ObjectRows(ObjectRowsRequest) => ObjectRows(Result<Vec<StateRow>, TransferError>);
+    ObjectRowsReverse(ObjectRowsRequest) => ObjectRows(Result<Vec<StateRow>, TransferError>);
     ForgetObjects(Vec<ObjectName>) => Ack;
     Timers(TimersRequest) => Timers(Result<NodePage<ListedTimer>, String>);
     Messages(MessagesRequest) => Messages(Result<NodePage<ListedMessage>, String>);

@@ -33,6 +33,9 @@ pub struct State {
     /// List the next page, starting after this row. Use the `next` value of the previous page.
     #[arg(long, value_name = "ROW")]
     after: Option<String>,
+    /// Start at the last row, and list in descending order.
+    #[arg(long, conflicts_with = "changes")]
+    reverse: bool,
     /// Set a row. Can be repeated.
     #[arg(long, value_name = "ROW=VALUE", value_parser = crate::commands::deployment::deploy::parse_key_value, conflicts_with = "after")]
     set: Vec<(String, String)>,
@@ -49,7 +52,7 @@ impl State {
         if !self.set.is_empty() || !self.delete.is_empty() {
             return self.edit(global);
         }
-        let query = RowsQuery { key: self.key, after: self.after };
+        let query = RowsQuery { key: self.key, after: self.after, reverse: self.reverse };
         let response = global.client()?.request(&ROWS, &self.workload, &query, &(), LONG_TIMEOUT)?;
         global.output().print(&response.json, || {
             if response.value.rows.is_empty() {
@@ -64,11 +67,11 @@ impl State {
                     truncate(&row.value, VALUE_CHARS_MAX),
                 ]);
             }
-            let next = response
-                .value
-                .next
-                .iter()
-                .map(|next| format!("there may be more results; continue with --after '{next}'\n"));
+            let order = if self.reverse { "--reverse " } else { "" };
+            let next =
+                response.value.next.iter().map(|next| {
+                    format!("there may be more results; continue with {order}--after '{next}'\n")
+                });
             table.to_string() + &next.collect::<String>()
         })
     }
