@@ -39,6 +39,9 @@ pub struct Why {
     pub pending: Option<Proposed>,
     /// The cause and suggested action, if the shard is not being served.
     pub not_served: Option<String>,
+    /// Descriptions of the live nodes that cannot run a deployed workload. They own shards only if no other
+    /// node can run more workloads.
+    pub missing_components: Vec<String>,
     /// Recent placement changes, oldest first.
     pub history: Vec<ShardChange>,
 }
@@ -148,5 +151,7 @@ string_enum! {
         Quarantined = "quarantined",
         /// A node lacked a label that a workload requires.
         LabelMissing = "label-missing",
+        /// A node had not compiled the component of a deployed workload.
+        ComponentMissing = "component-missing",
     }
 }

@@ -71,6 +71,8 @@ pub const LARGE_SNAPSHOTS: FormatLevel = FormatLevel(10);
 pub const LIMITS: FormatLevel = FormatLevel(10);
 /// Nodes report load by workload and by key, and a weigher can have a configuration.
 pub const LOAD_REPORTS: FormatLevel = FormatLevel(10);
+/// Nodes report the workloads that they cannot run, and the control log records that as a reason for a move.
+pub const MISSING_COMPONENTS: FormatLevel = FormatLevel(10);
 /// Nodes notify each other of erased keys, with `PeerRequest::ForgetObjects`.
 pub const NOTICES: FormatLevel = FormatLevel(10);
 /// The control state has the table of admin operations.

@@ -27,6 +27,8 @@ pub enum AbsenceReason {
     Leaving,
     /// The node's disk was full.
     Full,
+    /// The node could not run a deployed workload.
+    ComponentMissing,
 }
 
 impl AbsenceReason {
@@ -34,6 +36,7 @@ impl AbsenceReason {
     pub(crate) fn level(self) -> FormatLevel {
         match self {
             AbsenceReason::Silent | AbsenceReason::Leaving | AbsenceReason::Full => FormatLevel(1),
+            AbsenceReason::ComponentMissing => crate::features::MISSING_COMPONENTS,
         }
     }
 }
@@ -71,6 +74,8 @@ pub enum ChangeReason {
     Quarantined(NodeId),
     /// The node lacks a label that a workload requires.
     LabelMissing(NodeId),
+    /// The node could not run a deployed workload.
+    ComponentMissing(NodeId),
 }
 
 /// A committed change of one shard's assignment.
@@ -215,11 +220,13 @@ fn departure_reason(replica: Replica, context: &ProposalContext<'_>) -> Option<C
         Some(AbsenceReason::Silent) => Some(ChangeReason::Silent(node)),
         Some(AbsenceReason::Leaving) => Some(ChangeReason::Leaving(node)),
         Some(AbsenceReason::Full) => Some(ChangeReason::Full(node)),
-        None if context.exclusions.quarantine(node).is_some() => Some(ChangeReason::Quarantined(node)),
-        None if context.exclusions.missing_labels(&member.labels).next().is_some() => {
+        _ if context.exclusions.quarantine(node).is_some() => Some(ChangeReason::Quarantined(node)),
+        _ if context.exclusions.missing_labels(&member.labels).next().is_some() => {
             Some(ChangeReason::LabelMissing(node))
         }
-        None => (member.disk != replica.disk).then_some(ChangeReason::NewDisk(node)),
+        _ if member.disk != replica.disk => Some(ChangeReason::NewDisk(node)),
+        Some(AbsenceReason::ComponentMissing) => Some(ChangeReason::ComponentMissing(node)),
+        None => None,
     }
 }
 

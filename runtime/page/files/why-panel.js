@@ -74,6 +74,7 @@ function described(why) {
       `Shard ${why.shard} ${STATES[/** @type {keyof typeof STATES} */ (why.state)] ?? STATES.unknown}`,
     ),
     why.not_served && make("p", { class: "result bad" }, cluster.named(why.not_served)),
+    ...(why.missing_components ?? []).map((node) => make("p", { class: "result bad" }, cluster.named(node))),
     why.pending &&
       make(
         "p",

@@ -161,6 +161,8 @@ pub enum PeerRequest {
     LoadSummary(SummaryRequest),
     /// Like `ObjectRows`, in descending order. Since format level 10.
     ObjectRowsReverse(ObjectRowsRequest),
+    /// Lists the deployed workloads that the receiver cannot run. Since format level 10.
+    MissingComponents,
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.
@@ -229,6 +231,29 @@ pub enum PeerReply {
     ComparedFunction(Result<ComparisonReport, String>),
     LoadReports(Vec<ShardReport>),
     LoadSummary(LoadSummary),
+    MissingComponents(MissingComponents),
+}
+
+/// The deployed workloads that one node cannot run, because it has not compiled one of their components.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MissingComponents {
+    /// Whether the node has just started, and may not know all workloads yet.
+    pub is_starting: bool,
+    /// The number of workloads whose components are still being fetched or compiled for the first time.
+    pub compiling: u32,
+    /// The number of workloads with a component that failed to load.
+    pub failed: u32,
+    /// The first few of the failed workloads.
+    pub failed_workloads: Vec<String>,
+    /// The error of the first failed workload, truncated if long.
+    pub error: String,
+}
+
+impl MissingComponents {
+    /// Returns the number of workloads that the node cannot run.
+    pub fn count(&self) -> u32 {
+        self.compiling.saturating_add(self.failed)
+    }
 }
 
 /// One node's part of a list of objects, timers or messages.
@@ -355,7 +380,7 @@ pub struct ComponentTrial {
 }
 
 /// The role of a component.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ComponentRole {
     /// Handles calls.
     Handler,

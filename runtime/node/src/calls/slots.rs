@@ -20,6 +20,7 @@ use super::task::abort::QueuedInterrupts;
 use super::task::instances::EVICTION_DIVISOR;
 use super::task::query_lock::ObjectLocks;
 use super::task::{QueuedCall, ShardTask, TaskContext};
+use crate::guests::GuestRuntime;
 use crate::view::View;
 
 /// The number of calls between checks of total guest memory. Eviction scans every shard.
@@ -108,6 +109,10 @@ impl ShardSlots {
 
     pub fn node(&self) -> NodeId {
         self.context.node
+    }
+
+    pub fn guests(&self) -> &GuestRuntime {
+        &self.context.guests
     }
 
     pub fn object_locks(&self) -> &ObjectLocks {

@@ -91,6 +91,17 @@ impl ClusterClient {
         }
     }
 
+    /// Completes when the view satisfies `predicate`, which is never once the cluster layer has stopped.
+    pub async fn wait_for(&self, predicate: impl Fn(&View) -> bool) {
+        let mut view_changes = self.changed();
+        view_changes.mark_unchanged();
+        while !predicate(&self.view()) {
+            if view_changes.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
     /// Requests a permit to run one call on a shard. The call counts as in flight until the permit is
     /// dropped.
     pub fn enter(&self, shard: ShardId) -> Result<CallPermit, NotServing> {
@@ -140,8 +151,8 @@ impl ClusterClient {
         self.handle.report_sizes(sizes).await
     }
 
-    /// Reports that a member is still compiling. If this node is the leader, it assigns that member no shards
-    /// for a few seconds.
+    /// Reports that a member cannot run the deployed workloads. If this node is or becomes the leader, it
+    /// assigns that member no shards for a few seconds.
     pub fn report_compiling(&self, node: NodeId) {
         self.handle.status().record_compiling(node, shardloom_cluster::clock::now());
     }

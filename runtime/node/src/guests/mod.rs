@@ -1,9 +1,11 @@
 //! The node's components: compiles and caches them, and fetches missing ones from peers.
 //!
 //! The submodules provide services to guests: [`outgoing`] requests, [`secrets`] and [`log_lines`].
-//! `failure_file` persists the failure lines across restarts.
+//! `failure_file` persists the failure lines across restarts. [`load_results`] records which components
+//! have failed to load.
 
 pub(crate) mod failure_file;
+pub mod load_results;
 pub mod log_lines;
 pub mod outgoing;
 pub mod secrets;
@@ -26,8 +28,9 @@ use shardloom_protocol::peer::{ComponentRole, ComponentTrial, rpc};
 use shardloom_protocol::workload::WorkloadLimits;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_transport::TrafficClass;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
+use self::load_results::{LoadResults, LoadStatus};
 use self::log_lines::GuestLog;
 use self::outgoing::OutgoingLimiter;
 use self::secrets::Secrets;
@@ -35,8 +38,6 @@ use crate::cluster::ClusterClient;
 
 /// Time allowed for one peer to send a component before the next peer is tried.
 const PEER_FETCH_TIMEOUT: Duration = Duration::from_secs(30);
-/// Total time allowed for fetching a component from peers and compiling it.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The reason why a component cannot be loaded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -54,6 +55,14 @@ pub enum GuestError {
     /// One of the workload's secrets cannot be decrypted.
     #[error("{0}")]
     Secrets(String),
+}
+
+/// Whether to load a component again after its compilation has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum AfterFailure {
+    /// Returns the earlier error at once. Calls must not each wait for another compilation.
+    FailFast,
+    Retry,
 }
 
 /// Compiled components, by digest.
@@ -85,6 +94,7 @@ pub struct GuestRuntime {
     secrets: Secrets,
     /// Ensures that each component is fetched or compiled by one task at a time, however many calls need it.
     load_locks: KeyedMutex<Digest>,
+    results: LoadResults,
 }
 
 impl GuestRuntime {
@@ -99,6 +109,7 @@ impl GuestRuntime {
             lines: Arc::default(),
             outgoing: Arc::new(OutgoingLimiter::new(outgoing_requests_max)),
             load_locks: KeyedMutex::default(),
+            results: LoadResults::default(),
         }
     }
 
@@ -121,76 +132,108 @@ impl GuestRuntime {
         &self.secrets
     }
 
+    pub fn results(&self) -> &LoadResults {
+        &self.results
+    }
+
     /// Returns a workload's component, ready to instantiate. Fails if no live node has it or it is not a
-    /// valid handler.
+    /// valid handler. After a failed compilation, fails immediately until [`GuestRuntime::prepare`] succeeds.
     pub async fn handler(&self, component: &Digest) -> Result<PreparedHandler, GuestError> {
         match self.handlers.get(component) {
             Some(ready) => Ok(ready),
             // Boxed, or every call's future would be large enough for compiling.
-            None => Box::pin(self.load_handler(component)).await,
+            None => Box::pin(self.load_handler(component, AfterFailure::FailFast)).await,
         }
     }
 
-    async fn load_handler(&self, component: &Digest) -> Result<PreparedHandler, GuestError> {
-        let _lock = self.load_locks.lock(*component).await;
-        if let Some(ready) = self.handlers.get(component) {
-            return Ok(ready);
-        }
-        let digest = host::Digest(component.0);
-        let ready = match self.host.handler(&digest).await {
-            Err(error) if is_missing(&error) => {
-                self.fetch(component).await?;
-                self.host.handler(&digest).await
-            }
-            result => result,
-        };
-        let ready = ready.map_err(|error| rejected(component, &error))?;
-        self.handlers.insert(*component, &ready);
-        Ok(ready)
-    }
-
-    /// Loads a shard function.
+    /// Like [`GuestRuntime::handler`], for a shard function.
     pub async fn shard_function(&self, component: &Digest) -> Result<ShardFunction, GuestError> {
-        if let Some(ready) = self.shard_functions.get(component) {
-            return Ok(ready);
+        match self.shard_functions.get(component) {
+            Some(ready) => Ok(ready),
+            None => Box::pin(self.load_shard_function(component, AfterFailure::FailFast)).await,
         }
-        let _lock = self.load_locks.lock(*component).await;
-        if let Some(ready) = self.shard_functions.get(component) {
-            return Ok(ready);
-        }
-        let digest = host::Digest(component.0);
-        let ready = match self.host.shard_function(&digest).await {
-            Err(error) if is_missing(&error) => {
-                self.fetch(component).await?;
-                self.host.shard_function(&digest).await
-            }
-            result => result,
-        };
-        let ready = ready.map_err(|error| rejected(component, &error))?;
-        self.shard_functions.insert(*component, &ready);
-        Ok(ready)
     }
 
     /// Loads a weigher. It is not cached, since it runs rarely and on one node only.
     pub async fn weigher(&self, component: &Digest) -> Result<Weigher, GuestError> {
-        let _lock = self.load_locks.lock(*component).await;
         let digest = host::Digest(component.0);
-        let ready = match self.host.weigher(&digest).await {
-            Err(error) if is_missing(&error) => {
-                self.fetch(component).await?;
-                self.host.weigher(&digest).await
-            }
-            result => result,
-        };
-        ready.map_err(|error| rejected(component, &error))
+        self.load(component, ComponentRole::Weigher, AfterFailure::Retry, None, || self.host.weigher(&digest))
+            .await
     }
 
-    /// Fetches and compiles a component for the given role.
+    async fn load_handler(
+        &self,
+        component: &Digest,
+        after_failure: AfterFailure,
+    ) -> Result<PreparedHandler, GuestError> {
+        let (digest, cache) = (host::Digest(component.0), Some(&self.handlers));
+        self.load(component, ComponentRole::Handler, after_failure, cache, || self.host.handler(&digest))
+            .await
+    }
+
+    async fn load_shard_function(
+        &self,
+        component: &Digest,
+        after_failure: AfterFailure,
+    ) -> Result<ShardFunction, GuestError> {
+        let (digest, cache) = (host::Digest(component.0), Some(&self.shard_functions));
+        let link = || self.host.shard_function(&digest);
+        self.load(component, ComponentRole::ShardFunction, after_failure, cache, link).await
+    }
+
+    /// Loads a component with `link`, after fetching it if necessary, and records the result.
+    async fn load<T: Clone, F: Future<Output = Result<T, LoadError>>>(
+        &self,
+        component: &Digest,
+        role: ComponentRole,
+        after_failure: AfterFailure,
+        cache: Option<&ComponentCache<T>>,
+        link: impl Fn() -> F,
+    ) -> Result<T, GuestError> {
+        let started = Instant::now();
+        // Even a retry accepts the failure of an attempt that it has waited for. A component that was not
+        // found may have been uploaded since, and is cheap to look for again.
+        let check_failure = || match self.results.status(component, role) {
+            LoadStatus::Failed { error: error @ GuestError::Rejected { .. }, at }
+                if after_failure == AfterFailure::FailFast || at > started =>
+            {
+                Err(error)
+            }
+            _ => Ok(()),
+        };
+        check_failure()?;
+        let _lock = self.load_locks.lock(*component).await;
+        if let Some(ready) = cache.and_then(|cache| cache.get(component)) {
+            self.results.record(component, role, None);
+            return Ok(ready);
+        }
+        check_failure()?;
+        let attempt = async {
+            let result = match link().await {
+                Err(error) if is_missing(&error) => {
+                    let bytes = self.fetch(component).await?;
+                    let admission = self.host.admit_with_missing_imports(&bytes).await;
+                    admission.map_err(|error| rejected(component, &error))?;
+                    link().await
+                }
+                result => result,
+            };
+            result.map_err(|error| rejected(component, &error))
+        };
+        let result: Result<T, GuestError> = attempt.await;
+        if let (Ok(ready), Some(cache)) = (&result, cache) {
+            cache.insert(*component, ready);
+        }
+        self.results.record(component, role, result.as_ref().err());
+        result
+    }
+
+    /// Fetches and compiles a component for the given role, even if that has failed before.
     pub async fn prepare(&self, component: &Digest, role: ComponentRole) -> Result<(), GuestError> {
         match role {
-            ComponentRole::Handler => self.handler(component).await.map(drop),
+            ComponentRole::Handler => self.load_handler(component, AfterFailure::Retry).await.map(drop),
             ComponentRole::ShardFunction => {
-                let function = self.shard_function(component).await?;
+                let function = self.load_shard_function(component, AfterFailure::Retry).await?;
                 // Warms up an instance for the first call. The result does not matter.
                 let _ = function.shard_of("", 1);
                 Ok(())
@@ -207,14 +250,14 @@ impl GuestRuntime {
             // A weigher gets a fresh instance with its own limits on every run.
             ComponentRole::Weigher => self.weigher(component).await.map(drop),
             ComponentRole::ShardFunction => {
-                let function = self.shard_function(component).await?;
+                let function = self.load_shard_function(component, AfterFailure::Retry).await?;
                 function.shard_of("", 1).map(drop).map_err(|error| GuestError::Rejected {
                     component: *component,
                     reason: format!("a shard function must accept the empty key with 1 shard, but {error}"),
                 })
             }
             ComponentRole::Handler => {
-                let handler = self.handler(component).await?;
+                let handler = self.load_handler(component, AfterFailure::Retry).await?;
                 let view = self.cluster.view();
                 let secrets = view.secrets.for_workload(&trial.workload);
                 let fetch_result = self.secrets.ensure_keys(&trial.workload, &secrets).await;
@@ -246,18 +289,12 @@ impl GuestRuntime {
         }
     }
 
-    /// Returns a component's bytes as they were uploaded.
+    /// Returns a component's bytes as they were uploaded. This never waits for a compilation.
     pub async fn bytes(&self, component: &Digest) -> Result<Vec<u8>, GuestError> {
-        let digest = host::Digest(component.0);
-        match self.host.component(&digest).await {
-            Err(error) if is_missing(&error) => {
-                let _lock = self.load_locks.lock(*component).await;
-                self.fetch(component).await?;
-                self.host.component(&digest).await
-            }
-            result => result,
+        match self.host.component(&host::Digest(component.0)).await {
+            Err(error) if is_missing(&error) => self.fetch(component).await.map(Vec::from),
+            result => result.map_err(|error| rejected(component, &error)),
         }
-        .map_err(|error| rejected(component, &error))
     }
 
     /// Evicts the compiled components for which `keep` returns false. They remain on disk.
@@ -266,29 +303,22 @@ impl GuestRuntime {
         self.shard_functions.retain(&keep);
     }
 
-    /// Requests a component from each live peer in turn, then has the host validate and store it.
-    async fn fetch(&self, component: &Digest) -> Result<(), GuestError> {
-        let deadline = Instant::now() + FETCH_TIMEOUT;
+    /// Requests a component from each live peer in turn.
+    async fn fetch(&self, component: &Digest) -> Result<bytes::Bytes, GuestError> {
         let view = self.cluster.view();
         for peer in view.live_nodes().filter(|node| *node != view.this_node) {
-            let Some(bytes) = self.fetch_from(peer, component, deadline).await else { continue };
-            if host::Digest::compute(&bytes).0 != component.0 {
-                tracing::warn!(%component, %peer, "peer sent a component with the wrong digest");
-                continue;
+            let Some(bytes) = self.fetch_from(peer, component).await else { continue };
+            if host::Digest::compute(&bytes).0 == component.0 {
+                return Ok(bytes);
             }
-            return match timeout_at(deadline, self.host.admit_with_missing_imports(&bytes)).await {
-                Ok(Ok(_)) => Ok(()),
-                Ok(Err(error)) => Err(rejected(component, &error)),
-                Err(elapsed) => Err(rejected(component, &elapsed)),
-            };
+            tracing::warn!(%component, %peer, "peer sent a component with the wrong digest");
         }
         Err(GuestError::NotFound(*component))
     }
 
-    async fn fetch_from(&self, peer: NodeId, component: &Digest, deadline: Instant) -> Option<bytes::Bytes> {
-        let fetch_deadline = deadline.min(Instant::now() + PEER_FETCH_TIMEOUT);
-        let reply =
-            self.cluster.rpc(peer, TrafficClass::Bulk, rpc::Component(*component), fetch_deadline).await;
+    async fn fetch_from(&self, peer: NodeId, component: &Digest) -> Option<bytes::Bytes> {
+        let deadline = Instant::now() + PEER_FETCH_TIMEOUT;
+        let reply = self.cluster.rpc(peer, TrafficClass::Bulk, rpc::Component(*component), deadline).await;
         reply.unwrap_or_else(|error| {
             tracing::warn!(%component, %peer, %error, "failed to fetch a component from a peer");
             None

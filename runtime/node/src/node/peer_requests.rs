@@ -20,6 +20,7 @@ use crate::calls::request::CallKind;
 use crate::calls::router::{relays, streams};
 use crate::objects::{inspect, live, messages, timers};
 use crate::operate::backup::{self, restore, restore_by_shard};
+use crate::operate::components::missing;
 use crate::operate::deploy::{comparison, sample_keys};
 use crate::operate::state::{deletion, row_removal, usage};
 use crate::operate::status::{serving, state_limit};
@@ -229,6 +230,9 @@ impl NodeServer {
             PeerRequest::Compiling(node) => {
                 self.cluster.report_compiling(node);
                 PeerReply::Applied(self.cluster.view().applied)
+            }
+            PeerRequest::MissingComponents => {
+                PeerReply::MissingComponents(missing::local_report(self, &self.cluster.view()))
             }
             PeerRequest::WallClock => PeerReply::WallClock(now_unix_ms()),
             PeerRequest::Clock => PeerReply::Clock(self.router.start_guard.now()),

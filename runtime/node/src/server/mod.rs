@@ -12,10 +12,10 @@ pub mod subscriber_limits;
 pub mod subscriptions;
 pub mod workload_locks;
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use shardloom_host::Host;
 use shardloom_protocol::peer::rpc::Rpc;
 use shardloom_sharding::ids::NodeId;
@@ -42,6 +42,7 @@ use crate::cluster::peers::{RpcError, decode_reply};
 use crate::config::HttpConfig;
 use crate::config::limits::{Limits, Timings};
 use crate::guests::GuestRuntime;
+use crate::operate::components::readiness::ComponentReadiness;
 use crate::problem::{Code, Problem};
 use crate::telemetry::metrics::Metrics;
 use crate::view::View;
@@ -91,7 +92,7 @@ pub struct NodeServer {
     pub(crate) clocks: ClockSkewMonitor,
     pub(crate) certificate: Arc<CertificateExpiry>,
     pub(crate) shutdown: Shutdown,
-    has_components: AtomicBool,
+    component_readiness: Mutex<ComponentReadiness>,
     /// Multi-step admin operations. They run to completion even if the client disconnects.
     admin_tasks: TaskTracker,
 }
@@ -136,7 +137,7 @@ impl NodeServer {
             clocks: ClockSkewMonitor::default(),
             certificate: Arc::default(),
             shutdown: Shutdown::default(),
-            has_components: AtomicBool::new(false),
+            component_readiness: Mutex::default(),
             admin_tasks: TaskTracker::new(),
         })
     }
@@ -195,14 +196,18 @@ impl NodeServer {
         self.shutdown.drain.is_cancelled()
     }
 
-    /// Returns whether the node has compiled, as far as possible, the workloads that were deployed when it
-    /// started. This takes a while after an upgrade.
+    /// Returns whether the node has compiled the deployed workloads, as far as any node has. This takes a
+    /// while after an upgrade.
     pub fn has_components(&self) -> bool {
-        self.has_components.load(Ordering::Relaxed)
+        self.component_readiness().unready_reason().is_none()
     }
 
-    pub(crate) fn mark_components_ready(&self) {
-        self.has_components.store(true, Ordering::Relaxed);
+    pub(crate) fn component_readiness(&self) -> ComponentReadiness {
+        *self.component_readiness.lock()
+    }
+
+    pub(crate) fn set_component_readiness(&self, readiness: ComponentReadiness) {
+        *self.component_readiness.lock() = readiness;
     }
 
     /// Returns the timeout for a deploy or upload, including compilation on all nodes.

@@ -114,6 +114,7 @@ rpcs! {
     Loads => Loads(Vec<ShardLoad>);
     LoadReports { workloads_max: u32 } => LoadReports(Vec<load::ShardReport>);
     LoadSummary(load::SummaryRequest) => LoadSummary(load::LoadSummary);
+    MissingComponents => MissingComponents(super::MissingComponents);
     Healing => Healing(HealingReport);
     FunctionAlarms => FunctionAlarms(Vec<FunctionAlarm>);
     FullestShards => FullestShards(Vec<FullestShard>);

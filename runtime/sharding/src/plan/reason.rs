@@ -137,7 +137,7 @@ impl fmt::Display for Reason {
             Reason::LevelsOwners => f.write_str("rebalancing owners"),
             Reason::NodeQuarantined(node) => write!(f, "node {node} is quarantined"),
             Reason::LabelMissing(node) => {
-                write!(f, "node {node} lacks a required label, or is compiling")
+                write!(f, "node {node} lacks a required label or a compiled component")
             }
         }
     }

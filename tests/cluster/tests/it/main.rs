@@ -7,6 +7,7 @@ mod bucket_backup;
 mod calls;
 mod certificate_rotation;
 mod cli_feedback;
+mod compile_failures;
 mod contention;
 mod corruption;
 mod deploy;

@@ -119,7 +119,7 @@ fn wait_until_served(
                     let blockers = not_ready(global, &client, &status.value)?;
                     let message = if !blockers.is_empty() {
                         format!(
-                            "{} is not ready; it may still be compiling the deployed workloads",
+                            "{} is not ready; it may not have compiled the deployed workloads",
                             blockers.join(", ")
                         )
                     } else if let Some(absence) = absent_node(&status.value).filter(|_| all_nodes) {

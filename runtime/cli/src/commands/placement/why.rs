@@ -109,6 +109,9 @@ fn format_placement(reasons: &Reasons) -> String {
     if let Some(reason) = &reasons.not_served {
         text.push_str(&format!("not served {reason}\n"));
     }
+    for node in &reasons.missing_components {
+        text.push_str(&format!("warning    {}\n", escape_line(node)));
+    }
     if let Some(pending) = &reasons.pending {
         text.push_str(&format!(
             "pending    epoch {}: owner {}, replicas {}; {}\n",

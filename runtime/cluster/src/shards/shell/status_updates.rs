@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use shardloom_control::AbsenceReason;
+use shardloom_control::{AbsenceReason, features};
 use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::timing::Time;
@@ -45,13 +45,20 @@ impl Shell {
     pub(super) fn absent_members(&self) -> BTreeMap<NodeId, AbsenceReason> {
         let (leader, now) = (&self.parts.leader, crate::clock::now());
         let members = leader.members().iter().map(|member| member.replica.node);
+        let mut compiling_nodes = self.parts.status.compiling(now);
+        let level = self.parts.applied.read().control.as_ref().map(|state| state.level());
+        if level < Some(features::MISSING_COMPONENTS) {
+            compiling_nodes.clear();
+        }
         let absence = |node: NodeId| {
             if !leader.is_live(now, node) {
                 Some((node, AbsenceReason::Silent))
             } else if leader.is_leaving(node) {
                 Some((node, AbsenceReason::Leaving))
+            } else if leader.is_full(node) {
+                Some((node, AbsenceReason::Full))
             } else {
-                leader.is_full(node).then_some((node, AbsenceReason::Full))
+                compiling_nodes.contains(&node).then_some((node, AbsenceReason::ComponentMissing))
             }
         };
         members.filter_map(absence).collect()

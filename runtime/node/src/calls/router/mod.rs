@@ -26,6 +26,7 @@ use shardloom_cluster::shards::serving::CallPermit;
 use shardloom_control::{FormatLevel, features};
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::peer::ComponentRole;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_sharding::protocol::rules::AllRules;
@@ -65,6 +66,7 @@ use crate::cluster::ClusterClient;
 use crate::cluster::time::ClusterTime;
 use crate::config::limits::Limits;
 use crate::guests::GuestRuntime;
+use crate::guests::load_results::LoadStatus;
 use crate::problem::{Code, Problem};
 use crate::telemetry::metrics::Metrics;
 use crate::view::{View, Workload};
@@ -584,7 +586,7 @@ async fn dispatch(
     }
     let result = match timeout_at(start_deadline, &mut outcome).await {
         Err(_) if cancel_handle.cancel() => {
-            return RouteStep::Done(Err(deadline_exceeded(Executed::No).with_epoch(epoch)));
+            return RouteStep::Done(Err(not_started(slots, workload).with_epoch(epoch)));
         }
         Err(_) => timeout_at(call.deadline, outcome).await,
         result => result,
@@ -624,6 +626,19 @@ impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         self.0.cancel();
     }
+}
+
+/// Returns the error for a call that was still queued at its deadline.
+fn not_started(slots: &ShardSlots, workload: &Workload) -> Problem {
+    let problem = deadline_exceeded(Executed::No);
+    if slots.guests().results().status(&workload.spec.component, ComponentRole::Handler)
+        == LoadStatus::Compiled
+    {
+        return problem;
+    }
+    let (node, name) = (slots.node(), &workload.name);
+    let detail = format!("the deadline passed while the shard's owner, node {node}, was compiling {name}");
+    Problem { detail, ..problem }
 }
 
 /// Returns the error for a call whose deadline has passed.

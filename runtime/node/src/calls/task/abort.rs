@@ -14,7 +14,6 @@ use super::call::CallContext;
 use super::gate::LogEffect;
 use super::reply::{CallCompletion, empty_reply};
 use crate::calls::outcome::CallOutcome;
-use crate::view::View;
 
 /// The time that a call which could still commit gets to finish. Only a waiting call needs longer.
 const GRACE: Duration = Duration::from_millis(100);
@@ -53,16 +52,17 @@ impl QueuedInterrupts {
 impl CallContext<'_> {
     /// Completes when the call must be aborted. `interrupts` are those of its task.
     pub(super) async fn must_abort(&self, interrupts: &QueuedInterrupts) {
+        let cluster = &self.services.cluster;
         let is_superseded = async {
             tokio::select! {
                 () = interrupts.wait(), if !self.call.is_interrupt => {}
-                () = self.wait_for_view(|view| !view.workloads.contains_key(&self.workload.name)) => {}
+                () = cluster.wait_for(|view| !view.workloads.contains_key(&self.workload.name)) => {}
             }
             sleep(GRACE).await;
         };
         tokio::select! {
             () = self.handle.epoch_ended() => {}
-            () = self.wait_for_view(|view| self.call.is_deleted(view)) => {}
+            () = cluster.wait_for(|view| self.call.is_deleted(view)) => {}
             () = is_superseded => {}
         }
     }
@@ -72,16 +72,6 @@ impl CallContext<'_> {
         match self.check_not_deleted(Ok(LogEffect::Unchanged)) {
             Ok(_) => CallCompletion::without_writes(CallOutcome::NotRun, Position(0)),
             deleted => self.complete(deleted, Ok(Ok(empty_reply()))),
-        }
-    }
-
-    async fn wait_for_view(&self, condition: impl Fn(&View) -> bool) {
-        let (cluster, mut view_changes) = (&self.services.cluster, self.services.cluster.changed());
-        view_changes.mark_unchanged();
-        while !condition(&cluster.view()) {
-            if view_changes.changed().await.is_err() {
-                return std::future::pending().await;
-            }
         }
     }
 }

@@ -259,11 +259,18 @@ impl ShardTask {
         let component = workload.on_shard(self.shard).spec.component;
         let guests = Arc::clone(&self.context.guests);
         let time = Arc::clone(&self.context.time);
+        let (cluster, shard, epoch) = (&self.context.cluster, self.shard, call.permit.epoch());
         let needs_guest = !call.is_enqueue;
         let ready = async {
             if needs_guest {
-                // The call itself reports any error when it loads the component.
-                drop(guests.handler(&component).await);
+                let has_moved = |view: &View| view.map.epoch(shard) > epoch;
+                tokio::select! {
+                    biased;
+                    // The call itself reports any error when it loads the component.
+                    _ = guests.handler(&component) => {}
+                    // The next owner may have compiled it already.
+                    () = async { Box::pin(cluster.wait_for(has_moved)).await } => {}
+                }
             }
             if view.format_level >= features::TIMERS && time.now().is_none() {
                 // This happens only in the first milliseconds after startup. Guests need the time to set

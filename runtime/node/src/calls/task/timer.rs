@@ -274,7 +274,11 @@ fn classify_run(guest_result: &GuestResult) -> Option<RunOutcome> {
         Ok(Ok(reply)) if reply.status < REJECTED_STATUS_MIN => Some(RunOutcome::Done),
         Ok(Ok(reply)) if reply.status >= SERVER_ERROR_STATUS_MIN => Some(RunOutcome::Failed),
         Ok(_) => Some(RunOutcome::Rejected),
-        Err(problem) if matches!(problem.code, Code::Internal | Code::Overloaded) => None,
+        Err(problem)
+            if matches!(problem.code, Code::Internal | Code::Overloaded | Code::ShardUnavailable) =>
+        {
+            None
+        }
         // The call was not authorized, and a retry would not be either.
         Err(problem) if matches!(problem.code, Code::Forbidden | Code::BadRequest) => {
             Some(RunOutcome::Rejected)

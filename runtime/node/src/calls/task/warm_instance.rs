@@ -10,7 +10,7 @@ use shardloom_host::{
     RecipientError, Recipients, Request, SharedLog, SpanSink, StateView, TimeoutKind, Write,
 };
 use shardloom_objects::erasure;
-use shardloom_protocol::call::{Executed, GuestFailure, GuestReply, GuestRequest};
+use shardloom_protocol::call::{GuestFailure, GuestReply, GuestRequest};
 use shardloom_protocol::trailers;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, Position};
@@ -210,8 +210,9 @@ impl ShardTask {
             return Ok(warm);
         }
         let handler = self.context.guests.handler(&workload.spec.component).await.map_err(|error| {
-            Problem::new(Code::Internal, format!("workload {}: {error}", workload.name))
-                .executed(Executed::No)
+            let (node, name) = (self.context.node, &workload.name);
+            let detail = format!("the shard's owner, node {node}, cannot run {name}: {error}");
+            Problem::new(Code::ShardUnavailable, detail)
         })?;
         let limits = guests::limits(&workload.spec.limits);
         let mut setting = self.setting(workload, handle);

@@ -23,8 +23,8 @@ pub async fn healthz() -> &'static str {
 /// Length of the `User-Agent` prefix used to distinguish probes from the same IP address.
 const AGENT_CHARS_MAX: usize = 80;
 
-/// `GET /readyz`: succeeds if the node is serving, that is, it has a lease and a shard map and is not
-/// shutting down.
+/// `GET /readyz`: succeeds if the node is serving, that is, it has a lease, a shard map and the deployed
+/// components, and is not shutting down.
 pub async fn readyz(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
     let remote_ip = request.extensions().get::<RemoteAddr>().map(|RemoteAddr(address)| address.ip());
     let agent = request.headers().get(header::USER_AGENT).map(|agent| agent.as_bytes());
@@ -42,8 +42,8 @@ pub async fn readyz(State(server): State<Arc<NodeServer>>, request: Request) -> 
         "the node has no lease"
     } else if view.epoch().0 == 0 {
         "no shard map is committed"
-    } else if !server.has_components() {
-        "deployed components are still being compiled"
+    } else if let Some(reason) = server.component_readiness().unready_reason() {
+        reason
     } else {
         return "ready\n".into_response();
     };

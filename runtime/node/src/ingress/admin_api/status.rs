@@ -25,7 +25,7 @@ use crate::objects::{messages, timers};
 use crate::operate::backup::restore;
 use crate::operate::operations;
 use crate::operate::status::{
-    function_alarms, health, replication, serving, skew, state_limit, store_limits,
+    function_alarms, health, missing_components, replication, serving, skew, state_limit, store_limits,
 };
 use crate::operate::weigh::{self, WeigherChoice};
 use crate::problem::Problem;
@@ -45,6 +45,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
     let view = server.cluster.view();
     let (
         served_flags,
+        component_warnings,
         functions,
         builds,
         replication_warnings,
@@ -55,6 +56,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         skew_warnings,
     ) = tokio::join!(
         serving::collect(&server, &view),
+        missing_components::collect_warnings(&server, &view),
         function_alarms::collect_warnings(&server, &view, request.may_see_keys()),
         builds::collect_builds(&server.cluster, &view),
         replication::collect_warnings(&server, &view),
@@ -64,7 +66,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         state_limit::collect_warnings(&server, &view),
         skew::collect_warnings(&server, &view)
     );
-    let alarms = weigher_alarm(&view).into_iter().chain(restore::warning(&view));
+    let alarms = component_warnings.into_iter().chain(weigher_alarm(&view)).chain(restore::warning(&view));
     let alarms = alarms
         .chain(operations::warnings(&view))
         .chain(functions)

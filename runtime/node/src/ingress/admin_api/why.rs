@@ -15,7 +15,7 @@ use shardloom_sharding::route::HandoverStatus;
 use super::status::{format_node_id, format_node_ids, shard_state};
 use crate::cluster::history::PlacementExplanation;
 use crate::ingress::admin_request::AdminRequest;
-use crate::operate::status::serving;
+use crate::operate::status::{missing_components, serving};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
@@ -30,7 +30,8 @@ pub async fn why(server: Arc<NodeServer>, request: AdminRequest) -> Result<Why, 
         Problem::new(Code::BadRequest, detail)
     };
     let shard = ShardId(number.ok_or_else(unknown)?);
-    let served_flags = serving::collect(&server, &view).await;
+    let (served_flags, missing_components) =
+        tokio::join!(serving::collect(&server, &view), missing_components::describe_nodes(&server, &view));
     let state = shard_state(&view, &served_flags, shard);
     let explanation = server.cluster.explain_placement(shard);
     let replicas: Vec<NodeId> = view.map.replicas(shard).map(|replica| replica.node).collect();
@@ -58,6 +59,7 @@ pub async fn why(server: Arc<NodeServer>, request: AdminRequest) -> Result<Why, 
             .map(|pending| proposal_row(pending, &explanation.pending_reasons)),
         not_served: (state != ShardState::Served)
             .then(|| explain_not_served(&view, shard, &explanation, &replicas)),
+        missing_components,
         history: explanation.history.iter().map(to_api_change).collect(),
     })
 }
@@ -124,13 +126,14 @@ fn to_api_reason(reason: &ChangeReason) -> api::Reason {
         ChangeReason::Quarantined(node) => {
             (ShardReason::Quarantined, Some(node), format!("node {node} was quarantined"))
         }
-        ChangeReason::LabelMissing(node) => (
-            ShardReason::LabelMissing,
-            Some(node),
-            format!(
-                "node {node} lacked a label that a workload requires, or was compiling deployed components"
-            ),
-        ),
+        ChangeReason::LabelMissing(node) => {
+            let text = format!("node {node} lacked a label that a workload requires");
+            (ShardReason::LabelMissing, Some(node), text)
+        }
+        ChangeReason::ComponentMissing(node) => {
+            let text = format!("node {node} had not compiled the component of a deployed workload");
+            (ShardReason::ComponentMissing, Some(node), text)
+        }
         ChangeReason::Anew => {
             let text = "its owner had restarted, or the previous change had stalled";
             (ShardReason::Anew, None, text.to_owned())

@@ -5,27 +5,54 @@ use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::ComponentRole;
 
 use crate::operate::weigh::built_in;
-use crate::view::View;
+use crate::view::{View, Workload};
 
 /// A component that this node must store.
 pub(crate) struct RequiredComponent {
     pub(crate) component: Digest,
     pub(crate) role: ComponentRole,
-    /// Whether to also keep the component in memory, because it is running or is the first rollback target.
-    /// Other components are only stored as files to be mapped.
-    pub(crate) preload: bool,
+    pub(crate) usage: ComponentUsage,
 }
 
-/// Returns the components that the deployed workloads and the weigher require.
+/// The reason why a component is required, most urgent first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ComponentUsage {
+    /// It belongs to a current version or a canary.
+    Running,
+    /// It may be needed at any moment, as the first rollback target is, so it is also kept in memory.
+    Standby,
+    /// It belongs to an older version, and is only stored as a file to be mapped.
+    Retained,
+}
+
+/// Returns the components that calls to a workload need.
+pub(crate) fn running_components(workload: &Workload) -> impl Iterator<Item = (Digest, ComponentRole)> {
+    let canary = workload.canary.as_ref().map(|canary| &canary.workload.spec);
+    [&workload.spec].into_iter().chain(canary).flat_map(|spec| {
+        let function = spec.shard_function.map(|function| (function, ComponentRole::ShardFunction));
+        [(spec.component, ComponentRole::Handler)].into_iter().chain(function)
+    })
+}
+
+/// Returns the components that the deployed workloads and the weigher require. A component can be listed
+/// more than once.
 pub(crate) fn required_components(view: &View) -> Vec<RequiredComponent> {
     let mut components = Vec::new();
     for workload in view.workloads.values() {
-        let canary = workload.canary.as_ref().map(|canary| canary.workload.version);
+        let usage = ComponentUsage::Running;
+        components.extend(running_components(workload).map(|(component, role)| RequiredComponent {
+            component,
+            role,
+            usage,
+        }));
         let current = workload.retained.iter().find(|saved| saved.version == workload.version);
         let previous_version = current.and_then(|current| current.before);
         for saved in &workload.retained {
-            let preload = [Some(workload.version), canary, previous_version].contains(&Some(saved.version));
-            let requirement = |component, role| RequiredComponent { component, role, preload };
+            let usage = match previous_version == Some(saved.version) {
+                true => ComponentUsage::Standby,
+                false => ComponentUsage::Retained,
+            };
+            let requirement = |component, role| RequiredComponent { component, role, usage };
             components.push(requirement(saved.spec.component, ComponentRole::Handler));
             let function = saved.spec.shard_function;
             components.extend(function.map(|function| requirement(function, ComponentRole::ShardFunction)));
@@ -33,13 +60,12 @@ pub(crate) fn required_components(view: &View) -> Vec<RequiredComponent> {
     }
     // Writes evaluate the new function of a locked workload.
     let candidates = view.function_locks.values().filter_map(|lock| lock.candidate);
-    let role = ComponentRole::ShardFunction;
-    components.extend(candidates.map(|component| RequiredComponent { component, role, preload: true }));
+    let (role, usage) = (ComponentRole::ShardFunction, ComponentUsage::Standby);
+    components.extend(candidates.map(|component| RequiredComponent { component, role, usage }));
     let weigher = view.weigher.as_ref().map(|weigher| weigher.component);
     // A built-in weigher has no component to fetch.
     let weigher = weigher.filter(|component| built_in::find(component).is_none());
-    let requirement =
-        |component| RequiredComponent { component, role: ComponentRole::Weigher, preload: true };
+    let requirement = |component| RequiredComponent { component, role: ComponentRole::Weigher, usage };
     components.extend(weigher.map(requirement));
     components
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use shardloom_protocol::digest::Digest;
 use tokio::time::sleep;
 
 use super::required::required_components;
@@ -40,7 +41,10 @@ pub async fn remove(server: &NodeServer, retention_min: Duration) {
     let digests_in_use = referenced_digests(&view);
     for component in unused_digests.into_iter().filter(|component| !digests_in_use.contains(&component.0)) {
         match host.remove(&component).await {
-            Ok(()) => tracing::info!(%component, "removed an unused component"),
+            Ok(()) => {
+                server.guests.results().forget(&Digest(component.0));
+                tracing::info!(%component, "removed an unused component");
+            }
             Err(error) => tracing::warn!(%component, %error, "failed to remove an unused component"),
         }
     }

@@ -54,6 +54,7 @@ const CONFIG_BYTES_MAX: usize = 64 << 10;
 const GRANTS_MAX: usize = 64;
 /// Delay before retrying a node that did not reply.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+const TIMED_OUT: &str = "timed out (`timings.deploy_confirm_ms`)";
 
 /// Result of a successful deploy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -118,6 +119,7 @@ pub async fn deploy(
     rollout: Rollout,
     labels: Labels,
 ) -> Result<DeployOutcome, Problem> {
+    let deadline = Instant::now() + server.deploy_deadline();
     check_spec(name, &spec)?;
     if rollout != Rollout::All && !labels.is_empty() {
         let detail = "a canary cannot require labels, because they apply to the whole workload: omit \
@@ -129,7 +131,8 @@ pub async fn deploy(
     let to_problem = |rejection: RestoreError| Problem::new(Code::Refused, rejection.to_string());
     server.cluster.view().restores.check_deploy(name).map_err(to_problem)?;
     let _lock = server.workload_locks.acquire(WorkloadChange::Deploy, name).await?;
-    let component = server.guests.bytes(&spec.component).await;
+    let component = timeout_at(deadline, server.guests.bytes(&spec.component)).await;
+    let component = component.map_err(|_| timed_out_locally(server))?;
     if let Ok(bytes) = &component {
         let declared = DeclaredSettings::from_component(bytes);
         declared.map_err(|error| Problem::new(Code::BadRequest, error.to_string()))?.apply(&mut spec);
@@ -149,7 +152,7 @@ pub async fn deploy(
     activation::check(server, authorization, &view, name, &spec, &labels).await?;
     labels::check_satisfiable(&view, name, &labels)?;
     let base = current.map_or(0, |current| current.activation);
-    let ValidationReport { confirmed_by, mut notes } = validate_everywhere(server, name, &spec).await?;
+    let ValidationReport { confirmed_by, mut notes } = validate_until(server, name, &spec, deadline).await?;
     // Validation reports a missing component better. This is for one that has arrived since.
     component.map_err(|error| Problem::new(Code::DeployConflict, format!("{error}: deploy again")))?;
     if let (FunctionChoice::Inherited, Some(digest)) = (function, spec.shard_function) {
@@ -239,8 +242,17 @@ pub async fn validate_everywhere(
     name: &str,
     spec: &WorkloadSpec,
 ) -> Result<ValidationReport, Problem> {
+    validate_until(server, name, spec, Instant::now() + server.deploy_deadline()).await
+}
+
+async fn validate_until(
+    server: &NodeServer,
+    name: &str,
+    spec: &WorkloadSpec,
+    deadline: Instant,
+) -> Result<ValidationReport, Problem> {
     check_spec(name, spec)?;
-    let confirmed_by = compile_everywhere(server, &trials(name, spec)).await?;
+    let confirmed_by = compile_everywhere(server, &trials(name, spec), deadline).await?;
     let notes = check_compatibility(server, name, spec).await?;
     if let Some(function) = spec.shard_function {
         sample_keys::check_agreement(server, function, &confirmed_by).await?;
@@ -457,8 +469,8 @@ async fn check_compatibility(
 pub async fn compile_everywhere(
     server: &NodeServer,
     trials: &[ComponentTrial],
+    deadline: Instant,
 ) -> Result<Vec<NodeId>, Problem> {
-    let deadline = Instant::now() + server.deploy_deadline();
     // Start with this node: an invalid component fails fast, and the other nodes can fetch a valid one from
     // here.
     for trial in trials {
@@ -468,9 +480,7 @@ pub async fn compile_everywhere(
                 return Err(Problem::new(Code::BadRequest, error.to_string()));
             }
             Ok(Err(GuestError::Secrets(message))) => return Err(Problem::new(Code::NotConfirmed, message)),
-            Err(_) => {
-                return Err(Problem::not_confirmed(server.cluster.view().this_node, "timed out"));
-            }
+            Err(_) => return Err(timed_out_locally(server)),
         }
     }
     let view = server.cluster.view();
@@ -494,6 +504,10 @@ pub async fn compile_everywhere(
     Ok(confirmed_nodes)
 }
 
+fn timed_out_locally(server: &NodeServer) -> Problem {
+    Problem::not_confirmed(server.cluster.view().this_node, TIMED_OUT)
+}
+
 async fn validate_on_node(
     server: &NodeServer,
     node: NodeId,
@@ -510,5 +524,5 @@ async fn validate_on_node(
             }
         }
     };
-    timeout_at(deadline, attempts).await.unwrap_or_else(|_| Err("timed out".into()))
+    timeout_at(deadline, attempts).await.unwrap_or_else(|_| Err(TIMED_OUT.into()))
 }

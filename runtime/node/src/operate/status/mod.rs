@@ -1,11 +1,13 @@
 //! Collects data and warnings from all nodes for `shardloom status`.
 //!
 //! - [`health`] lists problems by severity. [`serving`] reports which shards are served.
-//! - [`replication`], [`skew`], [`state_limit`] and [`function_alarms`] each detect one kind of problem.
+//! - [`replication`], [`skew`], [`state_limit`], [`missing_components`] and [`function_alarms`] each detect
+//!   one kind of problem.
 //! - [`version_stats`] aggregates statistics for each version of a workload.
 
 pub mod function_alarms;
 pub mod health;
+pub mod missing_components;
 pub mod replication;
 pub mod serving;
 pub mod skew;

@@ -87,7 +87,8 @@ pub async fn set(
 ) -> Result<WeightsSummary, Problem> {
     check_weigher(server, choice, &config).await?;
     if let WeigherChoice::Component(component) = choice {
-        deploy::compile_everywhere(server, &[trial(component)]).await?;
+        let deadline = tokio::time::Instant::now() + server.deploy_deadline();
+        deploy::compile_everywhere(server, &[trial(component)], deadline).await?;
     }
     let view = server.cluster.view();
     if view.weigher.is_some() {

@@ -1,0 +1,179 @@
+//! Keeps shards and clients away from a node that cannot run the deployed workloads.
+//!
+//! The invariant: a node is ready, and is eligible to own shards, only if no other live node can run more of
+//! the deployed workloads. The comparison is relative, so some node always qualifies. A component that fails
+//! on every node therefore affects only its own workload.
+
+use std::time::Duration;
+
+use shardloom_api::nodes::NodeRole;
+use shardloom_cluster::control_log::builds::MemberBuild;
+use shardloom_control::features;
+use shardloom_protocol::peer::{MissingComponents, rpc};
+use shardloom_transport::TrafficClass;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::missing;
+use crate::cluster::builds::collect_builds;
+use crate::server::NodeServer;
+use crate::view::View;
+
+/// Interval at which a starting node checks whether it knows the deployed workloads yet.
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time allowed for confirming that all deployed components are compiled, before a starting node reports that
+/// it is compiling.
+const FIRST_REPORT_DELAY: Duration = Duration::from_millis(300);
+/// Interval between those reports, and between comparisons with the other nodes.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a ready node may lack a component before it gives up its shards. A node that has missed a deploy
+/// compiles a small component in less time than two handovers would cost.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// A node's ability to run the deployed workloads, compared with the other nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum ComponentReadiness {
+    /// The node has not tried to compile every running component since it started.
+    #[default]
+    Starting,
+    /// No other node can run more workloads.
+    Ready,
+    /// Another node can run more workloads.
+    Behind,
+    /// The node cannot run some workload, and cannot ask the others below format level 10. It gives up its
+    /// shards if the planner finds other owners, but stays ready, since all nodes may be in this state.
+    Unranked,
+}
+
+impl ComponentReadiness {
+    pub(crate) fn is_starting(self) -> bool {
+        self == ComponentReadiness::Starting
+    }
+
+    /// Returns the reason why the node is not ready, if there is one.
+    pub(crate) fn unready_reason(self) -> Option<&'static str> {
+        match self {
+            ComponentReadiness::Starting => Some("deployed components are still being compiled"),
+            ComponentReadiness::Behind => Some(
+                "the node has not compiled a deployed component that other nodes can run: see its log, or \
+                 `shardloom status`",
+            ),
+            ComponentReadiness::Ready | ComponentReadiness::Unranked => None,
+        }
+    }
+}
+
+/// Keeps the node's [`ComponentReadiness`] current, until the cluster layer stops.
+pub(crate) async fn track(server: &NodeServer) {
+    let (mut view_changes, mut load_changes) = (server.cluster.changed(), server.guests.results().changed());
+    let mut missing_since: Option<Instant> = None;
+    loop {
+        let (view, readiness) = (server.cluster.view(), server.component_readiness());
+        let report = missing::local_report(server, &view);
+        let knows_workloads = view.lease_live && view.epoch().0 > 0;
+        let is_starting = readiness.is_starting() && (!knows_workloads || report.compiling > 0);
+        if !is_starting && report.count() > 0 {
+            let is_in_grace = missing_since.get_or_insert_with(Instant::now).elapsed() < GRACE;
+            if readiness != ComponentReadiness::Ready || !is_in_grace {
+                server.set_component_readiness(compare(server, &view, &report, readiness).await);
+            }
+            drop(view);
+            sleep(REPORT_INTERVAL).await;
+            continue;
+        }
+        drop(view);
+        missing_since = None;
+        if !is_starting {
+            server.set_component_readiness(ComponentReadiness::Ready);
+        }
+        tokio::select! {
+            () = sleep(STARTUP_POLL_INTERVAL), if is_starting => {}
+            _ = load_changes.changed() => {}
+            change = view_changes.changed() => if change.is_err() { return },
+        }
+    }
+}
+
+/// Compares this node, which lacks a component, with the other live nodes.
+async fn compare(
+    server: &NodeServer,
+    view: &View,
+    own: &MissingComponents,
+    previous: ComponentReadiness,
+) -> ComponentReadiness {
+    if view.format_level < features::MISSING_COMPONENTS {
+        // In a rolling upgrade, the nodes that still run the old build are assumed to run every workload.
+        let is_old = |build: &MemberBuild| {
+            matches!(build, MemberBuild::Reported(_)) && !build.supports(features::MISSING_COMPONENTS)
+        };
+        let has_old_node = collect_builds(&server.cluster, view).await.values().any(is_old);
+        return if has_old_node { ComponentReadiness::Behind } else { ComponentReadiness::Unranked };
+    }
+    let replies = missing::collect(server, view).await;
+    let others = replies.into_iter().filter(|(node, _)| *node != view.this_node);
+    rank(own, &others.map(|(_, reply)| reply.ok()).collect::<Vec<_>>(), previous)
+}
+
+/// Decides from the other live nodes' reports. `None` stands for a node that did not reply.
+fn rank(
+    own: &MissingComponents,
+    others: &[Option<MissingComponents>],
+    previous: ComponentReadiness,
+) -> ComponentReadiness {
+    let is_ahead = others.iter().flatten().any(|other| !other.is_starting && other.count() < own.count());
+    // A lost reply must not move shards in either direction.
+    let may_be_ahead = others.contains(&None) && previous != ComponentReadiness::Ready;
+    if is_ahead || may_be_ahead { ComponentReadiness::Behind } else { ComponentReadiness::Ready }
+}
+
+/// Asks the leader to assign this node no shards, for as long as it cannot run the workloads. Every voter
+/// gets the report, so that a newly elected leader already has it.
+pub(crate) async fn report_to_voters(server: &NodeServer) {
+    // On most starts, all components are already compiled.
+    sleep(FIRST_REPORT_DELAY).await;
+    loop {
+        let next_report = Instant::now() + REPORT_INTERVAL;
+        // Without a leader every node is starting, and their reports would outlast the election.
+        if server.component_readiness() != ComponentReadiness::Ready && server.cluster.view().leader.is_some()
+        {
+            let view = server.cluster.view();
+            let is_voter =
+                |node: &_| view.members.get(node).is_some_and(|member| member.role != NodeRole::Learner);
+            let voters = view.members.keys().copied().filter(is_voter).collect();
+            let local = || async {
+                server.cluster.report_compiling(view.this_node);
+                view.applied
+            };
+            // The oldest builds reject this request.
+            let request = rpc::Compiling(view.this_node);
+            server.cluster.fan_out(voters, TrafficClass::Control, request, REPORT_INTERVAL, local).await;
+        }
+        sleep_until(next_report).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ComponentReadiness::{Behind, Ready, Starting};
+    use super::*;
+
+    fn failed(failed: u32) -> MissingComponents {
+        MissingComponents { failed, ..MissingComponents::default() }
+    }
+
+    #[test]
+    fn only_a_better_node_makes_this_one_unready() {
+        assert_eq!(rank(&failed(1), &[], Starting), Ready);
+        assert_eq!(rank(&failed(1), &[Some(failed(1)), Some(failed(2))], Behind), Ready);
+        assert_eq!(rank(&failed(2), &[Some(failed(1)), Some(failed(2))], Ready), Behind);
+        let starting = MissingComponents { is_starting: true, ..failed(0) };
+        assert_eq!(rank(&failed(1), &[Some(starting)], Starting), Ready);
+    }
+
+    #[test]
+    fn lost_reply_changes_nothing() {
+        assert_eq!(
+            [Starting, Behind, Ready].map(|was| rank(&failed(1), &[None], was)),
+            [Behind, Behind, Ready]
+        );
+    }
+}
