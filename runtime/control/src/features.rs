@@ -60,6 +60,8 @@ pub const TOKEN_LIMITS: FormatLevel = FormatLevel(9);
 /// All nodes support trailers in streamed calls.
 pub const TRAILERS: FormatLevel = FormatLevel(9);
 
+/// An owner distinguishes an aborted call from one that did not start.
+pub const ABORTED_REPLIES: FormatLevel = FormatLevel(10);
 /// A node can fetch a snapshot from a peer. Older builds treat an unknown Raft request as a sign that they
 /// are outdated, and stop.
 pub const FETCH: FormatLevel = FormatLevel(10);

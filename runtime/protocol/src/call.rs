@@ -150,6 +150,8 @@ pub enum CallReply {
         /// The epoch that the next attempt must name.
         epoch: Epoch,
     },
+    /// The call started, but was aborted and its writes were discarded. Since format level 10.
+    Aborted,
 }
 
 /// Whether a reply is new or replayed.

@@ -46,6 +46,8 @@ pub enum CallOutcome {
     },
     /// The call did not run, because the node no longer serves the shard. It must be routed again.
     NotRun,
+    /// The call started, but was aborted and its writes were discarded. It must be routed again.
+    Aborted,
     /// The call ran, but the node lost the shard before its writes committed. The next owner's log has the
     /// outcome (rule 26).
     Lost,

@@ -91,5 +91,16 @@ async fn operator_does_not_wait_behind_a_call() {
     erase(&client, &key).await;
     assert_eq!(call(&client, &key, "get", "count").await, "");
     assert_eq!(client.admin("DELETE", "/v1/workloads/w", b"").await.status, 200);
-    calls.join_all().await[0].problem(404, "unknown-workload", "no");
+    calls.join_all().await[0].problem(404, "unknown-workload", "rolled-back");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forwarded_call_reports_its_abort() {
+    let (cluster, key, _) = start_room_cluster(Limits::default()).await;
+    let mut subscriber = watch(&cluster, &key).await;
+    let mut calls = JoinSet::new();
+    start_wait(&mut calls, &cluster, 1, &key);
+    subscriber.expect(&["waiting 1"]).await;
+    assert_eq!(cluster.client(0).admin("DELETE", "/v1/workloads/w", b"").await.status, 200);
+    calls.join_all().await[0].problem(404, "unknown-workload", "rolled-back");
 }

@@ -182,7 +182,10 @@ impl CallRecorder {
 /// Returns the outcome's name, or `None` if the call has yet to be executed or was executed earlier.
 fn outcome_name(outcome: &CallOutcome) -> Option<&'static str> {
     match outcome {
-        CallOutcome::Ran { given: ReplySource::Before, .. } | CallOutcome::NotRun | CallOutcome::Lost => None,
+        CallOutcome::Ran { given: ReplySource::Before, .. }
+        | CallOutcome::NotRun
+        | CallOutcome::Aborted
+        | CallOutcome::Lost => None,
         CallOutcome::Ran { answer: Ok(_), .. } => Some("ok"),
         CallOutcome::Ran { answer: Err(failure), .. } => Some(failure_code(failure).name()),
         CallOutcome::Failed(problem) => Some(problem.code.name()),

@@ -138,7 +138,10 @@ fn grpc_failed(reply: &GuestReply) -> bool {
 /// Rejecting a caller's request is not an error.
 pub fn is_version_error(outcome: &CallOutcome) -> Option<bool> {
     match outcome {
-        CallOutcome::Ran { given: ReplySource::Before, .. } | CallOutcome::NotRun | CallOutcome::Lost => None,
+        CallOutcome::Ran { given: ReplySource::Before, .. }
+        | CallOutcome::NotRun
+        | CallOutcome::Aborted
+        | CallOutcome::Lost => None,
         CallOutcome::Ran { answer: Ok(reply), .. } => {
             Some(reply.status >= SERVER_ERROR_STATUS_MIN || grpc_failed(reply))
         }

@@ -250,6 +250,7 @@ impl<'a> ForwardAttempt<'a> {
                 RouteStep::Retry
             }
             CallReply::Moved { .. } => RouteStep::RetryLater,
+            CallReply::Aborted => RouteStep::RetryAborted,
             CallReply::Stale { epoch } => {
                 route_state.reported_owner = Some(ShardOwner { epoch, ..owner });
                 RouteStep::RetryLater

@@ -100,7 +100,8 @@ impl CallRouter {
             dispatch(self.slots(&view), call.shard, permit, &workload, &call_request, attempt, limit).await;
         match step {
             RouteStep::Done(result) => limit_reply_size(to_wire(result), &call_request.request, large),
-            RouteStep::Retry | RouteStep::RetryLater => moved_reply,
+            RouteStep::RetryAborted if view.format_level >= features::ABORTED_REPLIES => CallReply::Aborted,
+            RouteStep::Retry | RouteStep::RetryLater | RouteStep::RetryAborted => moved_reply,
             RouteStep::RetryInDoubt => CallReply::InDoubt { epoch: view.map.epoch(call.shard) },
         }
     }

@@ -133,6 +133,8 @@ struct RouteState {
     changed: Option<watch::Receiver<u64>>,
     /// Whether the call has had to wait, for the metrics.
     has_waited: bool,
+    /// Whether an earlier attempt started and was rolled back.
+    was_aborted: bool,
     /// Whether an earlier attempt may have been executed.
     attempt: Attempt,
     /// The attempts that may have run, or may still start.
@@ -161,6 +163,8 @@ pub enum RouteStep {
     Retry,
     /// The call did not run, and would not run now. Route it again after a change or a short delay.
     RetryLater,
+    /// The call started and was rolled back. Route it again as for [`RouteStep::RetryLater`].
+    RetryAborted,
     /// The call may have run on an owner that lost the shard or is unreachable. The shard's log has the
     /// outcome under the request ID (rule 26). Route it again as for [`RouteStep::RetryLater`].
     RetryInDoubt,
@@ -255,7 +259,12 @@ impl CallRouter {
             let shard = route_state.shard.map_or(ShardId(0), |(_, shard)| shard);
             self.records.failures.record_cluster_failure(workload, shard, &route_state.call, problem);
         }
-        result
+        // The guest's HTTP requests may have been sent. The node itself repeats the other kinds of call.
+        let has_run = route_state.was_aborted && matches!(route_state.call.kind, CallKind::Call);
+        result.map_err(|problem| match problem.executed {
+            Executed::No if has_run => problem.executed(Executed::RolledBack),
+            _ => problem,
+        })
     }
 
     async fn route_until_done(
@@ -312,6 +321,10 @@ impl CallRouter {
                 RouteStep::Done(result) => return result,
                 RouteStep::Retry => {}
                 RouteStep::RetryLater => self.wait(&view, shard, route_state, REJECTED_RETRY_DELAY).await?,
+                RouteStep::RetryAborted => {
+                    route_state.was_aborted = true;
+                    self.wait(&view, shard, route_state, REJECTED_RETRY_DELAY).await?;
+                }
                 RouteStep::RetryInDoubt => {
                     route_state.attempt = route_state.call.next_attempt();
                     if route_state.attempt == Attempt::Repeated {
@@ -480,6 +493,7 @@ impl RouteState {
             hop_state: HopState { epoch: Epoch(0), hops: 0 },
             changed: None,
             has_waited: false,
+            was_aborted: false,
             attempt: Attempt::First,
             attempts: Attempts::default(),
             reported_owner: None,
@@ -598,6 +612,7 @@ async fn dispatch(
             result: answer,
         })),
         Ok(Ok(CallOutcome::NotRun)) => RouteStep::RetryLater,
+        Ok(Ok(CallOutcome::Aborted)) => RouteStep::RetryAborted,
         Ok(Ok(CallOutcome::Lost)) => RouteStep::RetryInDoubt,
         Ok(Ok(CallOutcome::Failed(problem))) => RouteStep::Done(Err(problem)),
         // The task exited without replying, so the process is shutting down.

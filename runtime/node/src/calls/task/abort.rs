@@ -70,7 +70,7 @@ impl CallContext<'_> {
     /// Completes a call that was aborted.
     pub(super) fn complete_aborted(&self) -> CallCompletion {
         match self.check_not_deleted(Ok(LogEffect::Unchanged)) {
-            Ok(_) => CallCompletion::without_writes(CallOutcome::NotRun, Position(0)),
+            Ok(_) => CallCompletion::without_writes(CallOutcome::Aborted, Position(0)),
             deleted => self.complete(deleted, Ok(Ok(empty_reply()))),
         }
     }

@@ -74,6 +74,7 @@ impl GatedReply {
         drop(self.permit);
         let _ = self.reply.send(match self.log_effect {
             LogEffect::Appended => CallOutcome::Lost,
+            LogEffect::Unchanged if matches!(self.outcome, CallOutcome::Aborted) => CallOutcome::Aborted,
             LogEffect::Unchanged => CallOutcome::NotRun,
         });
     }
