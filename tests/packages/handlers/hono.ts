@@ -36,4 +36,14 @@ app.get("/events", (c) =>
   }),
 );
 
+app.get("/endless", (c) =>
+  streamSSE(c, async (stream) => {
+    stream.onAbort(() => console.log("the client has left"));
+    while (!stream.aborted) {
+      await stream.writeSSE({ data: "tick" });
+      await stream.sleep(10);
+    }
+  }),
+);
+
 export const handler = serveFetch(app.fetch);

@@ -68,4 +68,14 @@ describe("hono", { timeout: 600_000 }, () => {
     }
     assert.deepEqual(received, ["/one", "/two", "/three"]);
   });
+
+  it("runs onAbort when the client disconnects", async () => {
+    // A starved node may miss its one second for the callback, so each round disconnects again.
+    for (let round = 0; !(await node.cluster.command("logs", "hono")).includes("the client has left"); round++) {
+      assert.ok(round < 100, "onAbort never ran");
+      const reader = (await send("/endless")).body.getReader();
+      await reader.read();
+      await reader.cancel();
+    }
+  });
 });

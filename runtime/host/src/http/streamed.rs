@@ -31,6 +31,10 @@ use crate::stop::truncate;
 use crate::streams::{BodyPart, IncomingBody, ResponseStreamError};
 use crate::transaction_slot::TransactionSlot;
 
+/// How long a component may run after its caller has disconnected. Its next write to the body fails, which
+/// lets it clean up. The time is short, because its outgoing requests stay open meanwhile.
+const DISCONNECT_GRACE: Duration = Duration::from_secs(1);
+
 /// Forwards a streamed response to the caller.
 pub(crate) struct ResponseSink {
     pub(crate) transaction: TransactionSlot,
@@ -118,6 +122,7 @@ async fn stream_p3(
     request: http::Request<IncomingBody>,
     sink: &mut ResponseSink,
 ) -> wasmtime::Result<Result<(), ResponseStreamError>> {
+    let mut is_disconnected = false;
     let run = store.run_concurrent(async |accessor| {
         let request = accessor.with(|mut store| {
             let view = store.data_mut().http();
@@ -136,14 +141,23 @@ async fn stream_p3(
             Ok(body) => sink.forward_body(body, &AtomicBool::new(false)).await,
             Err(error) => Err(error),
         };
-        if forward_result.is_err() {
-            return Ok(forward_result);
-        }
         let tasks_done = poll_fn(|context| accessor.poll_no_interesting_tasks(context));
-        let tasks_result = timeout(sink.idle_max, tasks_done).await;
-        Ok(tasks_result.map_err(|_| ResponseStreamError::GuestIdle(sink.idle_max)))
+        match forward_result {
+            Ok(()) => {
+                let tasks_result = timeout(sink.idle_max, tasks_done).await;
+                Ok(tasks_result.map_err(|_| ResponseStreamError::GuestIdle(sink.idle_max)))
+            }
+            Err(ResponseStreamError::CallerDisconnected) => {
+                is_disconnected = true;
+                let _ = timeout(DISCONNECT_GRACE, tasks_done).await;
+                Ok(forward_result)
+            }
+            Err(_) => Ok(forward_result),
+        }
     });
-    run.await?
+    let result = run.await;
+    // A component that traps on the failed write is not at fault.
+    if is_disconnected { Ok(Err(ResponseStreamError::CallerDisconnected)) } else { result? }
 }
 
 impl ResponseSink {
