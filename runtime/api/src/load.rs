@@ -85,7 +85,7 @@ pub struct TopWorkload {
     /// The workload's rates.
     #[serde(flatten)]
     pub rates: CallRates,
-    /// The size of the workload's state, in bytes.
+    /// The size of the workload's state in bytes, including retained events and stored replies.
     pub state_bytes: u64,
     /// The shard that holds the most of that state.
     pub fullest_shard: u32,
@@ -115,7 +115,7 @@ pub struct TopShard {
     /// The shard's rates.
     #[serde(flatten)]
     pub rates: CallRates,
-    /// The size of the shard's state, in bytes.
+    /// The size of the shard's state in bytes, including retained events and stored replies.
     pub state_bytes: u64,
 }
 

@@ -16,6 +16,8 @@ const READS: (&str, Align) = ("READS/S", Align::Right);
 const WRITES: (&str, Align) = ("WRITES/S", Align::Right);
 const CPU: (&str, Align) = ("CPU MS/S", Align::Right);
 const STATE: (&str, Align) = ("STATE", Align::Right);
+const STATE_NOTE: &str =
+    "STATE includes retained events and stored replies, which do not count towards limits.";
 
 /// Show the busiest workloads, nodes, shards and keys.
 ///
@@ -99,7 +101,7 @@ fn format_load(load: &TopLoad) -> String {
                 fullest,
             ]);
         }
-        text.push_str(&format!("\n{table}"));
+        text.push_str(&format!("\n{table}{STATE_NOTE}\n"));
     }
     if load.shards.is_empty() {
         return text;

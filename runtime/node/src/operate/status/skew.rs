@@ -78,8 +78,9 @@ fn full_shards(load: &ClusterLoad, has_function: impl Fn(&str) -> bool) -> Vec<S
         .map(|(total, fullest)| {
             let (name, shard) = (&total.name, fullest.shard);
             format!(
-                "the shard function of {name} puts more than half of its state on shard {shard}. Show the \
-                 sizes with `shardloom top {name}`. To spread the state, restore a backup under another function"
+                "the shard function of {name} puts more than half of its state on shard {shard}, counting \
+                 retained events. Show the sizes with `shardloom top {name}`. To spread the state, restore a \
+                 backup under another function"
             )
         })
         .collect()

@@ -56,7 +56,8 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
                 (used_fraction(&usage) * 100.0, usage);
             format!(
                 "{workload} uses {percent:.0}% of its {bytes_max}-byte state limit on shard {shard}. At the \
-             limit, its writes to that shard are rejected: redeploy it with a higher --limit state_bytes"
+                 limit, its writes to that shard are rejected: redeploy it with a higher --limit state_bytes. \
+                 The percentage includes retained events and stored replies, which the limit excludes"
             )
         })
         .collect()
