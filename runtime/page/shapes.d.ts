@@ -11,6 +11,7 @@ export type Shard = Schemas["Shard"];
 export type Why = Schemas["Why"];
 export type Plan = Schemas["Plan"];
 export type Move = Schemas["Move"];
+export type MoveProgress = Schemas["MoveProgress"];
 export type Workload = Schemas["Workload"];
 export type WorkloadDetails = Schemas["WorkloadDetails"];
 export type Version = Schemas["Version"];

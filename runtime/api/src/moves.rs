@@ -28,8 +28,27 @@ pub struct Moves {
     pub waiting: u32,
     /// The bytes left to send for the moves in progress.
     pub bytes_to_go: u64,
+    /// The totals of all moves, including queued ones. Null if there are no moves, or the leader did not
+    /// report them.
+    pub progress: Option<MoveProgress>,
     /// The moves in progress.
     pub list: Vec<Move>,
+}
+
+/// The progress of a whole join, drain or repair. Operations that overlap are counted together.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct MoveProgress {
+    /// The bytes copied since the moves began, or since the last election.
+    pub bytes_copied: u64,
+    /// The bytes left to copy for running and queued moves, estimated from the shards' sizes.
+    pub bytes_left: u64,
+    /// The number of shards with a running or queued move.
+    pub shards_left: u32,
+    /// The rate of all copies together, over the last 20 seconds.
+    pub bytes_per_second: u64,
+    /// The estimated time remaining at that rate, in seconds, if known.
+    pub seconds_left: Option<u64>,
 }
 
 string_enum! {

@@ -75,6 +75,8 @@ pub const LIMITS: FormatLevel = FormatLevel(10);
 pub const LOAD_REPORTS: FormatLevel = FormatLevel(10);
 /// Nodes report the workloads that they cannot run, and the control log records that as a reason for a move.
 pub const MISSING_COMPONENTS: FormatLevel = FormatLevel(10);
+/// The leader reports the total progress of its moves to other nodes.
+pub const MOVE_PROGRESS: FormatLevel = FormatLevel(10);
 /// Nodes notify each other of erased keys, with `PeerRequest::ForgetObjects`.
 pub const NOTICES: FormatLevel = FormatLevel(10);
 /// The control state has the table of admin operations.

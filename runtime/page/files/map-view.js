@@ -9,7 +9,7 @@ import { Tiles } from "./tiles.js";
 import { whyPanel } from "./why-panel.js";
 import { bytes, count, span } from "./words.js";
 
-/** @import { Move } from '../shapes.js' */
+/** @import { Move, MoveProgress } from '../shapes.js' */
 
 /** Moves under way that are listed. */
 const MOVES_MAX = 12;
@@ -106,21 +106,31 @@ function legend() {
  */
 function movesPart(signal) {
   const summary = make("p");
+  const bar = make("progress", { max: 1, class: "total", "aria-label": "All moves" });
   const rows = make("ul", { class: "moves" });
-  const element = make("section", { class: "card" }, make("h2", {}, "Moves in progress"), summary, rows);
+  const element = make("section", { class: "card" }, make("h2", {}, "Moves in progress"), summary, bar, rows);
   const show = () => {
     const moves = cluster.status?.moves;
     element.hidden = !moves || moves.in_flight + moves.waiting === 0;
     if (!moves) return;
+    const { progress } = moves;
+    const total = progress ? progress.bytes_copied + progress.bytes_left : 0;
     const waiting = moves.waiting > 0 ? `, ${count(moves.waiting, "shard")} queued` : "";
-    say(
-      summary,
-      `${count(moves.in_flight, "shard")} moving${waiting}. ${bytes(moves.bytes_to_go)} left to transfer.`,
-    );
+    const copies = progress && total > 0 ? ` ${describeCopies(progress)}` : "";
+    say(summary, `${count(moves.in_flight, "shard")} moving${waiting}.${copies}`);
+    bar.hidden = total === 0;
+    if (progress && total > 0) bar.value = progress.bytes_copied / total;
     list(rows, moves.list.slice(0, MOVES_MAX), (move) => `${move.shard} ${move.to} ${move.gains}`, moveRow);
   };
   cluster.watch(["status"], show, signal);
   return element;
+}
+
+/** @param {MoveProgress} progress */
+function describeCopies({ bytes_copied, bytes_left, bytes_per_second, seconds_left }) {
+  const amounts = `${bytes(bytes_copied)} copied, ${bytes(bytes_left)} left`;
+  if (seconds_left === null || seconds_left === undefined) return `${amounts}.`;
+  return `${amounts}: about ${span(seconds_left)} at ${bytes(bytes_per_second)}/s.`;
 }
 
 /** @param {Move} first */

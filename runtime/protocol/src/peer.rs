@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::{DiskId, NodeId, ShardId, Tail};
 use shardloom_sharding::protocol::leader::{
-    AcceptedPlan, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, StalledMove,
+    AcceptedPlan, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, StalledMove, TotalProgress,
 };
 use shardloom_sharding::protocol::node::LaggingNode;
 use shardloom_sharding::requests::attempts::ClockReading;
@@ -163,6 +163,8 @@ pub enum PeerRequest {
     ObjectRowsReverse(ObjectRowsRequest),
     /// Lists the deployed workloads that the receiver cannot run. Since format level 10.
     MissingComponents,
+    /// Asks the leader for the progress of all moves. Since format level 10.
+    MoveProgress,
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.
@@ -232,6 +234,8 @@ pub enum PeerReply {
     LoadReports(Vec<ShardReport>),
     LoadSummary(LoadSummary),
     MissingComponents(MissingComponents),
+    /// `None` if there are no moves, or the node is not the leader.
+    MoveProgress(Option<TotalProgress>),
 }
 
 /// The deployed workloads that one node cannot run, because it has not compiled one of their components.

@@ -93,7 +93,7 @@ groups:
           description: "All shards may pause during an election. Check the voters' network, disks and load."
 
       - alert: ShardloomMovesStall
-        expr: min_over_time(shardloom_moves_in_flight[30m]) > 0 and delta(shardloom_moves_to_go_bytes[30m]) >= 0
+        expr: min_over_time(shardloom_moves_in_flight[30m]) > 0 and delta(shardloom_moves_backlog_bytes[30m]) >= 0
         labels: {severity: warning}
         annotations:
           summary: "Shard moves have made no progress for 30 minutes"

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use shardloom_sharding::ids::{NodeId, ShardId, Term};
-use shardloom_sharding::protocol::leader::MoveCounters;
+use shardloom_sharding::protocol::leader::{MoveCounters, TotalProgress};
 use shardloom_sharding::protocol::timing::Time;
 
 use crate::leadership::inputs::{LeaderUpdate, MovesSummary};
@@ -41,6 +41,7 @@ pub struct ClusterStatus {
 pub struct StatusCell {
     current: Mutex<ClusterStatus>,
     compiling: Mutex<BTreeMap<NodeId, Time>>,
+    total_progress: Mutex<Option<TotalProgress>>,
 }
 
 /// How long a node counts as compiling after its last report. It reports every second.
@@ -58,6 +59,15 @@ impl StatusCell {
         let mut compiling_nodes = self.compiling.lock();
         compiling_nodes.retain(|_, reported_at| now.since(*reported_at) < COMPILING_TTL);
         compiling_nodes.keys().copied().collect()
+    }
+
+    /// Returns the progress of all moves, as of this node's last status update as the leader.
+    pub fn total_progress(&self) -> Option<TotalProgress> {
+        *self.total_progress.lock()
+    }
+
+    pub(crate) fn set_total_progress(&self, progress: Option<TotalProgress>) {
+        *self.total_progress.lock() = progress;
     }
 
     /// Returns a copy of the current status.

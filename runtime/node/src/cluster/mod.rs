@@ -32,7 +32,7 @@ use shardloom_cluster::shards::serving::{CallPermit, NotServing};
 use shardloom_protocol::peer::{HealingReport, LogEnds};
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_sharding::protocol::leader::{
-    AcceptedPlan, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder,
+    AcceptedPlan, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, TotalProgress,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -155,6 +155,12 @@ impl ClusterClient {
     /// assigns that member no shards for a few seconds.
     pub fn report_compiling(&self, node: NodeId) {
         self.handle.status().record_compiling(node, shardloom_cluster::clock::now());
+    }
+
+    /// Returns the progress of all moves, if this node is the leader and there are any.
+    pub fn total_progress(&self) -> Option<TotalProgress> {
+        let view = self.view();
+        self.handle.status().total_progress().filter(|_| view.leader == Some(view.this_node))
     }
 
     /// Returns the problems that this node sees and that do not heal by themselves.

@@ -234,6 +234,7 @@ impl NodeServer {
             PeerRequest::MissingComponents => {
                 PeerReply::MissingComponents(missing::local_report(self, &self.cluster.view()))
             }
+            PeerRequest::MoveProgress => PeerReply::MoveProgress(self.cluster.total_progress()),
             PeerRequest::WallClock => PeerReply::WallClock(now_unix_ms()),
             PeerRequest::Clock => PeerReply::Clock(self.router.start_guard.now()),
             PeerRequest::Healing => PeerReply::Healing(self.cluster.healing().await),

@@ -10,6 +10,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 use shardloom_protocol::waits::WaitReason;
+use shardloom_sharding::protocol::leader::TotalProgress;
 use shardloom_sharding::tolerance::Tolerance;
 
 use super::workload_metrics::WorkloadMetrics;
@@ -133,16 +134,44 @@ pub struct MoveMetrics {
     pub waiting: Gauge,
     /// Bytes left to copy for the moves in progress.
     pub bytes_remaining: Gauge,
+    /// Bytes copied since the current moves began.
+    copied: Gauge,
+    /// Bytes left to copy, including for queued moves.
+    backlog: Gauge,
+    /// Bytes copied per second.
+    rate: Gauge,
+    /// Estimated seconds until the backlog is copied.
+    eta: Gauge,
     /// Completed and aborted moves, by outcome and reason. Includes the shards of nodes that died.
     pub finished: Family<MoveLabels, Counter>,
 }
 
 impl MoveMetrics {
+    /// Records the progress of all moves. `None` resets it to zero.
+    pub fn observe(&self, progress: Option<TotalProgress>) {
+        let progress = progress.unwrap_or_default();
+        for (gauge, value) in [
+            (&self.copied, progress.bytes_copied),
+            (&self.backlog, progress.bytes_left),
+            (&self.rate, progress.bytes_per_second),
+            (&self.eta, progress.time_left().unwrap_or_default().as_secs()),
+        ] {
+            gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
+        }
+    }
+
     fn register(&self, registry: &mut Registry) {
         registry.register("moves_in_flight", "Planned shard moves in progress", self.in_flight.clone());
         registry.register("moves_waiting", "Planned shard moves waiting to start", self.waiting.clone());
         let help = "Bytes left to copy for shard moves in progress";
         registry.register_with_unit("moves_to_go", help, Unit::Bytes, self.bytes_remaining.clone());
+        let help = "Bytes copied since the current shard moves began";
+        registry.register_with_unit("moves_copied", help, Unit::Bytes, self.copied.clone());
+        let help = "Bytes left to copy for running and queued shard moves";
+        registry.register_with_unit("moves_backlog", help, Unit::Bytes, self.backlog.clone());
+        registry.register("moves_bytes_per_second", "Recent rate of all shard copies", self.rate.clone());
+        let help = "Estimated time until all shard copies have finished";
+        registry.register_with_unit("moves_eta", help, Unit::Seconds, self.eta.clone());
         registry.register("moves", "Finished shard moves", self.finished.clone());
     }
 }

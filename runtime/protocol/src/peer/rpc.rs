@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::leader::{
-    AcceptedPlan, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder,
+    AcceptedPlan, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, TotalProgress,
 };
 use shardloom_sharding::requests::attempts::ClockReading;
 
@@ -115,6 +115,7 @@ rpcs! {
     LoadReports { workloads_max: u32 } => LoadReports(Vec<load::ShardReport>);
     LoadSummary(load::SummaryRequest) => LoadSummary(load::LoadSummary);
     MissingComponents => MissingComponents(super::MissingComponents);
+    MoveProgress => MoveProgress(Option<TotalProgress>);
     Healing => Healing(HealingReport);
     FunctionAlarms => FunctionAlarms(Vec<FunctionAlarm>);
     FullestShards => FullestShards(Vec<FullestShard>);

@@ -16,6 +16,7 @@ mod moves;
 mod nodes;
 mod outbox;
 mod preview;
+mod progress;
 mod rounds;
 mod running_move;
 mod sizes;
@@ -41,6 +42,7 @@ pub use self::preview::{
     AcceptedPlan, NodeForecast, PlanAssumption, PlanId, PlanPreview, PlanRejection, PlannedMove,
     PreviewRequest, RebalanceOrder, RebalancingMode, SIMULATED_NODES_MAX,
 };
+pub use self::progress::TotalProgress;
 pub use self::sizes::SizeReports;
 
 /// Identifies a control log write that the shell was asked to make.

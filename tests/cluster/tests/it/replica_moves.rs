@@ -206,6 +206,42 @@ fn wait_for_aborted_move(cluster: &Cluster, ingress: usize, shard: u32) -> Resul
 }
 
 #[test]
+fn join_shows_its_total_progress() {
+    const VALUES: usize = 128;
+    let options = ClusterOptions::new(1).map(|options| ClusterOptions { shards: SHARDS, ..options });
+    with_cluster(options, |cluster| {
+        crate::upgrades::wait_for_latest_format_level(cluster)?;
+        cluster.deploy("kv", "kv", &[])?;
+        for key in 0..VALUES {
+            cluster.call(0, "kv", &large_key(key), "put", &value(key, 0))?.ensure_ok()?;
+        }
+        // The join cannot finish at this rate before the test has seen it.
+        cluster.cli(&["settings", "set", "move_rate=64KiB/s", "moves_in_flight=1"])?;
+        // A new leader collects the shards' sizes at once.
+        cluster.terminate(0)?;
+        cluster.restart(0)?;
+        cluster.wait_until_served(REJOIN_TIMEOUT)?;
+        let joiner = cluster.join()?;
+        let stored_bytes = (VALUES * LARGE_VALUE_BYTES) as u64;
+        cluster.wait("the totals on a node that is not the leader", MOVE_TIMEOUT, |cluster| {
+            let moves = cluster.status(joiner)?.moves;
+            let progress = moves.progress.as_ref().context("no progress")?;
+            let total = progress.bytes_copied + progress.bytes_left;
+            ensure!((stored_bytes..stored_bytes * 11 / 10).contains(&total), "{progress:?}");
+            ensure!(progress.bytes_left > 2 * moves.bytes_to_go && progress.shards_left > 1, "{moves:?}");
+            ensure!(progress.bytes_copied > 0 && progress.seconds_left.is_some(), "{progress:?}");
+            let status = cluster.cli(&["status"])?;
+            ensure!(status.contains("\ncopying ") && status.contains("ETA"), "{status}");
+            let metrics = cluster.admin(0, "GET", "/metrics").send()?.ensure_ok()?.text();
+            let backlog =
+                metrics.lines().find_map(|line| line.strip_prefix("shardloom_moves_backlog_bytes "));
+            ensure!(backlog.is_some_and(|bytes| bytes != "0"), "{backlog:?}");
+            Ok(())
+        })
+    });
+}
+
+#[test]
 fn large_move_survives_either_side_crashing() {
     let options = ClusterOptions::new(4).map(|options| ClusterOptions { shards: 4, ..options });
     with_cluster(options, |cluster| {

@@ -1,19 +1,35 @@
 //! Formats the shard moves in progress for `shardloom status`.
 
 use indicatif::HumanBytes;
-use shardloom_api::moves::{Move, Moves};
+use shardloom_api::calendar::format_span;
+use shardloom_api::moves::{Move, MoveProgress, Moves};
 
 use crate::table::{Align, Table};
 
 /// The maximum number of moves listed, so that the output above them stays on the screen.
 const ROWS_MAX: usize = 10;
 
-/// Formats the number of moves, or returns an empty string if there are none.
+/// Formats the number of moves and their total progress, or returns an empty string if there are none.
 pub(crate) fn summary_line(moves: &Moves) -> String {
     match (moves.in_flight, moves.waiting) {
         (0, 0) => String::new(),
-        (in_flight, waiting) => format!("moves      {in_flight} in progress, {waiting} waiting\n"),
+        (in_flight, waiting) => {
+            let copies = moves.progress.as_ref().map(copies_line).unwrap_or_default();
+            format!("moves      {in_flight} in progress, {waiting} waiting\n{copies}")
+        }
     }
+}
+
+/// Returns an empty string if the moves only change owners.
+fn copies_line(progress: &MoveProgress) -> String {
+    let MoveProgress { bytes_copied, bytes_left, shards_left, bytes_per_second, seconds_left } = *progress;
+    if bytes_copied == 0 && bytes_left == 0 {
+        return String::new();
+    }
+    let (copied, left, rate) =
+        (HumanBytes(bytes_copied), HumanBytes(bytes_left), HumanBytes(bytes_per_second));
+    let eta = seconds_left.map(|seconds| format!(", ETA {}", format_span(seconds))).unwrap_or_default();
+    format!("copying    {copied} done, {left} and {shards_left} shard(s) left, at {rate}/s{eta}\n")
 }
 
 /// Formats the first moves as a table, followed by the number omitted. Returns an empty string if there are
@@ -93,5 +109,19 @@ mod tests {
         let table = table(&moves);
         assert!(table.contains("64.00 MiB of 256.00 MiB") && table.contains("6 s"), "{table}");
         assert_eq!(summary_line(&Moves::default()), "");
+    }
+
+    #[test]
+    fn shows_total_progress() {
+        let progress = MoveProgress {
+            bytes_copied: 1 << 30,
+            bytes_left: 6 << 30,
+            shards_left: 21,
+            bytes_per_second: 32 << 20,
+            seconds_left: Some(192),
+        };
+        let expected = "copying    1.00 GiB done, 6.00 GiB and 21 shard(s) left, at 32.00 MiB/s, ETA 3 min\n";
+        assert_eq!(copies_line(&progress), expected);
+        assert_eq!(copies_line(&MoveProgress { shards_left: 3, ..MoveProgress::default() }), "");
     }
 }

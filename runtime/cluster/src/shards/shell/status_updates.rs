@@ -32,6 +32,10 @@ impl Shell {
             MovesSummary::new(in_flight, waiting_count, move_totals)
         };
         if let Some(update) = self.parts.driver.poll_update(unreachable, full_nodes, moves, now) {
+            let applied = self.parts.applied.read();
+            let progress = applied.control.as_ref().and_then(|state| leader.total_progress(&state.shards));
+            drop(applied);
+            self.parts.status.set_total_progress(progress);
             self.broadcast_update(update);
         }
         if let Some((term, counters)) = self.parts.leader.move_counters()

@@ -57,6 +57,7 @@ pub async fn metrics(State(server): State<Arc<NodeServer>>) -> Response {
     let _ = tokio::task::spawn_blocking(move || observe_states(&task_server)).await;
     let view = server.cluster.view();
     server.metrics.tolerance.observe(&tolerance::assess(&server.cluster, &view, view.lease_live).tolerance);
+    server.metrics.moves.observe(server.cluster.total_progress());
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     ([("content-type", kind)], server.metrics.to_text()).into_response()
 }

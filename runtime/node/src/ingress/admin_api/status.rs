@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use shardloom_api::entry_time::Since;
-use shardloom_api::moves::{Move, MoveState, Moves};
+use shardloom_api::moves::{Move, MoveProgress, MoveState, Moves};
 use shardloom_api::nodes::{Address, Node, NodeRole, NodeState};
 use shardloom_api::shards::{Load, Shard, ShardQuery, ShardState};
 use shardloom_api::status::{Canary, ShardTotals, Status};
@@ -25,7 +25,8 @@ use crate::objects::{messages, timers};
 use crate::operate::backup::restore;
 use crate::operate::operations;
 use crate::operate::status::{
-    function_alarms, health, missing_components, replication, serving, skew, state_limit, store_limits,
+    function_alarms, health, missing_components, move_progress, replication, serving, skew, state_limit,
+    store_limits,
 };
 use crate::operate::weigh::{self, WeigherChoice};
 use crate::problem::Problem;
@@ -45,6 +46,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
     let view = server.cluster.view();
     let (
         served_flags,
+        progress,
         component_warnings,
         functions,
         builds,
@@ -56,6 +58,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         skew_warnings,
     ) = tokio::join!(
         serving::collect(&server, &view),
+        move_progress::fetch(&server, &view),
         missing_components::collect_warnings(&server, &view),
         function_alarms::collect_warnings(&server, &view, request.may_see_keys()),
         builds::collect_builds(&server.cluster, &view),
@@ -107,7 +110,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         replicas_possible: Some(view.replicas_possible),
         fault_tolerance: Some(FaultTolerance::from(&assessment.tolerance)),
         levelling: plans::to_api_rebalancing(view.settings.rebalancing()),
-        moves: move_list(&view.moves),
+        moves: move_list(&view.moves, progress),
         certificate_rotation: rotation.map(|rotation| certificates::rotation_row(&server, &rotation, &view)),
         nodes: node_list(&view, &builds),
         shards,
@@ -192,10 +195,11 @@ fn node_list(view: &View, builds: &BTreeMap<NodeId, MemberBuild>) -> Vec<Node> {
 
 /// `GET /v1/moves`
 pub async fn moves(server: Arc<NodeServer>, _: AdminRequest) -> Result<Moves, Problem> {
-    Ok(move_list(&server.cluster.view().moves))
+    let view = server.cluster.view();
+    Ok(move_list(&view.moves, move_progress::fetch(&server, &view).await))
 }
 
-fn move_list(moves: &MovesSummary) -> Moves {
+fn move_list(moves: &MovesSummary, progress: Option<MoveProgress>) -> Moves {
     let row = |status: &MoveStatus| Move {
         shard: status.shard.0,
         from: format_node_id(status.from),
@@ -219,6 +223,7 @@ fn move_list(moves: &MovesSummary) -> Moves {
         in_flight: moves.in_flight,
         waiting: moves.waiting,
         bytes_to_go: moves.bytes_to_go,
+        progress,
         list: moves.list.iter().map(row).collect(),
     }
 }

@@ -3,11 +3,13 @@
 //! - [`health`] lists problems by severity. [`serving`] reports which shards are served.
 //! - [`replication`], [`skew`], [`state_limit`], [`missing_components`] and [`function_alarms`] each detect
 //!   one kind of problem.
+//! - [`move_progress`] fetches the total progress of shard moves.
 //! - [`version_stats`] aggregates statistics for each version of a workload.
 
 pub mod function_alarms;
 pub mod health;
 pub mod missing_components;
+pub mod move_progress;
 pub mod replication;
 pub mod serving;
 pub mod skew;

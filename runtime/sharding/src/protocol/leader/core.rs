@@ -150,6 +150,11 @@ impl<R: Rules> LeaderCore<R> {
         self.leading.as_ref().map_or_else(Default::default, |leader_term| leader_term.moves(now))
     }
 
+    /// Returns the progress of all moves together, if this node is the leader and there are any.
+    pub fn total_progress(&self, control: &ShardControl) -> Option<super::TotalProgress> {
+        self.leading.as_ref()?.total_progress(control)
+    }
+
     /// Returns the current term and the outcomes of the changes made in it, if this node is the leader.
     pub fn move_counters(&self) -> Option<(Term, &MoveCounters)> {
         self.leading.as_ref().map(LeaderTerm::move_counters)

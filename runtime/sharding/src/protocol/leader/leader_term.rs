@@ -29,6 +29,7 @@ use super::move_counters::MoveCounters;
 use super::moves::MoveScheduler;
 use super::nodes::NodeTracker;
 use super::outbox::LeaderOutbox;
+use super::progress::TotalProgress;
 use super::rounds::{Rounds, old_owner};
 use super::sizes::{SizeReports, SizeTracker};
 use super::takeovers::Takeovers;
@@ -236,6 +237,10 @@ impl LeaderTerm {
     /// Returns the progress of planned moves.
     pub(super) fn moves(&self, now: Time) -> (Vec<MoveStatus>, usize, MoveTotals) {
         (self.moves.status(now), self.moves.waiting(), self.moves.counters().totals())
+    }
+
+    pub(super) fn total_progress(&self, control: &ShardControl) -> Option<TotalProgress> {
+        self.moves.total_progress(control, |shard| self.sizes.bytes(shard))
     }
 
     /// Returns the term and the outcomes of all changes so far.
@@ -556,8 +561,8 @@ impl LeaderTerm {
             Vec::new()
         };
         self.moves.hold_batch(now, &mut self.out);
-        let is_small = |shard| self.sizes.is_small(shard);
-        self.moves.start_queued(now, control, config.settings.moves_in_flight, is_small, &mut self.out);
+        let shard_bytes = |shard| self.sizes.bytes(shard);
+        self.moves.start_queued(now, control, config.settings.moves_in_flight, shard_bytes, &mut self.out);
         // A manually requested move starts only once, even if it is later aborted.
         let moves = &self.moves;
         self.manual_plans.prune(|change| !moves.is_running(change.shard));

@@ -21,7 +21,8 @@ use super::backoff::{MoveBackoffs, StalledMove};
 use super::move_counters::{MoveCounters, MoveOutcome};
 use super::move_status::MoveStatus;
 use super::outbox::LeaderOutbox;
-use super::running_move::{MovePhase, RunningMove, SMALL_SHARDS_PER_SLOT};
+use super::progress::{CopyMeter, TotalProgress};
+use super::running_move::{MovePhase, RunningMove, SMALL_SHARDS_PER_SLOT, new_replicas};
 use super::sizes;
 
 /// A move is aborted after this long without progress. The next plan may find a better one.
@@ -50,6 +51,7 @@ pub(super) struct MoveScheduler {
     should_refill: bool,
     counters: MoveCounters,
     backoffs: MoveBackoffs,
+    meter: CopyMeter,
 }
 
 impl MoveScheduler {
@@ -81,7 +83,7 @@ impl MoveScheduler {
         now: Time,
         control: &ShardControl,
         per_node: usize,
-        is_small: impl Fn(ShardId) -> bool,
+        shard_bytes: impl Fn(ShardId) -> Option<u64>,
         out: &mut LeaderOutbox,
     ) {
         if !std::mem::take(&mut self.should_refill) {
@@ -100,7 +102,7 @@ impl MoveScheduler {
             if !current || self.running.contains_key(&change.shard) {
                 continue;
             }
-            let Some(running_move) = RunningMove::new(now, control, &waiting_move, is_small(change.shard))
+            let Some(running_move) = RunningMove::new(now, control, &waiting_move, shard_bytes(change.shard))
             else {
                 continue;
             };
@@ -151,6 +153,9 @@ impl MoveScheduler {
     fn finish(&mut self, shard: ShardId, outcome: MoveOutcome) {
         if let Some(running_move) = self.running.remove(&shard) {
             self.counters.count(outcome, running_move.reason);
+            if outcome == MoveOutcome::Done {
+                self.meter.add_finished(running_move.total_bytes());
+            }
             self.should_refill = true;
         }
     }
@@ -192,15 +197,16 @@ impl MoveScheduler {
     pub(super) fn handle_caught_up(&mut self, now: Time, shard_epoch: ShardEpoch, out: &mut LeaderOutbox) {
         let Some(running_move) = self.learning_move(shard_epoch) else { return };
         let owner = running_move.from;
-        if !running_move.is_small {
+        let has_copied = !running_move.gains.is_empty();
+        if running_move.is_small {
+            running_move.phase = MovePhase::CaughtUp { since: now };
+        } else {
             running_move.phase = MovePhase::Holding { since: now };
             self.should_refill = true;
             out.hold(owner, shard_epoch);
-            return;
         }
-        running_move.phase = MovePhase::CaughtUp { since: now };
-        // A small snapshot may be sent entirely between two progress reports.
-        if !running_move.gains.is_empty() {
+        // A snapshot may be sent entirely between two progress reports.
+        if has_copied {
             self.extend_queued(now, owner);
         }
     }
@@ -314,6 +320,35 @@ impl MoveScheduler {
             self.finish(shard, MoveOutcome::Stalled);
         }
         self.backoffs.tick(now);
+        match self.running.is_empty() && self.waiting.is_empty() {
+            true => self.meter.tick_idle(now),
+            false => self.meter.tick_active(now, self.running_bytes_copied()),
+        }
+    }
+
+    fn running_bytes_copied(&self) -> u64 {
+        self.running.values().map(RunningMove::copied_bytes).sum()
+    }
+
+    /// Returns the progress of all running and queued moves together, or `None` if there are none.
+    pub(super) fn total_progress(
+        &self,
+        control: &ShardControl,
+        shard_bytes: impl Fn(ShardId) -> Option<u64>,
+    ) -> Option<TotalProgress> {
+        let queued_bytes = self.waiting.iter().map(|PlannedChange { change, .. }| {
+            shard_bytes(change.shard).unwrap_or(0) * new_replicas(control, change).count() as u64
+        });
+        let running_bytes =
+            self.running.values().map(|running| running.total_bytes() - running.copied_bytes());
+        let (bytes_left, shards_left) =
+            (queued_bytes.chain(running_bytes).sum(), self.running.len() + self.waiting.len());
+        (shards_left > 0).then(|| TotalProgress {
+            bytes_copied: self.meter.bytes_copied(self.running_bytes_copied()),
+            bytes_left,
+            shards_left: u32::try_from(shards_left).unwrap_or(u32::MAX),
+            bytes_per_second: self.meter.bytes_per_second(),
+        })
     }
 
     /// Takes the moves that are ready to be proposed. Waits briefly for moves that are almost ready, so that

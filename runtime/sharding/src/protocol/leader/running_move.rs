@@ -8,6 +8,7 @@ use super::super::control::ShardControl;
 use super::super::messages::LearnProgress;
 use super::super::timing::Time;
 use super::move_status::{MoveStatus, MoveStep, time_left};
+use super::sizes;
 
 /// The number of small shards that count as one copy towards `moves_in_flight`.
 pub(super) const SMALL_SHARDS_PER_SLOT: usize = 32;
@@ -38,6 +39,8 @@ pub(super) struct RunningMove {
     loses: Vec<NodeId>,
     /// Whether the move copies little or nothing. Such moves are handed over in batches.
     pub(super) is_small: bool,
+    /// The shard's reported size when the move started, or 0 if there was none.
+    shard_bytes: u64,
     pub(super) since: Time,
     pub(super) phase: MovePhase,
     pub(super) progress: LearnProgress,
@@ -53,16 +56,16 @@ impl RunningMove {
         now: Time,
         control: &ShardControl,
         PlannedChange { change, reason }: &PlannedChange,
-        is_small_shard: bool,
+        shard_bytes: Option<u64>,
     ) -> Option<RunningMove> {
         let old_replicas = || control.committed().replicas(change.shard);
-        let is_new = |replica: &Replica| old_replicas().all(|old_replicas| old_replicas != *replica);
-        let gains: Vec<Replica> = change.replicas.iter().copied().filter(is_new).collect();
+        let gains: Vec<Replica> = new_replicas(control, change).collect();
         Some(RunningMove {
             change: change.clone(),
             reason: *reason,
             from: control.committed().owner(change.shard)?,
-            is_small: is_small_shard || gains.is_empty(),
+            is_small: shard_bytes.is_some_and(sizes::is_small) || gains.is_empty(),
+            shard_bytes: shard_bytes.unwrap_or(0),
             gains,
             loses: old_replicas()
                 .filter(|old_replicas| !change.replicas.contains(old_replicas))
@@ -95,6 +98,19 @@ impl RunningMove {
         !self.gains.is_empty() && reached == Position(0) && (sent_bytes == 0 || sent_bytes == total_bytes)
     }
 
+    /// Returns the bytes that the move copies in all. The owner reports only the transfers that have started.
+    pub(super) fn total_bytes(&self) -> u64 {
+        self.shard_bytes.saturating_mul(self.gains.len() as u64).max(self.progress.total_bytes)
+    }
+
+    /// Returns the part of [`Self::total_bytes`] that has been copied.
+    pub(super) fn copied_bytes(&self) -> u64 {
+        match self.phase {
+            MovePhase::Learning { .. } => self.progress.sent_bytes.min(self.total_bytes()),
+            _ => self.total_bytes(),
+        }
+    }
+
     pub(super) fn status(&self, now: Time) -> MoveStatus {
         MoveStatus {
             shard: self.change.shard,
@@ -119,4 +135,10 @@ impl RunningMove {
         let is_target = self.gains.iter().any(|to| to.node == node) || self.change.owner == node;
         is_target && !matches!(self.phase, MovePhase::Proposed { .. })
     }
+}
+
+/// Returns the replicas that a change adds to the committed map.
+pub(super) fn new_replicas(control: &ShardControl, change: &Change) -> impl Iterator<Item = Replica> {
+    let is_new = |replica: &Replica| control.committed().replicas(change.shard).all(|old| old != *replica);
+    change.replicas.iter().copied().filter(is_new)
 }

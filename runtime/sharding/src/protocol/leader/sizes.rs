@@ -85,9 +85,9 @@ impl SizeTracker {
         self.planned_mib.as_deref()
     }
 
-    /// Whether the shard was small when it was last reported.
-    pub(super) fn is_small(&self, shard: ShardId) -> bool {
-        self.reported.get(shard.index()).copied().flatten().is_some_and(is_small)
+    /// Returns the shard's last reported size in bytes.
+    pub(super) fn bytes(&self, shard: ShardId) -> Option<u64> {
+        self.reported.get(shard.index()).copied().flatten()
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn new_cluster_needs_no_report() {
         let sizes = SizeTracker::new(Time(0), &ShardMap::new(3), SizeReports::Expected);
-        assert!(sizes.planned_mib().is_some() && sizes.is_small(ShardId(2)));
+        assert!(sizes.planned_mib().is_some() && sizes.bytes(ShardId(2)) == Some(0));
     }
 
     #[test]
@@ -120,7 +120,7 @@ mod tests {
         let mut sizes = tracker();
         assert!(!sizes.record(Time(1), &[Some(8 * MIB), None, Some(0)], 1));
         assert_eq!(sizes.planned_mib(), None);
-        assert_eq!([0, 1, 2].map(|shard| sizes.is_small(ShardId(shard))), [false, false, true]);
+        assert_eq!([0, 1, 2].map(|shard| sizes.bytes(ShardId(shard))), [Some(8 * MIB), None, Some(0)]);
         assert!(sizes.record(Time(2), &[None, Some(MIB), None], 1));
         assert_eq!(sizes.planned_mib().unwrap(), [8, 1, 0]);
     }

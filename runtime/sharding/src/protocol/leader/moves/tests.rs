@@ -60,7 +60,7 @@ fn take_learn_requests(out: &mut LeaderOutbox) -> Vec<u32> {
 fn start_moves(control: &ShardControl) -> (MoveScheduler, LeaderOutbox) {
     let (mut moves, mut out) = (MoveScheduler::default(), LeaderOutbox::default());
     moves.set_queue((0..SHARDS).map(|shard| planned(control, shard, [1, 2, 4])).collect());
-    moves.start_queued(second(0), control, 2, |_| false, &mut out);
+    moves.start_queued(second(0), control, 2, |_| None, &mut out);
     (moves, out)
 }
 
@@ -70,10 +70,10 @@ fn concurrent_moves_are_limited_per_node() {
     let (mut moves, mut out) = start_moves(&control);
     assert_eq!(take_learn_requests(&mut out), [0, 1]);
     assert_eq!(moves.waiting(), 4);
-    moves.start_queued(second(1), &control, 2, |_| false, &mut out);
+    moves.start_queued(second(1), &control, 2, |_| None, &mut out);
     assert_eq!(take_learn_requests(&mut out), [0; 0], "nothing has changed");
     moves.handle_caught_up(second(1), shard_epoch(&control, 1), &mut out);
-    moves.start_queued(second(1), &control, 2, |_| false, &mut out);
+    moves.start_queued(second(1), &control, 2, |_| None, &mut out);
     assert_eq!(take_learn_requests(&mut out), [2]);
 }
 
@@ -83,7 +83,7 @@ fn move_without_data_is_not_queued() {
     let (mut moves, mut out) = start_moves(&control);
     take_learn_requests(&mut out);
     moves.set_queue(vec![planned(&control, 4, [2, 1, 3]), planned(&control, 5, [1, 2, 4])]);
-    moves.start_queued(second(1), &control, 2, |_| false, &mut out);
+    moves.start_queued(second(1), &control, 2, |_| None, &mut out);
     assert_eq!(take_learn_requests(&mut out), [4]);
 }
 
@@ -117,7 +117,7 @@ fn stalled_move_backs_off_and_alerts() {
         request_move(&mut moves, &control);
         moves.tick(second(seconds), &TIMING, &control, &mut out);
         take_learn_requests(&mut out);
-        moves.start_queued(second(seconds), &control, 2, |_| false, &mut out);
+        moves.start_queued(second(seconds), &control, 2, |_| None, &mut out);
         if take_learn_requests(&mut out) == [0] {
             start_times.push(seconds);
         }
@@ -134,7 +134,7 @@ fn stalled_move_backs_off_and_alerts() {
     moves.set_queue(Vec::new());
     assert_eq!(moves.stalled_moves(second(900)), []);
     request_move(&mut moves, &control);
-    moves.start_queued(second(1_000), &control, 2, |_| false, &mut out);
+    moves.start_queued(second(1_000), &control, 2, |_| None, &mut out);
     moves.handle_caught_up(second(1_001), shard_epoch(&control, 0), &mut out);
     moves.handle_calls_held(second(1_001), shard_epoch(&control, 0));
     let due = moves.take_due(second(1_001), &TIMING);
@@ -171,7 +171,7 @@ fn only_moves_to_lost_node_abort() {
     let control = control();
     let (mut moves, mut out) = start_moves(&control);
     moves.set_queue(vec![planned(&control, 4, [2, 1, 3])]);
-    moves.start_queued(second(0), &control, 2, |_| false, &mut out);
+    moves.start_queued(second(0), &control, 2, |_| None, &mut out);
     moves.prune(|replica| replica.node != NodeId(4));
     assert_eq!(moves.counters().totals().lost, 2);
     assert_eq!(moves.changes().map(|change| change.shard.0).collect::<Vec<_>>(), [4]);
@@ -237,7 +237,7 @@ fn missing_replica_is_retried_every_minute() {
             ..planned(&control, 0, [1, 2, 4])
         }]);
         moves.tick(now, &TIMING, &control, &mut out);
-        moves.start_queued(now, &control, 2, |_| false, &mut out);
+        moves.start_queued(now, &control, 2, |_| None, &mut out);
         longest =
             moves.stalled_moves(now).iter().map(|stalled| stalled.retry_in).fold(longest, Duration::max);
     }
@@ -249,7 +249,7 @@ fn small_moves_share_a_slot_and_a_proposal() {
     let control = control();
     let (mut moves, mut out) = (MoveScheduler::default(), LeaderOutbox::default());
     moves.set_queue((0..SHARDS).map(|shard| planned(&control, shard, [1, 2, 4])).collect());
-    moves.start_queued(second(0), &control, 1, |shard| shard.0 != 2, &mut out);
+    moves.start_queued(second(0), &control, 1, |shard| (shard.0 != 2).then_some(0), &mut out);
     assert_eq!(take_learn_requests(&mut out), [0, 1, 3, 4, 5], "the large shard needs a whole slot");
     let mut catch_up = |shards: &[u32], now: Time| {
         shards.iter().for_each(|shard| moves.handle_caught_up(now, shard_epoch(&control, *shard), &mut out));
@@ -269,9 +269,58 @@ fn shard_that_has_grown_takes_a_whole_slot() {
     let (mut moves, mut out) = (MoveScheduler::default(), LeaderOutbox::default());
     for shard in [0, 1] {
         moves.set_queue(vec![planned(&control, shard, [1, 2, 4])]);
-        moves.start_queued(second(0), &control, 1, |_| true, &mut out);
+        moves.start_queued(second(0), &control, 1, |_| Some(0), &mut out);
         let progress = LearnProgress { total_bytes: 1 << 30, ..LearnProgress::default() };
         moves.handle_progress(second(0), shard_epoch(&control, shard), progress);
     }
     assert_eq!(take_learn_requests(&mut out), [0]);
+}
+
+#[test]
+fn total_progress_includes_queued_and_finished_moves() {
+    const SIZE: u64 = 400 << 20;
+    let mut control = control();
+    let (mut moves, mut out) = (MoveScheduler::default(), LeaderOutbox::default());
+    let progress =
+        |moves: &MoveScheduler, control: &ShardControl| moves.total_progress(control, |_| Some(SIZE));
+    assert_eq!(progress(&moves, &control), None);
+    // One copy, two copies, one copy, and a change of owner.
+    let nodes = [[1, 2, 4], [1, 4, 5], [1, 2, 4], [2, 1, 3]];
+    moves.set_queue((0..).zip(nodes).map(|(shard, nodes)| planned(&control, shard, nodes)).collect());
+    moves.start_queued(second(0), &control, 1, |_| Some(SIZE), &mut out);
+    moves.tick(second(0), &TIMING, &control, &mut out);
+    let start = TotalProgress { bytes_left: 4 * SIZE, shards_left: 4, ..TotalProgress::default() };
+    assert_eq!((progress(&moves, &control), start.time_left()), (Some(start), None));
+
+    let half = LearnProgress { sent_bytes: SIZE / 2, total_bytes: SIZE, ..LearnProgress::default() };
+    moves.handle_progress(second(5), shard_epoch(&control, 0), half);
+    assert_eq!(progress(&moves, &control).unwrap().bytes_copied, SIZE / 2);
+    moves.handle_caught_up(second(10), shard_epoch(&control, 0), &mut out);
+    let first_change = change(&control, 0, nodes[0]);
+    commit(&mut control, 2, &[first_change]);
+    moves.handle_applied(&control, ShardId(0));
+    moves.tick(second(10), &TIMING, &control, &mut out);
+    let after_one = TotalProgress {
+        bytes_copied: SIZE,
+        bytes_left: 3 * SIZE,
+        shards_left: 3,
+        bytes_per_second: SIZE / 10,
+    };
+    assert_eq!(progress(&moves, &control), Some(after_one));
+    assert_eq!(after_one.time_left(), Some(Duration::from_secs(30)));
+
+    moves.set_queue(Vec::new());
+    moves.supersede(ShardId(3));
+    moves.tick(second(20), &TIMING, &control, &mut out);
+    moves.set_queue(vec![planned(&control, 5, [1, 2, 4])]);
+    assert_eq!(progress(&moves, &control).unwrap().bytes_copied, 0, "a later operation starts from zero");
+}
+
+#[test]
+fn finished_copies_keep_queued_moves_alive() {
+    let control = control();
+    let (mut moves, mut out) = start_moves(&control);
+    moves.handle_caught_up(second(50), shard_epoch(&control, 0), &mut out);
+    moves.tick(second(70), &TIMING, &control, &mut out);
+    assert_eq!(moves.counters().totals().stalled, 0);
 }
