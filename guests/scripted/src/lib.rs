@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `set KEY VALUE` | `ok`, or the error |
 //! | `set-bytes KEY COUNT` | the same, with a value of so many bytes |
+//! | `fill SEED ROWS COUNT` | the same, for rows `r0000000` and up, each with COUNT pseudo-random bytes |
 //! | `delete KEY` | `ok`, or the error |
 //! | `get KEY` | the value, or `none`; of a long value its length |
 //! | `scan START END LIMIT` | `KEY=VALUE` for each row; an END of `-` is none, a START of `-` the first key |
@@ -45,6 +46,7 @@ fn step(words: &[&str]) -> Result<String, Failure> {
     Ok(match words {
         ["set", key, value] => said(store::set(&text(key), value.as_bytes())),
         ["set-bytes", key, count] => said(store::set(&text(key), &vec![b'x'; number(count)?])),
+        ["fill", seed, rows, count] => said(fill(number(seed)?, number(rows)?, number(count)?)),
         ["delete", key] => said(store::delete(&text(key))),
         ["get", key] => store::get(&text(key)).map_or_else(|| "none".to_owned(), |value| shown(&value)),
         ["scan", start, end, limit] => {
@@ -79,6 +81,22 @@ fn walk(limit: u32) -> String {
         keys += page.len();
         pages += 1;
     }
+}
+
+/// Writes incompressible rows.
+fn fill(seed: usize, rows: usize, value_bytes: usize) -> Result<(), StoreError> {
+    let mut state = (seed as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    let mut value = vec![0; value_bytes.next_multiple_of(8)];
+    (0..rows).try_for_each(|row| {
+        for word in value.chunks_exact_mut(8) {
+            // xorshift64
+            state ^= state << 13;
+            state ^= state >> 7;
+            state ^= state << 17;
+            word.copy_from_slice(&state.to_le_bytes());
+        }
+        store::set(format!("r{row:07}").as_bytes(), &value[..value_bytes])
+    })
 }
 
 fn add(key: &[u8], amount: usize) -> Result<String, Failure> {

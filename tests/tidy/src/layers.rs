@@ -22,6 +22,9 @@ const LIBRARY_OWNERS: [(&str, &str); 12] = [
     ("mdns-sd", "runtime/discovery"),
 ];
 
+/// The comparison of storage engines, which uses sled directly and is not part of the product.
+const ENGINE_COMPARISON: &str = "tests/engines";
+
 /// Each runtime crate, and the runtime crates that it may depend on.
 const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 15] = [
     ("runtime/sharding", &[]),
@@ -61,7 +64,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 15] = [
 /// Reports heavy libraries that are used outside their designated crate.
 pub fn misplaced_libraries(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
-    for (folder, text) in tree.manifests() {
+    for (folder, text) in tree.manifests().filter(|(folder, _)| *folder != ENGINE_COMPARISON) {
         for name in dependencies(text) {
             let owner = LIBRARY_OWNERS.iter().find(|(library, _)| belongs_to(&name, library));
             if let Some((library, owner)) = owner.filter(|(_, owner)| *owner != folder) {

@@ -49,6 +49,11 @@ impl Connection {
         Ok(())
     }
 
+    /// Returns the body of the last response.
+    pub(crate) fn body(&self) -> &[u8] {
+        &self.body
+    }
+
     /// Returns a header of the last response. `name` is in lower case.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let lines = std::str::from_utf8(&self.head).ok()?.split("\r\n");

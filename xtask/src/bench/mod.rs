@@ -5,6 +5,7 @@ mod backup;
 mod client;
 mod closed_loop;
 mod connection;
+mod engines;
 mod failover;
 mod formation;
 mod isolation;
@@ -13,6 +14,7 @@ mod map_watcher;
 mod messages;
 mod placement;
 mod probe;
+mod process_stats;
 mod queries;
 mod requests;
 mod rolling;
@@ -22,6 +24,7 @@ mod shard_move;
 mod shard_move_load;
 mod skew;
 mod state;
+mod storage;
 mod subscribers;
 mod timers;
 mod values;
@@ -53,6 +56,8 @@ enum Benchmark {
     Neighbours(isolation::IsolationBench),
     Values(values::ValuesBench),
     State(state::StateBench),
+    Storage(storage::StorageBench),
+    Engines(engines::EnginesBench),
     Client(client::ClientBench),
     Scale(scale::ScaleBench),
     Timers(timers::TimersBench),
@@ -80,6 +85,8 @@ impl Bench {
             Benchmark::Neighbours(neighbours) => neighbours.run(),
             Benchmark::Values(values) => values.run(),
             Benchmark::State(state) => state.run(),
+            Benchmark::Storage(storage) => storage.run(),
+            Benchmark::Engines(engines) => engines.run(),
             Benchmark::Client(client) => client.run(),
             Benchmark::Scale(scale) => scale.run(),
             Benchmark::Timers(timers) => timers.run(),

@@ -1,7 +1,6 @@
 //! `cargo xtask bench scale`: three nodes with 10,000 shards. Measures idle memory, failover time and the
 //! time to start from disk.
 
-use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,6 +12,7 @@ use shardloom_harness::clients::run_clients;
 use shardloom_harness::cluster::Cluster;
 
 use super::connection::{Connection, encode_call};
+use super::process_stats::resident_kib;
 use super::samples::Samples;
 use super::start_cluster;
 
@@ -107,13 +107,6 @@ fn fill(cluster: &Cluster) -> Result<()> {
         keys.try_for_each(|key| connection.exchange(&encode_call(WORKLOAD, &key, "put", &value)))
     })?;
     Ok(())
-}
-
-/// Returns a process's resident memory, in KiB.
-pub(super) fn resident_kib(pid: u32) -> Result<u64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("VmRSS")?;
-    Ok(line.trim().trim_end_matches(" kB").parse()?)
 }
 
 /// Returns each node's resident memory, in MiB.

@@ -13,6 +13,7 @@ use shardloom_harness::http::call_path;
 use shardloom_harness::{ClusterOptions, HttpClient, artefacts, until};
 
 use super::prepare;
+use super::process_stats::resident_kib;
 use super::samples::Samples;
 use super::shard_move_load::{self, LARGE, MoveLoadResults, WORKLOAD};
 
@@ -252,9 +253,7 @@ fn move_once(cluster: &mut Cluster, shard: u32) -> Result<MoveStats> {
 
 /// Returns the resident memory of a node's process, in bytes.
 fn resident_bytes(node: &shardloom_harness::process::NodeProcess) -> Option<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid()?)).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    Some(line.trim().trim_end_matches(" kB").parse::<u64>().ok()? * 1024)
+    Some(resident_kib(node.pid()?).ok()? * 1024)
 }
 
 /// Kills one side in the middle of a move, and waits until the move completes anyway.

@@ -23,8 +23,8 @@ use tokio::task::JoinSet;
 use super::background_calls::{format_percentiles, measure_calls_during};
 use super::connection::{Connection, encode_call};
 use super::prepare;
+use super::process_stats::resident_kib;
 use super::samples::Samples;
-use super::scale::resident_kib;
 use super::state::server::{ServerProcess, free_address, is_installed, wait_for};
 
 /// The guest that publishes, and its workload name.

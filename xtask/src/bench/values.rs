@@ -42,10 +42,12 @@ impl ValuesBench {
         cluster.deploy(KV, KV, &["--state-scope", "object"])?;
         let (baseline, ..) = self.measure(&cluster, 0)?;
         let (under_load, writes, reads) = self.measure(&cluster, self.clients)?;
+        let p99_ratio = under_load.quantile_ms(0.99) / baseline.quantile_ms(0.99);
         if self.json {
             let value = json!({ "bytes": self.bytes, "clients": self.clients,
                                 "write_ms": writes.quantile_ms(0.5), "read_ms": reads.quantile_ms(0.5),
-                                "small_p99_ms": under_load.quantile_ms(0.99), "small_quiet_p99_ms": baseline.quantile_ms(0.99) });
+                                "small_p99_ms": under_load.quantile_ms(0.99), "small_quiet_p99_ms": baseline.quantile_ms(0.99),
+                                "small_p99_ratio": p99_ratio });
             println!("{value:#}");
             return Ok(());
         }
@@ -62,6 +64,7 @@ impl ValuesBench {
                 samples.quantile_ms(0.99)
             );
         }
+        println!("p99 of small calls: {p99_ratio:.1} times the quiet value");
         Ok(())
     }
 
