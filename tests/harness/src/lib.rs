@@ -34,6 +34,7 @@
 //! - [`mount`]: per-node file systems.
 //! - [`power`]: simultaneous power loss on all nodes.
 //! - [`failing_sync`]: makes a node's fdatasync fail.
+//! - [`crash_points`]: interrupts a node at a chosen file operation.
 //! - [`wrong_clock`]: steps a node's wall clock.
 //! - [`disk_filler`]: fills a disk and frees it again.
 //! - [`damage`]: corrupts the files of a stopped node.
@@ -51,6 +52,7 @@ pub mod cluster;
 mod cluster_cli;
 pub mod command_line;
 mod compile_cache;
+pub mod crash_points;
 pub mod damage;
 pub mod delay;
 pub mod disk_filler;

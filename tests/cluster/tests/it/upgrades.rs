@@ -3,6 +3,7 @@
 
 mod older_formats;
 mod steady_load;
+mod stored_state;
 
 use std::fs;
 use std::time::Duration;

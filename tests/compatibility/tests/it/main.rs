@@ -1,5 +1,8 @@
 //! Checks that this build opens and restores the data of released builds, and replies as they did.
 
+mod migration;
+mod recorded_cluster;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -9,66 +12,11 @@ use shardloom_compatibility::{
     COMPONENTS, Exchange, FEATURES, KEYS, PENDING_WORK, WORKLOAD, builds, collect_exchanges,
     find_regressions, unpack, verify_components, verify_features, verify_feed_resumes, verify_pending_work,
 };
-use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
-use shardloom_harness::command_line::CommandLine;
+use shardloom_harness::ClusterOptions;
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::call_path;
-use shardloom_harness::network::Network;
-use shardloom_harness::process::NodeProcess;
-use shardloom_harness::{ClusterOptions, HttpClient, until};
 
-/// Nodes of this build that run on the data of a released cluster.
-struct RecordedCluster {
-    nodes: Vec<NodeProcess>,
-    token: String,
-    http: HttpClient,
-    directory: tempfile::TempDir,
-    _network: Network,
-}
-
-impl RecordedCluster {
-    /// Starts a node on each data directory. All nodes get new addresses, as if they had moved to other
-    /// machines.
-    fn open(build: &Path) -> Result<RecordedCluster> {
-        let directory = tempfile::tempdir()?;
-        unpack(&build.join("nodes.tar.gz"), directory.path())?;
-        let mut network = Network::loopback()?;
-        let count = fs::read_dir(directory.path())?.count();
-        let mut nodes = Vec::new();
-        for index in 0..count {
-            nodes.push(NodeProcess::new(index, network.addresses(index)?, directory.path()));
-        }
-        let peers: Vec<String> = nodes.iter().map(|node| node.addresses.peer.to_string()).collect();
-        for node in &mut nodes {
-            node.start(&["--join".to_owned(), peers.join(",")])?;
-        }
-        let token = fs::read_to_string(nodes[0].data_directory().join("admin.token"))?.trim().to_owned();
-        Ok(RecordedCluster { nodes, token, http: HttpClient::new(), directory, _network: network })
-    }
-
-    fn url(&self, node: usize) -> String {
-        format!("http://{}", self.nodes[node].addresses.http)
-    }
-
-    fn command_line(&self) -> CommandLine {
-        let directory = self.directory.path().to_owned();
-        CommandLine { servers: vec![self.url(0)], token: self.token.clone(), directory }
-    }
-
-    fn wait(&mut self) -> Result<()> {
-        until("all shards and workloads to be served", READY_TIMEOUT * 3, || {
-            self.nodes.iter_mut().try_for_each(NodeProcess::check_alive)?;
-            for node in 0..self.nodes.len() {
-                let request =
-                    self.http.request("GET", format!("{}/v1/status", self.url(node))).token(&self.token);
-                let status: Value = request.send()?.ensure_ok()?.json()?;
-                ensure!(status["shards"]["served"] == status["shards"]["total"], "{}", status["shards"]);
-                let ready = self.http.request("GET", format!("{}/readyz", self.url(node))).send()?;
-                ensure!(ready.status == 200, "node {node} is not ready: {}", ready.text());
-            }
-            Ok(())
-        })
-    }
-}
+use recorded_cluster::RecordedCluster;
 
 /// Runs a test on every recording.
 fn for_each_recording(test: impl Fn(&Path) -> Result<()>) -> Result<()> {
@@ -86,17 +34,19 @@ fn check_all_keys(read: impl Fn(&str) -> Result<String>) -> Result<()> {
     Ok(())
 }
 
+fn check_recorded_keys(cluster: &RecordedCluster) -> Result<()> {
+    check_all_keys(|key| {
+        let url = format!("{}{}", cluster.url(1), call_path(WORKLOAD, key, "get"));
+        Ok(cluster.http.request("POST", url).send()?.ensure_ok()?.text())
+    })
+}
+
 #[test]
 fn released_data_and_replies_stay_compatible() -> Result<()> {
     for_each_recording(|build| {
         let mut cluster = RecordedCluster::open(build)?;
-        let logs = |cluster: &RecordedCluster| {
-            let logs =
-                cluster.nodes.iter().map(|node| format!("--- node {}:\n{}", node.index, node.log_tail()));
-            logs.collect::<Vec<_>>().join("\n")
-        };
         let result = cluster.wait().and_then(|()| collect_exchanges(&cluster.url(0), &cluster.token));
-        let now = result.with_context(|| logs(&cluster))?;
+        let now = result.with_context(|| cluster.logs())?;
         let recorded_exchanges: Vec<Exchange> =
             serde_json::from_slice(&fs::read(build.join("exchanges.json"))?)?;
         ensure!(recorded_exchanges.len() <= now.len(), "requests are no longer made");
@@ -106,13 +56,7 @@ fn released_data_and_replies_stay_compatible() -> Result<()> {
             .flat_map(|(recorded_exchanges, now)| find_regressions(recorded_exchanges, now))
             .collect();
         ensure!(regressions.is_empty(), "{}", regressions.join("\n"));
-        let (http, url) = (&cluster.http, cluster.url(1));
-        check_all_keys(|key| {
-            let path = call_path(WORKLOAD, key, "get");
-            Ok(http.request("POST", format!("{url}{path}")).send()?.ensure_ok()?.text())
-        })?;
-        drop(cluster.directory);
-        Ok(())
+        check_recorded_keys(&cluster)
     })
 }
 
