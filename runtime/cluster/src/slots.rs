@@ -8,7 +8,8 @@ pub(crate) const COMMITTED: u64 = 2;
 pub(crate) const PURGED: u64 = 3;
 /// The first of the seal registers, one per shard.
 pub(crate) const SEALS: u64 = 1 << 32;
-/// The number of times that a release up to format level 9 made `state.db` durable. Only the migration reads it.
+/// The number of times that a release up to format level 9 made `state.db` durable. Only the migration reads
+/// it.
 pub(crate) const STATE_CHECKPOINTS: u64 = 4;
 /// The disk id of this node's replicas, if it differs from that of the write-ahead log because their state
 /// was once lost.

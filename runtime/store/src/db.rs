@@ -10,14 +10,15 @@
 //! sled key                                     sled value
 //! table name, 0, key                           crc32 of key and value (4), value
 //! table name, 1, key bytes (4), key, n (4)     the same, of chunk n of a large value (`large`)
-//! 0, "shardloom"                               magic "SLOOMTAB", format version (4), length of name (4), name,
+//! 0, "shardloom"                               magic "SLOOMTAB", format version (4), length of name (4),
+//! name,
 //!                                              checkpoints (8), entries (8), sum of their checksums (8), crc32 (4)
 //! ```
 //!
 //! Numbers in keys are big-endian, so that they sort; all others are little-endian.
 //!
-//! In reading order: `error`, `summary`, `large`. `engine`, `segments`, `open` and `replacement` open or create
-//! a database. [`legacy`] reads the shard state that earlier releases stored in sled.
+//! In reading order: `error`, `summary`, `large`. `engine`, `segments`, `open` and `replacement` open or
+//! create a database. [`legacy`] reads the shard state that earlier releases stored in sled.
 
 mod engine;
 mod error;

@@ -1,5 +1,5 @@
-//! A node's on-disk storage: the write-ahead log, which all durability guarantees depend on, and the shard state
-//! and small databases, which can be rebuilt from the log or from peers.
+//! A node's on-disk storage: the write-ahead log, which all durability guarantees depend on, and the shard
+//! state and small databases, which can be rebuilt from the log or from peers.
 //!
 //! This crate treats all data as opaque bytes, and must not know about Raft, the shard map or workloads. Logs
 //! are identified by number and tables by name. Registers, which are small durable values in the write-ahead

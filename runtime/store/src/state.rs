@@ -1,12 +1,13 @@
-//! The storage engine for shard state: many independent sorted maps, called *groups*, in immutable table files.
+//! The storage engine for shard state: many independent sorted maps, called *groups*, in immutable table
+//! files.
 //!
 //! It is a log-structured merge tree without a journal or memtable, because the write-ahead log and the shard
 //! owners already provide both. The `lsm-tree` crate provides the tables, with their indexes, Bloom filters,
 //! checksums and block cache.
 //!
 //! A [`Transaction`] writes one sorted *run* for each group that it changes, and all of them share a table. A
-//! read consults a group's runs from the newest to the oldest, and compaction merges them. The manifest lists the
-//! runs, and replacing it is the only commit point.
+//! read consults a group's runs from the newest to the oldest, and compaction merges them. The manifest lists
+//! the runs, and replacing it is the only commit point.
 //!
 //! In reading order:
 //! - `table` and `run_writer` read and write table files, and `reserve` provides their disk space.
@@ -169,7 +170,8 @@ impl StateStore {
         self.inner.layout().groups.keys().copied().collect()
     }
 
-    /// Returns the groups that have lost rows. Reads of them fail until they are cleared or the loss is accepted.
+    /// Returns the groups that have lost rows. Reads of them fail until they are cleared or the loss is
+    /// accepted.
     pub fn damaged_groups(&self) -> Vec<GroupId> {
         self.inner.layout().groups.iter().filter(|(_, group)| group.is_damaged).map(|(id, _)| *id).collect()
     }
@@ -211,8 +213,8 @@ impl StoreInner {
         self.layout.read().groups.get(&id).cloned()
     }
 
-    /// Durably changes the layout, and then publishes it to readers. A table is deleted once no run and no reader
-    /// uses it. After [`DbError::NoSpace`], nothing has changed.
+    /// Durably changes the layout, and then publishes it to readers. A table is deleted once no run and no
+    /// reader uses it. After [`DbError::NoSpace`], nothing has changed.
     fn commit(&self, change: impl FnOnce(&mut Layout)) -> Result<(), DbError> {
         let _lock = self.commit_lock.lock();
         let old = self.layout();

@@ -1,8 +1,8 @@
 //! Keeps reads that wait for the disk from blocking other calls.
 //!
-//! Most reads are served by the page cache, and handing them to another thread would take longer than they do.
-//! A read therefore runs in place, until one has waited for the disk. Calls then move to the pool, where a thread
-//! passes its other tasks on before each of the next reads.
+//! Most reads are served by the page cache, and handing them to another thread would take longer than they
+//! do. A read therefore runs in place, until one has waited for the disk. Calls then move to the pool, where
+//! a thread passes its other tasks on before each of the next reads.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -67,8 +67,8 @@ fn record_wait(runtimes: &RuntimePair) {
     runtimes.require_pool();
 }
 
-/// Distinguishes a wait for the disk from a long scan or a wait for a CPU. Returns true if the kernel keeps no
-/// I/O counters.
+/// Distinguishes a wait for the disk from a long scan or a wait for a CPU. Returns true if the kernel keeps
+/// no I/O counters.
 fn has_read_from_disk() -> bool {
     let counters = std::fs::read_to_string(IO_PATH).unwrap_or_default();
     let bytes = counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok());

@@ -104,8 +104,8 @@ impl Drop for ExitWaiter {
 }
 
 impl CallRuntime {
-    /// Starts the threads. With a pool of one thread, calls leave the single thread only to wait for the disk.
-    /// Fails if the system is out of threads or file descriptors.
+    /// Starts the threads. With a pool of one thread, calls leave the single thread only to wait for the
+    /// disk. Fails if the system is out of threads or file descriptors.
     pub fn start(pool_threads: usize) -> io::Result<CallRuntime> {
         let mut single = Builder::new_current_thread();
         let single = metered(&mut single).build()?;

@@ -91,8 +91,8 @@ pub enum NodeEvent {
         /// The shards and the epochs of the batches.
         shards: Vec<ShardEpoch>,
     },
-    /// A shard's state has lost rows, but its log and seal are intact. The node stops owning the shard, as if the
-    /// process had restarted, and requests the state from the next owner.
+    /// A shard's state has lost rows, but its log and seal are intact. The node stops owning the shard, as if
+    /// the process had restarted, and requests the state from the next owner.
     StateDamaged { shard: ShardId },
     /// The wall clock has advanced by `span` more than the node's own clock, so the machine and that clock
     /// were paused.

@@ -1,7 +1,8 @@
 //! Reads the shard state that releases up to format level 9 stored in sled, so that it can be migrated.
 //!
-//! The database is verified first, because sled would overwrite everything after a damaged message (`sled_log`).
-//! If it is damaged, its intact rows are copied (`pages`, `rescue`), and `counters` finds the incomplete groups.
+//! The database is verified first, because sled would overwrite everything after a damaged message
+//! (`sled_log`). If it is damaged, its intact rows are copied (`pages`, `rescue`), and `counters` finds the
+//! incomplete groups.
 
 mod counters;
 mod pages;
@@ -48,8 +49,8 @@ pub struct LegacyState {
 }
 
 impl LegacyState {
-    /// Opens the database in `dir`, and reads all of it. `checkpoints` is the count that it must have reached. A
-    /// damaged database is replaced by a copy of its intact rows, and kept next to the copy.
+    /// Opens the database in `dir`, and reads all of it. `checkpoints` is the count that it must have
+    /// reached. A damaged database is replaced by a copy of its intact rows, and kept next to the copy.
     ///
     /// Fails, leaving the database unchanged, on a disk error or if there is no space for that copy.
     pub fn open(dir: &Path, checkpoints: u64, space: &DiskSpace) -> Result<LegacyState, DbError> {

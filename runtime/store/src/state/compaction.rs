@@ -1,5 +1,5 @@
-//! Merges runs, in steps of about one table. The runs are valid after every step, so a merge needs little free
-//! space, survives a crash, and does not hold up more urgent merges.
+//! Merges runs, in steps of about one table. The runs are valid after every step, so a merge needs little
+//! free space, survives a crash, and does not hold up more urgent merges.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,8 +18,8 @@ use super::table::{Access, TableFile, full_key, group_end};
 use super::{GroupId, ReadError, StateStore, StoreInner};
 use crate::db::DbError;
 
-/// A merge of at least this fraction (1/n) of a table gets its own tables. Smaller ones share a table, so that
-/// they also share its syncs.
+/// A merge of at least this fraction (1/n) of a table gets its own tables. Smaller ones share a table, so
+/// that they also share its syncs.
 const OWN_TABLE_DIVISOR: u64 = 8;
 /// A step writes at most this fraction (1/n) of the available space.
 const AVAILABLE_DIVISOR: u64 = 4;

@@ -46,8 +46,8 @@ pub(super) struct Group {
     /// From the oldest to the newest. None is empty.
     pub(super) runs: Vec<Run>,
     pub(super) is_damaged: bool,
-    /// The merges in progress. Each covers newer runs than the one before it. They are not stored, because the
-    /// runs are valid after every step.
+    /// The merges in progress. Each covers newer runs than the one before it. They are not stored, because
+    /// the runs are valid after every step.
     pub(super) merges: Vec<MergeProgress>,
     /// Distinguishes this group from earlier ones with the same ID.
     pub(super) instance: Instance,

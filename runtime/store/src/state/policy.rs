@@ -8,7 +8,8 @@ const TIER_RUNS_MIN: usize = 4;
 const IDLE_SECONDS: u64 = 60;
 /// Runs that differ by less than this many bytes are of a similar size.
 const SIMILAR_BYTES: u64 = 4 << 10;
-/// With this many runs, a group is merged whatever their sizes, and compaction no longer pauses between steps.
+/// With this many runs, a group is merged whatever their sizes, and compaction no longer pauses between
+/// steps.
 pub(super) const RUNS_URGENT: usize = 16;
 /// With this many runs in a group, writers must wait for compaction.
 pub(super) const RUNS_MAX: usize = 32;
@@ -87,8 +88,8 @@ impl Conditions {
             || newer_runs.iter().any(|run| self.now.saturating_sub(run.written_at) >= RUN_AGE_MAX)
     }
 
-    /// Returns the index of the table to rewrite next: an old one with unused entries, or else the emptiest one
-    /// if all tables together waste too much space.
+    /// Returns the index of the table to rewrite next: an old one with unused entries, or else the emptiest
+    /// one if all tables together waste too much space.
     pub(super) fn table_to_rewrite(self, tables: &[TableStats]) -> Option<usize> {
         let age = |table: &TableStats| self.now.saturating_sub(table.created_at);
         let candidates = || {

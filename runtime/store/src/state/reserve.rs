@@ -11,8 +11,8 @@ use crate::db::DbError;
 use crate::space::DiskSpace;
 
 const FILE: &str = "reserve";
-/// The size of the reserve: a segment of the write-ahead log, a table, and a margin. It is at most half of the
-/// disk's low watermark.
+/// The size of the reserve: a segment of the write-ahead log, a table, and a margin. It is at most half of
+/// the disk's low watermark.
 const RESERVE_BYTES: u64 = 64 << 20;
 /// The space that a claim leaves for the file system's own metadata, in bytes.
 const MARGIN_BYTES: u64 = 256 << 10;
@@ -49,8 +49,8 @@ impl Reserve {
         self.space.report().free_bytes.saturating_add(length(&self.file.lock()))
     }
 
-    /// Checks that `bytes` can be written, and releases a part of the reserve if necessary. Another process can
-    /// still take the space first.
+    /// Checks that `bytes` can be written, and releases a part of the reserve if necessary. Another process
+    /// can still take the space first.
     pub(super) fn claim(&self, purpose: Purpose, bytes: u64) -> Result<(), DbError> {
         let no_space = || DbError::NoSpace { dir: self.dir.clone() };
         if purpose == Purpose::Import {

@@ -54,7 +54,8 @@ pub(super) struct GroupCache {
 struct CacheState {
     /// The version of the group whose reads may be cached. `None` during a transaction.
     version: Option<u64>,
-    /// Ranges of full keys without rows, the newest last. They save a scan from skipping the same tombstones again.
+    /// Ranges of full keys without rows, the newest last. They save a scan from skipping the same tombstones
+    /// again.
     gaps: Vec<Range<Bytes>>,
 }
 
@@ -141,8 +142,8 @@ impl RowCache {
         }
     }
 
-    /// Invalidates a key that a transaction writes. If the key was cached, returns the row to insert after the
-    /// commit, so that frequently used rows are never read from the disk.
+    /// Invalidates a key that a transaction writes. If the key was cached, returns the row to insert after
+    /// the commit, so that frequently used rows are never read from the disk.
     pub(super) fn invalidate(
         &self,
         cache: &GroupCache,

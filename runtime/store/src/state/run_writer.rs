@@ -51,8 +51,8 @@ impl RunWriter {
         RunWriter { store: Arc::clone(store), purpose, pending: None, table: None, slices: BTreeMap::new() }
     }
 
-    /// Adds an entry. Fails unless its key is greater than all earlier keys. After an error, the writer must be
-    /// dropped.
+    /// Adds an entry. Fails unless its key is greater than all earlier keys. After an error, the writer must
+    /// be dropped.
     pub(super) fn push(&mut self, entry: Entry) -> Result<(), DbError> {
         if self.pending.as_ref().is_some_and(|previous| previous.key >= entry.key) {
             return Err(DbError::Unsorted);

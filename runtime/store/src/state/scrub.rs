@@ -34,8 +34,8 @@ impl StateStore {
 }
 
 impl Scrub {
-    /// Verifies the next table, and repairs it if necessary. Returns its size, or `None` at the end of the pass.
-    /// After an error, the next call tries the same table again.
+    /// Verifies the next table, and repairs it if necessary. Returns its size, or `None` at the end of the
+    /// pass. After an error, the next call tries the same table again.
     pub fn verify_next(&mut self) -> Result<Option<u64>, DbError> {
         let Some(next) = self.remaining.last() else { return Ok(None) };
         let (store, mut bytes) = (&self.store.inner, 0);

@@ -1,7 +1,7 @@
 //! Table files, and the caches through which they are read.
 //!
-//! A table's keys are the group ID (big-endian), followed by the row's key. Each key occurs once, so all sequence
-//! numbers are 0.
+//! A table's keys are the group ID (big-endian), followed by the row's key. Each key occurs once, so all
+//! sequence numbers are 0.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -135,7 +135,8 @@ fn list_with_extension(dir: &Path, extension: &str) -> Result<Vec<u64>, DbError>
 }
 
 impl TableDir {
-    /// Of `cache_bytes`, five eighths hold blocks and one eighth holds open tables. The row cache has the rest.
+    /// Of `cache_bytes`, five eighths hold blocks and one eighth holds open tables. The row cache has the
+    /// rest.
     pub(super) fn new(path: &Path, cache_bytes: u64, existing_ids: &[u64]) -> TableDir {
         let caches = [
             TableCache::new(cache_bytes / 8 * 5, open_tables_max(cache_bytes) - BULK_TABLES_MAX),
@@ -190,8 +191,8 @@ pub(super) struct TableInfo {
     pub(super) entry_bytes: u64,
     /// The XXH3 hash of the file.
     pub(super) checksum: u128,
-    /// The CRC-32 of the file's last bytes. `lsm-tree` allocates memory for the table of contents before it has
-    /// verified its length.
+    /// The CRC-32 of the file's last bytes. `lsm-tree` allocates memory for the table of contents before it
+    /// has verified its length.
     pub(super) tail_crc: u32,
     /// In Unix seconds.
     pub(super) created_at: u64,

@@ -95,8 +95,8 @@ impl Transaction {
         if is_useless(&entry, old.map_or(&[], |old| &old.runs)) { Ok(()) } else { self.writer.push(entry) }
     }
 
-    /// Records by how much the writes change the weight of a group's rows, which tells compaction how much they
-    /// replace. Without this, they count as new rows.
+    /// Records by how much the writes change the weight of a group's rows, which tells compaction how much
+    /// they replace. Without this, they count as new rows.
     pub fn record_growth(&mut self, group: GroupId, growth: i64) {
         self.changes.of(&self.store, group).growth = Some(growth);
     }

@@ -214,8 +214,8 @@ impl Disk {
         self.shards.clone_from(&self.durable);
     }
 
-    /// Like [`Disk::damage`], but keeps the unsynced writes. Returns false, and changes nothing, if the log is
-    /// complete or the state is being replaced.
+    /// Like [`Disk::damage`], but keeps the unsynced writes. Returns false, and changes nothing, if the log
+    /// is complete or the state is being replaced.
     pub(super) fn damage_in_use(&mut self, shard: ShardId) -> bool {
         let replaces_state = |(_, record): &(WriteSeq, Record)| match record {
             Record::Snapshot { shard: other, .. }

@@ -13,7 +13,7 @@ use crate::prompt::{self, PromptMode};
 /// concurrently with a call to the object. Messages that the object has already sent are still delivered, and
 /// a later call creates a new object.
 ///
-/// Existing backups are not changed. The deleted bytes remain on the nodes' disks until they are overwritten.
+/// Existing backups are not changed. The deleted bytes leave the nodes' files within 24 hours.
 #[derive(Args)]
 #[command(after_help = "Example:
   shardloom erase carts customer-7")]

@@ -1,7 +1,7 @@
 //! The states of all shards on this disk: the store, plus per-shard metadata in memory.
 //!
-//! The database follows the logs. Each write covers a run of entries from one log, and includes the meta record
-//! with the applied position. The log purges nothing before that write is durable.
+//! The database follows the logs. Each write covers a run of entries from one log, and includes the meta
+//! record with the applied position. The log purges nothing before that write is durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -107,8 +107,8 @@ impl StateDb {
         self.catalog().damaged.contains(&shard)
     }
 
-    /// Marks a copy as damaged while the node runs. Returns whether it is current and was not marked before. The
-    /// protocol must then be told at once.
+    /// Marks a copy as damaged while the node runs. Returns whether it is current and was not marked before.
+    /// The protocol must then be told at once.
     pub(crate) fn mark_damaged(&self, copy: StateCopy) -> bool {
         let is_damaged = self.store.damaged_groups().contains(&copy.group());
         let mut catalog = self.catalog();

@@ -32,8 +32,8 @@ impl<'a> DbWriter<'a> {
         DbWriter { db, _lock: db.writer_lock.lock(), transaction: db.store.begin(), written: Vec::new() }
     }
 
-    /// Writes the effect of the entries that follow `base`. `partial_page` holds the replies that precede those
-    /// of the fold in their page.
+    /// Writes the effect of the entries that follow `base`. `partial_page` holds the replies that precede
+    /// those of the fold in their page.
     pub(super) fn write(
         &mut self,
         base: &CurrentCopy,

@@ -228,8 +228,8 @@ impl Flusher {
     }
 }
 
-/// Applies the logs of these shards up to their positions, in one commit. Skips a state that is damaged, or that
-/// was replaced in the meantime.
+/// Applies the logs of these shards up to their positions, in one commit. Skips a state that is damaged, or
+/// that was replaced in the meantime.
 pub(super) fn flush_round(
     db: &StateDb,
     log: &ShardLogReader,

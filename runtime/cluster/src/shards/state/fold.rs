@@ -42,7 +42,8 @@ impl Fold {
         }
     }
 
-    /// Applies the log up to `last`, or until it has read `bytes_max`. Returns the bytes read. Blocks on disk I/O.
+    /// Applies the log up to `last`, or until it has read `bytes_max`. Returns the bytes read. Blocks on disk
+    /// I/O.
     pub(crate) fn read(
         &mut self,
         log: &ShardLogReader,

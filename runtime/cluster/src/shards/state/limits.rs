@@ -4,7 +4,8 @@ use std::time::Duration;
 
 /// The maximum key size. Keys are stored in the database's indexes, which must stay small.
 pub const KEY_BYTES_MAX: usize = 2 << 10;
-/// The maximum size of a row's value. A read loads a whole row, and replicas of earlier releases cannot store more.
+/// The maximum size of a row's value. A read loads a whole row, and replicas of earlier releases cannot store
+/// more.
 pub const VALUE_BYTES_MAX: usize = 60 << 10;
 /// The maximum encoded size of one call's batch. It must fit in one message between nodes together with other
 /// batches.
@@ -60,8 +61,8 @@ pub struct StateOptions {
     pub log_retained_for_copy_bytes: u64,
     /// The memory for cached state, in bytes.
     pub cache_bytes: u64,
-    /// The interval at which old log entries and stored replies are removed. It is a part of the time that erased
-    /// data stays on the disk.
+    /// The interval at which old log entries and stored replies are removed. It is a part of the time that
+    /// erased data stays on the disk.
     pub expire_every: Duration,
 }
 
@@ -102,12 +103,13 @@ pub(crate) const STALL_POLL: Duration = Duration::from_millis(20);
 pub(crate) const COMPACTION_POLL: Duration = Duration::from_secs(5);
 /// The retry delay for background work that lacks disk space.
 pub(crate) const NO_SPACE_RETRY: Duration = Duration::from_secs(2);
-/// The rate at which tables are verified. It is a small part of a slow cloud disk, and covers 100 GB in 3.5 hours.
+/// The rate at which tables are verified. It is a small part of a slow cloud disk, and covers 100 GB in 3.5
+/// hours.
 pub(crate) const SCRUB_BYTES_PER_SECOND: f64 = (8 << 20) as f64;
 /// The pause between two passes over all tables. The first pass begins when the node starts.
 pub(crate) const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// The most live data with which the write-ahead log is rewritten to remove purged entries. It is several times
-/// the unflushed writes of a busy node.
+/// The most live data with which the write-ahead log is rewritten to remove purged entries. It is several
+/// times the unflushed writes of a busy node.
 pub(crate) const EXPIRY_LOG_BYTES_MAX: u64 = 512 << 20;
 
 /// The number of flushed entries retained in the log, so that a slightly lagging replica needs no snapshot.
@@ -118,16 +120,16 @@ pub(crate) const RETAINED_BYTES: usize = 64 << 10;
 /// Small, to limit the space needed.
 pub(crate) const FULL_ROUND_SHARDS: usize = 16;
 
-/// The most rows that a scan reads per page. Each page searches every run of the shard, and copies its part of
-/// the overlay under a lock.
+/// The most rows that a scan reads per page. Each page searches every run of the shard, and copies its part
+/// of the overlay under a lock.
 pub(crate) const SCAN_PAGE_ROWS: usize = 256;
 
 /// The number of snapshots that a node sends concurrently.
 pub(crate) const SNAPSHOTS_IN_FLIGHT: usize = 2;
 /// The number of snapshots queued for sending. The protocol retries requests that do not fit.
 pub(crate) const SNAPSHOTS_WAITING_MAX: usize = 16 << 10;
-/// The number of snapshots received concurrently. Each has a thread. Further snapshots are rejected and resent
-/// later.
+/// The number of snapshots received concurrently. Each has a thread. Further snapshots are rejected and
+/// resent later.
 pub(crate) const INCOMING_SNAPSHOTS_MAX: usize = 64;
 /// Bytes of rows in one part of a snapshot.
 pub(crate) const SNAPSHOT_PART_BYTES: usize = 1 << 20;

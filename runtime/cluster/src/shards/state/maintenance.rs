@@ -45,8 +45,8 @@ impl Maintenance {
         }
     }
 
-    /// Compacts on one thread. Unless it is far behind, it pauses half of the time, to leave the CPU and the disk
-    /// to calls.
+    /// Compacts on one thread. Unless it is far behind, it pauses half of the time, to leave the CPU and the
+    /// disk to calls.
     async fn compact(&self) -> Result<(), StateError> {
         loop {
             let (store, started) = (self.db.store.clone(), Instant::now());
@@ -94,14 +94,14 @@ impl Maintenance {
         }
     }
 
-    /// Removes the log entries and stored replies that are older than one interval. An idle shard would otherwise
-    /// retain them, and the erased data in them, forever.
+    /// Removes the log entries and stored replies that are older than one interval. An idle shard would
+    /// otherwise retain them, and the erased data in them, forever.
     async fn expire(&self) -> Result<(), StateError> {
         loop {
             let old_copies = self.db.current_copies();
             sleep(self.expire_every).await;
-            // This removes the entries that the previous interval has purged. A log with this much live data is
-            // retaining it for a replica, and is rewritten later.
+            // This removes the entries that the previous interval has purged. A log with this much live data
+            // is retaining it for a replica, and is rewritten later.
             if self.wal.stats().live_bytes <= EXPIRY_LOG_BYTES_MAX {
                 self.wal.expire_segments();
             }

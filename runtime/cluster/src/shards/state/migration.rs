@@ -1,7 +1,7 @@
 //! Migrates the shard state of releases up to format level 9 from `state.db`, a sled database.
 //!
-//! All rows are copied in one transaction, and `state.db` is removed after it. Until then it is unchanged, so an
-//! interrupted migration starts again, and the earlier release can still open it.
+//! All rows are copied in one transaction, and `state.db` is removed after it. Until then it is unchanged, so
+//! an interrupted migration starts again, and the earlier release can still open it.
 //!
 //! The keys are those of `keys`, except for the meta record:
 //!
@@ -23,11 +23,11 @@ use super::error::StateError;
 use super::keys;
 use super::meta::ShardMeta;
 
-/// Moves the rows of the database in `dir`, if there is one, into `store`. `checkpoints` is the count that the
-/// database must have reached. Blocks on disk I/O.
+/// Moves the rows of the database in `dir`, if there is one, into `store`. `checkpoints` is the count that
+/// the database must have reached. Blocks on disk I/O.
 ///
-/// The store already has rows if an earlier release has run again after a migration. The database's copies are
-/// then the newer ones, but it may lack some.
+/// The store already has rows if an earlier release has run again after a migration. The database's copies
+/// are then the newer ones, but it may lack some.
 pub(super) fn run(
     dir: &Path,
     checkpoints: u64,

@@ -1,5 +1,5 @@
-//! Opens the state database and checks each shard's position against the write-ahead log. It reads one row per
-//! shard. The other rows are verified when they are read, and in the background.
+//! Opens the state database and checks each shard's position against the write-ahead log. It reads one row
+//! per shard. The other rows are verified when they are read, and in the background.
 //!
 //! Damage affects only the state of the shards that it hits. Their logs and seals are in the write-ahead log,
 //! and remain intact. If a log is still complete, the state is rebuilt from it. Otherwise the replica

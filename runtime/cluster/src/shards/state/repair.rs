@@ -39,8 +39,8 @@ pub(super) fn rebuild(db: &StateDb, log: &ShardLogReader, copy: StateCopy) -> Re
     Ok(true)
 }
 
-/// Durably continues with the intact part of a damaged copy, after an operator has accepted the loss. Blocks on
-/// disk I/O.
+/// Durably continues with the intact part of a damaged copy, after an operator has accepted the loss. Blocks
+/// on disk I/O.
 pub(super) fn accept_loss(db: &StateDb, log: &ShardLogReader, shard: ShardId) -> Result<(), StateError> {
     let (mut writer, CurrentCopy { copy, mut meta }) = (DbWriter::begin(db), db.current(shard));
     // The retained end of the log has the newest values of some of the lost rows.

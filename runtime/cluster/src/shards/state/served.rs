@@ -106,8 +106,8 @@ impl ServedState {
         if inner.served { Ok(inner) } else { Err(StateError::NotServed) }
     }
 
-    /// Reads from the database. The copy is deleted only after this state has stopped, so a result is valid if
-    /// the state is still served afterwards.
+    /// Reads from the database. The copy is deleted only after this state has stopped, so a result is valid
+    /// if the state is still served afterwards.
     fn read_db<T>(&self, read: impl FnOnce(&StateDb) -> Result<T, StateError>) -> Result<T, StateError> {
         let output = read(&self.db)?;
         self.served_inner().map(|_| output)

@@ -1,8 +1,8 @@
 //! Per-group row counters, which attribute damage in a database to individual groups.
 //!
-//! A group is the set of rows in one table that share a key prefix. Its counters are a row in a separate table.
-//! The summary covers all group counters and the ungrouped rows. Early builds did not write the counters, so
-//! they can be missing or stale.
+//! A group is the set of rows in one table that share a key prefix. Its counters are a row in a separate
+//! table. The summary covers all group counters and the ungrouped rows. Early builds did not write the
+//! counters, so they can be missing or stale.
 //!
 //! ```text
 //! "tallies", 0, group        crc32 (4), entries (8), sum of their checksums (8)
