@@ -16,7 +16,7 @@ import { Named, namedBy, usedBy } from "./intl/named.js";
 import { NODE_POLYFILLS, PACKAGE_OPTIONS, nodeModules } from "./node-modules.js";
 import { GENERATED, placesOf } from "./places.js";
 import { POLYFILLS, withoutNativeEncodings } from "./polyfills.js";
-import { SCAN_MODULES, rangesFor } from "./range-scans.js";
+import { SCAN_MODULES, WITHOUT_RANGES, needsRanges } from "./range-scans.js";
 import { withoutDom } from "./without-dom.js";
 
 const HTTP = "wasi:http/types@0.3.0";
@@ -59,8 +59,8 @@ const standIns = (texts) => ({
   },
 });
 
-/** Keeps the modules that `Durable` may need out of the code that decides whether it needs them. */
-const withoutFeatures = standIns({ "src/class/features.js": featuresFor("") });
+/** Keeps the optional modules out of the code that decides whether they are needed. */
+const withoutFeatures = standIns({ "src/class/features.js": featuresFor(""), ...WITHOUT_RANGES });
 
 /** Has the SDK do with `COMMON`: it needs no more of wasi:keyvalue than its first draft has. */
 const WITHIN_COMMON = [
@@ -89,7 +89,7 @@ export async function survey(handler, minify) {
     for (const [name] of isOwn ? text.matchAll(INTL_ABSENT) : []) notes.add(`components do not support ${name}: install a polyfill, such as one from FormatJS`);
   }
   const hasClass = uses("src/class/durable.js");
-  const ranges = rangesFor(code, { hasBucket: uses("src/bucket.js"), hasClass });
+  const ranges = needsRanges(code, { hasBucket: uses("src/bucket.js"), hasClass }) ? {} : WITHOUT_RANGES;
   async function bundle(entry) {
     const shared = [generated({ entry, globals, isAsync, isHttp }), standIns({ "src/web/locales.js": named.module(), "src/class/features.js": featuresFor(code), ...ranges }), own(source)];
     const isDescription = entry === "described";
