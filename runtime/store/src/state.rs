@@ -145,7 +145,6 @@ impl StateStore {
         tables.skip_ids(used_tables.keys().copied());
         tables.remove_unused(table_ids.into_iter().filter(|id| !used_tables.contains_key(id)))?;
         let reserve = Reserve::open(dir, space)?;
-        reserve.refill();
         let inner = StoreInner {
             options,
             tables,

@@ -6,7 +6,7 @@ use toml::Table;
 use crate::Tree;
 
 /// Each heavy library, and the only crate that may depend on it.
-const LIBRARY_OWNERS: [(&str, &str); 12] = [
+const LIBRARY_OWNERS: [(&str, &str); 13] = [
     ("quinn", "runtime/transport"),
     ("quinn-proto", "runtime/transport"),
     ("rustls", "runtime/transport"),

@@ -67,7 +67,7 @@ impl Reserve {
         }
     }
 
-    /// Restores the reserve, if the disk has space and the file system can preallocate.
+    /// Creates or restores the reserve, if the disk has space and the file system can preallocate.
     pub(super) fn refill(&self) {
         let file = self.file.lock();
         let (target, current) = (RESERVE_BYTES.min(self.space.marks().low_bytes / 2), length(&file));

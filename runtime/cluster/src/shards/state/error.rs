@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use shardloom_protocol::batch::BatchError;
 use shardloom_sharding::ids::{Position, ShardId};
+use shardloom_store::space::LOG_RESERVE_BYTES;
 use shardloom_store::{DataDirError, DbError, EXIT_DAMAGED, EXIT_DISK_FULL, WalError};
 
 use crate::shards::log_entries::ShardLogError;
@@ -20,9 +21,9 @@ pub enum StateError {
     Db(#[from] DbError),
     /// The state of an earlier release cannot be copied into the current format.
     #[error(
-        "not enough disk space to migrate {}, which needs about {} MiB in addition to `limits.disk_low_bytes`; \
+        "not enough disk space to migrate {}, which needs about {} MiB of free space; \
          nothing was changed. Free some space and start the node again",
-        path.display(), bytes.div_ceil(1 << 20)
+        path.display(), (bytes + bytes / 8 + LOG_RESERVE_BYTES).div_ceil(1 << 20)
     )]
     NoSpaceToMigrate { path: PathBuf, bytes: u64 },
     /// The database is missing.

@@ -135,3 +135,9 @@ pub(crate) const INCOMING_SNAPSHOTS_MAX: usize = 64;
 pub(crate) const SNAPSHOT_PART_BYTES: usize = 1 << 20;
 /// The time allowed for the receiver to write a part to its database.
 pub(crate) const SNAPSHOT_PART_WAIT: Duration = Duration::from_secs(30);
+/// The longest time after a transfer in which a repeated request for it is ignored. A short transfer is cheap
+/// to repeat, so the wait is never longer than the transfer.
+pub(crate) const SNAPSHOT_INSTALL_WAIT: Duration = Duration::from_secs(5);
+/// The unused sending time that later parts may make up for, so that a receiver's syncs do not lower the
+/// rate.
+pub(crate) const SNAPSHOT_BURST: Duration = Duration::from_millis(250);

@@ -1,6 +1,6 @@
 //! Sends snapshots, with limits on concurrency and rate.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -18,7 +18,8 @@ use super::super::db::{CurrentCopy, StateDb};
 use super::super::error::StateError;
 use super::super::flusher::StateEvent;
 use super::super::limits::{
-    SNAPSHOT_PART_BYTES, SNAPSHOT_PART_WAIT, SNAPSHOTS_IN_FLIGHT, SNAPSHOTS_WAITING_MAX,
+    SNAPSHOT_BURST, SNAPSHOT_INSTALL_WAIT, SNAPSHOT_PART_BYTES, SNAPSHOT_PART_WAIT, SNAPSHOTS_IN_FLIGHT,
+    SNAPSHOTS_WAITING_MAX,
 };
 use super::super::meta::ShardMeta;
 use super::super::scan::next_key;
@@ -78,27 +79,33 @@ impl SnapshotSender {
     pub(crate) async fn run(mut self) {
         let mut known_transfers: BTreeSet<(NodeId, ShardId)> = BTreeSet::new();
         let mut queue: VecDeque<SnapshotRequest> = VecDeque::new();
-        let mut send_tasks: JoinSet<SnapshotRequest> = JoinSet::new();
+        // The owner repeats its request until the recipient has installed a snapshot, which takes a moment.
+        let mut installing: BTreeMap<(NodeId, ShardId), (SnapshotRequest, Instant)> = BTreeMap::new();
+        let mut send_tasks: JoinSet<(SnapshotRequest, Duration)> = JoinSet::new();
         loop {
             while send_tasks.len() < SNAPSHOTS_IN_FLIGHT
                 && let Some(request) = queue.pop_front()
             {
                 let source = self.source.clone();
-                send_tasks.spawn(async move {
-                    source.send_and_log(request).await;
-                    request
-                });
+                send_tasks.spawn(async move { (request, source.send_and_log(request).await) });
             }
             tokio::select! {
                 request = self.requests.recv() => {
                     let Some(request) = request else { return };
-                    let has_capacity = queue.len() < SNAPSHOTS_WAITING_MAX;
-                    if has_capacity && known_transfers.insert((request.recipient, request.shard_epoch.shard)) {
+                    let key = (request.recipient, request.shard_epoch.shard);
+                    let is_installing =
+                        installing.get(&key).is_some_and(|(sent, until)| *sent == request && Instant::now() < *until);
+                    if !is_installing && queue.len() < SNAPSHOTS_WAITING_MAX && known_transfers.insert(key) {
                         queue.push_back(request);
                     }
                 }
                 Some(sent) = send_tasks.join_next(), if !send_tasks.is_empty() => match sent {
-                    Ok(request) => drop(known_transfers.remove(&(request.recipient, request.shard_epoch.shard))),
+                    Ok((request, duration)) => {
+                        let (key, now) = ((request.recipient, request.shard_epoch.shard), Instant::now());
+                        known_transfers.remove(&key);
+                        installing.retain(|_, (_, until)| now < *until);
+                        installing.insert(key, (request, now + duration.min(SNAPSHOT_INSTALL_WAIT)));
+                    }
                     // The failed request is unknown, so forget all of them. The protocol will request them
                     // again.
                     Err(_) => known_transfers.clear(),
@@ -109,19 +116,22 @@ impl SnapshotSender {
 }
 
 impl SnapshotSource {
-    async fn send_and_log(&self, request: SnapshotRequest) {
+    /// Returns the duration of the transfer, or zero if it has failed.
+    async fn send_and_log(&self, request: SnapshotRequest) -> Duration {
         let SnapshotRequest { recipient: to, shard_epoch: ShardEpoch { shard, epoch } } = request;
         let started = Instant::now();
         match self.send(request).await {
             Ok(bytes) => {
                 let millis = started.elapsed().as_millis() as u64;
                 tracing::info!(%shard, %epoch, %to, bytes, millis, "sent shard snapshot");
+                return started.elapsed();
             }
             Err(error @ (SnapshotSendError::State(_) | SnapshotSendError::Rejected(_))) => {
                 tracing::warn!(%shard, %epoch, %to, %error, "cannot send shard snapshot");
             }
             Err(error) => tracing::debug!(%shard, %epoch, %to, %error, "cannot send shard snapshot"),
         }
+        Duration::ZERO
     }
 
     /// Sends one snapshot, and returns the number of bytes sent. Flushes continue during the transfer, so
@@ -205,7 +215,7 @@ impl SnapshotRateLimiter {
     async fn wait(&self, bytes: usize) {
         let start = {
             let mut next = self.next.lock();
-            let start = (*next).max(Instant::now());
+            let start = (*next).max(Instant::now().checked_sub(SNAPSHOT_BURST).unwrap_or(*next));
             let rate = self.bytes_per_second.load(Ordering::Relaxed);
             *next = start + Duration::from_secs_f64(bytes as f64 / rate as f64);
             start
