@@ -75,8 +75,9 @@ impl<R: Rules> LeaderCore<R> {
                 return;
             }
             LeaderEvent::Members(members) => {
-                self.config.members = members;
+                let previous_members = std::mem::replace(&mut self.config.members, members);
                 if let Some(leader_term) = &mut self.leading {
+                    leader_term.replan_for_ineligible(&self.config, &previous_members);
                     leader_term.apply_quarantines(&self.config);
                 }
                 LeaderEvent::Tick

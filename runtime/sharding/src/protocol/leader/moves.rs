@@ -170,6 +170,18 @@ impl MoveScheduler {
         self.finish_all(|running_move| running_move.targets(node), MoveOutcome::Lost);
     }
 
+    /// Drops the moves that would make `node` a shard's new owner, unless calls are already being held. Their
+    /// copies continue if the next plan adds the same replicas.
+    pub(super) fn supersede_handovers_to(&mut self, node: NodeId) {
+        let is_handover = |running_move: &RunningMove| {
+            running_move.change.owner == node
+                && running_move.from != node
+                && matches!(running_move.phase, MovePhase::Learning { .. } | MovePhase::CaughtUp { .. })
+        };
+        self.finish_all(is_handover, MoveOutcome::Replaced);
+        self.waiting.retain(|planned| planned.change.owner != node);
+    }
+
     /// Aborts moves to unreachable nodes.
     pub(super) fn prune(&mut self, is_live: impl Fn(Replica) -> bool) {
         let is_lost = |running_move: &RunningMove| {

@@ -34,6 +34,21 @@ impl LeaderTerm {
         self.last_scan.stale = true;
     }
 
+    /// Ends the moves that would hand a shard to a member that has just become ineligible. A joining node
+    /// reports that it is compiling only after its first moves have started.
+    pub(in super::super) fn replan_for_ineligible<R: Rules>(
+        &mut self,
+        config: &LeaderConfig<R>,
+        previous_members: &[Member],
+    ) {
+        let is_new = |member: &&Member| {
+            member.status == MemberStatus::Ineligible && !previous_members.contains(member)
+        };
+        for member in config.members.iter().filter(is_new) {
+            self.moves.supersede_handovers_to(member.replica.node);
+        }
+    }
+
     /// Counts outages, and requests a quarantine for members with too many.
     pub(super) fn check_flaps<R: Rules>(
         &mut self,

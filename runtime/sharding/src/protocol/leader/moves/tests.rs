@@ -324,3 +324,15 @@ fn finished_copies_keep_queued_moves_alive() {
     moves.tick(second(70), &TIMING, &control, &mut out);
     assert_eq!(moves.counters().totals().stalled, 0);
 }
+
+#[test]
+fn ineligible_node_gets_copies_but_no_handovers() {
+    let control = control();
+    let (mut moves, mut out) = (MoveScheduler::default(), LeaderOutbox::default());
+    let nodes = [[4, 1, 2], [1, 2, 4], [4, 1, 2], [1, 2, 4]];
+    moves.set_queue((0..).zip(nodes).map(|(shard, nodes)| planned(&control, shard, nodes)).collect());
+    moves.start_queued(second(0), &control, 2, |_| None, &mut out);
+    moves.supersede_handovers_to(NodeId(4));
+    moves.start_queued(second(0), &control, 2, |_| None, &mut out);
+    assert_eq!(moves.changes().map(|change| change.shard.0).collect::<Vec<_>>(), [1, 3]);
+}
