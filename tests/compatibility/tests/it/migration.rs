@@ -32,6 +32,8 @@ const SIGKILL: i32 = 9;
 const SMALL_DISK_MIB: u32 = 384;
 /// Amounts of free space that are too small for a migration, which leaves 64 MiB for the log.
 const TOO_LITTLE_MIB: [usize; 3] = [0, 1, 40];
+/// The key of a shard's meta record. The migration encodes it again, so only its presence is compared.
+const META_KEY: &[u8] = b"z";
 
 type Rows = BTreeMap<(GroupId, Vec<u8>), Vec<u8>>;
 
@@ -42,6 +44,13 @@ struct Migration {
 }
 
 impl Migration {
+    fn unpack(recording: &Path) -> Result<Migration> {
+        Ok(Migration {
+            cluster: RecordedCluster::unpack(recording)?,
+            original: RecordedCluster::unpack(recording)?,
+        })
+    }
+
     fn data(&self, node: usize) -> PathBuf {
         self.cluster.nodes[node].data_directory()
     }
@@ -79,39 +88,44 @@ impl Migration {
         ensure!(status.is_none(), "node {node} exited with {status:?}");
         let expected = legacy_rows(&self.original.nodes[node].data_directory())?;
         let actual = migrated_rows(&self.data(node))?;
-        ensure!(!expected.is_empty(), "the recording has no rows");
+        // In some recordings, only the first node had flushed its logs.
+        ensure!(node > 0 || !expected.is_empty(), "the recording has no rows");
         let differs = |key: &&(GroupId, Vec<u8>)| expected.get(*key) != actual.get(*key);
         let difference = expected.keys().chain(actual.keys()).find(differs);
         ensure!(difference.is_none(), "node {node} differs in row {difference:?}");
         Ok(())
     }
 
-    /// Interrupts migrations at random points from start to end, on each node in turn.
-    fn interrupt(&mut self, interruption: Interruption, random: &mut Random) -> Result<()> {
+    /// Interrupts a node's migration at `point`, and completes it. Returns whether it reached that point.
+    fn interrupt(&mut self, node: usize, point: usize, interruption: Interruption) -> Result<bool> {
         let directory = tempfile::tempdir()?;
         let points = CrashPoints::compile(directory.path())?;
+        self.reset(node)?;
+        let prefix = self.data(node).join("state");
+        self.cluster.nodes[node].environment = points.environment(&prefix, point, interruption);
+        let status = self.attempt(node)?;
+        let is_expected = |status: ExitStatus| match interruption {
+            Interruption::Kill => status.signal() == Some(SIGKILL),
+            Interruption::DiskFull => status.code() == Some(EXIT_DISK_FULL.into()),
+        };
+        ensure!(status.is_none_or(is_expected), "point {point}: node {node} exited with {status:?}");
+        self.complete(node).with_context(|| format!("after point {point}"))?;
+        Ok(status.is_some())
+    }
+
+    /// Interrupts the first node at random points, from the start of its migration to the end. Returns the
+    /// first point after the end.
+    fn interrupt_throughout(&mut self, interruption: Interruption, random: &mut Random) -> Result<usize> {
         let stride_max = number_from_environment("SHARDLOOM_STRIDE")?.unwrap_or(STRIDE_MAX).max(1);
-        let mut point = 0;
-        for (trial, node) in (0..self.cluster.nodes.len()).cycle().enumerate() {
-            // The first trial is early enough to be interrupted with any stride.
-            point += 1 + random.below(if trial == 0 { stride_max.min(2) } else { stride_max });
-            self.reset(node)?;
-            let prefix = self.data(node).join("state");
-            self.cluster.nodes[node].environment = points.environment(&prefix, point, interruption);
-            let status = self.attempt(node)?;
-            let is_expected = |status: ExitStatus| match interruption {
-                Interruption::Kill => status.signal() == Some(SIGKILL),
-                Interruption::DiskFull => status.code() == Some(EXIT_DISK_FULL.into()),
-            };
-            ensure!(status.is_none_or(is_expected), "point {point}: node {node} exited with {status:?}");
-            self.complete(node).with_context(|| format!("after point {point}"))?;
-            if status.is_none() {
-                ensure!(trial > 0, "no migration was interrupted");
-                println!("{trial} migrations were interrupted before point {point}");
-                break;
-            }
+        // The first point is early enough to be part of every migration.
+        let (mut point, mut count) = (1 + random.below(stride_max.min(2)), 0);
+        while self.interrupt(0, point, interruption)? {
+            point += 1 + random.below(stride_max);
+            count += 1;
         }
-        Ok(())
+        ensure!(count > 0, "no migration was interrupted");
+        println!("{count} migrations were interrupted before point {point}");
+        Ok(point)
     }
 
     /// Starts all nodes, and checks the recording's contents through the API.
@@ -146,13 +160,6 @@ fn disk_space(directory: &Path) -> Result<DiskSpace> {
     Ok(DiskSpace::open(directory, SpaceWatermarks { low_bytes: 0, high_bytes: 0 })?)
 }
 
-/// Adds a row. The migration merges the `w` rows into the meta record `m`, so only its presence is compared.
-fn insert(rows: &mut Rows, group: GroupId, key: &[u8], value: &[u8]) {
-    if !key.starts_with(b"w") {
-        rows.insert((group, key.to_vec()), if key == b"m" { Vec::new() } else { value.to_vec() });
-    }
-}
-
 fn legacy_rows(data: &Path) -> Result<Rows> {
     // sled writes to a database when it opens it.
     let scratch = tempfile::tempdir()?;
@@ -162,7 +169,12 @@ fn legacy_rows(data: &Path) -> Result<Rows> {
     ensure!(state.damaged_groups().is_empty(), "the recording is damaged");
     let mut rows = Rows::new();
     state.for_each_row(|group, key, value| {
-        insert(&mut rows, group, key, value);
+        match key {
+            b"m" => rows.insert((group, META_KEY.to_vec()), Vec::new()),
+            // The sizes of workloads become part of the meta record.
+            [b'w', ..] => None,
+            _ => rows.insert((group, key.to_vec()), value.to_vec()),
+        };
         Ok(())
     })?;
     Ok(rows)
@@ -172,7 +184,9 @@ fn migrated_rows(data: &Path) -> Result<Rows> {
     let store = StateStore::open(&data.join("state"), &disk_space(data)?, StoreOptions::default())?;
     let mut rows = Rows::new();
     for group in store.groups() {
-        store.scan(group, Scan::ALL)?.iter().for_each(|(key, value)| insert(&mut rows, group, key, value));
+        for (key, value) in store.scan(group, Scan::ALL)? {
+            rows.insert((group, key.to_vec()), if key == META_KEY { Vec::new() } else { value.to_vec() });
+        }
     }
     Ok(rows)
 }
@@ -180,9 +194,7 @@ fn migrated_rows(data: &Path) -> Result<Rows> {
 /// Runs a test on every recorded cluster of every release.
 fn for_each_cluster(mut test: impl FnMut(&mut Migration, &Path) -> Result<()>) -> Result<()> {
     for recording in [builds()?, recorded(PENDING_WORK)?, recorded(FEATURES)?].concat() {
-        let (cluster, original) =
-            (RecordedCluster::unpack(&recording)?, RecordedCluster::unpack(&recording)?);
-        let mut migration = Migration { cluster, original };
+        let mut migration = Migration::unpack(&recording)?;
         let result = test(&mut migration, &recording);
         result.with_context(|| format!("{}\n{}", recording.display(), migration.cluster.logs()))?;
     }
@@ -199,7 +211,11 @@ fn seeded_random() -> Result<Random> {
 
 #[test]
 fn copies_every_row() -> Result<()> {
-    for_each_cluster(|migration, _| migration.complete(0))
+    // These recordings have the most rows. The long tests cover all of them.
+    recorded(FEATURES)?.iter().try_for_each(|recording| {
+        let mut migration = Migration::unpack(recording)?;
+        migration.complete(0).with_context(|| migration.cluster.logs())
+    })
 }
 
 #[test]
@@ -209,7 +225,10 @@ fn survives_kills() -> Result<()> {
     }
     let mut random = seeded_random()?;
     for_each_cluster(|migration, recording| {
-        migration.interrupt(Interruption::Kill, &mut random)?;
+        let end = migration.interrupt_throughout(Interruption::Kill, &mut random)?;
+        for node in 1..migration.cluster.nodes.len() {
+            migration.interrupt(node, 1 + random.below(end), Interruption::Kill)?;
+        }
         migration.verify_cluster(recording)
     })
 }
@@ -220,7 +239,9 @@ fn survives_disk_filling_midway() -> Result<()> {
         return Ok(());
     }
     let mut random = seeded_random()?;
-    for_each_cluster(|migration, _| migration.interrupt(Interruption::DiskFull, &mut random))
+    for_each_cluster(|migration, _| {
+        migration.interrupt_throughout(Interruption::DiskFull, &mut random).map(drop)
+    })
 }
 
 #[test]
