@@ -53,6 +53,7 @@ impl S3Server {
         fs::write(directory.path().join("s3.json"), json!({ "identities": [identity] }).to_string())?;
         let mut command = Command::new(install()?);
         command.current_dir(directory.path()).env_clear().env("HOME", directory.path());
+        command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         command.args(["server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"]);
         command.args(["-master.peers=none", "-volume.minFreeSpace=0", "-filer.localSocket=filer.sock"]);
         command.args(["-s3", "-s3.config=s3.json", "-s3.localSocket=s3.sock", "-s3.port.iceberg=0"]);

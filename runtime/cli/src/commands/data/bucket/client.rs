@@ -1,19 +1,25 @@
 //! Blocking access to the objects under a bucket's prefix.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path as ObjectPath;
 use object_store::prefix::PrefixStore;
-use object_store::{ObjectStore, ObjectStoreExt};
+use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, RetryConfig};
 use tokio::runtime::Runtime;
 
 use super::config::S3Environment;
 use super::http::{Traffic, UreqConnector};
 use super::url::{BackupId, BucketUrl};
 use crate::agents::Agents;
+use crate::waiting::WaitReporter;
+
+/// The shortest delay between the ten retries of a request. With the library's default, an outage of three
+/// seconds would fail a backup that has run for hours.
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(2);
 
 /// Texts in errors, and the fix for each.
 const HINTS: [(&str, &str); 4] = [
@@ -47,6 +53,8 @@ impl Bucket {
         let agents = Agents::new(environment.ca_bundle())?;
         let connector = UreqConnector { agents, traffic: Arc::clone(&traffic) };
         let builder = environment.builder()?.with_bucket_name(&url.bucket).with_http_connector(connector);
+        let backoff = BackoffConfig { init_backoff: RETRY_DELAY_MIN, ..BackoffConfig::default() };
+        let builder = builder.with_retry(RetryConfig { backoff, ..RetryConfig::default() });
         let store = builder.build().map_err(|error| anyhow!("invalid AWS_* variable: {error}"))?;
         Bucket::with_store(url, store, traffic)
     }
@@ -83,6 +91,7 @@ impl Bucket {
 
     /// Lists the objects in a directory and its subdirectories.
     pub(super) fn list(&self, directory: &str) -> anyhow::Result<Vec<ListedObject>> {
+        let _wait = WaitReporter::new(format!("listing {}", self.url));
         let objects = self.store.list(Some(&directory.into())).map_ok(|object| ListedObject {
             key: object.location.to_string(),
             bytes: object.size,
