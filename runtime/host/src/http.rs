@@ -226,7 +226,7 @@ where
             return Err(CallError::Limit(LimitHit::Reply(bounds.reply_bytes)));
         }
         Err(_) if has_no_body => Default::default(),
-        Err(error) => return no_response(format!("{INCOMPLETE_BODY}: {error}")),
+        Err(error) => return no_response(body_error_message(&*error)),
     };
     bounds.check(Reply { body, trailers, ..head }).map_err(CallError::Limit)
 }
@@ -270,6 +270,17 @@ fn to_http(request: Request) -> Result<http::Request<Bytes>, String> {
 /// Formats the message for a component that returned an error code instead of a response.
 fn error_code_message(code: &dyn std::fmt::Debug) -> String {
     format!("the component returned an error: {code:?}")
+}
+
+/// Formats the message for a response body that ended with an error.
+fn body_error_message(error: &(dyn std::error::Error + 'static)) -> String {
+    match error.downcast_ref() {
+        // wasmtime's own message speaks of a limit.
+        Some(wasmtime_wasi_http::Error::HttpResponseBodySize(Some(bytes))) => {
+            format!("the response body has {bytes} bytes, which differs from its content-length")
+        }
+        _ => format!("{INCOMPLETE_BODY}: {error}"),
+    }
 }
 
 /// Returns a `NoResponse` error. The message is truncated because it may contain text from the component.

@@ -20,7 +20,7 @@ use wasmtime::Store;
 use wasmtime_wasi_http::{WasiHttpView, p2, p3};
 
 use super::{
-    HttpExports, INCOMPLETE_BODY, NO_RESPONSE, drop_resources, error_code_message, reply_from_head, scheme,
+    HttpExports, INCOMPLETE_BODY, NO_RESPONSE, body_error_message, drop_resources, error_code_message, reply_from_head, scheme,
     to_http,
 };
 use crate::call::{CallError, CallOutput, ReplyLimits};
@@ -180,7 +180,7 @@ impl ResponseSink {
     async fn forward_body<B>(&self, body: B, has_returned: &AtomicBool) -> Result<(), ResponseStreamError>
     where
         B: Body<Data = Bytes>,
-        B::Error: std::fmt::Display,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let mut body = pin!(body);
         loop {
@@ -197,7 +197,7 @@ impl ResponseSink {
                 Some(None) => BodyPart::End,
                 Some(Some(Err(_))) if self.has_no_body => BodyPart::End,
                 Some(Some(Err(error))) => {
-                    return Err(no_response_error(format!("{INCOMPLETE_BODY}: {error}")));
+                    return Err(no_response_error(body_error_message(&*error.into())));
                 }
                 Some(Some(Ok(frame))) => match frame.into_data() {
                     Ok(data) => BodyPart::Data(data),
