@@ -132,11 +132,11 @@ pub(crate) fn sha256(bytes: &[u8]) -> String {
 /// Returns a key whose shard is owned by the node with this index.
 pub(crate) fn key_owned_by(cluster: &TestCluster, node: usize) -> String {
     let view: std::sync::Arc<View> = cluster.view(node);
-    (0..)
+    (0..100_000)
         .map(|number| format!("key-{number}"))
         .find(|key| {
             let shard = shardloom_sharding::key::shard_of_str(key, view.shard_count());
             view.map.owner(shard) == Some(view.this_node)
         })
-        .unwrap()
+        .expect("the node owns a shard")
 }
