@@ -14,6 +14,7 @@
 
 pub mod agents;
 mod bars;
+mod bucket_url;
 pub mod client;
 pub mod client_error;
 mod commands;

@@ -9,8 +9,8 @@ use shardloom_api::operations::{
     ABORT, Aborted, AdminOperation, Invocation, LIST, OperationList, OperationType, START, StartOperation,
 };
 
+use crate::bucket_url::is_url;
 use crate::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT};
-use crate::commands::data::bucket::url::is_url;
 use crate::global::Global;
 use crate::output;
 use crate::prompt::{self, PromptMode};

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::meter;
-use crate::runtime::RuntimePair;
+use crate::runtime::{DiskReads, RuntimePair};
 
 /// A faster read has not waited for any disk.
 const DISK_WAIT_MIN: Duration = Duration::from_micros(40);
@@ -25,13 +25,6 @@ const IO_PATH: &str = "/proc/thread-self/io";
 thread_local! {
     /// The bytes that this thread had read from disks at its last slow read.
     static DISK_BYTES: Cell<u64> = const { Cell::new(0) };
-}
-
-/// Predicts whether reads will wait for the disk.
-#[derive(Debug, Default)]
-pub(crate) struct DiskReads {
-    cold_reads_left: AtomicU32,
-    waiting_threads: AtomicU32,
 }
 
 /// Runs a read that may wait for the disk. Outside a [`CallRuntime`](crate::CallRuntime), it just runs.

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::disk::DiskReads;
 use crate::meter::{self, ThreadMeters};
 use crate::policy::PoolPolicy;
 use crate::stages;
@@ -35,6 +34,13 @@ pub(crate) struct RuntimePair {
     pool_is_required: AtomicBool,
     meters: ThreadMeters,
     pub(crate) disk_reads: DiskReads,
+}
+
+/// The state with which `read_disk` predicts whether reads will wait for the disk.
+#[derive(Debug, Default)]
+pub(crate) struct DiskReads {
+    pub(crate) cold_reads_left: AtomicU32,
+    pub(crate) waiting_threads: AtomicU32,
 }
 
 impl RuntimePair {

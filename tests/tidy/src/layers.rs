@@ -40,7 +40,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 15] = [
     ("runtime/discovery", &[]),
     ("runtime/host", &["sharding", "protocol", "objects", "crypto"]),
     ("runtime/cli", &["sharding", "protocol", "objects", "control", "api", "crypto", "transport", "host"]),
-    ("runtime/cluster", &["sharding", "protocol", "control", "store", "transport", "discovery"]),
+    ("runtime/cluster", &["sharding", "protocol", "control", "store", "threads", "transport", "discovery"]),
     (
         "runtime/node",
         &[

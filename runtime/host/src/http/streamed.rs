@@ -20,8 +20,8 @@ use wasmtime::Store;
 use wasmtime_wasi_http::{WasiHttpView, p2, p3};
 
 use super::{
-    HttpExports, INCOMPLETE_BODY, NO_RESPONSE, body_error_message, drop_resources, error_code_message, reply_from_head, scheme,
-    to_http,
+    HttpExports, INCOMPLETE_BODY, NO_RESPONSE, body_error_message, drop_resources, error_code_message,
+    reply_from_head, scheme, to_http,
 };
 use crate::call::{CallError, CallOutput, ReplyLimits};
 use crate::cpu_time::CpuClock;

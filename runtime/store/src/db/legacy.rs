@@ -20,7 +20,6 @@ use super::replacement::{self, OldDbAction, insert, replace, sibling, sync_paren
 use super::summary::{DbSummary, RowCounters, SUMMARY_KEY};
 use super::{CRC_BYTES, SLED_FILE, run_sled, verify_crc};
 use crate::space::DiskSpace;
-use crate::state::GroupId;
 use counters::{RowGrouping, ScanCounters};
 use rescue::{DbRescue, summary_before};
 use sled_log::scan_log;
@@ -38,6 +37,9 @@ const MIGRATED_SUFFIX: &str = ".migrated";
 const COPY_FACTOR: u64 = 3;
 /// The fixed space overhead of a copy, in bytes.
 const COPY_BYTES: u64 = 2 * SEGMENT_BYTES as u64;
+
+/// The prefix of a row's key, big-endian.
+type GroupId = u64;
 
 /// An open and verified database of shard state.
 #[derive(Debug)]

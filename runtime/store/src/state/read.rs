@@ -59,7 +59,7 @@ impl StateStore {
         self.inner.with_repair(|| {
             let Some(group) = self.intact_group(id)? else { return Ok(None) };
             let value = layout::get(&group.runs, &full_key, Access::Cached)?;
-            self.inner.rows.add(&group, key, value.as_deref());
+            self.inner.rows.add(&group.cache, group.version, key, value.as_deref());
             Ok(value)
         })
     }

@@ -11,8 +11,6 @@ use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 use quick_cache::{Equivalent, Weighter};
 
-use super::layout::Group;
-
 /// The largest cached value, in bytes. Larger ones fill their own blocks, which the block cache holds.
 const VALUE_BYTES_MAX: usize = 4 << 10;
 /// The memory of a cached row beyond its key and value, in bytes.
@@ -132,13 +130,13 @@ impl RowCache {
         self.0.get(&RowKey(cache.id, key))
     }
 
-    /// Caches the result of a read, unless a transaction may have changed it.
-    pub(super) fn add(&self, group: &Group, key: &[u8], value: Option<&[u8]>) {
-        let state = group.cache.state.lock();
-        if state.version == Some(group.version)
+    /// Caches the result of a read of `version`, unless a transaction may have changed it.
+    pub(super) fn add(&self, cache: &GroupCache, version: u64, key: &[u8], value: Option<&[u8]>) {
+        let state = cache.state.lock();
+        if state.version == Some(version)
             && let Some(row) = CachedRow::copy(key, value)
         {
-            self.insert(&group.cache, row);
+            self.insert(cache, row);
         }
     }
 

@@ -215,6 +215,13 @@ fn join_shows_its_total_progress() {
         for key in 0..VALUES {
             cluster.call(0, "kv", &large_key(key), "put", &value(key, 0))?.ensure_ok()?;
         }
+        let stored_bytes = (VALUES * LARGE_VALUE_BYTES) as u64;
+        // Entries that are still in the log are replicated at full speed.
+        cluster.wait("the logs to be purged", MOVE_TIMEOUT, |cluster| {
+            let log_bytes: u64 = cluster.metric(0, "shardloom_wal_live_bytes")?;
+            ensure!(log_bytes < stored_bytes / 4, "the log has {log_bytes} bytes");
+            Ok(())
+        })?;
         // The join cannot finish at this rate before the test has seen it.
         cluster.cli(&["settings", "set", "move_rate=64KiB/s", "moves_in_flight=1"])?;
         // A new leader collects the shards' sizes at once.
@@ -222,7 +229,6 @@ fn join_shows_its_total_progress() {
         cluster.restart(0)?;
         cluster.wait_until_served(REJOIN_TIMEOUT)?;
         let joiner = cluster.join()?;
-        let stored_bytes = (VALUES * LARGE_VALUE_BYTES) as u64;
         cluster.wait("the totals on a node that is not the leader", MOVE_TIMEOUT, |cluster| {
             let moves = cluster.status(joiner)?.moves;
             let progress = moves.progress.as_ref().context("no progress")?;

@@ -8,12 +8,12 @@ use serde::Serialize;
 use serde_json::json;
 use shardloom_api::calendar;
 
-use super::bucket::client::Bucket;
-use super::bucket::index::{self, BackupIndex};
-use super::bucket::marker;
-use super::bucket::prune::{ABANDONED_AFTER, PruneJob, Retention};
-use super::bucket::url::{BackupId, BucketUrl};
+use super::backup::bucket::client::Bucket;
+use super::backup::bucket::index::{self, BackupIndex};
+use super::backup::bucket::marker;
+use super::backup::bucket::prune::{ABANDONED_AFTER, PruneJob, Retention};
 use super::restore::steps::VerifiedBackup;
+use crate::bucket_url::{BackupId, BucketUrl};
 use crate::duration::Age;
 use crate::global::Global;
 use crate::output;

@@ -2,7 +2,6 @@
 
 pub(super) mod backup;
 pub(super) mod backups;
-pub(crate) mod bucket;
 pub(super) mod operations;
 pub(super) mod restore;
 pub(super) mod to_objects;

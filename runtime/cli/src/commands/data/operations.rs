@@ -11,11 +11,11 @@ use shardloom_api::operations::{
 
 use super::backup;
 use super::backup::conversion_plan::ConversionPlan;
-use super::bucket::url::is_url;
 use super::restore::Restore;
 use super::restore::reshard::FUNCTION_OPTION;
 use super::restore::steps::VerifiedBackup;
 use super::to_objects::ToObjects;
+use crate::bucket_url::is_url;
 use crate::client::Client;
 use crate::global::Global;
 use crate::operation_client;

@@ -20,7 +20,7 @@ use shardloom_protocol::shard_file::{ShardFileDecoder, ShardFileHeader, ShardFil
 
 use super::files::{BackupFiles, RowSink};
 use super::manifest::{BackupManifest, FORMAT, FileEntry, ShardEntry, check_format};
-use crate::commands::data::bucket::url::is_url;
+use crate::bucket_url::is_url;
 
 const MANIFEST: &str = "manifest.json";
 const MANIFEST_UNFINISHED: &str = "manifest.json.unfinished";

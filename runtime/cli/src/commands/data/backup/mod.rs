@@ -1,5 +1,6 @@
 //! `shardloom backup`: saves a running cluster's data to a directory or a bucket.
 
+pub(super) mod bucket;
 pub(super) mod contents;
 pub(super) mod conversion_plan;
 pub(super) mod dir;
@@ -28,11 +29,11 @@ use shardloom_api::{Code, restore, secrets, settings, weigher};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 
+use self::bucket::client::Bucket;
+use self::bucket::prune::{ABANDONED_AFTER, PruneJob, Retention};
+use self::bucket::upload::{BackupMode, BucketUpload, FULL_OPTION};
 use self::conversion_plan::ConversionPlan;
-use super::bucket::client::Bucket;
-use super::bucket::prune::{ABANDONED_AFTER, PruneJob, Retention};
-use super::bucket::upload::{BackupMode, BucketUpload, FULL_OPTION};
-use super::bucket::url::BucketUrl;
+use crate::bucket_url::BucketUrl;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::global::Global;
 use crate::shard_work::{PART_IDLE_TIMEOUT, map_shards, with_retry};

@@ -11,15 +11,15 @@ use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::shard_file::encode_rows;
 
+use crate::bucket_url::BucketUrl;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
+use crate::commands::data::backup::bucket::client::Bucket;
+use crate::commands::data::backup::bucket::download::{self, DownloadedBackup};
 use crate::commands::data::backup::contents::ShardSummary;
 use crate::commands::data::backup::dir::BackupDir;
 use crate::commands::data::backup::files::BackupFiles;
 pub(crate) use crate::commands::data::backup::files::RowSink;
 use crate::commands::data::backup::manifest::BackupManifest;
-use crate::commands::data::bucket::client::Bucket;
-use crate::commands::data::bucket::download::{self, DownloadedBackup};
-use crate::commands::data::bucket::url::BucketUrl;
 use crate::progress;
 use crate::shard_work::{map_shards, with_retry};
 use crate::upload::upload_bytes;

@@ -155,7 +155,9 @@ impl MessageExecutor {
 fn is_cluster_busy(problem: &Problem) -> bool {
     match problem.code {
         Code::Overloaded => problem.executed != Executed::Unknown,
-        Code::Resharding | Code::NoLeader | Code::DeadlineExceeded | Code::ShardUnavailable => problem.executed == Executed::No,
+        Code::Resharding | Code::NoLeader | Code::DeadlineExceeded | Code::ShardUnavailable => {
+            problem.executed == Executed::No
+        }
         _ => false,
     }
 }

@@ -13,8 +13,8 @@ use tokio::runtime::Runtime;
 
 use super::config::S3Environment;
 use super::http::{Traffic, UreqConnector};
-use super::url::{BackupId, BucketUrl};
 use crate::agents::Agents;
+use crate::bucket_url::{BackupId, BucketUrl};
 use crate::waiting::WaitReporter;
 
 /// The shortest delay between the ten retries of a request. With the library's default, an outage of three

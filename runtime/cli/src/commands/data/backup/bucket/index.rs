@@ -6,7 +6,7 @@ use shardloom_protocol::digest::Digest;
 
 use super::blob::{self, Blob};
 use super::client::Bucket;
-use super::url::BackupId;
+use crate::bucket_url::BackupId;
 use crate::commands::data::backup::manifest::{self, BackupManifest};
 
 const DIRECTORY: &str = "backups";

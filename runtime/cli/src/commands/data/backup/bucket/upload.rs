@@ -21,7 +21,7 @@ use super::marker::{self, UploadMarker};
 use super::messages::{MessageRow, PendingMessages};
 use super::scratch::{self, ScratchFile};
 use super::segments::{BlobWriter, SegmentWriter};
-use super::url::BackupId;
+use crate::bucket_url::BackupId;
 use crate::client::{Client, ClientError};
 use crate::commands::data::backup::contents;
 use crate::commands::data::backup::dir::{BackupDir, ShardReader};
@@ -264,9 +264,9 @@ mod tests {
     use shardloom_sharding::ids::{Epoch, Position, Tail};
 
     use super::*;
+    use crate::commands::data::backup::bucket::download::DownloadedBackup;
     use crate::commands::data::backup::files::BackupFiles;
     use crate::commands::data::backup::sent_messages::tests::{name, retained};
-    use crate::commands::data::bucket::download::DownloadedBackup;
 
     fn store(upload: &BucketUpload<'_>, shard: u32, rows: &[StateRow]) -> ShardEntry {
         let mut encoder = ShardFileEncoder::default();

@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::client::Bucket;
-use super::url::BackupId;
+use crate::bucket_url::BackupId;
 
 pub(super) const DIRECTORY: &str = "uploads";
 

@@ -9,16 +9,15 @@
 //! Objects are never modified. `docs/design/storage.md` explains the format and the pruning protocol.
 
 mod blob;
-pub(super) mod client;
+pub(in crate::commands::data) mod client;
 mod config;
-pub(super) mod download;
+pub(in crate::commands::data) mod download;
 mod http;
-pub(super) mod index;
-pub(super) mod marker;
+pub(in crate::commands::data) mod index;
+pub(in crate::commands::data) mod marker;
 mod messages;
 mod patch;
-pub(super) mod prune;
+pub(in crate::commands::data) mod prune;
 mod scratch;
 mod segments;
-pub(super) mod upload;
-pub(crate) mod url;
+pub(in crate::commands::data) mod upload;

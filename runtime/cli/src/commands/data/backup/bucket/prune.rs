@@ -15,7 +15,7 @@ use super::blob::{self, Blob};
 use super::client::{Bucket, ListedObject};
 use super::index::{self, BackupIndex};
 use super::marker::{self, UploadMarker};
-use super::url::BackupId;
+use crate::bucket_url::BackupId;
 use crate::duration::Age;
 use crate::progress;
 

@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use shardloom_protocol::digest::Digest;
 
 use super::client::Bucket;
-use super::url::BackupId;
+use crate::bucket_url::BackupId;
 
 pub(super) const DIRECTORY: &str = "data";
 /// The zstd level. Higher levels would make compression slower than most networks.

@@ -10,7 +10,7 @@ use super::blob::{self, Blob};
 use super::client::Bucket;
 use super::index::Segment;
 use super::patch;
-use super::url::BackupId;
+use crate::bucket_url::BackupId;
 
 /// The minimum size of a segment, except a shard's last. It limits the number of requests.
 const SEGMENT_BYTES_MIN: usize = 2 << 20;
@@ -164,7 +164,7 @@ pub(super) fn read(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::data::bucket::index::ShardLayout;
+    use crate::commands::data::backup::bucket::index::ShardLayout;
 
     const DAY_S: u64 = 86_400;
 
