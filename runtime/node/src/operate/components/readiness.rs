@@ -99,10 +99,10 @@ pub(crate) async fn report_to_voters(server: &NodeServer) {
     // On most starts, all components are already compiled.
     sleep(FIRST_REPORT_DELAY).await;
     loop {
-        let next_report = Instant::now() + REPORT_INTERVAL;
-        // Without a leader every node is starting, and their reports would outlast the election.
-        if server.component_readiness() != ComponentReadiness::Ready && server.cluster.view().leader.is_some()
-        {
+        let (is_starting, must_report) = (server.component_readiness().is_starting(), should_report(server));
+        let interval = if is_starting && !must_report { STARTUP_POLL_INTERVAL } else { REPORT_INTERVAL };
+        let next_report = Instant::now() + interval;
+        if must_report {
             let view = server.cluster.view();
             let is_voter =
                 |node: &_| view.members.get(node).is_some_and(|member| member.role != NodeRole::Learner);
@@ -117,6 +117,17 @@ pub(crate) async fn report_to_voters(server: &NodeServer) {
         }
         sleep_until(next_report).await;
     }
+}
+
+/// A report outlasts its cause by seconds, so a node that is merely slow to start sends none. It would lose
+/// the shards that it has just been given.
+fn should_report(server: &NodeServer) -> bool {
+    if server.component_readiness() == ComponentReadiness::Ready {
+        return false;
+    }
+    // Without a leader every node is starting, and their reports would outlast the election.
+    let view = server.cluster.view();
+    view.leader.is_some() && missing::local_report(server, &view).count() > 0
 }
 
 #[cfg(test)]

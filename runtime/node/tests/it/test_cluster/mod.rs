@@ -156,9 +156,6 @@ impl TestCluster {
             let is_fully_replicated =
                 |shard| view.map.replicas(shard).count() == count && self.owner(shard).is_some();
             view.lease_live
-                // The leader takes the shards from a node that was slow to start, for a few seconds.
-                && self.server(node).has_components()
-                && self.handle(node).status().compiling(shardloom_cluster::clock::now()).is_empty()
                 && view.format_level == LEVEL
                 && view.live_nodes().count() == count
                 && self.handle(node).voters().len() == voters
