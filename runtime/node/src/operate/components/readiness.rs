@@ -96,10 +96,10 @@ fn rank(
 /// Asks the leader to assign this node no shards, for as long as it cannot run the workloads. Every voter
 /// gets the report, so that a newly elected leader already has it.
 pub(crate) async fn report_to_voters(server: &NodeServer) {
-    // On most starts, all components are already compiled.
-    sleep(FIRST_REPORT_DELAY).await;
+    let started = Instant::now();
     loop {
-        let (is_starting, must_report) = (server.component_readiness().is_starting(), should_report(server));
+        let (is_starting, must_report) =
+            (server.component_readiness().is_starting(), should_report(server, started));
         let interval = if is_starting && !must_report { STARTUP_POLL_INTERVAL } else { REPORT_INTERVAL };
         let next_report = Instant::now() + interval;
         if must_report {
@@ -121,13 +121,15 @@ pub(crate) async fn report_to_voters(server: &NodeServer) {
 
 /// A report outlasts its cause by seconds, so a node that is merely slow to start sends none. It would lose
 /// the shards that it has just been given.
-fn should_report(server: &NodeServer) -> bool {
+fn should_report(server: &NodeServer, started: Instant) -> bool {
     if server.component_readiness() == ComponentReadiness::Ready {
         return false;
     }
     // Without a leader every node is starting, and their reports would outlast the election.
     let view = server.cluster.view();
-    view.leader.is_some() && missing::local_report(server, &view).count() > 0
+    // On most starts, all components are already compiled, so a node that still owns shards waits a moment.
+    let is_due = started.elapsed() >= FIRST_REPORT_DELAY || view.map.owned(view.this_node) == 0;
+    is_due && view.leader.is_some() && missing::local_report(server, &view).count() > 0
 }
 
 #[cfg(test)]
