@@ -15,7 +15,7 @@ use shardloom_api::tolerance::removal_warning;
 use crate::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT};
 use crate::global::Global;
 use crate::prompt::{self, PromptMode};
-use crate::{node_selector, output, progress};
+use crate::{node_selector, output, progress, terms};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// The default time to wait for a drain.
@@ -158,7 +158,7 @@ impl MemberCommand {
             }
         };
         let ApiResponse { json, value: ChangedNode { id, state } } = response;
-        global.output().print(&json, || format!("{id}: {state}{note}"))
+        global.output().print(&json, || format!("{id}: {}{note}", terms::node_state(state)))
     }
 }
 
