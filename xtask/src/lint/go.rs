@@ -41,7 +41,9 @@ pub(super) fn check(root: &Path, files: &[&str]) -> Result<Vec<String>> {
 
 /// Gives a line of `go vet` its full path. Drops headings and lines about exempt files.
 fn finding(line: &str, package: &Path, files: &[&str]) -> Option<String> {
-    if line.starts_with('#') || line.contains("build constraints exclude all Go files") {
+    // The second kind of heading precedes an error in a test's imports, which has its own line.
+    let is_heading = line.starts_with('#') || (line.starts_with("package ") && line.ends_with(" (test)"));
+    if is_heading || line.contains("build constraints exclude all Go files") {
         return None;
     }
     let line = line.trim_start_matches("vet: ").trim_start_matches("./");
