@@ -1,6 +1,6 @@
 //! The conformance cases for queries and feeds.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use shardloom_harness::http::Reply;
 
 use super::client::HandlerClient;
@@ -42,25 +42,41 @@ pub(super) fn client_queries(client: &HandlerClient<'_>) -> Result<()> {
 pub(super) fn feed(client: &HandlerClient<'_>) -> Result<()> {
     const KEY: &str = "followed/ü";
     in_both_scopes(client, |client| {
-        client.expect_reply(KEY, "put", "before", "")?;
-        // Calls go through another node.
-        let node = client.cluster.node(1).addresses.http;
-        let mut subscriber = FeedSubscriber::open(node, &client.style.path(&client.workload, KEY, "view"))?;
-        expect(&subscriber.next_event()?, "state", "before")?;
-        client.expect_reply(KEY, "publish", "grün\nand more", "")?;
-        expect(&subscriber.next_event()?, EPHEMERAL_TOPIC, "grün\nand more")?;
-        expect(&subscriber.next_event()?, "put", "grün\nand more")?;
-        client.expect_reply(KEY, "publish", "after", "")?;
-        // An ephemeral event may be dropped while the subscriber is rechecked.
-        let event = subscriber.next_event()?;
-        expect(
-            &if event.topic == EPHEMERAL_TOPIC { subscriber.next_event()? } else { event },
-            "put",
-            "after",
-        )?;
-        client.expect_reply(KEY, "get", "", "after")?;
-        client.expect_reply(KEY, "delete", "", "")
+        until_ephemeral_event(|| {
+            client.expect_reply(KEY, "put", "before", "")?;
+            // Calls go through another node.
+            let node = client.cluster.node(1).addresses.http;
+            let path = client.style.path(&client.workload, KEY, "view");
+            let mut subscriber = FeedSubscriber::open(node, &path)?;
+            expect(&subscriber.next_event()?, "state", "before")?;
+            let mut publish = |data: &str| -> Result<bool> {
+                client.expect_reply(KEY, "publish", data, "")?;
+                let mut event = subscriber.next_event()?;
+                let is_ephemeral = event.topic == EPHEMERAL_TOPIC;
+                if is_ephemeral {
+                    expect(&event, EPHEMERAL_TOPIC, data)?;
+                    event = subscriber.next_event()?;
+                }
+                expect(&event, "put", data).map(|()| is_ephemeral)
+            };
+            let has_arrived = publish("grün\nand more")?;
+            publish("after")?;
+            client.expect_reply(KEY, "get", "", "after")?;
+            client.expect_reply(KEY, "delete", "", "").map(|()| has_arrived)
+        })
     })
+}
+
+/// Repeats `attempt` until it reports that its ephemeral event arrived. A node drops an ephemeral event if a
+/// poll has already delivered the events that follow it, and a new subscriber can cause a poll.
+pub(super) fn until_ephemeral_event(mut attempt: impl FnMut() -> Result<bool>) -> Result<()> {
+    const ATTEMPTS: usize = 4;
+    for _ in 0..ATTEMPTS {
+        if attempt()? {
+            return Ok(());
+        }
+    }
+    bail!("the ephemeral event was lost in all {ATTEMPTS} attempts")
 }
 
 /// The topic of the ephemeral event that `publish` sends.

@@ -8,6 +8,7 @@ use shardloom_harness::http::REPLY_TIMEOUT;
 use tokio_tungstenite::tungstenite::{self, Message, WebSocket};
 
 use super::client::HandlerClient;
+use super::live::until_ephemeral_event;
 
 /// A WebSocket client.
 pub(super) struct SocketClient(WebSocket<TcpStream>);
@@ -36,11 +37,16 @@ impl SocketClient {
 
     /// Waits for the next message, and checks its frame type and data.
     pub(super) fn expect(&mut self, expected: &Message) -> Result<()> {
+        let message = self.receive()?;
+        ensure!(message == *expected, "received {message:?} instead of {expected:?}");
+        Ok(())
+    }
+
+    fn receive(&mut self) -> Result<Message> {
         loop {
             let message = self.0.read()?;
             if !message.is_ping() {
-                ensure!(message == *expected, "received {message:?} instead of {expected:?}");
-                return Ok(());
+                return Ok(message);
             }
         }
     }
@@ -57,13 +63,23 @@ pub(super) fn messages(client: &HandlerClient<'_>) -> Result<()> {
 
 /// A binary event arrives unchanged in a binary frame, even if it is valid UTF-8.
 pub(super) fn binary_events(client: &HandlerClient<'_>) -> Result<()> {
-    let mut socket = SocketClient::open(client, "binary")?;
     for data in [(0..=255).collect(), b"text".to_vec()] {
-        client.call("binary", "publish-binary", &data)?.ensure_ok()?;
-        let expected = Message::binary(data);
-        // The ephemeral event, then the event.
-        socket.expect(&expected)?;
-        socket.expect(&expected)?;
+        until_ephemeral_event(|| {
+            let mut socket = SocketClient::open(client, "binary")?;
+            // The ephemeral event and the event look the same, so a second call marks their end.
+            let end = b"end".to_vec();
+            for body in [&data, &end] {
+                client.call("binary", "publish-binary", body)?.ensure_ok()?;
+            }
+            let (expected, end) = (Message::binary(data.clone()), Message::binary(end));
+            socket.expect(&expected)?;
+            let next = socket.receive()?;
+            if next == end {
+                return Ok(false);
+            }
+            ensure!(next == expected, "received {next:?} instead of {expected:?}");
+            socket.expect(&end).map(|()| true)
+        })?;
     }
     Ok(())
 }
