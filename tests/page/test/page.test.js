@@ -421,6 +421,11 @@ describe("the page", { skip, timeout: 300_000 }, () => {
     await nodes.healthy(3);
     const owned = async () => Number(/(\d+) shard/.exec((await tile.textContent()) ?? "")?.[1]);
     if ((await owned()) === 0) {
+      // A node that was slow to load its components may own no shards for a few more seconds.
+      await until(
+        "a plan with moves",
+        async () => (await nodes.ask("GET", "/v1/admin/plan")).moves.length > 0,
+      );
       await map.getByRole("button", { name: "Preview plan" }).click();
       await map.getByText(/\d+ shards would move/).waitFor();
       await map.getByText("shardloom rebalance now --plan").waitFor();
