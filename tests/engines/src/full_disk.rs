@@ -12,7 +12,7 @@ use crate::{disk_filler, usage};
 const ROUND_ROWS: u64 = 20_480;
 /// The number of rounds after which a flush must have failed, even if the engine had preallocated space.
 const ROUNDS_MAX: u64 = 40;
-/// How long an engine may take to notice free space. RocksDB checks every five seconds.
+/// Time allowed for an engine to notice free space. RocksDB checks every five seconds.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(12);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const STEP_TIMEOUT: Duration = Duration::from_secs(90);

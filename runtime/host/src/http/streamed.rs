@@ -31,7 +31,7 @@ use crate::stop::truncate;
 use crate::streams::{BodyPart, IncomingBody, ResponseStreamError};
 use crate::transaction_slot::TransactionSlot;
 
-/// How long a component may run after its caller has disconnected. Its next write to the body fails, which
+/// Grace period for a component whose caller has disconnected. Its next write to the body fails, which
 /// lets it clean up. The time is short, because its outgoing requests stay open meanwhile.
 const DISCONNECT_GRACE: Duration = Duration::from_secs(1);
 

@@ -32,7 +32,7 @@ pub(crate) struct StorageBench {
     /// largest size, plus 2 GB for the joining node.
     #[arg(long, value_delimiter = ',', default_value = "200MB,2GB,20GB", value_parser = parse_size)]
     sizes: Vec<u64>,
-    /// How long a joining node may copy before it is removed again, in seconds. 0 skips the join.
+    /// Seconds that a joining node copies data before it is removed. 0 skips the join.
     #[arg(long, default_value_t = 60)]
     join_seconds: u64,
     /// A node setting, such as `limits.state_cache_bytes=134217728`.

@@ -17,7 +17,7 @@ const VALUE_BYTES: u64 = 192;
 pub(super) const OBJECT_BYTES: u64 = ROWS_PER_OBJECT * (8 + VALUE_BYTES);
 /// Enough concurrent writers to keep the node busy while its log syncs.
 const WRITERS: u64 = 4;
-/// How long a write is retried, for example while the node applies backpressure.
+/// Time limit for retrying a write, for example while the node applies backpressure.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) fn deploy(cluster: &Cluster) -> Result<()> {

@@ -26,7 +26,7 @@ const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const FIRST_REPORT_DELAY: Duration = Duration::from_millis(300);
 /// Interval between those reports, and between comparisons with the other nodes.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a ready node may lack a component before it gives up its shards. A node that has missed a deploy
+/// Delay before a ready node that lacks a component gives up its shards. A node that has missed a deploy
 /// compiles a small component in less time than two handovers would cost.
 const GRACE: Duration = Duration::from_secs(3);
 
