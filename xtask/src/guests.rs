@@ -11,7 +11,7 @@ use crate::wasm_target::{self, TARGET, Toolchain, repository, run};
 use crate::{c_guest, javascript_guest, parallel, python_guest};
 
 /// The Rust guests, which are the members of the `guests/` workspace.
-const RUST_GUESTS: [&str; 29] = [
+const RUST_GUESTS: [&str; 30] = [
     "bank",
     "by-busy-time",
     "by-range",
@@ -33,6 +33,7 @@ const RUST_GUESTS: [&str; 29] = [
     "posted",
     "room",
     "scripted",
+    "sql",
     "timed",
     "web-faulty",
     "web-grpc",
