@@ -99,7 +99,7 @@ fn write_bindings(wit: &Path, world: &str, work: &Path) -> Result<Vec<PathBuf>> 
 }
 
 /// The zig compiler, run through Python.
-struct Zig {
+pub(crate) struct Zig {
     python: PathBuf,
     /// The package directory, if zig is not installed system-wide.
     package: Option<PathBuf>,
@@ -107,7 +107,7 @@ struct Zig {
 
 impl Zig {
     /// Finds zig, or installs it into the tools directory.
-    fn find() -> Result<Zig> {
+    pub(crate) fn find() -> Result<Zig> {
         let python = PathBuf::from("python3");
         let package = tools()?.join("zig");
         let candidates =
@@ -143,7 +143,7 @@ impl Zig {
         succeeds(self.command().arg("version"))
     }
 
-    fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.python);
         command.args(["-m", "ziglang"]);
         if let Some(package) = &self.package {

@@ -24,6 +24,7 @@ mod parallel;
 mod python_guest;
 mod record;
 mod simulate;
+mod sqlite;
 mod step;
 mod test;
 mod wasm_target;
@@ -53,6 +54,7 @@ enum XtaskCommand {
     Fuzz(fuzz::Fuzz),
     Record(record::Record),
     Package(package::Package),
+    Sqlite(sqlite::Sqlite),
 }
 
 fn main() -> ExitCode {
@@ -68,6 +70,7 @@ fn main() -> ExitCode {
         XtaskCommand::Fuzz(fuzz) => fuzz.run(),
         XtaskCommand::Record(record) => record.run(),
         XtaskCommand::Package(package) => package.run(),
+        XtaskCommand::Sqlite(sqlite) => sqlite.run(),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -6,6 +6,7 @@
 //!     magic "SHLMCODE" | version (4 bytes, little endian) | sha256 of the rest (32 bytes)
 //!     | metadata length (4 bytes, little endian) | metadata (postcard) | code
 //! <sha256>.<fingerprint>.functions compiled functions for reuse (see `function_cache`)
+//! sqlite-<sha256>.<fingerprint>.native  compiled code of the embedded SQLite, with empty metadata
 //! ```
 //!
 //! Compiled code is executed without validation, so only our own compiler writes it, and the directory is
@@ -20,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -29,6 +31,8 @@ use crate::function_cache;
 use crate::world::World;
 
 const CODE_MAGIC: &[u8; 8] = b"SHLMCODE";
+/// The start of the names of SQLite's code files.
+const SQLITE_PREFIX: &str = "sqlite-";
 const CODE_VERSION: u32 = 1;
 const CODE_HEADER_BYTES: usize = 8 + 4 + 32 + 4;
 
@@ -101,7 +105,17 @@ impl Artifacts {
         code_metadata: &CodeMetadata,
         code: &[u8],
     ) -> io::Result<()> {
-        let metadata_bytes = postcard::to_stdvec(code_metadata).map_err(io::Error::other)?;
+        self.write_code_file(&self.code_path(&code_metadata.digest, fingerprint), code_metadata, code)
+    }
+
+    /// Stores the compiled code of the SQLite module with this digest, and deletes that of other builds.
+    pub(crate) fn write_sqlite(&self, digest: &Digest, fingerprint: u64, code: &[u8]) -> io::Result<()> {
+        self.remove_by_prefix(SQLITE_PREFIX)?;
+        self.write_code_file(&self.sqlite_path(digest, fingerprint), &(), code)
+    }
+
+    fn write_code_file(&self, path: &Path, metadata: &impl Serialize, code: &[u8]) -> io::Result<()> {
+        let metadata_bytes = postcard::to_stdvec(metadata).map_err(io::Error::other)?;
         let length = u32::try_from(metadata_bytes.len()).map_err(io::Error::other)?.to_le_bytes();
         let sum: [u8; 32] = Sha256::new()
             .chain_update(length)
@@ -109,9 +123,8 @@ impl Artifacts {
             .chain_update(code)
             .finalize()
             .into();
-        let path = self.code_path(&code_metadata.digest, fingerprint);
         self.write_atomic(
-            &path,
+            path,
             &[CODE_MAGIC, &CODE_VERSION.to_le_bytes(), &sum, &length, &metadata_bytes, code],
         )
     }
@@ -122,15 +135,13 @@ impl Artifacts {
         digest: &Digest,
         fingerprint: u64,
     ) -> io::Result<Option<(CodeMetadata, Vec<u8>)>> {
-        let Some(mut file) = ignore_not_found(File::open(self.code_path(digest, fingerprint)))? else {
-            return Ok(None);
-        };
-        if !is_owned_by_us(&file.metadata()?) {
-            return Ok(None);
-        }
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
-        Ok(decode_code(bytes).filter(|(code_metadata, _)| code_metadata.digest == *digest))
+        let file = read_code_file::<CodeMetadata>(&self.code_path(digest, fingerprint))?;
+        Ok(file.filter(|(code_metadata, _)| code_metadata.digest == *digest))
+    }
+
+    /// Like [`Self::read_code`], for the SQLite module with this digest.
+    pub(crate) fn read_sqlite(&self, digest: &Digest, fingerprint: u64) -> io::Result<Option<Vec<u8>>> {
+        Ok(read_code_file(&self.sqlite_path(digest, fingerprint))?.map(|((), code)| code))
     }
 
     /// Stores a component's compiled functions for reuse when compiling other components.
@@ -215,10 +226,13 @@ impl Artifacts {
     }
 
     pub(crate) fn remove(&self, digest: &Digest) -> io::Result<()> {
-        let prefix = format!("{digest}.");
+        self.remove_by_prefix(&format!("{digest}."))
+    }
+
+    fn remove_by_prefix(&self, prefix: &str) -> io::Result<()> {
         for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
-            if entry.file_name().to_str().is_some_and(|name| name.starts_with(&prefix)) {
+            if entry.file_name().to_str().is_some_and(|name| name.starts_with(prefix)) {
                 ignore_not_found(fs::remove_file(entry.path()))?;
             }
         }
@@ -231,6 +245,10 @@ impl Artifacts {
 
     fn code_path(&self, digest: &Digest, fingerprint: u64) -> PathBuf {
         self.directory.join(format!("{digest}.{fingerprint:016x}.native"))
+    }
+
+    fn sqlite_path(&self, digest: &Digest, fingerprint: u64) -> PathBuf {
+        self.directory.join(format!("{SQLITE_PREFIX}{digest}.{fingerprint:016x}.native"))
     }
 
     /// Writes a file atomically.
@@ -273,7 +291,17 @@ fn is_owned_by_us(metadata: &fs::Metadata) -> bool {
     metadata.uid() == rustix::process::geteuid().as_raw()
 }
 
-fn decode_code(mut bytes: Vec<u8>) -> Option<(CodeMetadata, Vec<u8>)> {
+fn read_code_file<M: DeserializeOwned>(path: &Path) -> io::Result<Option<(M, Vec<u8>)>> {
+    let Some(mut file) = ignore_not_found(File::open(path))? else { return Ok(None) };
+    if !is_owned_by_us(&file.metadata()?) {
+        return Ok(None);
+    }
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    Ok(decode_code(bytes))
+}
+
+fn decode_code<M: DeserializeOwned>(mut bytes: Vec<u8>) -> Option<(M, Vec<u8>)> {
     let (magic, rest) = bytes.split_first_chunk::<8>()?;
     let (version, rest) = rest.split_first_chunk::<4>()?;
     let (sum, checksummed_bytes) = rest.split_first_chunk::<32>()?;
@@ -346,7 +374,7 @@ mod tests {
         for bit in 0..intact_bytes.len() * 8 {
             let mut corrupt_bytes = intact_bytes.clone();
             corrupt_bytes[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(decode_code(corrupt_bytes), None, "bit {bit}");
+            assert_eq!(decode_code::<CodeMetadata>(corrupt_bytes), None, "bit {bit}");
         }
         for length in 0..intact_bytes.len() {
             assert_eq!(decode_code(intact_bytes[..length].to_vec()), None, "cut to {length}");

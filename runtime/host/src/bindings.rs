@@ -36,6 +36,16 @@ pub(crate) mod crypto {
     });
 }
 
+pub(crate) mod sql {
+    wasmtime::component::bindgen!({
+        path: "../../wit",
+        interfaces: "import shardloom:shard/sql@0.1.0;",
+        // A long statement yields its thread, and traps when the call runs out of time.
+        imports: { "shardloom:shard/sql.execute": async | trappable, default: trappable },
+        additional_derives: [PartialEq],
+    });
+}
+
 pub(crate) mod shard_function {
     wasmtime::component::bindgen!({ path: "../../wit", world: "shard-function" });
 }

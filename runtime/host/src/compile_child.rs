@@ -21,6 +21,7 @@ use crate::engine::EngineKind;
 use crate::function_cache::FunctionCache;
 use crate::outline::outline;
 use crate::rejection::ComponentRejection;
+use crate::sql;
 use crate::world::World;
 
 /// The header that the child receives before the component.
@@ -39,7 +40,8 @@ pub(crate) type CompileResponse = Result<CompiledInfo, ComponentRejection>;
 /// Describes a successfully compiled component.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CompiledInfo {
-    pub(crate) world: World,
+    /// `None` for the embedded SQLite, which is a core module.
+    pub(crate) world: Option<World>,
     pub(crate) engine: EngineKind,
     pub(crate) imports: Vec<String>,
     pub(crate) code_bytes: u64,
@@ -115,13 +117,16 @@ fn compile(
     component: &[u8],
     cache_files: &[PathBuf],
 ) -> io::Result<Result<CompileOutput, ComponentRejection>> {
+    if component == sql::MODULE {
+        return compile_sqlite().map(Ok).map_err(io::Error::other);
+    }
     let outline = match outline(component) {
         Ok(outline) => outline,
         Err(rejection) => return Ok(Err(rejection)),
     };
     let functions = Arc::new(FunctionCache::read(cache_files));
     let compile_for = |kind: EngineKind| {
-        let engine = kind.new_compiler_engine(Arc::clone(&functions)).map_err(io::Error::other)?;
+        let engine = kind.new_compiler_engine(Some(Arc::clone(&functions))).map_err(io::Error::other)?;
         io::Result::Ok(engine.precompile_component(component).map(|code| (kind, code)))
     };
     let compiled = match EngineKind::faster_for(&outline).map(compile_for).transpose()? {
@@ -132,7 +137,7 @@ fn compile(
         Ok((engine, code)) => {
             let functions = functions.take_new();
             let compiled = CompiledInfo {
-                world: outline.world,
+                world: Some(outline.world),
                 engine,
                 imports: outline.imports,
                 code_bytes: code.len() as u64,
@@ -142,6 +147,14 @@ fn compile(
         }
         Err(error) => Err(ComponentRejection::Invalid(format!("{error:#}"))),
     })
+}
+
+fn compile_sqlite() -> wasmtime::Result<CompileOutput> {
+    let engine = EngineKind::SQLITE;
+    let code = engine.new_compiler_engine(None)?.precompile_module(sql::MODULE)?;
+    let code_bytes = code.len() as u64;
+    let info = CompiledInfo { world: None, engine, imports: Vec::new(), code_bytes, functions_bytes: 0 };
+    Ok(CompileOutput { info, code: code.into(), functions: Bytes::new() })
 }
 
 /// Encodes a message with a length prefix.

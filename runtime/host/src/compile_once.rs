@@ -62,7 +62,7 @@ mod tests {
                 let number = attempts.fetch_add(1, Ordering::Relaxed);
                 sleep(Duration::from_millis(50)).await;
                 let compiled_info = CompiledInfo {
-                    world: World::ShardHandler,
+                    world: Some(World::ShardHandler),
                     engine: EngineKind::Handler,
                     imports: Vec::new(),
                     code_bytes: 0,

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use wasmtime::{Trap, UpdateDeadline};
 
@@ -25,13 +26,12 @@ use crate::stop::TimeoutKind;
 /// even the shortest call may see one, and it must not queue behind CPU-bound calls.
 const SHORT_CALL_MAX: Duration = Duration::from_millis(5);
 
-/// Enforces the time limits of the current call.
-#[derive(Debug)]
+/// Enforces the time limits of the current call. A clone enforces them for another store in the same call.
+#[derive(Debug, Clone)]
 pub(crate) struct TimeLimiter {
     run_max: Duration,
     deadline: Option<Instant>,
     clock: CpuClock,
-    expired: Option<TimeoutKind>,
 }
 
 /// The CPU time that a call has used. Clones share state.
@@ -49,17 +49,19 @@ struct CpuClockState {
     /// Whether the call has run long enough to need time slices.
     cpu_bound: AtomicBool,
     time_slice: TimeSlice,
+    /// The limit that the call has exceeded.
+    expired: Mutex<Option<TimeoutKind>>,
 }
 
 impl TimeLimiter {
     pub(crate) fn new(run_max: Duration) -> TimeLimiter {
-        TimeLimiter { run_max, deadline: None, clock: CpuClock::default(), expired: None }
+        TimeLimiter { run_max, deadline: None, clock: CpuClock::default() }
     }
 
     /// Starts timing a call. The call must be polled through the returned clock.
     pub(crate) fn start(&mut self, deadline: Option<Instant>) -> CpuClock {
         self.deadline = deadline;
-        self.expired = None;
+        *self.clock.0.expired.lock() = None;
         self.clock.reset();
         self.clock.clone()
     }
@@ -70,7 +72,7 @@ impl TimeLimiter {
 
     /// Returns the limit that the current call exceeded, if any.
     pub(crate) fn expired(&self) -> Option<TimeoutKind> {
-        self.expired
+        *self.clock.0.expired.lock()
     }
 
     /// Interrupts the call or makes it yield. Runs on the guest's thread on each tick.
@@ -104,7 +106,7 @@ impl TimeLimiter {
     }
 
     fn expire(&mut self, kind: TimeoutKind) -> wasmtime::Result<UpdateDeadline> {
-        self.expired = Some(kind);
+        *self.clock.0.expired.lock() = Some(kind);
         Ok(UpdateDeadline::Interrupt)
     }
 }

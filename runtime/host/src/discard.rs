@@ -8,6 +8,7 @@ use crate::guest::Guest;
 impl wit::Host for Guest {
     fn discard(&mut self) -> wasmtime::Result<()> {
         self.has_discarded = true;
+        self.detach_database();
         Ok(self.transaction.with(Transaction::discard)???)
     }
 }

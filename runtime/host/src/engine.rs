@@ -40,6 +40,9 @@ impl EngineKind {
     /// All kinds, in discriminant order.
     pub(crate) const ALL: [EngineKind; 3] = [EngineKind::Handler, EngineKind::SyncHandler, EngineKind::Pure];
 
+    /// The engine of the embedded SQLite, whatever the engine of its guest.
+    pub(crate) const SQLITE: EngineKind = EngineKind::SyncHandler;
+
     /// Returns the engine that supports every component of `world`.
     pub(crate) fn for_world(world: World) -> EngineKind {
         match world {
@@ -61,11 +64,16 @@ impl EngineKind {
     }
 
     /// Creates an engine that produces the same code, but reuses the functions in the cache.
-    pub(crate) fn new_compiler_engine(self, functions: Arc<FunctionCache>) -> wasmtime::Result<Engine> {
+    pub(crate) fn new_compiler_engine(
+        self,
+        functions: Option<Arc<FunctionCache>>,
+    ) -> wasmtime::Result<Engine> {
         /// Arbitrary, because it does not affect compiled code.
         const STACK_BYTES: usize = 512 << 10;
         let mut config = self.config(STACK_BYTES);
-        config.enable_incremental_compilation(functions)?;
+        if let Some(functions) = functions {
+            config.enable_incremental_compilation(functions)?;
+        }
         Engine::new(&config)
     }
 

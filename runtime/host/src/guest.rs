@@ -23,6 +23,7 @@ use crate::limits::Limits;
 use crate::logs::{InstanceLog, LogLevel};
 use crate::outgoing::{HttpHooks, OutgoingHttp};
 use crate::recipients::Recipients;
+use crate::sql::Database;
 use crate::stop::StopReason;
 use crate::transaction_slot::TransactionSlot;
 use crate::wasi::WasiState;
@@ -55,6 +56,8 @@ pub(crate) struct Guest {
     /// The transaction of the current call.
     pub(crate) transaction: TransactionSlot,
     pub(crate) buckets: Buckets,
+    /// The SQL state, if the component imports `sql`.
+    pub(crate) database: Option<Database>,
     /// The key of the current call. The guest can access this key's timers.
     pub(crate) key: String,
     /// Whether the current call is a query.
@@ -90,6 +93,13 @@ impl Guest {
         (self.saw_transient_error, self.has_discarded) = (false, false);
         if let Some(wasi) = &mut self.wasi {
             wasi.start_call();
+        }
+    }
+
+    /// Ends the call's use of its SQL database, if it has one.
+    pub(crate) fn detach_database(&mut self) {
+        if let Some(database) = &mut self.database {
+            database.detach();
         }
     }
 

@@ -35,9 +35,10 @@ use crate::missing_imports;
 use crate::outgoing::OutgoingHttp;
 use crate::recipients::Recipients;
 use crate::slots::{InstanceSlot, instances_max};
+use crate::sql::{Database, SqlEngine};
 use crate::stop::{GuestTrap, LimitHit, StopReason, TimeoutKind};
 use crate::ticker::Ticker;
-use crate::transaction_slot::TransactionSlot;
+use crate::transaction_slot::{TransactionSlot, into_output};
 use crate::world::World;
 
 /// Extra bytes that a guest may pass to the host at once, beyond a reply or a batch of writes, to cover
@@ -56,6 +57,8 @@ pub struct PreparedHandler {
     engine: Engine,
     ticker: Arc<Ticker>,
     stack_bytes: u64,
+    /// SQLite, if the component imports `sql`.
+    pub(crate) sql: Option<SqlEngine>,
 }
 
 #[derive(Clone)]
@@ -140,7 +143,7 @@ impl PreparedHandler {
                 None => HandlerPre::Shard(wit::ShardHandlerKeyvaluePre::new(instance_pre)?),
             },
         };
-        Ok(PreparedHandler { digest, pre, engine: engine.clone(), ticker, stack_bytes })
+        Ok(PreparedHandler { digest, pre, engine: engine.clone(), ticker, stack_bytes, sql: None })
     }
 
     /// Returns whether this is an HTTP component.
@@ -183,6 +186,7 @@ impl HandlerInstance {
             time_limiter: TimeLimiter::new(Duration::from_millis(limits.deadline_ms.into())),
             transaction: TransactionSlot::default(),
             buckets: Buckets::new(limits),
+            database: handler.sql.clone().map(Database::new),
             key: String::new(),
             purpose: InvocationKind::Call,
             gateway,
@@ -268,9 +272,9 @@ impl HandlerInstance {
         guest.trace = CallTrace::from_headers(&request.headers);
         let result = self.run(request, deadline).await;
         // Release the state regardless of the result.
-        let transaction = self.store.data().transaction.end();
-        let to_commit = transaction.filter(|_| result.as_ref().is_ok_and(Reply::should_commit));
-        CallOutput { result, writes: to_commit.map(Transaction::into_writes).unwrap_or_default() }
+        let guest = self.store.data_mut();
+        guest.detach_database();
+        into_output(result, guest.transaction.end())
     }
 
     fn begin_transaction(
@@ -387,9 +391,10 @@ impl HandlerInstance {
         ErrorTail(self.store.data().log.clone())
     }
 
-    /// Returns the current size of the instance's linear memory.
+    /// Returns the current size of the instance's linear memory, including that of its SQLite.
     pub fn memory_bytes(&self) -> u64 {
-        self.store.data().limiter.memory_bytes()
+        let guest = self.store.data();
+        guest.limiter.memory_bytes() + guest.database.as_ref().map_or(0, Database::memory_bytes)
     }
 }
 

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::OnceCell;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
@@ -13,14 +14,15 @@ use crate::compile_child::CompileOutput;
 use crate::digest::Digest;
 use crate::engine::{EngineKind, fingerprint};
 use crate::handler::PreparedHandler;
-use crate::loader::load;
+use crate::loader::{load, load_module};
 use crate::options::HostOptions;
 use crate::outline::inspect;
 use crate::rejection::ComponentRejection;
 use crate::shard_function::{ShardFunction, ShardFunctionError};
+use crate::sql::{self, SqlEngine};
 use crate::ticker::Ticker;
 use crate::weigher::Weigher;
-use crate::world::World;
+use crate::world::{World, imports_sql};
 
 /// Admits components, stores them by digest and prepares them to run. Cheap to clone.
 ///
@@ -36,6 +38,8 @@ struct HostInner {
     /// One entry per engine, in the order of [`EngineKind::ALL`].
     engines: Vec<EngineEntry>,
     ticker: Arc<Ticker>,
+    /// SQLite, once it has been needed.
+    sql_engine: OnceCell<SqlEngine>,
 }
 
 /// An engine and the fingerprint of the code that it can run.
@@ -124,6 +128,7 @@ impl Host {
             compiler,
             engines: entries,
             ticker: Arc::new(ticker),
+            sql_engine: OnceCell::new(),
         })))
     }
 
@@ -165,6 +170,10 @@ impl Host {
                 (metadata, output.code.clone(), Some(output))
             }
         };
+        // Compile SQLite now, so that the workload's first call does not wait for it.
+        if imports_sql(&metadata.imports) {
+            self.sql_engine().await?;
+        }
         let bytes = bytes.to_vec();
         self.blocking(move |inner| {
             let component = inner.load(&metadata, &code)?;
@@ -225,7 +234,42 @@ impl Host {
     /// Loads and links a workload's component.
     pub async fn handler(&self, digest: &Digest) -> Result<PreparedHandler, LoadError> {
         let worlds = &[World::ShardHandler, World::HttpHandler];
-        self.prepare(digest, worlds, |inner, metadata, component| inner.handler(metadata, component)).await
+        let link = |inner: &HostInner, metadata: &CodeMetadata, component: &Component| {
+            Ok((inner.handler(metadata, component)?, imports_sql(&metadata.imports)))
+        };
+        let (mut handler, uses_sql) = self.prepare(digest, worlds, link).await?;
+        if uses_sql {
+            handler.sql = Some(self.sql_engine().await.map_err(|error| LoadError::Compile(*digest, error))?);
+        }
+        Ok(handler)
+    }
+
+    /// Returns the embedded SQLite. The first use in a component directory compiles it, which takes seconds.
+    ///
+    /// # Cancel safety
+    /// Dropping the future kills the compiler, and the next caller starts again.
+    pub async fn sql_engine(&self) -> Result<SqlEngine, CompileError> {
+        self.0.sql_engine.get_or_try_init(|| Box::pin(self.load_sqlite())).await.cloned()
+    }
+
+    async fn load_sqlite(&self) -> Result<SqlEngine, CompileError> {
+        let digest = Digest::compute(sql::MODULE);
+        let fingerprint = self.0.engine_entry(EngineKind::SQLITE).fingerprint;
+        let cached = self.blocking(move |inner| inner.artifacts.read_sqlite(&digest, fingerprint)).await;
+        let (code, is_cached) = match cached.flatten().map_err(CompileError::Child)? {
+            Some(code) => (code.into(), true),
+            None => (self.0.compiler.run(digest, sql::MODULE, Vec::new()).await?.code.clone(), false),
+        };
+        let loaded = self.blocking(move |inner| {
+            // A full disk must not make databases unreadable.
+            if !is_cached && let Err(error) = inner.artifacts.write_sqlite(&digest, fingerprint, &code) {
+                tracing::warn!(%error, "failed to store the compiled code of SQLite");
+            }
+            let module = load_module(&inner.engine_entry(EngineKind::SQLITE).engine, &code)?;
+            SqlEngine::new(&module, Arc::clone(&inner.ticker), inner.options.stack_bytes as u64)
+        });
+        let loaded = loaded.await.map_err(CompileError::Child)?;
+        loaded.map_err(|error| CompileError::Crashed(format!("cannot load SQLite: {error:#}")))
     }
 
     /// Loads and links a shard function.
@@ -257,9 +301,11 @@ impl Host {
             cache_files.await.and_then(|cache_files| cache_files).map_err(CompileError::Child)?;
         // Avoid a copy if no other caller shares the output.
         let output = Arc::unwrap_or_clone(self.0.compiler.run(digest, bytes, cache_files).await?);
+        let world =
+            output.info.world.ok_or_else(|| ComponentRejection::Invalid("it is a core module".into()))?;
         let metadata = CodeMetadata {
             digest,
-            world: output.info.world,
+            world,
             imports: output.info.imports.clone(),
             component_bytes,
             engine: output.info.engine,

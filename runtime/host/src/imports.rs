@@ -9,6 +9,7 @@ use crate::bindings::shard_handler::shardloom::shard::{
 };
 use crate::bindings::shard_handler::wasi::config::store as config;
 use crate::bindings::shard_handler::wasi::logging::logging;
+use crate::bindings::sql::shardloom::shard::sql;
 use crate::guest::Guest;
 use crate::keyvalue;
 use crate::spans;
@@ -39,6 +40,7 @@ pub(crate) fn link<'a>(
     binary_feed::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     sockets::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     transaction::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    sql::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     shard_info::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     crypto::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     logging::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

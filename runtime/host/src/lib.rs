@@ -20,6 +20,7 @@
 //! - State access, under the rules of [`shardloom_objects`]: `transaction_slot`, and the import adapters
 //!   `plain_store`, `buckets`, `keyvalue`, `timers` (with `clock`), `messages` (with `recipients`), `expiry`,
 //!   `erasure`, `ranges`, `sockets`, `discard`, and `queries` and `feed` (with `gateway`).
+//! - Each object's database: [`sql`].
 //! - Cryptography for guests: `crypto`, built on [`shardloom_crypto`].
 //! - Plug-ins: [`shard_function`] and [`weigher`], built on `pure`.
 
@@ -37,6 +38,7 @@ pub mod options;
 pub mod outgoing;
 pub mod rejection;
 pub mod shard_function;
+pub mod sql;
 pub mod stop;
 pub mod weigher;
 pub mod world;

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use shardloom_objects::limits::{
     BATCH_BYTES_MAX, EVENT_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX, WriteLimits,
 };
+use shardloom_protocol::workload::WorkloadLimits;
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
@@ -94,6 +95,27 @@ impl Default for Limits {
 impl Limits {
     /// The highest memory limit that a workload can request.
     pub const MEMORY_BYTES_MAX: u64 = 1024 * MIB;
+
+    /// Returns a deploy's limits, with defaults for those that it does not set.
+    pub fn from_workload(overrides: &WorkloadLimits) -> Limits {
+        let default = Limits::default();
+        let WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, event_bytes } =
+            WriteLimits::from_workload(overrides);
+        Limits {
+            deadline_ms: overrides.deadline_ms.unwrap_or(default.deadline_ms),
+            memory_bytes: overrides.memory_bytes.unwrap_or(default.memory_bytes),
+            table_elements: overrides.table_elements.unwrap_or(default.table_elements),
+            reply_bytes: overrides.reply_bytes.unwrap_or(default.reply_bytes),
+            log_bytes_per_s: overrides.log_bytes_per_s.unwrap_or(default.log_bytes_per_s),
+            key_bytes,
+            value_bytes,
+            changes,
+            batch_bytes,
+            state_bytes,
+            event_bytes,
+            ..default
+        }
+    }
 
     /// Returns the limits that apply to writes.
     pub fn write_limits(&self) -> WriteLimits {

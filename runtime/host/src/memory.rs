@@ -3,6 +3,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::slots::are_slots_low;
+
 static PROCESS_POOL: MemoryPool =
     MemoryPool { used_bytes: AtomicU64::new(0), bytes_max: AtomicU64::new(u64::MAX) };
 
@@ -17,10 +19,10 @@ pub fn set_memory_limit(bytes: u64) {
     PROCESS_POOL.bytes_max.store(bytes, Ordering::Relaxed);
 }
 
-/// Returns whether guests use more than three quarters of the memory limit, in which case warm instances
-/// should be evicted.
+/// Returns whether guests use more than three quarters of the memory limit, or nearly all of the memory
+/// mappings. Warm instances should then be evicted.
 pub fn is_guest_memory_low() -> bool {
-    PROCESS_POOL.is_low()
+    PROCESS_POOL.is_low() || are_slots_low()
 }
 
 /// One instance's part of the pool. It is released on drop.

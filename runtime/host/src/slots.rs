@@ -31,6 +31,12 @@ pub fn instances_max() -> usize {
     })
 }
 
+/// Returns whether less than an eighth of the slots is free. A guest's SQLite takes a second slot, so the
+/// number of guests does not show this.
+pub(crate) fn are_slots_low() -> bool {
+    SLOTS.0.load(Ordering::Relaxed) > instances_max() - instances_max() / 8
+}
+
 /// The slot of one instance. It is released on drop.
 #[derive(Debug)]
 pub(crate) struct InstanceSlot(&'static SlotCounter);

@@ -7,6 +7,9 @@ use parking_lot::{Mutex, MutexGuard};
 use shardloom_objects::StateError;
 use shardloom_objects::transaction::Transaction;
 
+use crate::call::{CallError, CallOutput, Failure, Reply};
+use crate::sql::OpenTransaction;
+
 /// A guest's current access to state. Clones refer to the same slot.
 #[derive(Clone, Default)]
 pub(crate) struct TransactionSlot(Arc<Mutex<TransactionState>>);
@@ -93,6 +96,19 @@ impl TransactionSlot {
                 Ok(Err(TransactionClosed))
             }
             TransactionState::NoCall => Err(NoActiveCall.into()),
+        }
+    }
+}
+
+/// Combines a call's result with the writes that it may commit.
+pub(crate) fn into_output(result: Result<Reply, CallError>, transaction: Option<Transaction>) -> CallOutput {
+    match transaction.filter(|_| result.as_ref().is_ok_and(Reply::should_commit)) {
+        Some(transaction) if transaction.has_open_sql_transaction => CallOutput {
+            result: Err(Failure::Failed(OpenTransaction.to_string()).into()),
+            writes: Vec::new(),
+        },
+        to_commit => {
+            CallOutput { result, writes: to_commit.map(Transaction::into_writes).unwrap_or_default() }
         }
     }
 }

@@ -20,7 +20,7 @@ pub enum World {
 
 /// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
 /// versions only add functions.
-const HANDLER_GRANTS: [&str; 22] = [
+const HANDLER_GRANTS: [&str; 23] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
@@ -33,6 +33,7 @@ const HANDLER_GRANTS: [&str; 22] = [
     SOCKETS,
     TRANSACTION,
     RANGES,
+    SQL,
     "shardloom:shard/shard-info@0.1.",
     CRYPTO,
     "wasi:logging/logging@0.1.0-draft",
@@ -71,9 +72,10 @@ const BINARY_FEED: &str = "shardloom:shard/binary-feed@0.1.";
 const SOCKETS: &str = "shardloom:shard/sockets@0.1.";
 const TRANSACTION: &str = "shardloom:shard/transaction@0.1.";
 const RANGES: &str = "shardloom:shard/ranges@0.1.";
+const SQL: &str = "shardloom:shard/sql@0.1.";
 
 /// The imports that nodes have from format level 10.
-const LEVEL_10_IMPORTS: &[&str] = &[BINARY_FEED, CRYPTO, RANGES, SOCKETS, TRANSACTION];
+const LEVEL_10_IMPORTS: &[&str] = &[BINARY_FEED, CRYPTO, RANGES, SOCKETS, SQL, TRANSACTION];
 
 /// The export of a shard handler.
 const HANDLER: &str = "shardloom:shard/handler@0.1.";
@@ -194,6 +196,11 @@ pub fn imports_queries(imports: &[String]) -> bool {
 /// Returns whether a component can publish events to subscribers.
 pub fn imports_feed(imports: &[String]) -> bool {
     imports.iter().any(|import| matches_pattern(FEED, import))
+}
+
+/// Returns whether a component can use SQL.
+pub(crate) fn imports_sql(imports: &[String]) -> bool {
+    imports.iter().any(|import| matches_pattern(SQL, import))
 }
 
 /// Returns an import that nodes below format level 10 do not give to this world.

@@ -13,6 +13,7 @@ use crate::limits::Rejection;
 use crate::messages::{SentMessage, encode};
 use crate::rows::next_key;
 use crate::scan::SCAN_ROWS_MAX;
+use crate::sql_pages;
 use crate::state::StateError;
 use crate::timers::{KEY_BYTES_MAX, METHOD_BYTES_MAX, NAME_BYTES_MAX, Timer, TimerName};
 use crate::transaction::Transaction;
@@ -42,8 +43,11 @@ pub struct KeyPage {
     pub more: bool,
 }
 
-/// Returns the key space of a bucket. Fails if the name is too long.
+/// Returns the key space of a bucket. Fails if the name is too long or reserved.
 pub fn bucket(name: &str) -> Result<KeySpace, Rejection> {
+    if name == sql_pages::BUCKET {
+        return Err(Rejection::Invalid(format!("the bucket {name} is reserved for the SQL database")));
+    }
     KeySpace::bucket(name).ok_or_else(|| {
         let bytes = name.len();
         Rejection::TooLarge(format!("the bucket name is {bytes} bytes; the limit is {BUCKET_NAME_BYTES_MAX}"))

@@ -11,7 +11,7 @@
 //!   updates of each kind; [`calendar`]: calendar schedules;
 //! - [`outbox`]: sending messages; [`inbox`]: receiving them;
 //! - [`transaction`] with [`limits`] and [`scan`]: a call's reads and writes; [`call`]: its other imports;
-//!   [`quota`]: which rows count towards the state limit;
+//!   [`quota`]: which rows count towards the state limit; [`sql_pages`]: the rows of an SQL database;
 //! - [`sweep`]: removing expired values; [`unexpired`]: hiding them until then; [`erasure`]: erasing an
 //!   object;
 //! - [`queries`]: read-only calls; [`feed`]: events on the owner; [`subscription`]: events on a subscriber's
@@ -51,6 +51,7 @@ pub mod rows;
 pub mod scan;
 pub mod scope_migration;
 pub mod sockets;
+pub mod sql_pages;
 pub mod state;
 pub mod stored_keys;
 pub mod subscription;

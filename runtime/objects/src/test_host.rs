@@ -29,7 +29,7 @@ use crate::timers::{
     EXPIRY_TIMER_NAME, MESSAGES, Timer, TimerName, due_until, parse_due_row, with_timer_index,
 };
 use crate::transaction::Transaction;
-use crate::{feed, inbox, sockets};
+use crate::{feed, inbox, sockets, sql_pages};
 
 /// The initial time in Unix milliseconds: the start of 2030.
 const START_TIME_MS: u64 = 1_893_456_000_000;
@@ -215,7 +215,10 @@ impl TestHost {
     /// [`key_layout`](crate::key_layout).
     pub fn values(&mut self, key: &str) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         let end = [RowKind::BucketValue as u8 + 1];
-        self.view(key)?.scan(&[RowKind::Value as u8], Some(&end), usize::MAX, usize::MAX)
+        let mut rows = self.view(key)?.scan(&[RowKind::Value as u8], Some(&end), usize::MAX, usize::MAX)?;
+        let database = sql_pages::key_space().key(&[]);
+        rows.retain(|(row, _)| !row.starts_with(&database));
+        Ok(rows)
     }
 
     /// Iterates over the key, number and row of each pending message.

@@ -51,10 +51,14 @@ pub struct Transaction {
     pub(crate) entries_bytes: usize,
     /// The key and socket, if the call is a connect hook.
     pub(crate) connecting: Option<Box<(String, NewSocket)>>,
+    /// The number of `changes` that belong to the SQL database.
+    page_rows: usize,
+    /// Whether the call is in the middle of an SQL transaction, and so must not commit.
+    pub has_open_sql_transaction: bool,
 }
 
 /// The final change to a key.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct PendingChange {
     /// `None` removes the key.
     value: Option<Bytes>,
@@ -72,6 +76,8 @@ enum ChangeKind {
     Value,
     /// A timer or a message, which must be a single row.
     SingleRow,
+    /// A row of the SQL database, which may be split. Pages have their own limit instead of `changes`.
+    Page,
 }
 
 impl Transaction {
@@ -90,7 +96,19 @@ impl Transaction {
             entries: Vec::new(),
             entries_bytes: 0,
             connecting: None,
+            page_rows: 0,
+            has_open_sql_transaction: false,
         }
+    }
+
+    pub fn limits(&self) -> WriteLimits {
+        self.limits
+    }
+
+    /// Moves the transaction out, and leaves one without changes.
+    pub fn take(&mut self) -> Transaction {
+        let empty = Transaction::new(Arc::clone(&self.view), self.limits);
+        std::mem::replace(self, empty)
     }
 
     /// Drops the guest's changes so far. The socket of a connect hook stays registered.
@@ -168,6 +186,37 @@ impl Transaction {
         self.replace(space, key, Some(Bytes::from(value)), ChangeKind::SingleRow)
     }
 
+    pub(crate) fn page_rows(&self) -> usize {
+        self.page_rows
+    }
+
+    /// Sets or removes rows of the SQL database. If one is rejected, none of them changes.
+    pub(crate) fn set_pages(
+        &mut self,
+        space: &KeySpace,
+        rows: Vec<(Vec<u8>, Option<Bytes>)>,
+    ) -> Result<Result<(), Rejection>, StateError> {
+        let totals =
+            (self.batch_bytes, self.set_bytes, self.entry_bytes, self.reserved_bytes, self.page_rows);
+        let mut undo_log = Vec::with_capacity(rows.len());
+        for (key, value) in rows {
+            let row = space.key(&key);
+            undo_log.push((self.changes.get(&row).cloned(), row));
+            let Err(rejection) = self.replace(space, &key, value, ChangeKind::Page)? else { continue };
+            for (change, row) in undo_log {
+                match change {
+                    Some(change) => self.changes.insert(row, change),
+                    None => self.changes.remove(&row),
+                };
+            }
+            (self.batch_bytes, self.set_bytes, self.entry_bytes, self.reserved_bytes, self.page_rows) =
+                totals;
+            self.view.reserve(self.reserved_bytes);
+            return Ok(Err(rejection));
+        }
+        Ok(Ok(()))
+    }
+
     /// Removes a value. A rejected removal changes nothing.
     pub fn delete(&mut self, space: &KeySpace, key: &[u8]) -> Result<Result<(), Rejection>, StateError> {
         self.change(space, key, None)
@@ -197,7 +246,8 @@ impl Transaction {
         let key = space.key(key);
         let previous_change = self.changes.get(&key);
         let replaced_bytes = previous_change.and_then(|change| change.replaced_bytes);
-        if previous_change.is_none() && self.changes.len() as u64 >= u64::from(self.limits.changes) {
+        let (is_new, is_page) = (previous_change.is_none(), kind == ChangeKind::Page);
+        if is_new && !is_page && self.changes.len() - self.page_rows >= self.limits.changes as usize {
             let message =
                 format!("this call changes too many rows; the `changes` limit is {}", self.limits.changes);
             return Ok(Err(Rejection::TooLarge(message)));
@@ -212,7 +262,7 @@ impl Transaction {
             return Ok(Err(Rejection::TooLarge(message)));
         }
         let entry_bytes = |value: &Option<Bytes>, kind| match kind {
-            ChangeKind::Value => key.len() as u64,
+            ChangeKind::Value | ChangeKind::Page => key.len() as u64,
             ChangeKind::SingleRow => row_bytes(value),
         };
         let entry_bytes = self.entry_bytes
@@ -237,6 +287,7 @@ impl Transaction {
         self.set_bytes = set_bytes;
         self.entry_bytes = entry_bytes;
         self.writes += 1;
+        self.page_rows += usize::from(is_new && is_page);
         self.expires.remove(&key);
         self.changes.insert(key, PendingChange { value, stamp: self.writes, replaced_bytes, kind });
         Ok(Ok(()))

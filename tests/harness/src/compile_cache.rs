@@ -16,6 +16,10 @@ const NATIVE: &str = ".native";
 /// The suffix of compiled functions, which all components with the same language runtime can reuse.
 const FUNCTIONS: &str = ".functions";
 
+/// The prefix of the compiled SQLite, and the import that needs it.
+const SQLITE: &str = "sqlite-";
+const SQL_IMPORT: &[u8] = b"shardloom:shard/sql@";
+
 /// The location of both kinds of file within a data directory.
 const COMPONENTS: &str = "components";
 
@@ -32,7 +36,13 @@ fn cache() -> PathBuf {
 pub(crate) fn link_cached(component: &str, nodes: &[PathBuf], compile_alone: impl FnOnce()) {
     let link_to_nodes =
         |files: &[DirEntry]| nodes.iter().for_each(|data| link(files, &data.join(COMPONENTS)));
-    let Ok(bytes) = fs::read(component) else { return link_to_nodes(&runtimes(&cache())) };
+    let bytes = fs::read(component);
+    let imports_sql = |bytes: &Vec<u8>| bytes.windows(SQL_IMPORT.len()).any(|window| window == SQL_IMPORT);
+    // A project is not built yet, so its imports are unknown.
+    if bytes.as_ref().ok().is_none_or(|bytes| bytes.len() as u64 >= LARGE_BYTES || imports_sql(bytes)) {
+        link_to_nodes(&list(&cache(), SQLITE, NATIVE));
+    }
+    let Ok(bytes) = bytes else { return link_to_nodes(&runtimes(&cache())) };
     let digest = Sha256::digest(&bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     if bytes.len() as u64 >= LARGE_BYTES && list(&cache(), &digest, NATIVE).is_empty() {
         match nodes {

@@ -12,7 +12,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{Either, select};
 use http_body::Body;
-use shardloom_objects::transaction::Transaction;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::unconstrained;
 use tokio::time::timeout;
@@ -29,7 +28,7 @@ use crate::fields;
 use crate::guest::Guest;
 use crate::stop::truncate;
 use crate::streams::{BodyPart, IncomingBody, ResponseStreamError};
-use crate::transaction_slot::TransactionSlot;
+use crate::transaction_slot::{TransactionSlot, into_output};
 
 /// Grace period for a component whose caller has disconnected. Its next write to the body fails, which
 /// lets it clean up. The time is short, because its outgoing requests stay open meanwhile.
@@ -166,13 +165,12 @@ impl ResponseSink {
         let (parts, body) = response.into_parts();
         self.has_no_body |= parts.status == http::StatusCode::NOT_MODIFIED;
         let reply = self.limits.check(reply_from_head(parts)?).map_err(CallError::Limit)?;
-        let transaction = self.transaction.close().filter(|_| reply.should_commit());
+        let output = into_output(Ok(reply), self.transaction.close());
         self.clock.lift_deadline();
-        let writes = transaction.map(Transaction::into_writes).unwrap_or_default();
+        let error = output.result.as_ref().err().cloned();
         let head = self.head.take().ok_or(ResponseStreamError::CallerDisconnected)?;
-        head.send(CallOutput { result: Ok(reply), writes })
-            .map_err(|_| ResponseStreamError::CallerDisconnected)?;
-        Ok(body)
+        head.send(output).map_err(|_| ResponseStreamError::CallerDisconnected)?;
+        error.map_or(Ok(body), |error| Err(error.into()))
     }
 
     /// Forwards a body frame by frame until it ends. Once the component has returned, a frame that is not

@@ -22,7 +22,6 @@ use shardloom_host::{
     Clock, HandlerInstance, Host, InstanceContext, InstanceInfo, LoadError, PreparedHandler, Recipients,
     ShardFunction, SharedLog, SpanSink, Weigher,
 };
-use shardloom_objects::limits::WriteLimits;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::{ComponentRole, ComponentTrial, rpc};
 use shardloom_protocol::workload::WorkloadLimits;
@@ -377,21 +376,5 @@ impl<K: Hash + Eq> KeyedMutex<K> {
 
 /// Returns a workload's limits: the host's defaults, overridden by the manifest.
 pub fn limits(overrides: &WorkloadLimits) -> host::Limits {
-    let default = host::Limits::default();
-    let WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, event_bytes } =
-        WriteLimits::from_workload(overrides);
-    host::Limits {
-        deadline_ms: overrides.deadline_ms.unwrap_or(default.deadline_ms),
-        memory_bytes: overrides.memory_bytes.unwrap_or(default.memory_bytes),
-        table_elements: overrides.table_elements.unwrap_or(default.table_elements),
-        reply_bytes: overrides.reply_bytes.unwrap_or(default.reply_bytes),
-        log_bytes_per_s: overrides.log_bytes_per_s.unwrap_or(default.log_bytes_per_s),
-        key_bytes,
-        value_bytes,
-        changes,
-        batch_bytes,
-        state_bytes,
-        event_bytes,
-        ..default
-    }
+    host::Limits::from_workload(overrides)
 }

@@ -7,6 +7,7 @@ mod crypto;
 mod imports;
 mod session;
 mod sockets;
+mod sql;
 
 use std::io::{BufRead, Write, stdin, stdout};
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@
 mod tests;
 
 use anyhow::{Context, bail};
-use shardloom_host::DeclaredSettings;
+use shardloom_host::{DeclaredSettings, Limits};
 use shardloom_objects::key_layout::split_bucket_and_key;
 use shardloom_objects::limits::{Rejection, WriteLimits};
 use shardloom_objects::messages::SentMessage;
@@ -21,6 +21,7 @@ use super::codec::{LineBuilder, LineReader};
 use super::crypto::execute_crypto;
 use super::imports::{execute_import, rejection_reply};
 use super::sockets::{TestSockets, change_sockets};
+use super::sql::{SqlContext, TestSql};
 
 /// The workload's name outside of a project.
 const NAME_DEFAULT: &str = "test";
@@ -32,6 +33,7 @@ pub(super) struct TestSession {
     spec: WorkloadSpec,
     host: TestHost,
     sockets: TestSockets,
+    sql: TestSql,
     /// The workload's name, which a test can override.
     name: String,
     call: Option<TestCall>,
@@ -57,6 +59,7 @@ impl TestSession {
             spec,
             host,
             sockets: TestSockets::default(),
+            sql: TestSql::default(),
             name,
             call: None,
             invocation_kind,
@@ -87,7 +90,8 @@ impl TestSession {
         let reply = LineBuilder::ok();
         match command {
             "reset" => {
-                *self = TestSession::new(self.project.take());
+                let sql = std::mem::take(&mut self.sql).reset();
+                *self = TestSession { sql, ..TestSession::new(self.project.take()) };
                 let config = self.spec.config.iter();
                 Ok(config.fold(reply.text(&self.name), |reply, (name, value)| reply.text(name).text(value)))
             }
@@ -149,8 +153,40 @@ impl TestSession {
                 }))
             }
             "send" => self.send(args).map(|()| reply),
+            "sql-migrations" => self.sql.set_migrations(args).map(|()| reply),
+            "sql-in-transaction" => Ok(reply.text(self.sql.is_in_transaction(self.is_nested()))),
+            "sql" => self.execute_sql(args),
+            "discard" => {
+                // An open SQL transaction is discarded too.
+                let _ = self.sql.end_call(self.is_nested());
+                self.import(command, args)
+            }
             _ => self.import(command, args),
         }
+    }
+
+    /// Returns whether the current call is a query of another call.
+    fn is_nested(&self) -> bool {
+        self.parent_call.is_some()
+    }
+
+    /// Runs a statement. Outside of a call, it is a call of its own to the key that the test called last.
+    fn execute_sql(&mut self, args: LineReader<'_>) -> anyhow::Result<LineBuilder> {
+        let context = SqlContext {
+            is_nested: self.is_nested(),
+            is_read_only: self.invocation_kind != InvocationKind::Call,
+            limits: Limits::from_workload(&self.spec.limits),
+            now: self.host.now(),
+        };
+        if let Some(call) = &mut self.call {
+            return self.sql.execute(args, call, &context);
+        }
+        let mut call = self.host.start_call(&self.key)?;
+        let (reply, end) = (self.sql.execute(args, &mut call, &context), self.sql.end_call(false));
+        let reply = reply?;
+        end?;
+        self.host.finish_call(call, RunOutcome::Done, &self.name)?;
+        Ok(reply)
     }
 
     /// Applies the test's write limits, or the project's if the test gives none.
@@ -235,9 +271,10 @@ impl TestSession {
     fn end(&mut self, outcome: &str) -> anyhow::Result<LineBuilder> {
         let call = self.call.take().context("no call is in progress")?;
         let invocation_kind = std::mem::take(&mut self.invocation_kind);
+        let sql_end = self.sql.end_call(self.is_nested());
         self.call = self.parent_call.take();
         let run = match outcome {
-            "done" => RunOutcome::Done,
+            "done" => sql_end.map(|()| RunOutcome::Done)?,
             "refused" => RunOutcome::Rejected,
             "failed" => RunOutcome::Failed,
             // The exception propagates to the test, and the state is unchanged.

@@ -1,0 +1,281 @@
+// The module's only export: runs statements on its one connection.
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "host.h"
+#include "sqlite3.h"
+
+// The options of `execute`, and the bits of its result. `../src/sql/sandbox.rs` has the same constants.
+enum { REOPEN = 1, NEW_CALL = 2, READ_ONLY = 4, MIGRATION = 8, HAS_VALUES = 16 };
+enum { IN_TRANSACTION = 1, IS_CUSTOMIZED = 2, MAY_ORPHAN_ROWS = 4 };
+
+// The number of prepared statements that a connection retains, and the longest text of one. An application's
+// frequent statements fit, but generated ones with inline data do not fill the memory.
+enum { CACHED_STATEMENTS_MAX = 64, CACHED_TEXT_BYTES_MAX = 8 << 10 };
+
+// Pragmas whose argument selects what to read, or is stored in the database.
+static const char *const STATELESS_PRAGMAS[] = {
+    "application_id", "foreign_key_check", "foreign_key_list", "index_info",  "index_list",
+    "index_xinfo",    "integrity_check",   "optimize",         "quick_check", "table_info",
+    "table_list",     "table_xinfo",       "user_version",     NULL,
+};
+// Pragmas that change the connection. All others concern files or memory, and cannot be set.
+static const char *const CONNECTION_PRAGMAS[] = {
+    "analysis_limit",           "automatic_index",    "case_sensitive_like", "defer_foreign_keys",
+    "foreign_keys",             "query_only",         "recursive_triggers",  "reverse_unordered_selects",
+    "ignore_check_constraints", "legacy_alter_table", "trusted_schema",      NULL,
+};
+static const char *const WRITE_KEYWORDS[] = {"INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", NULL};
+
+typedef struct {
+  char *text;
+  uint32_t bytes;
+  sqlite3_stmt *statement;
+} CachedStatement;
+
+static sqlite3 *db;
+// Most recently used first.
+static CachedStatement cache[CACHED_STATEMENTS_MAX];
+static uint32_t options;
+// Whether the connection has temporary objects or changed settings.
+static bool is_customized;
+// Whether this `execute` has changed rows or dropped a table.
+static bool may_orphan_rows;
+
+static bool is_listed(const char *const *names, const char *name) {
+  while (*names && sqlite3_stricmp(*names, name) != 0) names++;
+  return *names != NULL;
+}
+
+static bool starts_with(const char *text, const char *keyword) {
+  return sqlite3_strnicmp(text, keyword, strlen(keyword)) == 0;
+}
+
+// Skips whitespace, comments, semicolons and byte order marks.
+static const char *skip_blank(const char *text) {
+  for (;;) {
+    text += strspn(text, " \t\n\f\r;");
+    if (starts_with(text, "--")) {
+      text += strcspn(text, "\n");
+    } else if (starts_with(text, "/*")) {
+      const char *end = strstr(text + 2, "*/");
+      text = end ? end + 2 : text + strlen(text);
+    } else if (starts_with(text, "\xef\xbb\xbf")) {
+      text += 3;
+    } else {
+      return text;
+    }
+  }
+}
+
+static bool fail(int code, const char *message) {
+  host_fail(code, message);
+  return false;
+}
+
+static bool fail_from_db(void) { return fail(sqlite3_extended_errcode(db), sqlite3_errmsg(db)); }
+
+static int authorize_pragma(const char *name, const char *argument) {
+  if (!argument || is_listed(STATELESS_PRAGMAS, name)) return SQLITE_OK;
+  // A script that turned foreign keys back on would cascade the deletion of the next table that it rebuilds.
+  if (options & MIGRATION && sqlite3_stricmp(name, "foreign_keys") == 0) return SQLITE_IGNORE;
+  if (!is_listed(CONNECTION_PRAGMAS, name)) return SQLITE_IGNORE;
+  is_customized = true;
+  return SQLITE_OK;
+}
+
+static int authorize(void *unused, int action, const char *first, const char *second, const char *schema,
+                     const char *trigger) {
+  switch (action) {
+    case SQLITE_PRAGMA:
+      return authorize_pragma(first, second);
+    case SQLITE_ATTACH:
+      // VACUUM attaches a database without a name.
+      if (!first || (*first && strcmp(first, ":memory:") != 0)) {
+        fail(SQLITE_AUTH, "an object has one database, so ATTACH and VACUUM INTO cannot open a file");
+        return SQLITE_DENY;
+      }
+      is_customized = true;
+      break;
+    case SQLITE_CREATE_TEMP_TRIGGER:
+      is_customized = true;
+      break;
+    case SQLITE_INSERT:
+      // Every other temporary object is inserted into the temporary schema.
+      is_customized |= schema && strcmp(schema, "temp") == 0;
+      break;
+    case SQLITE_DROP_TABLE:
+      may_orphan_rows = true;
+      break;
+  }
+  return SQLITE_OK;
+}
+
+static void evict(CachedStatement *entry) {
+  sqlite3_finalize(entry->statement);
+  free(entry->text);
+  *entry = (CachedStatement){0};
+}
+
+static bool reopen(void) {
+  // The file now belongs to another call, so the old connection must not roll back into it.
+  vfs_set_detached(true);
+  for (int index = 0; index < CACHED_STATEMENTS_MAX; index++) evict(&cache[index]);
+  if (sqlite3_close(db) != SQLITE_OK) __builtin_trap();
+  vfs_set_detached(false);
+  is_customized = false;
+  if (sqlite3_open_v2("object", &db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, NULL) != SQLITE_OK ||
+      sqlite3_exec(db, "PRAGMA journal_mode = MEMORY", NULL, NULL, NULL) != SQLITE_OK) {
+    return fail_from_db();
+  }
+  sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
+  sqlite3_set_authorizer(db, authorize, NULL);
+  return true;
+}
+
+static bool bind(sqlite3_stmt *statement, int index) {
+  union {
+    int64_t integer;
+    double real;
+  } word;
+  int type = host_select_parameter(index - 1, sqlite3_bind_parameter_name(statement, index), &word);
+  int code = SQLITE_OK;
+  if (type == 0) return false;
+  if (type == SQLITE_INTEGER) code = sqlite3_bind_int64(statement, index, word.integer);
+  if (type == SQLITE_FLOAT) code = sqlite3_bind_double(statement, index, word.real);
+  if (type == SQLITE_TEXT || type == SQLITE_BLOB) {
+    // A null pointer would bind NULL instead of an empty value.
+    char *data = malloc(word.integer + 1);
+    if (!data) return fail(SQLITE_NOMEM, "out of memory");
+    host_copy_parameter(data);
+    code = type == SQLITE_TEXT ? sqlite3_bind_text(statement, index, data, word.integer, free)
+                               : sqlite3_bind_blob(statement, index, data, word.integer, free);
+  }
+  return code == SQLITE_OK || fail(code, sqlite3_errstr(code));
+}
+
+static bool send_row(sqlite3_stmt *statement, int columns) {
+  for (int column = 0; column < columns; column++) {
+    int type = sqlite3_column_type(statement, column);
+    if (type == SQLITE_NULL) {
+      host_add_null();
+    } else if (type == SQLITE_INTEGER) {
+      host_add_integer(sqlite3_column_int64(statement, column));
+    } else if (type == SQLITE_FLOAT) {
+      host_add_real(sqlite3_column_double(statement, column));
+    } else {
+      const void *data = sqlite3_column_blob(statement, column);
+      (type == SQLITE_TEXT ? host_add_text : host_add_blob)(data, sqlite3_column_bytes(statement, column));
+    }
+  }
+  return host_end_row();
+}
+
+static bool changes_rows(sqlite3_stmt *statement) {
+  if (sqlite3_stmt_readonly(statement)) return false;
+  const char *text = skip_blank(sqlite3_sql(statement));
+  const char *const *keyword = WRITE_KEYWORDS;
+  while (*keyword && !starts_with(text, *keyword)) keyword++;
+  return *keyword != NULL;
+}
+
+static bool bind_and_step(sqlite3_stmt *statement) {
+  if (options & READ_ONLY && !sqlite3_stmt_readonly(statement) && !sqlite3_stmt_isexplain(statement)) {
+    return fail(SQLITE_READONLY, "the statement writes to the database, but the call is read-only");
+  }
+  int parameters = sqlite3_bind_parameter_count(statement);
+  if (!host_check_parameter_count(parameters)) return false;
+  for (int index = 1; index <= parameters; index++) {
+    if (!bind(statement, index)) return false;
+  }
+  host_start_result();
+  // The first step may prepare the statement again, with other columns.
+  int code = sqlite3_step(statement), columns = sqlite3_column_count(statement);
+  if (code != SQLITE_ROW && code != SQLITE_DONE) return fail_from_db();
+  for (int column = 0; column < columns; column++) {
+    host_add_column(sqlite3_column_name(statement, column), sqlite3_column_decltype(statement, column));
+  }
+  while (code == SQLITE_ROW) {
+    // A reset would commit a statement with RETURNING, but an interrupt rolls it back.
+    if (!send_row(statement, columns)) sqlite3_interrupt(db);
+    code = sqlite3_step(statement);
+  }
+  if (code != SQLITE_DONE) return fail_from_db();
+  int64_t changes = changes_rows(statement) ? sqlite3_changes64(db) : 0;
+  may_orphan_rows |= changes > 0;
+  host_end_result(changes, sqlite3_last_insert_rowid(db));
+  return true;
+}
+
+static bool run(sqlite3_stmt *statement) {
+  bool is_ok = bind_and_step(statement);
+  sqlite3_reset(statement);
+  sqlite3_clear_bindings(statement);
+  return is_ok;
+}
+
+// Moves an entry to the front of the cache, and runs it.
+static void run_cached(int index) {
+  CachedStatement entry = cache[index];
+  memmove(&cache[1], &cache[0], index * sizeof entry);
+  cache[0] = entry;
+  run(entry.statement);
+}
+
+// Runs each statement of `text`, and takes ownership of it.
+static void run_text(char *text, uint32_t bytes) {
+  for (int index = 0; index < CACHED_STATEMENTS_MAX && cache[index].text; index++) {
+    if (cache[index].bytes == bytes && memcmp(cache[index].text, text, bytes) == 0) {
+      free(text);
+      run_cached(index);
+      return;
+    }
+  }
+  const char *first = skip_blank(text), *rest = first;
+  // A pragma takes effect when it is prepared.
+  bool is_cacheable = bytes <= CACHED_TEXT_BYTES_MAX && !(options & MIGRATION) && !starts_with(first, "PRAGMA");
+  for (bool is_ok = *rest || host_check_parameter_count(0); is_ok && *rest; is_cacheable = false) {
+    sqlite3_stmt *statement;
+    if (sqlite3_prepare_v2(db, rest, -1, &statement, &rest) != SQLITE_OK) {
+      fail_from_db();
+      break;
+    }
+    rest = skip_blank(rest);
+    if (statement && is_cacheable && !*rest) {
+      evict(&cache[CACHED_STATEMENTS_MAX - 1]);
+      cache[CACHED_STATEMENTS_MAX - 1] = (CachedStatement){text, bytes, statement};
+      run_cached(CACHED_STATEMENTS_MAX - 1);
+      return;
+    }
+    if (*rest && options & HAS_VALUES) {
+      is_ok = fail(SQLITE_MISUSE, "parameters can only be bound to a single statement");
+    } else if (statement) {
+      is_ok = run(statement);
+    }
+    sqlite3_finalize(statement);
+  }
+  free(text);
+}
+
+// Runs the host's statement, which has `bytes` bytes. Returns the state of the connection.
+__attribute__((export_name("execute"))) uint32_t execute(uint32_t bytes, uint32_t value_bytes_max,
+                                                         uint32_t new_options) {
+  options = new_options;
+  may_orphan_rows = false;
+  if (options & REOPEN && !reopen()) return IS_CUSTOMIZED;
+  if (options & NEW_CALL) sqlite3_set_last_insert_rowid(db, 0);
+  sqlite3_limit(db, SQLITE_LIMIT_LENGTH, value_bytes_max);
+  if (options & MIGRATION) sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, 0, NULL);
+  char *text = malloc(bytes + 1);
+  if (text) {
+    host_copy_statement(text);
+    text[bytes] = 0;
+    run_text(text, bytes);
+  } else {
+    fail(SQLITE_NOMEM, "out of memory");
+  }
+  if (options & MIGRATION) sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, 1, NULL);
+  return (sqlite3_get_autocommit(db) ? 0 : IN_TRANSACTION) | (is_customized ? IS_CUSTOMIZED : 0) |
+         (may_orphan_rows ? MAY_ORPHAN_ROWS : 0);
+}

@@ -1,0 +1,224 @@
+//! Gives each call of an instance a connection to its object's database.
+//!
+//! Two invariants keep objects apart and their files consistent:
+//!
+//! 1. A connection is reused only if it has no state of its own, and its cache is of the file that the call
+//!    sees. `Connection::attach` decides that.
+//! 2. Pages reach the call's transaction only between SQL transactions, and all at once. If SQLite may have
+//!    left the file half-written, the connection and its buffered pages are dropped. `Database::execute` does
+//!    both.
+
+use std::mem::{replace, take};
+
+use shardloom_objects::sql_pages::PageFile;
+
+use super::error::{ERROR, MISUSE};
+use super::migrations::MigrationList;
+use super::sandbox::{ConnectionState, NEW_CALL, READ_ONLY, REOPEN, Sandbox};
+use super::{Migration, ResultSet, SqlEngine, SqlError, SqlResult, Statement};
+use crate::clock::Clock;
+use crate::cpu_time::TimeLimiter;
+use crate::limits::Limits;
+use crate::transaction_slot::{TransactionClosed, TransactionSlot};
+
+/// The largest sandbox that is retained after a call. A full page cache fits. WebAssembly memory cannot
+/// shrink, so this is how the memory of a large statement is returned.
+const RETAINED_BYTES_MAX: u64 = 12 << 20;
+
+/// The call in which a statement runs.
+pub(super) struct CallScope<'a> {
+    pub(super) key: &'a str,
+    pub(super) is_read_only: bool,
+    pub(super) limits: &'a Limits,
+    pub(super) clock: &'a Clock,
+    pub(super) transaction: &'a TransactionSlot,
+    pub(super) time_limiter: &'a TimeLimiter,
+}
+
+/// The SQL state of one instance.
+pub(crate) struct Database {
+    engine: SqlEngine,
+    migrations: MigrationList,
+    /// Created by the first statement, and absent while one runs.
+    connection: Option<Box<Connection>>,
+}
+
+/// A sandbox, and what is known about its connection.
+pub(super) struct Connection {
+    sandbox: Sandbox,
+    /// Whether the sandbox's file is that of the current call.
+    is_attached: bool,
+    /// Whether the file has all of the instance's migrations.
+    is_migrated: bool,
+    /// The options that the next run needs.
+    next_options: u32,
+    /// The stamp of the next write. It starts at a random number.
+    next_stamp: u128,
+}
+
+impl Database {
+    pub(crate) fn new(engine: SqlEngine) -> Database {
+        Database { engine, migrations: MigrationList::default(), connection: None }
+    }
+
+    pub(super) fn set_migrations(&mut self, migrations: Vec<Migration>) {
+        let previous = replace(&mut self.migrations, MigrationList::new(migrations));
+        if let Some(connection) = &mut self.connection {
+            connection.is_migrated &= previous == self.migrations;
+        }
+    }
+
+    pub(super) fn is_in_transaction(&self) -> bool {
+        let connection = self.connection.as_ref().filter(|connection| connection.is_attached);
+        connection.is_some_and(|connection| connection.state().is_in_transaction())
+    }
+
+    /// Ends the use of the current file, because the call has ended or has discarded its changes.
+    pub(crate) fn detach(&mut self) {
+        self.connection.take_if(|connection| connection.sandbox.memory_bytes() > RETAINED_BYTES_MAX);
+        if let Some(connection) = &mut self.connection {
+            connection.is_attached = false;
+        }
+    }
+
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.connection.as_ref().map_or(0, |connection| connection.sandbox.memory_bytes())
+    }
+
+    /// Runs a statement, after any migrations that the object lacks.
+    ///
+    /// # Cancel safety
+    /// Dropping the future drops the connection and its open transaction.
+    pub(super) async fn execute(
+        &mut self,
+        statement: Statement,
+        scope: &CallScope<'_>,
+    ) -> SqlResult<ResultSet> {
+        if let Err(closed) = scope.transaction.with(|_| Ok(()))? {
+            return Ok(Err(closed.into()));
+        }
+        if statement.text.contains('\0') {
+            return Ok(Err(SqlError::new(ERROR, "the statement contains a zero byte")));
+        }
+        let result = match self.connect(scope).await? {
+            Ok(mut connection) => {
+                let options = if scope.is_read_only { READ_ONLY } else { 0 };
+                let mut result = connection.run(statement, options, scope).await?;
+                if !result.as_ref().is_err_and(SqlError::is_storage_failure) {
+                    match connection.flush(scope)? {
+                        Ok(()) => self.connection = Some(connection),
+                        Err(error) => result = Err(error),
+                    }
+                }
+                result
+            }
+            Err(error) => Err(error),
+        };
+        let is_open = self.is_in_transaction();
+        // If the response has started meanwhile, there is nothing left to commit.
+        let _ = scope.transaction.with(|transaction| {
+            transaction.has_open_sql_transaction = is_open;
+            Ok(())
+        })?;
+        Ok(result)
+    }
+
+    /// Takes the connection, attached to the call's file and migrated.
+    async fn connect(&mut self, scope: &CallScope<'_>) -> SqlResult<Box<Connection>> {
+        let mut connection = match self.connection.take() {
+            Some(connection) if connection.is_attached => connection,
+            previous => match Connection::attach(previous, &self.engine, scope).await? {
+                Ok(connection) => connection,
+                Err(error) => return Ok(Err(error)),
+            },
+        };
+        if !connection.is_migrated && !connection.state().is_in_transaction() {
+            // Boxed because most statements do not need it.
+            if let Err(error) = Box::pin(self.migrations.apply(&mut connection, scope)).await? {
+                return Ok(Err(error));
+            }
+            connection.is_migrated = true;
+            return Ok(connection.flush(scope)?.map(|()| connection));
+        }
+        Ok(Ok(connection))
+    }
+}
+
+impl Connection {
+    async fn attach(
+        previous: Option<Box<Connection>>,
+        engine: &SqlEngine,
+        scope: &CallScope<'_>,
+    ) -> SqlResult<Box<Connection>> {
+        let file = match scope.transaction.with(|transaction| PageFile::open(transaction, scope.key))?? {
+            Ok(file) => file,
+            Err(rejection) => return Ok(Err(SqlError::from_rejection(&rejection))),
+        };
+        let Some(mut connection) = previous else {
+            let mut seed = [0; 16];
+            getrandom::fill(&mut seed).map_err(wasmtime::Error::msg)?;
+            let next_stamp = u128::from_ne_bytes(seed);
+            return Ok(Box::pin(Sandbox::new(engine, file, scope)).await?.map(|sandbox| {
+                Box::new(Connection {
+                    sandbox,
+                    is_attached: true,
+                    is_migrated: false,
+                    next_options: REOPEN,
+                    next_stamp,
+                })
+            }));
+        };
+        let (stamp, state) = (file.stamp(), connection.state());
+        let cached_stamp = replace(connection.sandbox.file(), file).stamp();
+        if stamp.is_none() || stamp != cached_stamp || state.is_in_transaction() || state.is_customized() {
+            connection.next_options |= REOPEN;
+            connection.is_migrated = false;
+            connection.sandbox.connection = ConnectionState::default();
+        }
+        connection.next_options |= NEW_CALL;
+        connection.is_attached = true;
+        Ok(Ok(connection))
+    }
+
+    pub(super) fn state(&self) -> ConnectionState {
+        self.sandbox.connection
+    }
+
+    pub(super) fn is_empty(&mut self) -> bool {
+        self.sandbox.file().page_count() == 0
+    }
+
+    pub(super) async fn run(
+        &mut self,
+        statement: Statement,
+        options: u32,
+        scope: &CallScope<'_>,
+    ) -> SqlResult<ResultSet> {
+        self.sandbox.run(statement, options | take(&mut self.next_options), scope).await
+    }
+
+    /// Makes the next statement behave like the call's first.
+    pub(super) fn restart_call(&mut self) {
+        self.next_options |= NEW_CALL;
+    }
+
+    /// Moves the buffered pages into the call's transaction, unless an SQL transaction is open. In a query,
+    /// the pages of migrations stay buffered.
+    fn flush(&mut self, scope: &CallScope<'_>) -> SqlResult<()> {
+        if scope.is_read_only || self.state().is_in_transaction() || !self.sandbox.file().has_changes() {
+            return Ok(Ok(()));
+        }
+        self.next_stamp = self.next_stamp.wrapping_add(1);
+        let (file, stamp) = (self.sandbox.file(), self.next_stamp);
+        Ok(match scope.transaction.with(|transaction| file.flush(transaction, stamp))? {
+            Ok(result) => result.map_err(|rejection| SqlError::from_rejection(&rejection)),
+            Err(closed) => Err(closed.into()),
+        })
+    }
+}
+
+impl From<TransactionClosed> for SqlError {
+    fn from(closed: TransactionClosed) -> SqlError {
+        SqlError::new(MISUSE, closed.to_string())
+    }
+}

@@ -1,0 +1,34 @@
+//! The embedded SQLite module, compiled and linked.
+
+use std::fmt;
+use std::sync::Arc;
+
+use wasmtime::{InstancePre, Linker, Module};
+
+use super::sandbox::{self, SandboxData};
+use crate::ticker::Ticker;
+
+/// SQLite as a core module. `cargo xtask sqlite` builds it.
+pub(crate) static MODULE: &[u8] = include_bytes!("../../sqlite/sqlite.wasm");
+
+/// SQLite, ready to be instantiated. Cheap to clone.
+#[derive(Clone)]
+pub struct SqlEngine {
+    pub(super) pre: InstancePre<SandboxData>,
+    pub(super) ticker: Arc<Ticker>,
+    pub(super) stack_bytes: u64,
+}
+
+impl SqlEngine {
+    pub(crate) fn new(module: &Module, ticker: Arc<Ticker>, stack_bytes: u64) -> wasmtime::Result<SqlEngine> {
+        let mut linker = Linker::new(module.engine());
+        sandbox::link(&mut linker)?;
+        Ok(SqlEngine { pre: linker.instantiate_pre(module)?, ticker, stack_bytes })
+    }
+}
+
+impl fmt::Debug for SqlEngine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SqlEngine").finish_non_exhaustive()
+    }
+}

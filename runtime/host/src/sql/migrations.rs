@@ -1,0 +1,137 @@
+//! Applies the migrations that an object lacks, and detects those that were edited after it applied them.
+
+use super::database::{CallScope, Connection};
+use super::error::{CONSTRAINT_FOREIGNKEY, ERROR};
+use super::sandbox::MIGRATION;
+use super::{Migration, SqlError, SqlResult, SqlValue, Statement};
+use crate::digest::Digest;
+
+const READ_HISTORY: &str = "SELECT name, hash FROM _shardloom_migrations ORDER BY number";
+const CREATE_HISTORY: &str = "CREATE TABLE IF NOT EXISTS _shardloom_migrations \
+                              (number INTEGER PRIMARY KEY, name TEXT NOT NULL, hash TEXT NOT NULL)";
+const RECORD: &str = "INSERT INTO _shardloom_migrations (name, hash) VALUES (?, ?)";
+const FIND_ORPHAN: &str = r#"SELECT "table", parent FROM pragma_foreign_key_check LIMIT 1"#;
+
+/// The migrations of an instance, oldest first.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct MigrationList(Vec<HashedMigration>);
+
+#[derive(Debug, PartialEq, Eq)]
+struct HashedMigration {
+    name: String,
+    script: String,
+    /// The SHA-256 of `script`, in hexadecimal.
+    hash: String,
+}
+
+impl MigrationList {
+    pub(super) fn new(migrations: Vec<Migration>) -> MigrationList {
+        let hash = |Migration { name, script }| {
+            // A checkout on another system must not look like an edit.
+            let script = script.trim_start_matches('\u{feff}').trim().replace("\r\n", "\n");
+            HashedMigration { name, hash: Digest::compute(script.as_bytes()).to_string(), script }
+        };
+        MigrationList(migrations.into_iter().map(hash).collect())
+    }
+
+    /// Brings the connection's file up to date. After an error, the caller must drop the connection, which
+    /// undoes all of the migrations.
+    pub(super) async fn apply(&self, connection: &mut Connection, scope: &CallScope<'_>) -> SqlResult<()> {
+        if self.0.is_empty() {
+            return Ok(Ok(()));
+        }
+        let history = match read_history(connection, scope).await? {
+            Ok(history) => history,
+            Err(error) => return Ok(Err(error)),
+        };
+        for (number, (migration, row)) in (1..).zip(self.0.iter().zip(&history)) {
+            if let Err(error) = migration.check_unchanged(number, row) {
+                return Ok(Err(error));
+            }
+        }
+        let missing = self.0.get(history.len()..).unwrap_or_default();
+        let mut may_orphan_rows = false;
+        for (index, migration) in missing.iter().enumerate() {
+            let mut result = migration.run(connection, &mut may_orphan_rows, scope).await?;
+            // A later migration may repair the references of an earlier one.
+            if result.is_ok() && may_orphan_rows && index + 1 == missing.len() {
+                result = check_foreign_keys(connection, scope).await?;
+            }
+            if let Err(error) = result {
+                let message = format!("migration {:?} failed: {}", migration.name, error.message);
+                return Ok(Err(SqlError::new(error.code, message)));
+            }
+        }
+        connection.restart_call();
+        Ok(Ok(()))
+    }
+}
+
+impl HashedMigration {
+    fn check_unchanged(&self, number: usize, row: &[SqlValue]) -> Result<(), SqlError> {
+        let applied = match row {
+            [_, SqlValue::Text(hash)] if *hash == self.hash => return Ok(()),
+            [SqlValue::Text(name), _] if *name != self.name => format!("{name:?}"),
+            _ => "another text".to_owned(),
+        };
+        let message = format!(
+            "migration {number} is {:?}, but this object has applied {applied} in its place: restore the \
+             applied migration, and put the change into a new one",
+            self.name
+        );
+        Err(SqlError::new(ERROR, message))
+    }
+
+    /// Runs the script with foreign keys off, so that rebuilding a table does not cascade.
+    async fn run(
+        &self,
+        connection: &mut Connection,
+        may_orphan_rows: &mut bool,
+        scope: &CallScope<'_>,
+    ) -> SqlResult<()> {
+        if self.script.contains('\0') {
+            return Ok(Err(SqlError::new(ERROR, "the script contains a zero byte; save it as UTF-8")));
+        }
+        if let Err(error) = connection.run(Statement::new(&self.script), MIGRATION, scope).await? {
+            return Ok(Err(error));
+        }
+        if connection.state().is_in_transaction() {
+            return Ok(Err(SqlError::new(
+                ERROR,
+                "the script has a BEGIN or SAVEPOINT that it does not close",
+            )));
+        }
+        *may_orphan_rows |= connection.state().may_orphan_rows();
+        let values = vec![SqlValue::Text(self.name.clone()), SqlValue::Text(self.hash.clone())];
+        for statement in [Statement::new(CREATE_HISTORY), Statement { values, ..Statement::new(RECORD) }] {
+            if let Err(error) = connection.run(statement, 0, scope).await? {
+                return Ok(Err(error));
+            }
+        }
+        Ok(Ok(()))
+    }
+}
+
+async fn read_history(connection: &mut Connection, scope: &CallScope<'_>) -> SqlResult<Vec<Vec<SqlValue>>> {
+    if connection.is_empty() {
+        return Ok(Ok(Vec::new()));
+    }
+    Ok(match connection.run(Statement::new(READ_HISTORY), 0, scope).await? {
+        Err(error) if error.message.starts_with("no such table") => Ok(Vec::new()),
+        result => result.map(|result| result.rows),
+    })
+}
+
+async fn check_foreign_keys(connection: &mut Connection, scope: &CallScope<'_>) -> SqlResult<()> {
+    let result = connection.run(Statement::new(FIND_ORPHAN), 0, scope).await?;
+    Ok(result.and_then(|result| match result.rows.first().map(Vec::as_slice) {
+        Some([SqlValue::Text(table), SqlValue::Text(parent)]) => {
+            let message = format!(
+                "a row of {table} refers to a missing row of {parent}; foreign key actions do not run during \
+                 migrations"
+            );
+            Err(SqlError::new(CONSTRAINT_FOREIGNKEY, message))
+        }
+        _ => Ok(()),
+    }))
+}

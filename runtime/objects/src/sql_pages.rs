@@ -1,0 +1,251 @@
+//! An object's SQLite file, stored as rows of the bucket [`BUCKET`].
+//!
+//! ```text
+//! "head"                              stamp (16 bytes) | page count (4 bytes) | the file's first 100 bytes
+//! page number (8 hexadecimal digits)  offset of the gap (2 bytes) | the page without its gap
+//! ```
+//!
+//! Integers are big-endian, and pages are numbered from 1. The *gap* is a page's longest run of zeros, which
+//! is usually the free space of a B-tree node. A page of zeros has no row. The file header changes with every
+//! write, so it is kept out of page 1. Each write also gets a new *stamp*: two files with the same stamp have
+//! the same contents.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::call::ImportResult;
+use crate::key_layout::KeySpace;
+use crate::limits::Rejection;
+use crate::parts::UNSPLIT_BYTES_MAX;
+use crate::state::StateError;
+use crate::transaction::Transaction;
+
+/// The bucket of the database. Guests cannot open it.
+pub const BUCKET: &str = "$sql";
+pub const HEAD_KEY: &[u8] = b"head";
+/// The size of a page. With smaller pages, a call's log entry would overflow long before `batch_bytes`.
+pub const PAGE_BYTES: usize = 4096;
+
+const FILE_HEADER_BYTES: usize = 100;
+const PAGE_KEY_BYTES: usize = 8;
+/// The unit in which gaps are searched.
+const WORD_BYTES: usize = 8;
+
+pub type Page = [u8; PAGE_BYTES];
+
+/// The row that describes the file. An object without it has no database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Head {
+    pub stamp: u128,
+    pub page_count: u32,
+    file_header: [u8; FILE_HEADER_BYTES],
+}
+
+/// The file as one call sees it. Writes are buffered until [`PageFile::flush`].
+#[derive(Debug)]
+pub struct PageFile {
+    space: KeySpace,
+    /// The head in the call's transaction.
+    stored: Option<Head>,
+    head: Head,
+    /// The rows that differ from those in the transaction. `None` is a page of zeros.
+    pending: BTreeMap<u32, Option<Bytes>>,
+    pages_max: usize,
+}
+
+impl Head {
+    const EMPTY: Head = Head { stamp: 0, page_count: 0, file_header: [0; FILE_HEADER_BYTES] };
+
+    pub fn decode(row: &[u8]) -> Result<Head, StateError> {
+        let parse = || {
+            let (stamp, rest) = row.split_first_chunk()?;
+            let (page_count, file_header) = rest.split_first_chunk()?;
+            Some(Head {
+                stamp: u128::from_be_bytes(*stamp),
+                page_count: u32::from_be_bytes(*page_count),
+                file_header: file_header.try_into().ok()?,
+            })
+        };
+        parse().ok_or_else(|| StateError::new("the head row of the SQL database is corrupt"))
+    }
+
+    fn encode(&self) -> Bytes {
+        [&self.stamp.to_be_bytes()[..], &self.page_count.to_be_bytes(), &self.file_header].concat().into()
+    }
+}
+
+/// Returns the key space of [`BUCKET`].
+pub fn key_space() -> KeySpace {
+    KeySpace::bucket(BUCKET).expect("the name is short")
+}
+
+pub fn page_key(number: u32) -> [u8; PAGE_KEY_BYTES] {
+    std::array::from_fn(|digit| b"0123456789abcdef"[(number >> (28 - 4 * digit)) as usize & 15])
+}
+
+/// Returns the number of a page's row, or `None` for any other key.
+pub fn parse_page_key(key: &[u8]) -> Option<u32> {
+    let number = u32::from_str_radix(str::from_utf8(key).ok()?, 16).ok()?;
+    (page_key(number) == key).then_some(number)
+}
+
+/// Returns a page as it is in the file, given its row if it has one.
+pub fn decode_page(head: &Head, number: u32, row: Option<&[u8]>) -> Result<Box<Page>, StateError> {
+    let mut page = Box::new([0; PAGE_BYTES]);
+    decode_into(head, number, row, &mut page).map(|()| page)
+}
+
+fn decode_into(head: &Head, number: u32, row: Option<&[u8]>, page: &mut Page) -> Result<(), StateError> {
+    let parts = row.unwrap_or(&[0, 0]).split_first_chunk().and_then(|(offset, data)| {
+        let gap_bytes = PAGE_BYTES.checked_sub(data.len())?;
+        Some((data.split_at_checked(u16::from_be_bytes(*offset).into())?, gap_bytes))
+    });
+    let ((before, after), gap_bytes) =
+        parts.ok_or_else(|| StateError::new(format!("page {number} of the SQL database is corrupt")))?;
+    page[..before.len()].copy_from_slice(before);
+    page[before.len()..][..gap_bytes].fill(0);
+    page[before.len() + gap_bytes..].copy_from_slice(after);
+    if number == 1 {
+        page[..FILE_HEADER_BYTES].copy_from_slice(&head.file_header);
+    }
+    Ok(())
+}
+
+fn encode_page(page: &Page) -> Option<Bytes> {
+    let (mut gap, mut run_start) = (0..0, 0);
+    for (index, word) in page.as_chunks::<WORD_BYTES>().0.iter().enumerate() {
+        let end = (index + 1) * WORD_BYTES;
+        if *word != [0; WORD_BYTES] {
+            run_start = end;
+        } else if end - run_start > gap.len() {
+            gap = run_start..end;
+        }
+    }
+    let offset = (gap.start as u16).to_be_bytes();
+    (gap.len() < PAGE_BYTES).then(|| [&offset, &page[..gap.start], &page[gap.end..]].concat().into())
+}
+
+/// Returns the number of pages that one call may change.
+///
+/// Large calls store their values as [parts](crate::parts), but each page still has rows in the call's own
+/// log entry. The worst case is a short page that replaces a split one: its key, a value as long as the key
+/// plus 64 bytes, the key of the old manifest, and 40 bytes of headers and markers.
+pub fn pages_per_call_max(object_key: &str) -> usize {
+    let row_key_bytes = (object_key.len() + 2) + (BUCKET.len() + 2) + PAGE_KEY_BYTES;
+    UNSPLIT_BYTES_MAX / (3 * row_key_bytes + 104)
+}
+
+impl PageFile {
+    /// Opens the file of the call's object.
+    pub fn open(transaction: &Transaction, object_key: &str) -> ImportResult<PageFile> {
+        if !transaction.view.is_object() {
+            let message = "SQL requires object scope, but this workload uses shard scope: set \
+                           `state_scope = \"object\"` in shardloom.toml, or deploy with `--state-scope object`";
+            return Ok(Err(Rejection::Invalid(message.into())));
+        }
+        let space = key_space();
+        let stored = transaction.get(&space, HEAD_KEY)?.map(|row| Head::decode(&row)).transpose()?;
+        let head = stored.clone().unwrap_or(Head::EMPTY);
+        let pages_max = pages_per_call_max(object_key);
+        Ok(Ok(PageFile { space, stored, head, pending: BTreeMap::new(), pages_max }))
+    }
+
+    /// Returns the stamp that identifies the contents, or `None` if there is no file or it has buffered
+    /// writes.
+    pub fn stamp(&self) -> Option<u128> {
+        self.stored.as_ref().filter(|_| !self.has_changes()).map(|head| head.stamp)
+    }
+
+    pub fn page_count(&self) -> u32 {
+        self.head.page_count
+    }
+
+    pub fn has_changes(&self) -> bool {
+        !self.pending.is_empty() || self.head != *self.stored.as_ref().unwrap_or(&Head::EMPTY)
+    }
+
+    pub fn read(&self, transaction: &Transaction, number: u32, page: &mut Page) -> Result<(), StateError> {
+        let row = match self.pending.get(&number) {
+            Some(row) => row.clone(),
+            None => self.stored_row(transaction, number)?,
+        };
+        decode_into(&self.head, number, row.as_deref(), page)
+    }
+
+    /// Buffers a page, and extends the file to include it. After a rejection, the file must be dropped.
+    pub fn write(&mut self, transaction: &Transaction, number: u32, page: &Page) -> ImportResult<()> {
+        self.head.page_count = self.head.page_count.max(number);
+        if number != 1 {
+            return self.buffer(transaction, number, encode_page(page));
+        }
+        let mut body = *page;
+        self.head.file_header.copy_from_slice(&body[..FILE_HEADER_BYTES]);
+        body[..FILE_HEADER_BYTES].fill(0);
+        self.buffer(transaction, number, encode_page(&body))
+    }
+
+    /// Shortens the file. After a rejection, the file must be dropped.
+    pub fn truncate(&mut self, transaction: &Transaction, page_count: u32) -> ImportResult<()> {
+        while self.head.page_count > page_count {
+            if let Err(rejection) = self.write(transaction, self.head.page_count, &[0; PAGE_BYTES])? {
+                return Ok(Err(rejection));
+            }
+            self.head.page_count -= 1;
+        }
+        Ok(Ok(()))
+    }
+
+    /// Moves all buffered writes into the transaction, or none of them. `stamp` must never have been used.
+    /// After a rejection, the file must be dropped.
+    pub fn flush(&mut self, transaction: &mut Transaction, stamp: u128) -> ImportResult<()> {
+        if !self.has_changes() {
+            return Ok(Ok(()));
+        }
+        let head = Head { stamp, ..self.head.clone() };
+        let pages = self.pending.iter().map(|(number, row)| (page_key(*number).to_vec(), row.clone()));
+        let mut rows: Vec<_> = pages.chain([(HEAD_KEY.to_vec(), Some(head.encode()))]).collect();
+        // Removals go first, because they make room in the quota.
+        rows.sort_by_key(|(_, row)| row.is_some());
+        let is_new = |key: &[u8]| transaction.stamp(&self.space, key) == 0;
+        let row_count = transaction.page_rows() + rows.iter().filter(|(key, _)| is_new(key)).count();
+        // One of the rows is the head.
+        if row_count > self.pages_max + 1 {
+            return Ok(Err(self.too_many_pages()));
+        }
+        let result = transaction.set_pages(&self.space, rows)?;
+        if result.is_ok() {
+            self.pending.clear();
+            (self.stored, self.head) = (Some(head.clone()), head);
+        }
+        Ok(result)
+    }
+
+    fn stored_row(&self, transaction: &Transaction, number: u32) -> Result<Option<Bytes>, StateError> {
+        match &self.stored {
+            Some(head) if number <= head.page_count => transaction.get(&self.space, &page_key(number)),
+            _ => Ok(None),
+        }
+    }
+
+    fn buffer(&mut self, transaction: &Transaction, number: u32, row: Option<Bytes>) -> ImportResult<()> {
+        // A rollback writes the old pages again, and must leave nothing to commit.
+        if row == self.stored_row(transaction, number)? {
+            self.pending.remove(&number);
+        } else {
+            self.pending.insert(number, row);
+        }
+        Ok(if self.pending.len() > self.pages_max { Err(self.too_many_pages()) } else { Ok(()) })
+    }
+
+    fn too_many_pages(&self) -> Rejection {
+        Rejection::TooLarge(format!(
+            "this call changes more than {} pages of 4 KiB, which is the limit of SQL pages per call for this \
+             key: split the work into several calls",
+            self.pages_max
+        ))
+    }
+}

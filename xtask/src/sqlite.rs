@@ -1,0 +1,95 @@
+//! `cargo xtask sqlite`: builds the WebAssembly module of SQLite that the binary embeds.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use serde_json::Value;
+
+use crate::c_guest::Zig;
+use crate::wasm_target::{repository, run};
+
+/// The version of the `libsqlite3-sys` crate whose amalgamation is compiled.
+const CRATE_VERSION: &str = "0.41.0";
+/// The directory of our C sources and of the module.
+const DIRECTORY: &str = "runtime/host/sqlite";
+
+/// SQLite's compile-time options, without their prefix.
+const OPTIONS: [&str; 21] = [
+    "ENABLE_FTS5",
+    "ENABLE_MATH_FUNCTIONS",
+    "DEFAULT_FOREIGN_KEYS=1",
+    // A misspelled column in double quotes is an error, not a string.
+    "DQS=0",
+    // Deleted rows must not stay in backups or count towards the quota.
+    "SECURE_DELETE",
+    // The host closes a connection whose file has changed, so statements need not check.
+    "DEFAULT_LOCKING_MODE=1",
+    "DEFAULT_SYNCHRONOUS=0",
+    "DEFAULT_PAGE_SIZE=4096",
+    // The page cache of 2 MiB is allocated as it fills.
+    "DEFAULT_CACHE_SIZE=-2048",
+    "DEFAULT_PCACHE_INITSZ=0",
+    "DEFAULT_MEMSTATUS=0",
+    "TEMP_STORE=3",
+    "OS_OTHER=1",
+    "THREADSAFE=0",
+    "BYTEORDER=1234",
+    "OMIT_DEPRECATED",
+    "OMIT_LOAD_EXTENSION",
+    "OMIT_PROGRESS_CALLBACK",
+    "OMIT_SHARED_CACHE",
+    "OMIT_UTF16",
+    "OMIT_WAL",
+];
+
+/// Build the embedded SQLite from the amalgamation in the libsqlite3-sys crate.
+#[derive(Args)]
+pub(crate) struct Sqlite {
+    /// Fail if the result differs from the committed module, instead of replacing it.
+    #[arg(long)]
+    check: bool,
+}
+
+impl Sqlite {
+    pub(crate) fn run(self) -> Result<()> {
+        let work = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let amalgamation = download_amalgamation(work.path())?;
+        let (sources, output) = (repository().join(DIRECTORY), work.path().join("sqlite.wasm"));
+        let mut zig = Zig::find()?.command();
+        zig.args(["cc", "-target", "wasm32-wasi", "-mexec-model=reactor", "-O2", "-s", "-g0", "-Wall"]);
+        zig.arg("-Wl,-z,stack-size=524288").args(OPTIONS.map(|option| format!("-DSQLITE_{option}")));
+        zig.arg("-I").arg(&amalgamation).arg(amalgamation.join("sqlite3.c"));
+        run(zig.args(["vfs.c", "execute.c"].map(|name| sources.join(name))).arg("-o").arg(&output))?;
+        let (module, path) = (fs::read(&output)?, sources.join("sqlite.wasm"));
+        if self.check {
+            ensure!(
+                fs::read(&path)? == module,
+                "{DIRECTORY}/sqlite.wasm is outdated: run `cargo xtask sqlite`"
+            );
+        } else {
+            fs::write(&path, &module).with_context(|| path.display().to_string())?;
+        }
+        println!("{DIRECTORY}/sqlite.wasm is up to date: {} bytes", module.len());
+        Ok(())
+    }
+}
+
+/// Makes cargo download the crate, and returns the directory of `sqlite3.c`. The crate is not a dependency of
+/// the workspace, because none of its Rust code is used.
+fn download_amalgamation(work: &Path) -> Result<PathBuf> {
+    let manifest = format!(
+        "[workspace]\n[package]\nname = \"sqlite-source\"\nedition = \"2024\"\n[lib]\npath = \"lib.rs\"\n\
+         [dependencies]\nlibsqlite3-sys = {{ version = \"={CRATE_VERSION}\", default-features = false }}\n"
+    );
+    fs::write(work.join("Cargo.toml"), manifest)?;
+    let output = Command::new("cargo").current_dir(work).args(["metadata", "--format-version=1"]).output()?;
+    ensure!(output.status.success(), "cargo metadata failed: {}", String::from_utf8_lossy(&output.stderr));
+    let metadata: Value = serde_json::from_slice(&output.stdout)?;
+    let mut packages = metadata["packages"].as_array().into_iter().flatten();
+    let package = packages.find(|package| package["name"] == "libsqlite3-sys");
+    let manifest = package.and_then(|package| package["manifest_path"].as_str());
+    Ok(Path::new(manifest.context("cargo did not download libsqlite3-sys")?).with_file_name("sqlite3"))
+}
