@@ -32,7 +32,6 @@ typedef exports_shardloom_shard_handler_reply_t sl_reply;
 typedef exports_shardloom_shard_handler_failure_t sl_failure;
 typedef sl_failure sl_refusal;
 typedef shard_handler_list_tuple2_list_u8_list_u8_t sl_rows;
-#define sl_rows_free shard_handler_list_tuple2_list_u8_list_u8_free
 
 enum sl_failure_tag {
   SL_INVALID = EXPORTS_SHARDLOOM_SHARD_HANDLER_FAILURE_INVALID,

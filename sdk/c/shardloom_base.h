@@ -298,6 +298,8 @@ typedef struct {
 } sl_timers;
 
 static inline void sl_timers_end(sl_timers *timers) {
+  // Depending on the world, the function that wit-bindgen generates leaks the bodies.
+  for (size_t at = 0; at < timers->page.len; at++) sl_free(&timers->page.ptr[at].body);
   shardloom_shard_timers_list_timer_free(&timers->page);
   *timers = (sl_timers){0};
 }

@@ -54,7 +54,6 @@ typedef struct {
 
 typedef sl_response sl_refusal;
 typedef http_proxy_placed_list_tuple2_list_u8_list_u8_t sl_rows;
-#define sl_rows_free http_proxy_placed_list_tuple2_list_u8_list_u8_free
 
 #include "shardloom_base.h"
 #include "shardloom_scan.h"

@@ -1,11 +1,20 @@
 // Reads a range of rows page by page, in either direction. `shardloom.h` and `shardloom_http.h` include it, after they define
-// sl_rows and sl_rows_free, and each adds its own sl_scan_prefix, sl_scan_range and function for the next row.
+// sl_rows, and each adds its own sl_scan_prefix, sl_scan_range and function for the next row.
 
 #ifndef SHARDLOOM_SCAN_H
 #define SHARDLOOM_SCAN_H
 
 // The host's maximum rows per page.
 #define SL_PAGE_ROWS 1000
+
+// Frees a page of rows. Depending on the world, the function that wit-bindgen generates leaks their keys and values.
+static inline void sl_rows_free(sl_rows *rows) {
+  for (size_t at = 0; at < rows->len; at++) {
+    sl_free(&rows->ptr[at].f0);
+    sl_free(&rows->ptr[at].f1);
+  }
+  if (rows->len > 0) free(rows->ptr);
+}
 
 // A scan in progress. Free it with `sl_scan_end`.
 typedef struct sl_scan {
