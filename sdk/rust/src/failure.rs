@@ -4,12 +4,13 @@ use std::fmt;
 
 use crate::http::FetchError;
 use crate::query_error::AskError;
+use crate::sql;
 use crate::state_error::StateError;
 
 /// The error that a handler returns instead of a reply. The call's writes are rolled back.
 ///
-/// The message is sent to the caller. `?` converts a [`StateError`], an [`AskError`] or a [`FetchError`] to a
-/// `Failure`.
+/// The message is sent to the caller. `?` converts a [`StateError`], an [`AskError`], a [`FetchError`] or an
+/// [`sql::Error`] to a `Failure`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
     /// The request is invalid (HTTP 400).
@@ -87,6 +88,15 @@ impl From<AskError> for Failure {
 impl From<FetchError> for Failure {
     fn from(error: FetchError) -> Failure {
         Failure::Failed(error.to_string())
+    }
+}
+
+impl From<sql::Error> for Failure {
+    fn from(error: sql::Error) -> Failure {
+        match error {
+            sql::Error::NoRows => Failure::NotFound(error.to_string()),
+            other => Failure::Failed(other.to_string()),
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod http;
 pub(crate) mod sockets;
+pub(crate) mod sql;
 
 use std::rc::Rc;
 use std::sync::Once;
@@ -17,7 +18,7 @@ use crate::{AskError, Call, Dates, Due, Failure, Handler, State, Timer};
 pub mod bindings {
     wit_bindgen::generate!({
         path: "wit",
-        world: "shard-handler-class-sending",
+        world: "shard-handler-sql-sending",
         generate_all,
         pub_export_macro: true,
         default_bindings_module: "shardloom_guest::imports::bindings",

@@ -45,7 +45,7 @@
 //!
 //! - [`durable`], [`remote`] and [`Context`] define classes, and [`class`] dispatches their requests.
 //! - [`Call`], [`Reply`] and [`Failure`] are a handler's input and results.
-//! - [`State`], [`Item`] and [`Map`] store data.
+//! - [`State`], [`Item`] and [`Map`] store data, and [`sql`] is the object's SQLite database.
 //! - [`Timers`] schedules calls, [`Messages`] sends one-way calls, and [`Questions`] sends queries.
 //! - [`Feed`] publishes events to subscribers, and [`Sockets`] sends messages to WebSockets.
 //! - [`http`] sends requests to other servers.
@@ -72,6 +72,7 @@ mod rows;
 mod sender;
 mod socket;
 mod sockets;
+pub mod sql;
 mod state;
 mod state_error;
 #[cfg(not(target_arch = "wasm32"))]

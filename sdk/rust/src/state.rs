@@ -70,9 +70,9 @@ impl State {
         Sockets::new(&self.host)
     }
 
-    /// Drops everything that the call has changed so far: values, timers, messages, events, socket messages
-    /// and a requested erasure. The call continues, and its later changes commit as usual. Ephemeral events
-    /// and HTTP requests have already left.
+    /// Drops everything that the call has changed so far: values, SQL rows, timers, messages, events, socket
+    /// messages and a requested erasure. The call continues, and its later changes commit as usual. Ephemeral
+    /// events and HTTP requests have already left.
     pub fn discard(&mut self) {
         #[cfg(target_arch = "wasm32")]
         crate::imports::discard();

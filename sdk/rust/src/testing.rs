@@ -3,8 +3,9 @@
 //!
 //! In reading order: [`World`] tests a class, with a [`TestSocket`] for each WebSocket, and `session` runs
 //! its requests. [`Shard`] tests a handler, [`Bounds`] holds a call's limits, and [`Told`] is a notification
-//! to subscribers. `host` forwards the handler's imports to the test host process, `pipe` is the connection
-//! to that process, `query_mocks` mocks other workloads, and `http_mocks` mocks servers.
+//! to subscribers. `host` forwards the handler's imports to the test host process, `sql` does the same
+//! for statements, and `pipe` is the connection to that process. `query_mocks` mocks other workloads, and
+//! `http_mocks` mocks servers.
 
 mod host;
 mod http_mocks;
@@ -13,6 +14,7 @@ mod notification;
 mod pipe;
 mod query_mocks;
 mod session;
+mod sql;
 mod test_socket;
 mod world;
 
@@ -32,6 +34,7 @@ use crate::call::{QUERY_HEADER, Request};
 use crate::class::RESIDENT_HEADER;
 use crate::host::{Host, Level, Place, Row};
 use crate::sender::{HEADER, Sender};
+use crate::sql::host::with_host;
 use crate::timer::Timer;
 use crate::{AskError, Failure, Handler, Reply};
 use host::TestHost;
@@ -226,6 +229,18 @@ impl Shard {
         body: impl AsRef<[u8]>,
     ) -> Result<Reply, Failure> {
         self.run_query(request(key, method, headers, body.as_ref()))
+    }
+
+    /// Runs a function as a call to `key`, so that it can fill or inspect that object's
+    /// [`Database`](crate::sql::Database). The call commits, whatever the function returns.
+    ///
+    /// # Panics
+    /// Panics if the function panics, or leaves an SQL transaction open. The call is then rolled back.
+    pub fn in_call<T>(&mut self, key: &str, run: impl FnOnce() -> T) -> T {
+        self.host.command("begin", &[key, ""]);
+        let outcome = catch_unwind(AssertUnwindSafe(|| with_host(self.host.clone(), run)));
+        self.host.command("end", &[if outcome.is_ok() { "done" } else { "raised" }]);
+        outcome.unwrap_or_else(|panic| resume_unwind(panic))
     }
 
     /// Starts and runs a client's query.

@@ -1,6 +1,9 @@
 //! The `wasi:http` conformance guest in Rust. `sdk/CONFORMANCE.md` specifies each method.
 //!
-//! It uses only `wstd` and the WIT interfaces, since an HTTP component in Rust needs no SDK.
+//! It uses `wstd` and the WIT interfaces, and the SDK only for SQL.
+
+#[path = "../../conformance/src/sql.rs"]
+mod sql;
 
 use std::hint::black_box;
 use std::sync::Once;
@@ -166,6 +169,13 @@ fn call(method: &str, request: BufferedRequest) -> Result<BufferedResponse, Buff
             })
         }
         "publish" => publish(&bucket()?, &request.key, request.text()?),
+        "sql" => Ok(text(200, &sql::first_text(request.text()?).map_err(sql_error)?)),
+        "sql-copy" => sql::copy(request.text()?).map(|()| bytes(Vec::new())).map_err(sql_error),
+        "sql-insert" => Ok(text(200, &sql::insert(request.text()?).map_err(sql_error)?)),
+        "sql-rollback" => {
+            sql::insert(request.text()?).map_err(sql_error)?;
+            Err(text(500, "rolled back"))
+        }
         "log" => {
             logging::log(Level::Info, "conformance", request.text()?);
             Ok(bytes(Vec::new()))
@@ -283,6 +293,10 @@ fn feed_error(error: feed::FeedError) -> BufferedResponse {
     | feed::FeedError::TooLarge(message)
     | feed::FeedError::Refused(message)) = error;
     text(500, &message)
+}
+
+fn sql_error(error: shardloom_guest::sql::Error) -> BufferedResponse {
+    text(422, &error.to_string())
 }
 
 fn timer_error(error: timers::TimerError) -> BufferedResponse {

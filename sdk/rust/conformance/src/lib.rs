@@ -2,6 +2,7 @@
 //!
 //! `sdk/CONFORMANCE.md` specifies the methods.
 
+mod sql;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +14,7 @@ use shardloom_guest::{Call, Dates, Due, Failure, Frame, Level, Reply, State};
 
 shardloom_guest::handler!(handle);
 
-const METHODS: [&str; 31] = [
+const METHODS: [&str; 35] = [
     "echo",
     "put",
     "get",
@@ -41,6 +42,10 @@ const METHODS: [&str; 31] = [
     "socket",
     "fetch",
     "sleep",
+    "sql",
+    "sql-copy",
+    "sql-insert",
+    "sql-rollback",
     "log",
     "trap",
     "spin",
@@ -125,6 +130,13 @@ fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
         "sleep" => {
             call.sleep(Duration::from_millis(parse_decimal(call)? as u64));
             Ok(Reply::empty())
+        }
+        "sql" => Ok(Reply::text(sql::first_text(call.text()?)?)),
+        "sql-copy" => Ok(sql::copy(call.text()?).map(|()| Reply::empty())?),
+        "sql-insert" => Ok(Reply::text(sql::insert(call.text()?)?)),
+        "sql-rollback" => {
+            sql::insert(call.text()?)?;
+            Err(Failure::failed("rolled back"))
         }
         "log" => {
             call.log(Level::Info, "conformance", call.text()?);

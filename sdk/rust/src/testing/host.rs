@@ -15,6 +15,8 @@ use crate::call::{QUERY_HEADER, Request};
 use crate::host::{Host, Level, Place, Row, SocketHost};
 use crate::http::{FetchError, PreparedRequest, Response};
 use crate::sender::HEADER;
+use crate::sql::Migration;
+use crate::sql::host::with_host;
 use crate::state_error::StateError;
 use crate::timer::{Dates, Due, Timer};
 use crate::{AskError, Call, Failure, Handler, Payload, Reply, State};
@@ -22,7 +24,7 @@ use crate::{AskError, Call, Failure, Handler, Payload, Reply, State};
 /// The [`Host`] of a handler under test.
 #[derive(Debug)]
 pub(super) struct TestHost {
-    pipe: RefCell<Pipe>,
+    pub(super) pipe: RefCell<Pipe>,
     handler: Handler,
     pub(super) query_mocks: RefCell<QueryMocks>,
     pub(super) http_mocks: RefCell<HttpMocks>,
@@ -34,6 +36,8 @@ pub(super) struct TestHost {
     pub(super) residents: RefCell<BTreeMap<String, Box<dyn Any>>>,
     /// Set if the current call has erased its object or discarded changes.
     pub(super) is_resident_stale: Cell<bool>,
+    /// The migrations that were last sent to the test host.
+    pub(super) migrations: Cell<&'static [Migration]>,
 }
 
 impl TestHost {
@@ -41,7 +45,7 @@ impl TestHost {
     pub(super) fn start(handler: Handler) -> TestHost {
         let (query_mocks, http_mocks, slept, config, place, log_lines) = Default::default();
         let pipe = RefCell::new(Pipe::open());
-        let (residents, is_resident_stale) = Default::default();
+        let (residents, is_resident_stale, migrations) = Default::default();
         let host = TestHost {
             pipe,
             handler,
@@ -53,6 +57,7 @@ impl TestHost {
             log_lines,
             residents,
             is_resident_stale,
+            migrations,
         };
         let project = host.command("reset", &[]);
         host.place.borrow_mut().workload = text(&project[0]);
@@ -63,7 +68,9 @@ impl TestHost {
     /// Runs the handler for a call or query that the test host has started.
     pub(super) fn handle(self: &Rc<Self>, request: Request) -> Result<Reply, Failure> {
         let host: Rc<dyn Host> = self.clone();
-        (self.handler)(&Call::new(request, Rc::clone(&host)), &mut State::new(host))
+        with_host(self.clone(), || {
+            (self.handler)(&Call::new(request, Rc::clone(&host)), &mut State::new(host))
+        })
     }
 
     /// Finishes the call or query with the handler's outcome. A query within a call fails if it wrote.

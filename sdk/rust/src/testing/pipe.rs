@@ -96,7 +96,7 @@ impl Pipe {
     }
 
     /// Sends a command, and returns the status and the values of the response.
-    fn send(&mut self, name: &str, args: &[Argument<'_>]) -> (String, ResponseValues) {
+    pub(super) fn send(&mut self, name: &str, args: &[Argument<'_>]) -> (String, ResponseValues) {
         let mut line = name.to_owned();
         for value in args {
             line.push_str(if value.is_some() { " " } else { " -" });

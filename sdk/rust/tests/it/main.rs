@@ -6,3 +6,5 @@ mod http;
 mod queries;
 mod resident;
 mod sockets;
+mod sql;
+mod sql_types;
