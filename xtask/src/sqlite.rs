@@ -45,6 +45,10 @@ const OPTIONS: [&str; 21] = [
     "OMIT_WAL",
 ];
 
+/// The only change to SQLite's source. With this flag, SQLite reuses a free page without journaling it, so
+/// rows that were rolled back would stay in the file.
+const PATCH: [&str; 2] = ["#define PAGER_GET_NOCONTENT     0x01", "#define PAGER_GET_NOCONTENT     0x00"];
+
 /// Build the embedded SQLite from the amalgamation in the libsqlite3-sys crate.
 #[derive(Args)]
 pub(crate) struct Sqlite {
@@ -57,11 +61,15 @@ impl Sqlite {
     pub(crate) fn run(self) -> Result<()> {
         let work = tempfile::tempdir().context("cannot create a temporary directory")?;
         let amalgamation = download_amalgamation(work.path())?;
+        let (source, patched) =
+            (fs::read_to_string(amalgamation.join("sqlite3.c"))?, work.path().join("sqlite3.c"));
+        ensure!(source.matches(PATCH[0]).count() == 1, "the patch does not apply to this version of SQLite");
+        fs::write(&patched, source.replace(PATCH[0], PATCH[1]))?;
         let (sources, output) = (repository().join(DIRECTORY), work.path().join("sqlite.wasm"));
         let mut zig = Zig::find()?.command();
         zig.args(["cc", "-target", "wasm32-wasi", "-mexec-model=reactor", "-O2", "-s", "-g0", "-Wall"]);
         zig.arg("-Wl,-z,stack-size=524288").args(OPTIONS.map(|option| format!("-DSQLITE_{option}")));
-        zig.arg("-I").arg(&amalgamation).arg(amalgamation.join("sqlite3.c"));
+        zig.arg("-I").arg(&amalgamation).arg(patched);
         run(zig.args(["vfs.c", "execute.c"].map(|name| sources.join(name))).arg("-o").arg(&output))?;
         let (module, path) = (fs::read(&output)?, sources.join("sqlite.wasm"));
         if self.check {

@@ -254,6 +254,8 @@ static void run_text(char *text, uint32_t bytes) {
       is_ok = run(statement);
     }
     sqlite3_finalize(statement);
+    // The next statement may open a transaction, whose failure must not undo this one.
+    if (is_ok && *rest && !(options & MIGRATION) && sqlite3_get_autocommit(db)) is_ok = host_flush();
   }
   free(text);
 }

@@ -12,6 +12,8 @@ HOST(page_count) uint32_t host_page_count(void);
 HOST(read_page) void host_read_page(uint32_t number, void *page);
 HOST(write_page) bool host_write_page(uint32_t number, const void *page);
 HOST(truncate) bool host_truncate(uint32_t page_count);
+// Moves the changes so far into the call's transaction.
+HOST(flush) bool host_flush(void);
 
 HOST(random) void host_random(void *buffer, uint32_t bytes);
 HOST(unix_time_ms) int64_t host_unix_time_ms(void);

@@ -52,8 +52,6 @@ pub(super) struct Connection {
     is_migrated: bool,
     /// The options that the next run needs.
     next_options: u32,
-    /// The stamp of the next write. It starts at a random number.
-    next_stamp: u128,
 }
 
 impl Database {
@@ -105,7 +103,7 @@ impl Database {
                 let options = if scope.is_read_only { READ_ONLY } else { 0 };
                 let mut result = connection.run(statement, options, scope).await?;
                 if !result.as_ref().is_err_and(SqlError::is_storage_failure) {
-                    match connection.flush(scope)? {
+                    match connection.sandbox.flush()? {
                         Ok(()) => self.connection = Some(connection),
                         Err(error) => result = Err(error),
                     }
@@ -138,7 +136,7 @@ impl Database {
                 return Ok(Err(error));
             }
             connection.is_migrated = true;
-            return Ok(connection.flush(scope)?.map(|()| connection));
+            return Ok(connection.sandbox.flush()?.map(|()| connection));
         }
         Ok(Ok(connection))
     }
@@ -155,17 +153,8 @@ impl Connection {
             Err(rejection) => return Ok(Err(SqlError::from_rejection(&rejection))),
         };
         let Some(mut connection) = previous else {
-            let mut seed = [0; 16];
-            getrandom::fill(&mut seed).map_err(wasmtime::Error::msg)?;
-            let next_stamp = u128::from_ne_bytes(seed);
             return Ok(Box::pin(Sandbox::new(engine, file, scope)).await?.map(|sandbox| {
-                Box::new(Connection {
-                    sandbox,
-                    is_attached: true,
-                    is_migrated: false,
-                    next_options: REOPEN,
-                    next_stamp,
-                })
+                Box::new(Connection { sandbox, is_attached: true, is_migrated: false, next_options: REOPEN })
             }));
         };
         let (stamp, state) = (file.stamp(), connection.state());
@@ -200,20 +189,6 @@ impl Connection {
     /// Makes the next statement behave like the call's first.
     pub(super) fn restart_call(&mut self) {
         self.next_options |= NEW_CALL;
-    }
-
-    /// Moves the buffered pages into the call's transaction, unless an SQL transaction is open. In a query,
-    /// the pages of migrations stay buffered.
-    fn flush(&mut self, scope: &CallScope<'_>) -> SqlResult<()> {
-        if scope.is_read_only || self.state().is_in_transaction() || !self.sandbox.file().has_changes() {
-            return Ok(Ok(()));
-        }
-        self.next_stamp = self.next_stamp.wrapping_add(1);
-        let (file, stamp) = (self.sandbox.file(), self.next_stamp);
-        Ok(match scope.transaction.with(|transaction| file.flush(transaction, stamp))? {
-            Ok(result) => result.map_err(|rejection| SqlError::from_rejection(&rejection)),
-            Err(closed) => Err(closed.into()),
-        })
     }
 }
 

@@ -65,6 +65,10 @@ pub(super) struct SandboxData {
     clock: Clock,
     transaction: TransactionSlot,
     file: PageFile,
+    /// Whether the file's changes must stay buffered.
+    is_read_only: bool,
+    /// The stamp of the last flush. It starts at a random number.
+    stamp: u128,
     statement: Statement,
     /// The index of the value that is being bound.
     selected_value: usize,
@@ -79,6 +83,8 @@ impl Sandbox {
             let message = format!("this process has reached its limit of {} instances", instances_max());
             return Ok(Err(SqlError::new(NOMEM, message)));
         };
+        let mut seed = [0; 16];
+        getrandom::fill(&mut seed).map_err(wasmtime::Error::msg)?;
         let data = SandboxData {
             memory: None,
             limiter: StoreLimiter::new(&Limits {
@@ -89,6 +95,8 @@ impl Sandbox {
             clock: scope.clock.clone(),
             transaction: scope.transaction.clone(),
             file,
+            is_read_only: scope.is_read_only,
+            stamp: u128::from_ne_bytes(seed),
             statement: Statement::default(),
             selected_value: 0,
             result: ResultBuilder::new(scope.limits.reply_bytes),
@@ -116,7 +124,12 @@ impl Sandbox {
         self.store.data().limiter.memory_bytes()
     }
 
-    /// Runs a statement. Its page writes stay buffered in the file.
+    /// Moves the buffered pages into the call's transaction, unless an SQL transaction is open.
+    pub(super) fn flush(&mut self) -> SqlResult<()> {
+        if self.connection.is_in_transaction() { Ok(Ok(())) } else { self.store.data_mut().flush() }
+    }
+
+    /// Runs statements. The page writes of the last one, or of a migration, stay buffered in the file.
     pub(super) async fn run(
         &mut self,
         statement: Statement,
@@ -128,6 +141,7 @@ impl Sandbox {
         let arguments = (u32::try_from(statement.text.len())?, value_bytes_max, options);
         let data = self.store.data_mut();
         data.statement = statement;
+        data.is_read_only = scope.is_read_only;
         data.time_limiter = scope.time_limiter.clone();
         data.limiter.clear_hit();
         self.store.set_epoch_deadline(1);
@@ -149,6 +163,21 @@ impl SandboxData {
             self.error = Some(error);
         }
         0
+    }
+
+    /// Moves the buffered pages into the call's transaction. In a query, they stay buffered.
+    fn flush(&mut self) -> SqlResult<()> {
+        if let Some(hit) = self.limiter.hit() {
+            return Ok(Err(SqlError::from_limit(hit)));
+        }
+        if self.is_read_only || !self.file.has_changes() {
+            return Ok(Ok(()));
+        }
+        self.stamp = self.stamp.wrapping_add(1);
+        Ok(match self.transaction.with(|transaction| self.file.flush(transaction, self.stamp))? {
+            Ok(result) => result.map_err(|rejection| SqlError::from_rejection(&rejection)),
+            Err(closed) => Err(closed.into()),
+        })
     }
 
     fn change_file(
@@ -215,6 +244,10 @@ fn link_system(linker: &mut Linker<SandboxData>) -> wasmtime::Result<()> {
     })?;
     linker.func_wrap(HOST, "truncate", |mut caller: SandboxCaller, page_count: u32| {
         caller.data_mut().change_file(|file, transaction| file.truncate(transaction, page_count))
+    })?;
+    linker.func_wrap(HOST, "flush", |mut caller: SandboxCaller| {
+        let data = caller.data_mut();
+        data.flush().map(|result| data.check(result))
     })?;
     linker.func_wrap(HOST, "random", |mut caller: SandboxCaller, address: u32, length: u32| {
         let (mut memory, _) = split(&mut caller)?;
