@@ -124,15 +124,16 @@ struct StoreInner {
 }
 
 impl StateStore {
-    /// Opens or creates the store in `dir`. Reads only the manifest. Fails with [`DbError::Damaged`] if the
-    /// manifest is lost, in which case nothing is changed.
+    /// Opens or creates the store in `dir`. Reads only the manifest, and tables that are known to be
+    /// damaged. Fails with [`DbError::Damaged`] if the manifest is lost,
+    /// in which case nothing is changed.
     pub fn open(dir: &Path, space: &DiskSpace, options: StoreOptions) -> Result<StateStore, DbError> {
         fs::create_dir_all(dir).map_err(DbError::io("create", dir))?;
         sync_dir(dir.parent().unwrap_or(dir)).map_err(DbError::io("sync the parent of", dir))?;
         let lock = lock::acquire(dir)?;
         let table_ids = table::list(dir)?;
         let tables = Arc::new(TableDir::new(dir, options.cache_bytes, &table_ids));
-        let layout = match manifest::read(&tables)? {
+        let mut layout = match manifest::read(&tables)? {
             Some(layout) => layout,
             None if table_ids.is_empty() => {
                 let layout = Layout::default();
@@ -141,6 +142,7 @@ impl StateStore {
             }
             None => return Err(DbError::damaged(dir, "its manifest is missing")),
         };
+        rewrite::recover_restored_tables(&mut layout)?;
         let used_tables = layout.tables();
         tables.skip_ids(used_tables.keys().copied());
         tables.remove_unused(table_ids.into_iter().filter(|id| !used_tables.contains_key(id)))?;
@@ -180,7 +182,7 @@ impl StateStore {
         self.inner.damage_found.notified().await;
     }
 
-    /// Deletes the files of damaged tables, which are retained until their rows have been restored.
+    /// Deletes the files of damaged tables that were set aside when their loss was accepted.
     pub fn remove_damaged_files(&self) -> Result<(), DbError> {
         self.inner.tables.remove_damaged()
     }

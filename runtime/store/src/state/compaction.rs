@@ -93,7 +93,7 @@ impl StoreInner {
         drop(layout);
         let is_behind = jobs.iter().any(|job| job.group.runs.len() >= RUNS_URGENT);
         if let Some(table) = wasteful_table.filter(|_| conditions.is_disk_full || !is_behind) {
-            match self.rewrite(&table) {
+            match self.rewrite(&table, None) {
                 // A merge may still fit.
                 Err(error) if error.is_no_space() && !jobs.is_empty() => {}
                 result => return Ok(result.map(|()| true)?),
@@ -192,6 +192,7 @@ fn select(mut jobs: Vec<Job>, large_bytes: u64, step_bytes: u64, conditions: Con
 /// Returns the table to rewrite, if one is too old or all tables together waste too much space.
 fn most_wasteful_table(layout: &Layout, conditions: Conditions) -> Option<Arc<TableFile>> {
     let mut tables = layout.tables();
+    tables.retain(|_, usage| !usage.is_damaged);
     if !conditions.is_disk_full {
         // A merge in progress is about to consume the rest of its tables.
         let busy_runs = layout
@@ -200,7 +201,7 @@ fn most_wasteful_table(layout: &Layout, conditions: Conditions) -> Option<Arc<Ta
             .flat_map(|group| group.merges.iter().flat_map(|merge| &group.runs[merge.runs.clone()]));
         busy_runs.flat_map(|run| &run.slices).for_each(|slice| drop(tables.remove(&slice.table.info.id)));
     }
-    let stats = tables.values().map(|TableUsage { table, used_bytes }| TableStats {
+    let stats = tables.values().map(|TableUsage { table, used_bytes, .. }| TableStats {
         bytes: table.info.entry_bytes,
         used_bytes: *used_bytes,
         created_at: table.info.created_at,

@@ -22,6 +22,8 @@ pub(super) struct Layout {
 pub(super) struct TableUsage {
     pub(super) table: Arc<TableFile>,
     pub(super) used_bytes: u64,
+    /// Whether the table is retained only for its [incomplete](Slice::is_incomplete) slices.
+    pub(super) is_damaged: bool,
 }
 
 impl Layout {
@@ -29,8 +31,10 @@ impl Layout {
     pub(super) fn tables(&self) -> BTreeMap<u64, TableUsage> {
         let mut tables = BTreeMap::new();
         for slice in self.groups.values().flat_map(|group| group.slices()) {
-            let unused = || TableUsage { table: Arc::clone(&slice.table), used_bytes: 0 };
-            tables.entry(slice.table.info.id).or_insert_with(unused).used_bytes += slice.size.bytes;
+            let unused = || TableUsage { table: Arc::clone(&slice.table), used_bytes: 0, is_damaged: true };
+            let usage = tables.entry(slice.table.info.id).or_insert_with(unused);
+            usage.used_bytes += slice.size.bytes;
+            usage.is_damaged &= slice.is_incomplete;
         }
         tables
     }
@@ -127,6 +131,9 @@ pub(super) struct Slice {
     pub(super) table: Arc<TableFile>,
     pub(super) start: Bytes,
     pub(super) size: Size,
+    /// Whether the table has lost some of the entries. The group is then damaged, and keeps the slice in case
+    /// the file is restored.
+    pub(super) is_incomplete: bool,
 }
 
 /// The size of a set of entries.

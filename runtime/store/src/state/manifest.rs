@@ -56,6 +56,7 @@ struct StoredSlice {
     /// Without the group ID.
     start: Bytes,
     size: Size,
+    is_incomplete: bool,
 }
 
 /// Returns the contents of the file.
@@ -64,6 +65,7 @@ pub(super) fn encode(layout: &Layout) -> Vec<u8> {
         table: slice.table.info.id,
         start: slice.start.slice(GROUP_BYTES..),
         size: slice.size,
+        is_incomplete: slice.is_incomplete,
     };
     let run = |run: &Run| StoredRun {
         garbage: run.garbage,
@@ -122,8 +124,9 @@ fn load(dir: &Arc<TableDir>, stored: StoredLayout) -> Option<Layout> {
     let tables: BTreeMap<u64, Arc<TableFile>> = stored.tables.into_iter().map(table).collect();
     let mut layout = Layout::default();
     for StoredGroup { id, is_damaged, written_at, runs } in stored.groups {
-        let slice = |StoredSlice { table, start, size }| {
-            Some(Slice { table: Arc::clone(tables.get(&table)?), start: full_key(id, &start), size })
+        let slice = |StoredSlice { table, start, size, is_incomplete }| {
+            let table = Arc::clone(tables.get(&table)?);
+            Some(Slice { table, start: full_key(id, &start), size, is_incomplete })
         };
         let run = |StoredRun { garbage, written_at, slices }| {
             Some(Run { slices: slices.into_iter().map(slice).collect::<Option<_>>()?, garbage, written_at })
@@ -144,12 +147,12 @@ mod tests {
         let info =
             TableInfo { id: 1, file_bytes: 2, entry_bytes: 3, checksum: 4, tail_crc: 5, created_at: 6 };
         let table = Arc::new(TableFile::new(&dir, info, Disposal::Keep));
-        let slice =
-            Slice { table, start: full_key(7, b"k"), size: Size { entries: 11, bytes: 12, weight: 13 } };
+        let size = Size { entries: 11, bytes: 12, weight: 13 };
+        let slice = Slice { table, start: full_key(7, b"k"), size, is_incomplete: true };
         let runs = vec![Run { slices: vec![slice], garbage: 9, written_at: 10 }];
         let group = Group { runs, is_damaged: true, written_at: 8, ..Group::default() };
         let contents = encode(&Layout { groups: BTreeMap::from([(7, Arc::new(group))]) });
-        let body = [1, 1, 2, 3, 4, 5, 6, 1, 7, 1, 8, 1, 9, 10, 1, 1, 1, b'k', 11, 12, 13];
+        let body = [1, 1, 2, 3, 4, 5, 6, 1, 7, 1, 8, 1, 9, 10, 1, 1, 1, b'k', 11, 12, 13, 1];
         assert_eq!(verify(&contents[..contents.len() / 2]), Some((1, &body[..])));
         assert_eq!(encode(&load(&dir, postcard::from_bytes(&body).unwrap()).unwrap()), contents);
     }

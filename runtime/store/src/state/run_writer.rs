@@ -153,7 +153,12 @@ impl RunWriter {
         table.info = finish().map_err(|error| write_error(&self.store, error))?;
         let table = Arc::new(table);
         for (group, start, size) in groups {
-            self.slices.entry(group).or_default().push(Slice { table: Arc::clone(&table), start, size });
+            self.slices.entry(group).or_default().push(Slice {
+                table: Arc::clone(&table),
+                start,
+                size,
+                is_incomplete: false,
+            });
         }
         Ok(())
     }

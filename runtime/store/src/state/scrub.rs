@@ -26,7 +26,8 @@ impl StateStore {
     /// Starts a pass at a random table, so that a node that restarts often still covers all of them.
     pub fn scrub(&self) -> Scrub {
         let tables = self.inner.layout().tables();
-        let mut remaining: Vec<_> = tables.values().map(|usage| Arc::downgrade(&usage.table)).collect();
+        let unverified = tables.values().filter(|usage| !usage.is_damaged);
+        let mut remaining: Vec<_> = unverified.map(|usage| Arc::downgrade(&usage.table)).collect();
         let first = getrandom::u32().unwrap_or(0) as usize % remaining.len().max(1);
         remaining.rotate_left(first);
         Scrub { store: self.clone(), remaining }
@@ -52,7 +53,7 @@ impl Scrub {
     }
 }
 
-fn is_intact(table: &TableFile) -> io::Result<bool> {
+pub(super) fn is_intact(table: &TableFile) -> io::Result<bool> {
     let file = match open_with_retry(|| File::open(table.path())) {
         Err(error) if is_damage(&error) => return Ok(false),
         file => file?,

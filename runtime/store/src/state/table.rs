@@ -24,7 +24,7 @@ use crate::db::DbError;
 use crate::descriptors::open_with_retry;
 
 const TABLE_EXTENSION: &str = "table";
-/// The extension of a damaged table that has been replaced.
+/// The extension of a damaged table whose loss was accepted.
 const DAMAGED_EXTENSION: &str = "damaged";
 /// The length of the group ID at the start of a key.
 pub(super) const GROUP_BYTES: usize = size_of::<GroupId>();

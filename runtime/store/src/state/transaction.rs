@@ -119,6 +119,9 @@ impl Transaction {
             return Ok(());
         }
         let (mut slices, now) = (writer.finish()?, unix_seconds(SystemTime::now()));
+        for (id, _) in changes.0.iter().filter(|(_, change)| change.is_damaged == Some(false)) {
+            store.salvage(*id)?;
+        }
         store.commit(|layout| {
             for (id, change) in &changes.0 {
                 let group = Arc::make_mut(layout.groups.entry(*id).or_default());

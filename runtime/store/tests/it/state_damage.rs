@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use shardloom_store::state::{Scan, StateStore};
@@ -88,16 +89,52 @@ fn missing_or_truncated_table_damages_the_groups_in_the_lost_part() {
         let store = try_open(dir.path(), TABLE_BYTES).unwrap();
         scrub(&store);
         assert_eq!(store.damaged_groups(), Vec::from_iter(intact_groups..8));
-        assert_eq!(table.with_extension("damaged").exists(), quarters.is_some());
+        assert_eq!(table.exists(), quarters.is_some());
 
         let mut transaction = store.begin();
-        transaction.clear(6);
+        (intact_groups..7).for_each(|group| transaction.clear(group));
+        transaction.commit().unwrap();
+        let mut transaction = store.begin();
         transaction.set_damaged(7, false);
         transaction.commit().unwrap();
+        assert_eq!(table.with_extension("damaged").exists(), quarters.is_some());
         assert_eq!(store.scan(6, Scan::ALL).unwrap(), []);
         assert_eq!(store.get(7, &key(10)).unwrap().unwrap(), "new 7 10", "the other table is intact");
         store.remove_damaged_files().unwrap();
         assert!(!table.with_extension("damaged").exists());
+    }
+}
+
+/// Damages every subset of the tables in each way, runs the store, and then restores the files one by one.
+#[test]
+fn restored_tables_restore_their_groups() {
+    for (subset, quarters) in (1..4).flat_map(|subset| [None, Some(0), Some(2)].map(|kept| (subset, kept))) {
+        let dir = tempfile::tempdir().unwrap();
+        let Checked { store, groups } = create(dir.path());
+        drop(store);
+        let files = tables(dir.path()).into_iter().enumerate().filter(|(index, _)| subset >> index & 1 == 1);
+        let files = Vec::from_iter(files.map(|(_, path)| (fs::read(&path).unwrap(), path)));
+        for (bytes, path) in &files {
+            match quarters {
+                Some(quarters) => fs::write(path, &bytes[..bytes.len() * quarters / 4]).unwrap(),
+                None => fs::remove_file(path).unwrap(),
+            }
+        }
+        for (bytes, path) in &files {
+            let store = try_open(dir.path(), TABLE_BYTES).unwrap();
+            scrub(&store);
+            let next_week = SystemTime::now() + Duration::from_secs(7 * 86_400);
+            for _ in 0..10 {
+                store.compact(next_week).unwrap();
+            }
+            assert!(store.damaged_groups().contains(&7), "{subset} {quarters:?}");
+            drop(store);
+            fs::write(path, bytes).unwrap();
+        }
+        let store = try_open(dir.path(), TABLE_BYTES).unwrap();
+        for (group, rows) in groups {
+            assert_eq!(store.scan(group, Scan::ALL).unwrap(), Vec::from_iter(rows), "{subset} {quarters:?}");
+        }
     }
 }
 
