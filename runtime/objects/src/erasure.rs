@@ -163,6 +163,11 @@ mod tests {
         rows.apply(batch);
     }
 
+    #[test]
+    fn full_disks_recognize_the_marker() {
+        assert_eq!(ERASED, shardloom_protocol::batch::ERASURE_MARKERS);
+    }
+
     fn arrive(rows: &mut MemoryState, key: &str, body: &'static str) {
         let (method, headers, body) = (String::new(), Vec::new(), body.into());
         let message = InboxMessage { from: None, method, headers, body, ticket: None, trouble: None };

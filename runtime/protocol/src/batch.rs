@@ -28,6 +28,8 @@ const REMOVED: u32 = u32::MAX;
 /// The first bytes of the server's internal rows, such as idempotency records and timers. Guests' keys start
 /// with other bytes.
 pub const INTERNAL_KEYS: Range<u8> = 0x02..0x10;
+/// The prefix of the row with which the erasure of an object starts.
+pub const ERASURE_MARKERS: [u8; 2] = [0x0f, 0x06];
 /// Maximum bytes of internal rows that a removal may write when the disk is full: enough for a short reply.
 const INTERNAL_BYTES_MAX: usize = 1 << 10;
 
@@ -101,8 +103,8 @@ impl WriteBatch {
         HEADER_BYTES + 1 + self.workload.len() + reply + 4 + self.changes.iter().map(change).sum::<usize>()
     }
 
-    /// Whether the batch frees space: its `growth` is negative, or the guest only removes rows. Such a
-    /// removal may also write the call's idempotency record.
+    /// Whether the batch frees space: its `growth` is negative, or it only removes a guest's rows or
+    /// starts an erasure. Such a removal may also write the call's idempotency record.
     pub fn frees_space(&self, growth: i64) -> bool {
         let (internal, guests): (Vec<&Change>, _) = self
             .changes
@@ -111,7 +113,8 @@ impl WriteBatch {
         let internal_bytes: usize =
             internal.iter().filter_map(|change| change.value.as_ref()).map(Bytes::len).sum();
         let removes = |changes: &[&Change]| changes.iter().all(|change| change.value.is_none());
-        let internal_bytes_max = if guests.is_empty() { 0 } else { INTERNAL_BYTES_MAX };
+        let is_erasure = internal.iter().any(|change| change.key.starts_with(&ERASURE_MARKERS));
+        let internal_bytes_max = if guests.is_empty() && !is_erasure { 0 } else { INTERNAL_BYTES_MAX };
         growth < 0 || (!self.changes.is_empty() && removes(&guests) && internal_bytes <= internal_bytes_max)
     }
 

@@ -29,11 +29,10 @@ pub(crate) fn full_disks(cluster: &ClusterHandle, full_nodes: &BTreeSet<NodeId>)
         let (marks, mib) = (space.marks(), |bytes: u64| bytes >> 20);
         let advice = match *node == cluster.me() {
             true => format!(
-                "{} MiB is free in {}. Enlarge the file system or delete unrelated files until {} MiB is \
-                 free. Do not delete files from the data directory",
-                mib(space.report().free_bytes),
-                space.dir().display(),
-                mib(marks.high_bytes)
+                "Enlarge the file system, erase objects or delete unrelated files until {} MiB is free in {}. \
+                 Do not delete files from the data directory",
+                mib(marks.high_bytes),
+                space.dir().display()
             ),
             false => "Enlarge its file system. Do not delete files from the data directory".to_owned(),
         };

@@ -192,9 +192,14 @@ fn deletes_free_a_full_disk() {
 
 #[test]
 fn deletes_work_on_externally_filled_disk() {
+    const ERASED_OBJECTS: [(&str, usize); 2] = [("small", 1), ("large", 1 << 20)];
     with_cluster(options(1), |cluster| {
         cluster.deploy("kv", "kv", &[])?;
+        cluster.deploy("kv", "objects", &["--state-scope", "object"])?;
         let Some(disk) = restart_on_small_disk(cluster)? else { return Ok(()) };
+        for (key, bytes) in ERASED_OBJECTS {
+            cluster.call(0, "objects", key, "put", &vec![b'v'; bytes])?.ensure_ok()?;
+        }
         let keys: Vec<String> = (0..600).map(|key| format!("key {key}")).collect();
         for (number, key) in keys.iter().enumerate() {
             let bytes = if number % 3 == 0 { 1 } else { 20 << 10 };
@@ -204,6 +209,10 @@ fn deletes_work_on_externally_filled_disk() {
         until("the disk to be reported as full", MOVE_TIMEOUT, || {
             check_metric(cluster, 0, "shardloom_disk_full 1")
         })?;
+        for (key, _) in ERASED_OBJECTS {
+            cluster.cli(&["erase", "objects", key])?;
+            ensure!(cluster.call(0, "objects", key, "get", b"")?.status == 404, "{key} was not erased");
+        }
         for key in &keys {
             // Use an idempotency key, like a retrying client. The stored reply may be larger than the deleted
             // value.
