@@ -24,7 +24,7 @@ string_enum! {
     Health {
         /// The node knows of no problems.
         Ok = "ok",
-        /// All shards are served, but a node is down.
+        /// All shards are served, but a node is down or is rebuilding damaged state.
         Degraded = "degraded",
         /// Calls are failing, on some or all shards.
         Down = "down",
@@ -115,7 +115,7 @@ pub struct ShardTotals {
     pub served: u32,
     /// The number of unavailable shards.
     pub unavailable: u32,
-    /// The number of shards with fewer replicas than configured.
+    /// The number of shards with fewer intact replicas than configured.
     pub under_replicated: u32,
 }
 

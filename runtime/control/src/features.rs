@@ -77,6 +77,8 @@ pub const LOAD_REPORTS: FormatLevel = FormatLevel(10);
 pub const MISSING_COMPONENTS: FormatLevel = FormatLevel(10);
 /// The leader reports the total progress of its moves to other nodes.
 pub const MOVE_PROGRESS: FormatLevel = FormatLevel(10);
+/// Nodes report the shards whose state is damaged on their disks.
+pub const DAMAGED_SHARDS: FormatLevel = FormatLevel(10);
 /// Nodes notify each other of erased keys, with `PeerRequest::ForgetObjects`.
 pub const NOTICES: FormatLevel = FormatLevel(10);
 /// The control state has the table of admin operations.

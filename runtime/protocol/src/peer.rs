@@ -165,6 +165,8 @@ pub enum PeerRequest {
     MissingComponents,
     /// Asks the leader for the progress of all moves. Since format level 10.
     MoveProgress,
+    /// Lists the shards whose state is damaged on the receiver's disk. Since format level 10.
+    DamagedShards,
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.
@@ -236,6 +238,8 @@ pub enum PeerReply {
     MissingComponents(MissingComponents),
     /// `None` if there are no moves, or the node is not the leader.
     MoveProgress(Option<TotalProgress>),
+    /// The replying node and its shards.
+    DamagedShards((NodeId, Vec<ShardId>)),
 }
 
 /// The deployed workloads that one node cannot run, because it has not compiled one of their components.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use smallvec::SmallVec;
 
-use crate::ids::{DiskId, NodeId, Replica};
+use crate::ids::{DiskId, NodeId, Replica, ShardId};
 use crate::map::REPLICAS_MAX;
 use crate::protocol::control::ShardControl;
 use crate::protocol::quorum::{seal_quorum, write_quorum};
@@ -178,6 +178,13 @@ impl Topology {
             voters: zones.keys().map(voters).collect(),
             shards: zones.keys().map(shard).collect(),
             zones,
+        }
+    }
+
+    /// Counts one replica of a shard as down.
+    pub fn exclude_replica(&mut self, shard: ShardId, node: NodeId) {
+        for quorum in self.shards.get_mut(shard.0 as usize).into_iter().flatten() {
+            quorum.available.retain(|available| *available != node);
         }
     }
 

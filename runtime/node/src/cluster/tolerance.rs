@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use shardloom_control::MembershipState;
-use shardloom_sharding::ids::NodeId;
+use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::tolerance::{Availability, NodeCondition, Tolerance, Topology};
 
 use super::ClusterClient;
@@ -21,6 +21,16 @@ pub struct Assessment {
 /// Assesses the cluster as this node knows it. Without a leader nothing is served and the liveness of the
 /// members is unknown, so no failure is tolerated.
 pub fn assess(cluster: &ClusterClient, view: &View, has_leader: bool) -> Assessment {
+    assess_without(cluster, view, has_leader, std::iter::empty())
+}
+
+/// Like [`assess`], but does not count the `damaged` replicas.
+pub fn assess_without(
+    cluster: &ClusterClient,
+    view: &View,
+    has_leader: bool,
+    damaged: impl Iterator<Item = (ShardId, NodeId)>,
+) -> Assessment {
     let applied = cluster.handle.applied().read();
     let Some(state) = &applied.control else {
         unreachable!("a node starts its server after it has applied the founding of its cluster")
@@ -40,7 +50,8 @@ pub fn assess(cluster: &ClusterClient, view: &View, has_leader: bool) -> Assessm
         (member.node, NodeCondition { disk: member.disk, zone: member.zone.clone(), availability })
     });
     let voters = applied.membership.membership().get_joint_config();
-    let topology = Topology::new(&nodes.collect(), voters, &state.shards);
+    let mut topology = Topology::new(&nodes.collect(), voters, &state.shards);
     drop(applied);
+    damaged.for_each(|(shard, node)| topology.exclude_replica(shard, node));
     Assessment { tolerance: topology.tolerance(), down: down_nodes }
 }

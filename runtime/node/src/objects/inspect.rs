@@ -171,9 +171,11 @@ pub(super) async fn stored_rows(
         }
         None => Err(TransferError::NotServed),
     };
-    let rows = rows.map_err(|rejection| {
-        let message = format!("cannot read the state on shard {shard} ({rejection:?}): try again");
-        Problem::new(Code::Resharding, message)
+    let rows = rows.map_err(|rejection| match rejection {
+        TransferError::Failed(reason) => {
+            Problem::new(Code::Internal, format!("cannot read the state on shard {shard}: {reason}"))
+        }
+        _ => Problem::new(Code::Resharding, format!("cannot read the state on shard {shard} now: try again")),
     })?;
     check_not_restoring(&server.cluster.view(), name)?;
     let is_full = rows.len() == ROWS_MAX

@@ -116,6 +116,7 @@ rpcs! {
     LoadSummary(load::SummaryRequest) => LoadSummary(load::LoadSummary);
     MissingComponents => MissingComponents(super::MissingComponents);
     MoveProgress => MoveProgress(Option<TotalProgress>);
+    DamagedShards => DamagedShards((NodeId, Vec<ShardId>));
     Healing => Healing(HealingReport);
     FunctionAlarms => FunctionAlarms(Vec<FunctionAlarm>);
     FullestShards => FullestShards(Vec<FullestShard>);

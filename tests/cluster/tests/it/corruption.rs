@@ -167,6 +167,41 @@ fn corruption_on_every_replica_loses_nothing() {
 }
 
 #[test]
+fn status_reports_a_rebuild_until_it_is_complete() {
+    with_cluster(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("kv", "kv", &[])?;
+        // At the rate below, this value takes longer to copy than any wait of the test.
+        let mut random = Random::new(1, 0);
+        let large_value = Vec::from_iter((0..8 << 20).map(|_| random.below(256) as u8));
+        cluster.call(0, "kv", "large", "put", &large_value)?.ensure_ok()?;
+        put_all(cluster, ROUNDS_TO_TRUNCATE_LOG)?;
+        wait_until_flushed(cluster)?;
+        cluster.cli(&["settings", "set", "move_rate=64KiB/s"])?;
+        cluster.kill(2)?;
+        fs::remove_dir_all(cluster.node(2).data_directory().join("state"))?;
+        cluster.restart(2)?;
+        let is_rebuilding = |node| {
+            let status = cluster.status(node)?;
+            let has_warning = status.warnings.iter().any(|text| text.contains("is rebuilding damaged"));
+            anyhow::Ok(has_warning && status.shards.under_replicated > 0)
+        };
+        for node in [0, 2] {
+            until("the rebuild to be reported", READY_TIMEOUT, || {
+                ensure!(is_rebuilding(node)?, "{:?}", cluster.status(node)?);
+                Ok(())
+            })?;
+        }
+        ensure!(cluster.cli(&["status", "--wait", "1", "--all-nodes"]).is_err(), "the wait must not end");
+        cluster.cli(&["settings", "set", "move_rate=64MiB/s"])?;
+        cluster.cli(&["status", "--wait", "120", "--all-nodes"])?;
+        until("the warning to end", READY_TIMEOUT, || {
+            ensure!(!is_rebuilding(2)?, "{:?}", cluster.status(2)?);
+            Ok(())
+        })
+    });
+}
+
+#[test]
 fn sole_replica_corruption_affects_one_shard() {
     with_cluster(ClusterOptions::new(1), |cluster| {
         cluster.deploy("kv", "kv", &[])?;

@@ -24,6 +24,7 @@ use crate::ingress::admin_request::AdminRequest;
 use crate::objects::{messages, timers};
 use crate::operate::backup::restore;
 use crate::operate::operations;
+use crate::operate::status::damaged_replicas::DamagedReplicas;
 use crate::operate::status::{
     function_alarms, health, missing_components, move_progress, replication, serving, skew, state_limit,
     store_limits,
@@ -56,6 +57,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         messages,
         state_limit_warnings,
         skew_warnings,
+        damaged,
     ) = tokio::join!(
         serving::collect(&server, &view),
         move_progress::fetch(&server, &view),
@@ -67,7 +69,8 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         timers::warnings::collect(&server, &view),
         messages::warnings::collect(&server, &view),
         state_limit::collect_warnings(&server, &view),
-        skew::collect_warnings(&server, &view)
+        skew::collect_warnings(&server, &view),
+        DamagedReplicas::collect(&server, &view)
     );
     let alarms = component_warnings.into_iter().chain(weigher_alarm(&view)).chain(restore::warning(&view));
     let alarms = alarms
@@ -83,15 +86,17 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         .chain(server.certificate.warning(&view));
     let responders = responding_nodes(&view, &builds);
     let leader = health::leader(&view, &responders);
-    let assessment = tolerance::assess(&server.cluster, &view, leader.is_some());
+    let assessment = tolerance::assess_without(&server.cluster, &view, leader.is_some(), damaged.iter());
     let mut shards = ShardTotals { total: view.shard_count(), ..ShardTotals::default() };
     for shard in view.map.shards() {
         let state = shard_state(&view, &served_flags, shard);
         shards.served += u32::from(state == ShardState::Served);
         shards.unavailable += u32::from(state == ShardState::Unavailable);
-        shards.under_replicated += u32::from(view.map.replicas(shard).len() < view.replicas as usize);
+        let intact_replicas = view.map.replicas(shard).len() - damaged.count(shard);
+        shards.under_replicated += u32::from(intact_replicas < view.replicas as usize);
     }
-    let (health, health_warnings) = health::check(&view, &responders, &assessment, shards, clock::now());
+    let (health, health_warnings) =
+        health::check(&view, &responders, &assessment, &damaged, shards, clock::now());
     let warnings: Vec<String> =
         health_warnings.into_iter().chain(view.warnings.iter().cloned()).chain(alarms).collect();
     let rotation = server.cluster.certificates().rotation;

@@ -206,9 +206,10 @@ async fn send_to_owner<R: Rpc>(server: &NodeServer, owner: NodeId, request: R) -
 /// Converts the owner's rejection into an error for the caller.
 pub fn to_problem(shard: ShardId, rejection: TransferError) -> Problem {
     match rejection {
-        TransferError::NotServed => {
-            Problem::new(Code::Resharding, format!("shard {shard} is moving to a new owner"))
-        }
+        TransferError::NotServed => Problem::new(
+            Code::Resharding,
+            format!("shard {shard} is moving to a new owner, or is unavailable: see `shardloom status`"),
+        ),
         TransferError::Busy => {
             Problem::new(Code::Overloaded, "too many shards are being backed up: try again later")
         }

@@ -10,6 +10,7 @@ use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::timing::Time;
 use shardloom_sharding::route::HandoverStatus;
 
+use super::damaged_replicas::DamagedReplicas;
 use super::tolerance::{next_failure, node_warning, single_replica_warning, zone_warning};
 use crate::cluster::tolerance::Assessment;
 use crate::view::{Member, View};
@@ -20,6 +21,7 @@ pub fn check(
     view: &View,
     responders: &BTreeSet<NodeId>,
     assessment: &Assessment,
+    damaged: &DamagedReplicas,
     shards: ShardTotals,
     now: Time,
 ) -> (Health, Vec<String>) {
@@ -30,12 +32,13 @@ pub fn check(
     let unreachable = unreachable_nodes(view, assessment, now);
     let health = match (&lost, &unreachable) {
         (Some(_), _) => Health::Down,
-        (None, Some(_)) => Health::Degraded,
-        (None, None) => Health::Ok,
+        (None, None) if damaged.is_empty() => Health::Ok,
+        (None, _) => Health::Degraded,
     };
     let nodes = unreachable.or_else(|| node_warning(view, &assessment.tolerance));
     let zones = zone_warning(view, &assessment.tolerance).filter(|_| lost.is_none());
-    (health, lost.into_iter().chain(nodes).chain(single_replica_warning(view)).chain(zones).collect())
+    let problems = lost.into_iter().chain(damaged.warnings(view));
+    (health, problems.chain(nodes).chain(single_replica_warning(view)).chain(zones).collect())
 }
 
 /// Returns the leader only if a majority follows it. A partitioned leader still believes that it leads.
