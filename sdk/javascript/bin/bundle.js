@@ -40,6 +40,9 @@ const COMMON = [
 const ASYNCHRONOUS = /\b(async|fromAsync|Promise|queueMicrotask)\b/;
 /** What of `Intl` a guest has not. It is undefined there, which is how packages find out. */
 const INTL_ABSENT = /\bIntl\.(DisplayNames|DurationFormat|ListFormat|Locale|PluralRules|RelativeTimeFormat|Segmenter|getCanonicalLocales|supportedValuesOf)\b/g;
+const DRIZZLE_MIGRATOR = /[\\/]drizzle-orm[\\/]durable-sqlite[\\/]migrator\./;
+const MIGRATOR_NOTE =
+  "Drizzle's migrate() fails in queries, and deletes dependent rows when it rebuilds a table: pass the migrations to database() from @shardloom/guest/sql instead";
 
 /** The name of this package is this very package, whatever the handler has beside it. */
 const own = (source) => ({
@@ -88,6 +91,7 @@ export async function survey(handler, minify) {
     named.add(isOwn ? namedBy(text) : usedBy(text));
     for (const [name] of isOwn ? text.matchAll(INTL_ABSENT) : []) notes.add(`components do not support ${name}: install a polyfill, such as one from FormatJS`);
   }
+  if (plain.used.some((path) => DRIZZLE_MIGRATOR.test(path))) notes.add(MIGRATOR_NOTE);
   const hasClass = uses("src/class/durable.js");
   const ranges = needsRanges(code, { hasBucket: uses("src/bucket.js"), hasClass }) ? {} : WITHOUT_RANGES;
   async function bundle(entry) {
@@ -115,13 +119,14 @@ async function withGlobals(source, project) {
   }
 }
 
-/** Returns a bundle without the polyfills and `SCAN_MODULES`, and without `serve` and the class runtime, which merely accept promises. esbuild starts each module with its path. */
+/** Returns a bundle without the polyfills and `SCAN_MODULES`, and without `serve`, SQL and the class runtime, which merely accept promises. esbuild starts each module with its path. */
 function codeToScan({ script, inputs }) {
   const headings = new Set(inputs.map((input) => `// ${input}`));
   const skipped = ["src/index.js", ...SCAN_MODULES].map((path) => join(SDK, path));
+  const skippedDirectories = ["src/class", "src/sql"].map((path) => join(SDK, path, sep));
   let isSkipped = false;
   const lines = script.split("\n").filter((line) => {
-    if (headings.has(line)) isSkipped = POLYFILLS.test(line) || skipped.includes(resolve(line.slice(3))) || resolve(line.slice(3)).startsWith(join(SDK, "src/class", sep));
+    if (headings.has(line)) isSkipped = POLYFILLS.test(line) || skipped.includes(resolve(line.slice(3))) || skippedDirectories.some((directory) => resolve(line.slice(3)).startsWith(directory));
     return !isSkipped && !line.startsWith("//");
   });
   return lines.join("\n");
@@ -166,6 +171,8 @@ async function bundleWith({ project, minify = false, define, plugins }) {
     metafile: true,
     logLevel: "silent",
     inject: [join(SDK, "src/web/env.js")],
+    // drizzle-kit imports its migrations without an attribute.
+    loader: { ".sql": "text" },
     ...PACKAGE_OPTIONS,
     define: { ...define, ...PACKAGE_OPTIONS.define },
     plugins: [...plugins, nodeModules(), withoutDom, withoutNativeEncodings],
@@ -180,7 +187,7 @@ async function bundleWith({ project, minify = false, define, plugins }) {
     imports: [...new Set(outputs.flatMap((output) => output.imports).map((one) => one.path))].filter((path) => /^(wasi|shardloom):/.test(path)),
     inputs: Object.keys(metafile.inputs),
     // What is imported as text is no code.
-    used: used.filter(([path]) => metafile.inputs[path].with?.type !== "text").map(([path]) => resolve(path)).filter((path) => existsSync(path)),
+    used: used.filter(([path]) => metafile.inputs[path].with?.type !== "text" && !path.endsWith(".sql")).map(([path]) => resolve(path)).filter((path) => existsSync(path)),
   };
 }
 

@@ -23,6 +23,9 @@ import * as feed from "../src/feed.js";
 import * as messages from "../src/messages.js";
 import { ask, AskError } from "../src/questions.js";
 import * as timers from "../src/timers.js";
+import { sqlMethods } from "./sql.js";
+
+const sql = sqlMethods((message) => new Failed(message));
 
 export const handler = methods({
   echo: ({ headers, body }) => reply(body, headers),
@@ -97,6 +100,13 @@ export const handler = methods({
     return reply(`${response.headers.get("x-theirs")} ${body}`);
   },
   sleep: (request) => new Promise<void>((resolve) => setTimeout(resolve, decimal(request))),
+  sql: (request) => sql.firstValue(request.text()),
+  "sql-copy": (request) => sql.copy(request.text()),
+  "sql-insert": (request) => sql.insert(request.text()),
+  "sql-rollback": (request) => {
+    sql.insert(request.text());
+    throw new Failed("rolled back");
+  },
   log: (request) => log.info(request.text(), "conformance"),
   trap: () => {
     throw new Error("as asked");

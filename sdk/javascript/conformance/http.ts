@@ -7,8 +7,10 @@ import * as messages from "../src/messages.js";
 import { place } from "../src/place.js";
 import { ask, AskError } from "../src/questions.js";
 import * as timers from "../src/timers.js";
+import { sqlMethods } from "./sql.js";
 
 const kept = bucket("kept");
+const sql = sqlMethods((message) => new HttpError(422, message));
 
 const methods: Record<string, (request: Request, key: string) => Response | string | Uint8Array> = {
   echo: ({ headers, body }) => new Response(body, { headers: headers.filter(([name]) => name.startsWith("x-")) }),
@@ -84,6 +86,13 @@ const methods: Record<string, (request: Request, key: string) => Response | stri
     feed.publish("put", data);
     feed.recheck("*");
     return "";
+  },
+  sql: (request) => sql.firstValue(request.text()),
+  "sql-copy": (request) => sql.copy(request.text()),
+  "sql-insert": (request) => sql.insert(request.text()),
+  "sql-rollback": (request) => {
+    sql.insert(request.text());
+    throw new HttpError(500, "rolled back");
   },
   log: (request) => {
     log.info(request.text(), "conformance");

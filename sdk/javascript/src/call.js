@@ -78,8 +78,10 @@ export function startWait(nanoseconds) {
 
 export class Call {
   hasEnded = false;
-  /** @type {(() => void) | undefined} Runs before each `fetch`, and throws to forbid it. */
-  requestGuard;
+  /** @type {((subject: string) => void) | undefined} Runs before each `fetch` and SQL statement, and throws to forbid it. */
+  guard;
+  /** @type {import("./sql/transaction.js").Savepoint[] | undefined} The open SQL savepoints. */
+  savepoints;
   /** @type {number | undefined} The delay of a timeout that was cancelled when the call ended, in milliseconds. */
   cancelledTimeout;
   /** The number of host operations in flight. */

@@ -4,6 +4,7 @@
  * @typedef {object} Frame
  * @property {import("./call.js").Call} [call] Undefined in top-level code, and in a synchronous component.
  * @property {ReadonlyMap<object, unknown> | undefined} [stores] The store of each `AsyncLocalStorage`.
+ * @property {import("./sql/transaction.js").Savepoint} [savepoint] The innermost SQL transaction around the running code.
  */
 
 /**

@@ -27,7 +27,7 @@ const CONTENT_CODINGS = new Map([["gzip", "gzip"], ["x-gzip", "gzip"], ["deflate
 
 export function fetch(input, init = undefined) {
   expectCall("requests can be sent");
-  currentCall()?.requestGuard?.();
+  currentCall()?.guard?.("fetch");
   // Failures arrive when the caller is no longer on the stack.
   return fetched(currentCall(), input, init, new Error().stack);
 }

@@ -15,6 +15,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 import { world } from "../testing/world.js";
+import { sqlScenarios } from "./sql/scenarios.js";
 
 const BINARY = process.env.SHARDLOOM_BIN || "shardloom";
 const HOST = "127.0.0.1";
@@ -66,6 +67,19 @@ after(async () => {
   await Promise.all(children.map(({ ended }) => ended));
   await rm(home, { recursive: true, force: true });
 });
+
+let notesDeployed;
+
+/** Calls the class of `sql/notes.js`, which the first call deploys. */
+async function callNotes(key, method, values) {
+  await (notesDeployed ??= deploy("notes"));
+  const response = await fetch(`${node}/v1/call/notes/${encodeURIComponent(key)}?method=${method}`, { method: "POST", body: JSON.stringify(values) });
+  const body = await response.text();
+  if (!response.ok) throw new Error(`${body}\n${(await run(BINARY, "logs", "notes")).stdout.slice(-2000)}`);
+  return body === "" ? undefined : JSON.parse(body);
+}
+
+sqlScenarios((key) => new Proxy({}, { get: (_, method) => (...values) => callNotes(key, method, values) }));
 
 test("the standard library says what is so, on a cluster and in tests", async () => {
   const expected = {

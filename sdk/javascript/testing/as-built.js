@@ -70,7 +70,7 @@ export async function loadAsBuilt(url, context, next) {
   if (!url.startsWith("file:") || OF_SDK.some((part) => url.startsWith(part)) || POLYFILLS.test(url)) return next(url, context);
   const path = fileURLToPath(url);
   const made = (source) => ({ format: "module", source, shortCircuit: true });
-  if (context.importAttributes?.type === "text") return made(`export default ${JSON.stringify(textOf(path))};`);
+  if (context.importAttributes?.type === "text" || path.endsWith(".sql")) return made(`export default ${JSON.stringify(textOf(path))};`);
   const isPackage = url.includes("/node_modules/");
   if (path.endsWith(".json") && !isPackage) return made(`${naming(namedBy(textOf(path)))}export default JSON.parse(${JSON.stringify(textOf(path))});`);
   const isTyped = /\.m?ts$/.test(path);

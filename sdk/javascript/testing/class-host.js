@@ -31,6 +31,7 @@ const FAILURES = { invalid: Invalid, "not-found": NotFound, conflict: Conflict, 
  * @property {ClassHost} classes
  * @property {{ isAsked?: boolean, dropsInstance?: boolean, onCommit?: () => void, clock: import("./clock.js").Clock }} underWay
  * @property {() => number} now
+ * @property {(key: string, statement: string, ...parameters: unknown[]) => object[]} sql
  * @property {(word: string, ...values: unknown[]) => (Uint8Array | undefined)[]} begin
  * @property {(handler: object, call: object, request: Request) => Generator<unknown, Reply, unknown>} handle
  * @property {<T>(work: () => Promise<T>) => Promise<T>} inTurn

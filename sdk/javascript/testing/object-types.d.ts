@@ -1,6 +1,7 @@
 // The types of `world.object`.
 
 import type { AnyDurable, EventsOf, Frame, MethodName } from "../src/index.js";
+import type { SqlParameter, SqlRow } from "../src/sql/types.js";
 
 export interface ClientOptions {
   /** The value of `this.caller`, such as `token:shop` or `jwt:ada`. The client is anonymous by default. */
@@ -40,6 +41,8 @@ export type TestObject<T extends AnyDurable> = {
   $events(): TestEvent<EventsOf<T>>[];
   /** Returns the object's committed state. Values that are not JSON are bytes. */
   $state(): Record<string, unknown>;
+  /** Runs a statement on the object's database, commits it, and returns its rows. It applies no migrations. */
+  $sql<Row extends object = SqlRow>(statement: string, ...parameters: SqlParameter[]): Row[];
   /** Drops a resident object's memory, as a node may do at any time. */
   $evict(): void;
 };

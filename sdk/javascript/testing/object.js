@@ -90,6 +90,12 @@ export function testObject(world, Class, key, options) {
       return Object.fromEntries(values.map(([, name, value]) => [text(name), jsonOrBytes(value)]));
     },
 
+    /** @type {(statement: string, ...parameters: unknown[]) => object[]} */
+    $sql(statement, ...parameters) {
+      world.classes.deploy(Class);
+      return world.sql(key, statement, ...parameters);
+    },
+
     $evict: () => world.classes.evict(key),
   };
   return new Proxy(controls, {

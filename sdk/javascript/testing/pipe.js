@@ -12,9 +12,10 @@ const SILENT = "the test host is not responding: check that the shardloom binary
 
 /** The host does not take what a handler asks for: `tag` is as the interfaces name it. */
 export class Declined extends Error {
-  constructor(tag, words) {
-    super(words);
+  constructor(tag, values) {
+    super(text(values[0]));
     this.tag = tag;
+    this.values = values;
   }
 }
 
@@ -47,7 +48,7 @@ export function ask(word, ...values) {
   const [tag, ...words] = line.split(" ");
   const said = words.map((word) => (word === "-" ? null : new Uint8Array(Buffer.from(word, "hex"))));
   if (tag === "ok") return said;
-  throw tag === "error" ? new Error(text(said[0])) : new Declined(tag, text(said[0]));
+  throw tag === "error" ? new Error(text(said[0])) : new Declined(tag, said);
 }
 
 /** The same for an answer that has so many values for each of its rows. */

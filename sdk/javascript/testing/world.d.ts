@@ -1,6 +1,7 @@
 import type { Bytes, Handler as HttpHandler } from "../src/http.js";
 import type { AnyDurable, AsyncHandler, Duration, Handler } from "../src/index.js";
 import type { AskError } from "../src/questions.js";
+import type { SqlParameter, SqlRow } from "../src/sql/types.js";
 import type { Timer } from "../src/timers.js";
 import type { ClientOptions, TestObject } from "./object-types.js";
 
@@ -96,6 +97,8 @@ export const world: {
   reset(): void;
   /** The values that the last call has seen, in order. */
   values(): { bucket: string | undefined; key: string; value: Uint8Array }[];
+  /** Runs a statement on an object's database, commits it, and returns its rows. It applies no migrations. */
+  sql<Row extends object = SqlRow>(key: string, statement: string, ...parameters: SqlParameter[]): Row[];
   /** Returns a stub for one object of a class. Using another class afterwards is like deploying a new version. */
   object<T extends AnyDurable>(Class: new () => T, key: string, options?: ClientOptions): TestObject<T>;
   /** Makes one call as the host does: all of its writes are kept, or none. A Refusal is thrown. */

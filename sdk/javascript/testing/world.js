@@ -23,6 +23,7 @@ import { testObject } from "./object.js";
 import { Declined, ask, rows, text } from "./pipe.js";
 import { projectStreams } from "./project.js";
 import { Attempts, Workloads, answerOf, failureOf } from "./questions.js";
+import { forgetHostMigrations, runForTest } from "./sql.js";
 import { drive } from "./steps.js";
 
 /** Calls that one `deliver` makes: handlers may answer each other without end, and a test should not. */
@@ -121,6 +122,7 @@ class World {
   /** Forgets everything. */
   reset() {
     const [workload, ...config] = ask("reset").map(text);
+    forgetHostMigrations();
     this.config = Object.fromEntries(config.flatMap((name, at) => (at % 2 === 0 ? [[name, config[at + 1]]] : [])));
     /** The handlers that have set timers, by key and sender, and that have sent messages, by the key that they are for. */
     this.callers = new Map();
@@ -156,6 +158,12 @@ class World {
       if (bucket !== undefined) found.set(bucket, (found.get(bucket) ?? new Map()).set(key, value));
     }
     return { rows: found };
+  }
+
+  /** Runs a statement on an object's database, as a call of its own. */
+  sql(key, statement, ...parameters) {
+    this.begin("begin", key, "");
+    return runForTest(statement, parameters);
   }
 
   /** Returns a stub for one object of a class. */

@@ -41,13 +41,15 @@ pub(super) fn check(root: &Path, files: &[&str]) -> Result<Vec<String>> {
 
 /// Checks files with the compiler options of the project's `tsconfig.json`.
 fn check_types(root: &Path, project: &Path, files: &[&str]) -> Result<Vec<String>> {
+    // Checking the declarations of packages is slow, but the compiler cannot skip only those.
+    let has_declarations = files.iter().any(|file| file.ends_with(".d.ts"));
     let settings = json!({
         "extends": project.join("tsconfig.json"),
         "compilerOptions": {
             "allowJs": true,
             "checkJs": true,
             "noEmit": true,
-            "skipLibCheck": false,
+            "skipLibCheck": !has_declarations,
             "strict": true,
             "typeRoots": [project.join("node_modules/@types"), config("node_modules/@types")],
         },

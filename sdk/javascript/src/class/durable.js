@@ -6,24 +6,22 @@ import { senderOf } from "../sender.js";
 import { define } from "./definition.js";
 import { handlerFor, takeSession } from "./dispatch.js";
 import { erase, hint, messageStub, publish, queryStub, recheck, socketsOf, timersOf, timerStub } from "./features.js";
+import { SESSION } from "./session.js";
 import { State } from "./state.js";
-
-/** @type {(object: object) => import("./session.js").Session} Returns the session of an object, for the SDK's own subclasses. */
-export let sessionOf;
 
 export class Durable {
   #session = takeSession(this);
   /** @type {State | undefined} */
   #state;
 
-  static {
-    sessionOf = (object) => /** @type {Durable} */ (object).#session;
-  }
-
   static [HANDLER]() {
     const definition = define(this);
     leaveDescription(definition);
     return handlerFor(definition);
+  }
+
+  get [SESSION]() {
+    return this.#session;
   }
 
   get key() {

@@ -4,7 +4,13 @@
 import { expectCall } from "../starting.js";
 
 /** @typedef {import("./invocation.js").Invocation} Invocation */
-/** @typedef {"state" | "timer" | "message" | "event" | "hint" | "socket" | "erase"} WriteKind */
+/** @typedef {"state" | "timer" | "message" | "event" | "hint" | "socket" | "erase" | "SQL"} WriteKind */
+
+/** The key of an object's session. It is defined here so that a module can read it without bundling the class runtime. */
+export const SESSION = /* @__PURE__ */ Symbol("session");
+
+/** @type {(object: object) => Session} Returns undefined for anything but an object of a class. */
+export const sessionOf = (object) => Object(object)[SESSION];
 
 export class Session {
   /** @type {Invocation | undefined} Undefined between calls. */

@@ -2,9 +2,10 @@
 
 import { declarationsOf, declareMethods } from "../class/decorators.js";
 import { CHECK, RESERVED_PREFIX } from "../class/definition.js";
-import { Durable, sessionOf } from "../class/durable.js";
+import { Durable } from "../class/durable.js";
 import { millisecondsOf } from "../class/duration.js";
 import { encodeArguments } from "../class/encoding.js";
+import { sessionOf } from "../class/session.js";
 import { validate } from "../class/validation.js";
 import { erase } from "../erasure.js";
 import { Conflict, Invalid, NotFound } from "../failure.js";

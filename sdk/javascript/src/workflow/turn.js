@@ -67,7 +67,7 @@ export class Turn {
     const input = journal.readInput();
     this.#session.guard = () => this.#expectBody("the object's state, timers, messages, queries, events and sockets");
     const call = currentCall();
-    if (call !== undefined) call.requestGuard = () => this.#expectBody("fetch");
+    if (call !== undefined) call.guard = (subject) => this.#expectBody(subject);
     await new Promise((resolve) => {
       this.#onOutcome = () => resolve(undefined);
       new Promise((start) => start(run(this.#stepApi(), ...input))).then(
