@@ -26,6 +26,9 @@ pub(crate) const SDK_MANIFESTS: [&str; 4] = [
 /// Their target directory. It is inside `target`, so that their dependencies are cached with everything else.
 pub(crate) const SDK_TARGET: &str = "target/sdk";
 
+/// The examples that have their own npm packages.
+const NPM_EXAMPLES: [&str; 3] = ["examples/agent", "examples/editor", "examples/issue-tracker"];
+
 /// Build the guests and run the tests.
 #[derive(Args)]
 pub(crate) struct Test {
@@ -143,7 +146,7 @@ fn test_npm_packages() -> Result<()> {
         eprintln!("the tests of npm packages are skipped: npm is not installed");
         return Ok(());
     }
-    for package in ["sdk/javascript", "tests/packages", "examples/agent", "examples/editor"] {
+    for package in ["sdk/javascript", "tests/packages"].into_iter().chain(NPM_EXAMPLES) {
         javascript_guest::install_packages(&wasm_target::repository().join(package))?;
     }
     let npm = step::program("npm", ["--prefix", "tests/packages", "test", "--silent"]);
@@ -187,17 +190,15 @@ fn test_other_languages(include_all: bool) -> Result<()> {
     if wasm_target::succeeds(Command::new("npm").arg("--version")) {
         // The examples use the SDK's TypeScript compiler and bundler.
         javascript_guest::install_packages(&sdk.join("javascript"))?;
-        for package in ["examples/agent", "examples/editor"] {
+        for package in NPM_EXAMPLES {
             javascript_guest::install_packages(&wasm_target::repository().join(package))?;
         }
-        let quick = ["client-javascript", "../examples/agent", "../examples/booking", "../examples/editor"];
-        for directory in quick.into_iter().chain(include_all.then_some("javascript")) {
+        let quick = ["sdk/client-javascript", "examples/booking", "examples/session-store"];
+        for package in quick.into_iter().chain(NPM_EXAMPLES).chain(include_all.then_some("sdk/javascript")) {
             let mut tests = test_command("npm");
-            wasm_target::run(tests.current_dir(sdk.join(directory)).args(["test", "--silent"]))?;
+            tests.current_dir(wasm_target::repository().join(package));
+            wasm_target::run(tests.args(["test", "--silent"]))?;
         }
-        let mut tests = test_command("npm");
-        tests.current_dir(wasm_target::repository().join("examples/session-store"));
-        wasm_target::run(tests.args(["test", "--silent"]))?;
     } else {
         eprintln!("the tests in JavaScript are skipped: npm is not installed");
     }
