@@ -32,7 +32,7 @@ test("the types of all samples and of new projects check", () => {
 });
 
 test("the tests of new projects pass", () => {
-  for (const name of ["javascript", "javascript-chat", "typescript", "typescript-chat", "typescript-http"]) {
+  for (const name of ["javascript", "javascript-chat", "javascript-sql", "typescript", "typescript-chat", "typescript-http"]) {
     const words = ["--import", join(SDK, "testing/register.js"), `handler.test.${name.startsWith("java") ? "js" : "ts"}`];
     const { status, stdout, stderr } = spawnSync(process.execPath, words, { cwd: join(SDK, "../templates", name), encoding: "utf8" });
     assert.equal(status, 0, stdout + stderr);

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts};
 
@@ -63,20 +63,24 @@ mod all {
 
     template_tests! {
         typescript_chat: "ts", "chat";
+        typescript_sql: "ts", "sql";
         typescript_workflow: "ts", "workflow";
         typescript_handler: "ts", "handler";
         javascript_counter: "js", "counter";
         javascript_chat: "js", "chat";
+        javascript_sql: "js", "sql";
         javascript_workflow: "js", "workflow";
         javascript_handler: "js", "handler";
         javascript_http: "js", "http";
         python_counter: "python", "counter";
         python_chat: "python", "chat";
+        python_sql: "python", "sql";
         python_workflow: "python", "workflow";
         python_handler: "python", "handler";
         python_http: "python", "http";
         rust_counter: "rust", "counter";
         rust_chat: "rust", "chat";
+        rust_sql: "rust", "sql";
         rust_handler: "rust", "handler";
         rust_http: "rust", "http";
         go_handler: "go", "handler";
@@ -122,6 +126,7 @@ fn check(cluster: &Cluster, language: &str, template: &str, new: &[&str]) -> Res
     let printed = follow_next_steps(cluster, &next_steps)?;
     match template {
         "counter" => check_counter(cluster, language),
+        "sql" => check_todos(cluster),
         "workflow" => check_workflow(cluster),
         "handler" => {
             ensure!(printed.contains("Hello, ada (greeted 1 times)"), "{printed}");
@@ -172,6 +177,21 @@ fn check_counter(cluster: &Cluster, language: &str) -> Result<()> {
         let output = node.current_dir(cluster.directory().join("counter")).output()?;
         ensure!(output.stdout == b"10\n", "{output:?}");
     }
+    Ok(())
+}
+
+/// Continues the to-do list in which the next steps have added one item.
+fn check_todos(cluster: &Cluster) -> Result<()> {
+    let call = |words: &[&str]| cluster.cli(&[&["call", "sql"][..], words].concat());
+    let call_json = |words: &[&str]| -> Result<Value> { Ok(serde_json::from_str(&call(words)?)?) };
+    let milk = json!({"id": 1, "title": "Buy milk", "done": false});
+    let tea = json!({"id": 2, "title": "Buy tea", "done": false});
+    ensure!(call_json(&["ada", "add", "Buy tea"])? == tea);
+    ensure!(call_json(&["ada", "pending"])? == json!([tea, milk]));
+    call(&["ada", "complete", "1"])?;
+    ensure!(call_json(&["ada", "pending"])? == json!([tea]));
+    ensure!(call(&["ada", "complete", "3"]).is_err(), "an unknown to-do was completed");
+    ensure!(call_json(&["bob", "pending"])? == json!([]));
     Ok(())
 }
 

@@ -36,6 +36,7 @@ const TRIAL_PREFIXES: [&str; 3] = ["shardloom call ", "shardloom workflow ", "cu
 #[command(after_help = "Examples:
   shardloom new counter
   shardloom new chat --template chat
+  shardloom new todos --template sql
   shardloom new orders --lang python --template workflow
   shardloom new site --lang rust --template http
   shardloom new by-tenant --lang python --kind shard-function

@@ -27,6 +27,8 @@ pub(super) enum Template {
     Counter,
     /// A class for chat rooms, with WebSockets.
     Chat,
+    /// A class for to-do lists, with an SQLite database per key.
+    Sql,
     /// A workflow with several steps.
     Workflow,
     /// A shard handler that works on raw requests, without a class.
@@ -139,8 +141,8 @@ mod tests {
         );
         assert_eq!(
             error(Template::Workflow, Language::Rust),
-            "there is no workflow template for Rust; use `--template counter|chat|handler|http`, or `--lang \
-             typescript|javascript|python`"
+            "there is no workflow template for Rust; use `--template counter|chat|sql|handler|http`, or \
+             `--lang typescript|javascript|python`"
         );
     }
 
