@@ -11,7 +11,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { world } from "../testing/world.js";
 
 const SDK = fileURLToPath(new URL("..", import.meta.url));
-const GUIDES = ["handlers", "state", "timers", "messages", "queries", "feeds", "websockets", "requests", "auth", "erasing", "http", "testing", "workflows"];
+const GUIDES = ["handlers", "state", "sql", "timers", "messages", "queries", "feeds", "websockets", "requests", "auth", "erasing", "http", "testing", "workflows"];
 const PAGES = ["README", "docs/start/tutorial", "docs/concepts/objects", ...GUIDES.map((name) => `docs/guides/${name}`)];
 const project = mkdtempSync(join(tmpdir(), "shardloom-"));
 
@@ -71,6 +71,12 @@ test("the tutorial's counter pushes each count to its sockets", async () => {
   assert.deepEqual(socket.received(), ["10", "14"]);
 });
 
+test("a theatre books all seats or none", async () => {
+  const theatre = await object("sql-1", "globe");
+  assert.deepEqual([await theatre.book("ada", ["A2"]), await theatre.book("bob", ["A1", "A2"])], ["booked", "waiting"]);
+  assert.deepEqual([theatre.$sql("SELECT seat FROM bookings"), theatre.$state()], [[{ seat: "A2" }], { "waiting/bob": ["A1", "A2"] }]);
+});
+
 test("a standing order pays every 30 days", async () => {
   const [ada, bob] = [await object("objects-0", "ada"), await object("objects-0", "bob")];
   await ada.order("bob", 20);
@@ -86,7 +92,7 @@ test("the cart lists its items in order", async () => {
 });
 
 test("a login expires", async () => {
-  const session = await object("state-1", "s1");
+  const session = await object("state-2", "s1");
   await session.login("ada");
   assert.equal(await session.user(), "ada");
   await world.advance("30m");
