@@ -97,8 +97,9 @@ impl Drop for PhaseTimes {
     }
 }
 
-/// Installs the tools that tests need: nftables for network partitions, dnsmasq for DNS, and nginx, HAProxy
-/// and Caddy as proxies. If one is unavailable, its tests report that they are skipped.
+/// Installs the tools that tests need: nftables for network partitions, dnsmasq for DNS, nginx, HAProxy and
+/// Caddy as proxies, and sqlite3 to open exports. If one is unavailable, its tests report that they are
+/// skipped.
 fn install_tools(include_all: bool) {
     if include_all {
         package_checks::fetch();
@@ -112,6 +113,7 @@ fn install_tools(include_all: bool) {
         ("nginx", "-v", "nginx-light"),
         ("haproxy", "-v", "haproxy"),
         ("caddy", "version", "caddy"),
+        ("sqlite3", "-version", "sqlite3"),
     ];
     for (program, version, package) in required_tools {
         if !wasm_target::succeeds(Command::new(program).arg(version))

@@ -8,6 +8,9 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use shardloom_control::TokenRole;
 
+/// Maximum size of a JSON request body. It is enough for a deploy with all its settings.
+pub const JSON_BODY_BYTES_MAX: usize = 2 << 20;
+
 /// The HTTP method of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {

@@ -17,8 +17,8 @@
 //! - [`manifest`]: the body of a deploy; [`spec_fields`]: the workload spec as stored in deploys and backups.
 //! - By topic: [`access`], [`audit`], [`backup`], [`calls`], [`certificates`], [`components`], [`events`],
 //!   [`health`], [`load`], [`logs`], [`messages`], [`moves`], [`nodes`], [`operations`], [`location`],
-//!   [`plan`], [`repair`], [`restore`], [`secrets`], [`settings`], [`shards`], [`status`], [`timers`],
-//!   [`tolerance`], [`traffic`], [`weigher`], [`why`], [`workflows`], [`workloads`].
+//!   [`plan`], [`repair`], [`restore`], [`secrets`], [`settings`], [`shards`], [`sql`], [`status`],
+//!   [`timers`], [`tolerance`], [`traffic`], [`weigher`], [`why`], [`workflows`], [`workloads`].
 
 pub mod access;
 pub mod audit;
@@ -50,6 +50,7 @@ pub mod secrets;
 pub mod settings;
 pub mod shards;
 pub mod spec_fields;
+pub mod sql;
 pub mod status;
 pub mod string_enum;
 pub mod text;

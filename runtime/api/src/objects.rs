@@ -169,6 +169,9 @@ pub struct RowsQuery {
     /// Whether to start at the last row, and list in descending order.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub reverse: bool,
+    /// Whether to omit the rows of the bucket `$sql`, and to return their summary as `database`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub summarize_sql: bool,
 }
 
 /// A page of an object's rows.
@@ -179,6 +182,18 @@ pub struct Rows {
     pub rows: Vec<Row>,
     /// The value to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
+    /// The object's SQL database. It is set only with `summarize_sql`, on one page of the listing.
+    pub database: Option<DatabaseSummary>,
+}
+
+/// The size of an object's SQL database.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct DatabaseSummary {
+    /// The number of pages, including free ones.
+    pub pages: u32,
+    /// The size of the database as a file.
+    pub bytes: u64,
 }
 
 /// A request to change an object's rows.

@@ -87,6 +87,8 @@ pub const OPERATIONS: FormatLevel = FormatLevel(10);
 pub const RECHECK: FormatLevel = FormatLevel(10);
 /// Owners list an object's rows in descending order.
 pub const REVERSE_ROWS: FormatLevel = FormatLevel(10);
+/// Owners run an operator's SQL statements, and export databases.
+pub const SQL_COMMANDS: FormatLevel = FormatLevel(10);
 /// The control log rejects a hostname that another workload uses.
 pub const UNIQUE_HOSTS: FormatLevel = FormatLevel(10);
 /// Shard handlers can be asynchronous and send HTTP requests, and all nodes have the imports that came with

@@ -3,10 +3,11 @@
 import { may, read } from "./api.js";
 import { callPart } from "./call-part.js";
 import { cluster } from "./cluster.js";
+import { databasePart } from "./database-part.js";
 import { command } from "./doing.js";
 import { beginning, cell, fill, list, make, say, table } from "./dom.js";
 import { waitingRows } from "./given-up-part.js";
-import { ago, count, latency, moment, quoted, segment } from "./words.js";
+import { ago, bytes, count, latency, moment, quoted, segment } from "./words.js";
 import { workflowPart } from "./workflow-part.js";
 
 /** @import { LastCall, ObjectPlace, Objects, Rows } from '../shapes.js' */
@@ -119,6 +120,7 @@ function parts(name, key, signal) {
       workflow.refresh();
     }),
     statePart(name, key, signal),
+    databasePart(name, key, signal),
     waitingPart(name, key, signal),
   ];
 }
@@ -232,11 +234,12 @@ function statePart(name, key, signal) {
     try {
       /** @type {Rows} */
       const found = await read(`/v1/workloads/${segment(name)}/rows`, {
-        query: { key, after: after || undefined },
+        query: { key, after: after || undefined, summarize_sql: true },
         signal,
       });
       if (!after) fill(body);
       body.append(...found.rows.map(stateRow));
+      if (found.database) body.append(databaseRow(found.database));
       const all = body.childElementCount;
       rows.hidden = all === 0;
       more.hidden = !found.next;
@@ -272,6 +275,12 @@ function stateRow(row) {
     cell("Key", row.bucket ? `${row.bucket} / ` : "", key.shown, key.rest),
     cell("Value", make("code", {}, value.shown), value.rest),
   );
+}
+
+/** @param {NonNullable<Rows['database']>} database */
+function databaseRow(database) {
+  const summary = `SQL database, ${bytes(database.bytes)} in ${count(database.pages, "page")}`;
+  return make("tr", {}, cell("Key", "$sql"), cell("Value", summary));
 }
 
 /**

@@ -30,6 +30,7 @@ pub const FILES: &[File] = files![
     "call-part.js",
     "chart.js",
     "cluster.js",
+    "database-part.js",
     "doing.js",
     "dom.js",
     "flights.js",

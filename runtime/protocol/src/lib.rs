@@ -6,8 +6,8 @@
 //! - [`workload`]: a deploy's specification, with [`key_from`], [`grant`], [`origin`] and [`admission`];
 //!   [`placement`]: where its keys are stored;
 //! - [`call`] with [`trailers`]: a forwarded call; [`batch`]: its writes;
-//! - [`peer`]: all requests between servers, with [`objects`], [`timers`], [`messages`], [`live`], [`load`]
-//!   and [`secret_keys`];
+//! - [`peer`]: all requests between servers, with [`objects`], [`timers`], [`messages`], [`live`], [`load`],
+//!   [`sql`] and [`secret_keys`];
 //! - [`shard_file`]: a shard's state in a backup; [`saved`]: the workloads in a backup;
 //! - [`waits`]: why a timer or a message has not run.
 
@@ -29,6 +29,7 @@ pub mod placement;
 pub mod saved;
 pub mod secret_keys;
 pub mod shard_file;
+pub mod sql;
 pub mod timers;
 pub mod trailers;
 mod transfer;

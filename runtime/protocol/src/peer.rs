@@ -30,6 +30,7 @@ use crate::objects::{ObjectEdit, ObjectRowsRequest, ObjectsRequest};
 use crate::placement::{ComparisonReport, ComparisonRequest};
 use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
+use crate::sql::{DatabasePart, ReadDatabase, SqlCall};
 use crate::timers::{ListedTimer, TimerAlert, TimerCall, TimersRequest};
 pub use crate::transfer::{
     ReadShard, RestoreRows, RestoreShard, RestoreStage, RestoreStep, ShardPart, TransferError,
@@ -167,6 +168,10 @@ pub enum PeerRequest {
     MoveProgress,
     /// Lists the shards whose state is damaged on the receiver's disk. Since format level 10.
     DamagedShards,
+    /// Runs an operator's SQL statement, on the shard's owner. Gets a call's reply. Since format level 10.
+    Sql(Box<SqlCall>),
+    /// Fetches the next part of an object's database from the shard's owner. Since format level 10.
+    ReadDatabase(ReadDatabase),
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.
@@ -240,6 +245,7 @@ pub enum PeerReply {
     MoveProgress(Option<TotalProgress>),
     /// The replying node and its shards.
     DamagedShards((NodeId, Vec<ShardId>)),
+    ReadDatabase(Result<DatabasePart, TransferError>),
 }
 
 /// The deployed workloads that one node cannot run, because it has not compiled one of their components.

@@ -42,8 +42,11 @@ impl Cluster {
 
     /// Builds a CLI command for the cluster, for callers that manage the process themselves.
     pub fn cli_command(&self, args: &[&str]) -> Result<Command> {
+        let nodes: Vec<PathBuf> = self.running().map(NodeProcess::data_directory).collect();
+        if let ["sql", ..] = args {
+            compile_cache::link_sqlite(&nodes);
+        }
         if let ["deploy", component, ..] = args {
-            let nodes: Vec<PathBuf> = self.running().map(NodeProcess::data_directory).collect();
             compile_cache::link_cached(component, &nodes, || {
                 // If this deploy timed out on a busy machine, every node would repeat the compilation.
                 let flags = ["--set=timings.compile_ms=900000", "--set=timings.deploy_confirm_ms=900000"];

@@ -40,7 +40,7 @@ pub(crate) fn link_cached(component: &str, nodes: &[PathBuf], compile_alone: imp
     let imports_sql = |bytes: &Vec<u8>| bytes.windows(SQL_IMPORT.len()).any(|window| window == SQL_IMPORT);
     // A project is not built yet, so its imports are unknown.
     if bytes.as_ref().ok().is_none_or(|bytes| bytes.len() as u64 >= LARGE_BYTES || imports_sql(bytes)) {
-        link_to_nodes(&list(&cache(), SQLITE, NATIVE));
+        link_sqlite(nodes);
     }
     let Ok(bytes) = bytes else { return link_to_nodes(&runtimes(&cache())) };
     let digest = Sha256::digest(&bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
@@ -51,6 +51,12 @@ pub(crate) fn link_cached(component: &str, nodes: &[PathBuf], compile_alone: imp
         }
     }
     link_to_nodes(&list(&cache(), &digest, NATIVE));
+}
+
+/// Links the compiled SQLite into the data directories `nodes`, if it is cached.
+pub(crate) fn link_sqlite(nodes: &[PathBuf]) {
+    let files = list(&cache(), SQLITE, NATIVE);
+    nodes.iter().for_each(|data| link(&files, &data.join(COMPONENTS)));
 }
 
 /// Adds a node's compiled code to the cache.

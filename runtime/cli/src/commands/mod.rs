@@ -39,6 +39,7 @@ pub enum Command {
     Workloads(deployment::workloads::Workloads),
     Objects(objects::list::Objects),
     State(objects::state::State),
+    Sql(objects::sql::Sql),
     #[command(alias = "ask")]
     Query(calls::query::Query),
     Workflow(workflow::Workflow),
@@ -93,6 +94,7 @@ impl Command {
             Command::Workloads(workloads) => workloads.run(global),
             Command::Objects(objects) => objects.run(global),
             Command::State(state) => state.run(global),
+            Command::Sql(sql) => sql.run(global),
             Command::Query(query) => query.run(global),
             Command::Workflow(workflow) => workflow.run(global),
             Command::Erase(erase) => erase.run(global),

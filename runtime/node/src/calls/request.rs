@@ -16,6 +16,7 @@ use shardloom_protocol::live::{ClosedSockets, LiveRequest, QuerySource, SocketCo
 use shardloom_protocol::messages::{Delivery, DeliveryCall, MessageCall, MessageCommand};
 use shardloom_protocol::objects::{ObjectEdit, RowChanges};
 use shardloom_protocol::peer::PeerRequest;
+use shardloom_protocol::sql::{SqlCall, SqlCommand};
 use shardloom_protocol::timers::{TimerAction, TimerCall, TimerCommand};
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::ids::NodeId;
@@ -62,7 +63,7 @@ impl CallRequest {
 
     /// Returns the kind of attempt that follows one that may have run. A query can safely run again.
     pub fn next_attempt(&self) -> Attempt {
-        if matches!(self.kind, CallKind::Query(_)) { Attempt::First } else { Attempt::Repeated }
+        if self.kind.is_query() { Attempt::First } else { Attempt::Repeated }
     }
 
     /// Returns whether the call interrupts its object's other calls in this version of the workload.
@@ -103,6 +104,8 @@ pub enum CallKind {
     Replace(Arc<RowChanges>),
     /// Erases the object, at an operator's request.
     Erase,
+    /// Runs a statement on the object's database, at an operator's request.
+    Sql(Arc<SqlCommand>),
     /// Fires or changes one of the key's timers.
     Timer(Arc<TimerCommand>),
     /// Retries or deletes one of the key's messages.
@@ -130,6 +133,7 @@ impl CallKind {
             CallKind::Timer(command) if command.act == TimerAction::Fire => Trigger::Stored,
             CallKind::SocketsClosed(_) => Trigger::Stored,
             CallKind::Timer(_)
+            | CallKind::Sql(_)
             | CallKind::Message(_)
             | CallKind::EditRows(_)
             | CallKind::Replace(_)
@@ -138,14 +142,15 @@ impl CallKind {
         }
     }
 
-    /// Returns the cause to show to operators, or `None` for calls that only enqueue messages and for
-    /// internal timers.
+    /// Returns the cause to show to operators, or `None` for calls that only enqueue messages, for
+    /// internal timers and for an operator's reads.
     pub fn cause(&self) -> Option<CallCause> {
         match self {
             CallKind::Call | CallKind::Query(_) | CallKind::Socket(_) => Some(CallCause::Client),
             CallKind::EditRows(_) | CallKind::Replace(_) | CallKind::Erase => Some(CallCause::Change),
             CallKind::Timer(command) if command.name == MESSAGES => Some(CallCause::Message),
             CallKind::Timer(command) => (!is_internal(&command.name)).then_some(CallCause::Timer),
+            CallKind::Sql(command) => command.is_write.then_some(CallCause::Change),
             CallKind::Message(_) => Some(CallCause::Message),
             CallKind::Deliver(_) | CallKind::Send | CallKind::SocketsClosed(_) => None,
         }
@@ -160,6 +165,16 @@ impl CallKind {
     /// Returns whether an operator changes the object's values, without its guest.
     pub fn is_edit(&self) -> bool {
         matches!(self, CallKind::EditRows(_) | CallKind::Replace(_) | CallKind::Erase)
+            || matches!(self, CallKind::Sql(command) if command.is_write)
+    }
+
+    /// Returns whether the call is read-only whatever its method, and runs beside the object's other calls.
+    pub fn is_query(&self) -> bool {
+        match self {
+            CallKind::Query(_) => true,
+            CallKind::Sql(command) => !command.is_write,
+            _ => false,
+        }
     }
 
     /// Returns whether this is a query that a node makes on behalf of a handler or an admin.
@@ -204,6 +219,9 @@ impl CallKind {
                 PeerRequest::Replace(Box::new(ObjectEdit { call, changes: rows.to_vec() }))
             }
             CallKind::Erase => PeerRequest::Erase(call),
+            CallKind::Sql(command) => {
+                PeerRequest::Sql(Box::new(SqlCall { call, command: SqlCommand::clone(command) }))
+            }
             CallKind::Timer(command) => {
                 PeerRequest::Timer(Box::new(TimerCall { call, turn: TimerCommand::clone(command) }))
             }

@@ -30,6 +30,13 @@ impl FrozenShard {
         self.state.waiting_bytes()
     }
 
+    /// Returns the value of a workload's key. May block on disk I/O.
+    pub fn get(&self, workload: &str, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        let namespace =
+            self.erasures.as_ref().map_or(Cow::Borrowed(workload), |erasures| erasures.namespace(workload));
+        self.state.get(&namespace, key).map_err(to_state_error)
+    }
+
     /// Returns rows in order from `start`, up to and including the row that brings their size to `bytes`.
     pub async fn read(&self, start: Bytes, bytes: usize) -> Result<Vec<StateRow>, StateError> {
         let Some(erasures) = &self.erasures else { return self.read_by_namespaces(start, bytes).await };

@@ -7,7 +7,10 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Develop", &["new", "build", "dev", "inspect", "test-host"]),
     ("Deploy workloads", &["deploy", "promote", "rollback", "undeploy", "workloads", "secrets"]),
     ("Call workloads", &["call", "send", "query", "workflow", "bench"]),
-    ("Manage objects", &["objects", "state", "erase", "timers", "messages", "pause", "resume", "to-objects"]),
+    (
+        "Manage objects",
+        &["objects", "state", "sql", "erase", "timers", "messages", "pause", "resume", "to-objects"],
+    ),
     ("Monitor", &["status", "health", "top", "logs", "events", "audit"]),
     ("Manage the cluster", &["node", "nodes", "endpoints", "settings", "step-down"]),
     ("Place shards", &["shards", "why", "plan", "rebalance", "weigher", "shard-function"]),

@@ -9,14 +9,12 @@ use http_body_util::{BodyExt, Collected, LengthLimitError, Limited};
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error as ValueError, UnitDeserializer};
 use shardloom_api::Endpoint;
+use shardloom_api::endpoint::JSON_BODY_BYTES_MAX;
 use shardloom_control::TokenRole;
 
 use super::auth::Authorized;
 use crate::access::AuthorizedAction;
 use crate::problem::{Code, Problem};
-
-/// Maximum size of a JSON body. The largest is a deploy with all its settings.
-const BODY_BYTES_MAX: usize = 2 << 20;
 
 /// A parsed admin API request.
 #[derive(Debug)]
@@ -90,11 +88,11 @@ fn unit_value<T: DeserializeOwned>(description: &str) -> Result<T, Problem> {
     T::deserialize(unit).map_err(|error| Problem::new(Code::Internal, format!("{description}: {error}")))
 }
 
-/// Buffers a body of up to `BODY_BYTES_MAX` bytes.
+/// Buffers a body of up to `JSON_BODY_BYTES_MAX` bytes.
 pub(super) async fn read_body(body: Body) -> Result<Bytes, Problem> {
-    let body_result = Limited::new(body, BODY_BYTES_MAX).collect().await;
+    let body_result = Limited::new(body, JSON_BODY_BYTES_MAX).collect().await;
     body_result.map(Collected::to_bytes).map_err(|error| match error.is::<LengthLimitError>() {
-        true => Problem::new(Code::BodyTooLarge, format!("the body exceeds {BODY_BYTES_MAX} bytes")),
+        true => Problem::new(Code::BodyTooLarge, format!("the body exceeds {JSON_BODY_BYTES_MAX} bytes")),
         false => Problem::new(Code::BadRequest, format!("cannot read the body: {error}")),
     })
 }

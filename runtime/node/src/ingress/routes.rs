@@ -9,8 +9,8 @@ use shardloom_api as api;
 
 use super::admin_api::{
     access, audit, backup, certificates, components, events, health, load, logs, nodes, object_location,
-    operations, plans, repair, restore, secrets, settings, status, timers, traffic, weigher, why, workflows,
-    workloads,
+    operations, plans, repair, restore, secrets, settings, sql, status, timers, traffic, weigher, why,
+    workflows, workloads,
 };
 use super::auth::PublicPaths;
 use super::calls::live::queries;
@@ -107,6 +107,8 @@ fn add_workload_routes(table: RouteTable) -> RouteTable {
         .json(&api::objects::EDIT_ROWS, workloads::edit_rows)
         .json(&api::objects::ERASE, workloads::erase)
         .serve(&api::objects::REPLACE, restore::object)
+        .json(&api::sql::EXECUTE, sql::execute)
+        .serve(&api::sql::EXPORT, sql::export)
         .json(&api::workflows::LIST, workflows::list)
         .json(&api::workflows::SHOW, workflows::show)
         .json(&api::secrets::LIST, secrets::list)

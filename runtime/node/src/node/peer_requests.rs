@@ -19,7 +19,7 @@ use crate::access::Identity;
 use crate::calls::request::CallKind;
 use crate::calls::router::{relays, streams};
 use crate::objects::{inspect, live, messages, timers};
-use crate::operate::backup::{self, restore, restore_by_shard};
+use crate::operate::backup::{self, database_export, restore, restore_by_shard};
 use crate::operate::components::missing;
 use crate::operate::deploy::{comparison, sample_keys};
 use crate::operate::state::{deletion, row_removal, usage};
@@ -167,6 +167,12 @@ impl NodeServer {
                 self.handle_internal_call(peer, edit.call, kind).await
             }
             PeerRequest::Erase(call) => self.handle_internal_call(peer, call, CallKind::Erase).await,
+            PeerRequest::Sql(sql) => {
+                self.handle_internal_call(peer, sql.call, CallKind::Sql(Arc::new(sql.command))).await
+            }
+            PeerRequest::ReadDatabase(request) => {
+                PeerReply::ReadDatabase(Box::pin(database_export::read_local(self, request)).await)
+            }
             PeerRequest::ForgetObjects(objects) => {
                 objects.iter().for_each(|object| self.router.records.forget(&object.workload, &object.key));
                 PeerReply::Ack

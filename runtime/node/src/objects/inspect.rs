@@ -8,12 +8,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 use shardloom_api::objects::{
-    Erased, ObjectListQuery, Objects, Row, RowChange, RowPatch, RowPatchResult, Rows, RowsQuery,
+    DatabaseSummary, Erased, ObjectListQuery, Objects, Row, RowChange, RowPatch, RowPatchResult, Rows,
+    RowsQuery,
 };
 use shardloom_control::{FormatLevel, features};
 use shardloom_host::{StateError, StateView as _};
 use shardloom_objects::object::{self, ObjectState};
 use shardloom_objects::rows::{ERASED_SINCE, next_key};
+use shardloom_objects::sql_pages::{self, Head};
 use shardloom_objects::{extract, key_layout};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::objects::{ObjectRowsRequest, ObjectsRequest, RowChanges};
@@ -134,9 +136,43 @@ pub async fn rows(server: &NodeServer, name: &str, query: RowsQuery) -> Result<R
         })?;
     }
     let order = if query.reverse { RowOrder::Descending } else { RowOrder::Ascending };
-    let (rows, is_full) = stored_rows(server, name, &query.key, after, order).await?;
-    let next = rows.last().filter(|_| is_full).map(|row| escape(&row.key));
-    Ok(Rows { rows: rows.iter().map(to_api_row).collect(), next })
+    let (mut rows, is_full) = stored_rows(server, name, &query.key, after, order).await?;
+    let cursor =
+        |rows: &[StateRow], is_full: bool| rows.last().filter(|_| is_full).map(|row| row.key.clone());
+    let (mut next, mut database) = (cursor(&rows, is_full), None);
+    if query.summarize_sql {
+        if next.as_deref().is_some_and(is_database_page) {
+            let after = Some(after_database_pages(order));
+            let (more_rows, is_full) = stored_rows(server, name, &query.key, after, order).await?;
+            next = cursor(&more_rows, is_full);
+            rows.extend(more_rows);
+        }
+        database = take_database(&mut rows);
+    }
+    Ok(Rows { rows: rows.iter().map(to_api_row).collect(), next: next.map(|key| escape(&key)), database })
+}
+
+fn is_database_page(row: &[u8]) -> bool {
+    let page_key = row.strip_prefix(&sql_pages::key_space().key(b"")[..]);
+    page_key.and_then(sql_pages::parse_page_key).is_some()
+}
+
+/// Returns the cursor that skips all pages of the database. Its head sorts after them.
+fn after_database_pages(order: RowOrder) -> Vec<u8> {
+    match order {
+        RowOrder::Ascending => sql_pages::key_space().key(&sql_pages::page_key(u32::MAX)).into(),
+        RowOrder::Descending => sql_pages::key_space().key(b"").into(),
+    }
+}
+
+/// Removes the rows of the database, and returns its summary if they include its head.
+fn take_database(rows: &mut Vec<StateRow>) -> Option<DatabaseSummary> {
+    rows.retain(|row| !is_database_page(&row.key));
+    let head_key = sql_pages::key_space().key(sql_pages::HEAD_KEY);
+    let index = rows.iter().position(|row| row.key == head_key)?;
+    let pages = Head::decode(&rows[index].value).ok()?.page_count;
+    rows.remove(index);
+    Some(DatabaseSummary { pages, bytes: u64::from(pages) * sql_pages::PAGE_BYTES as u64 })
 }
 
 /// Like [`rows`], but returns the rows as they are stored, and whether the page is full.
@@ -296,6 +332,13 @@ fn validate_changes(workload: &Workload, edit: &RowPatch) -> Result<RowChanges, 
     }
     let mut changes = RowChanges::new();
     for RowChange { bucket, key, value } in &edit.changes {
+        if bucket.as_deref() == Some(sql_pages::BUCKET) {
+            return Err(bad_request(format!(
+                "the bucket {} holds the pages of the object's database, and editing them would corrupt it: \
+                 use `shardloom sql --write`",
+                sql_pages::BUCKET
+            )));
+        }
         let (bytes, value) = (unescape(key)?, value.as_deref().map(unescape).transpose()?);
         let value_bytes = value.as_ref().map_or(0, Vec::len);
         if bytes.len() > limits.key_bytes as usize || value_bytes > limits.value_bytes as usize {

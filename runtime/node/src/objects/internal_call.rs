@@ -21,11 +21,22 @@ pub(super) async fn run(
     key: &str,
     kind: CallKind,
 ) -> Result<Bytes, Problem> {
+    run_within(server, workload, key, kind, Duration::from_millis(server.timings.call_default_ms)).await
+}
+
+/// Like [`run`], with another timeout than that of a call.
+pub(super) async fn run_within(
+    server: &NodeServer,
+    workload: &str,
+    key: &str,
+    kind: CallKind,
+    timeout: Duration,
+) -> Result<Bytes, Problem> {
     let open_call = server.router.register_call();
     let (key, method, body) = (key.to_owned(), String::new(), Bytes::new());
     let request = GuestRequest { key, method, headers: Vec::new(), body, http: None };
     let this_node = server.cluster.view().this_node;
-    let deadline = Instant::now() + Duration::from_millis(server.timings.call_default_ms);
+    let deadline = Instant::now() + timeout;
     let call = CallRequest::internal(open_call.id(), request, kind, this_node, deadline);
     Ok(server.router.call(workload, None, call).await?.result.map_err(failure_problem)?.body)
 }

@@ -4,6 +4,7 @@
 //! - [`timers`] fires timers, [`messages`] delivers messages, and [`live`] handles queries, feeds and
 //!   WebSockets.
 //! - [`inspect`] reads and edits an object's state. [`paging`] builds lists that span all shards.
+//! - [`sql`] runs an operator's statements on an object's database.
 //! - [`workflows`] decodes the rows of workflow runs for the CLI and the dashboard.
 //! - [`erasure_notices`] makes the other nodes drop their records of an erased object.
 
@@ -14,5 +15,6 @@ mod internal_call;
 pub mod live;
 pub mod messages;
 pub mod paging;
+pub mod sql;
 pub mod timers;
 pub mod workflows;

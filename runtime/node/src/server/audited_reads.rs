@@ -33,10 +33,10 @@ enum ReadAuditKind {
 }
 
 impl AuditedReads {
-    /// Counts a read of an object, and returns the audit message to write, if any.
-    pub fn message_for(&self, author: &str, name: &str, key: &str) -> Option<String> {
+    /// Counts a read of an object, and returns the audit message to write, if any. `verb` describes the read.
+    pub fn message_for(&self, author: &str, verb: &str, name: &str, key: &str) -> Option<String> {
         match self.record(author, Instant::now()) {
-            ReadAuditKind::Detailed => Some(format!("read {key:?} in {name}")),
+            ReadAuditKind::Detailed => Some(format!("{verb} {key:?} in {name}")),
             ReadAuditKind::Summary => {
                 Some(format!("read more than {DETAILED_MAX} objects, including some in {name}"))
             }

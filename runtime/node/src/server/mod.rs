@@ -5,6 +5,7 @@ pub mod audited_reads;
 pub(crate) mod backup_reads;
 pub mod certificate_expiry;
 pub(crate) mod component_readiness;
+pub(crate) mod database_exports;
 pub mod event_times;
 pub mod readiness_probes;
 pub mod record_times;
@@ -30,6 +31,7 @@ use self::audited_reads::AuditedReads;
 use self::backup_reads::BackupReads;
 use self::certificate_expiry::CertificateExpiry;
 use self::component_readiness::ComponentReadiness;
+use self::database_exports::DatabaseExports;
 use self::event_times::EventTimes;
 use self::readiness_probes::ReadinessProbes;
 use self::shutdown::Shutdown;
@@ -88,6 +90,7 @@ pub struct NodeServer {
     pub(crate) event_streams: Arc<Semaphore>,
     pub(crate) workload_locks: WorkloadLocks,
     pub(crate) backup_reads: BackupReads,
+    pub(crate) database_exports: DatabaseExports,
     pub(crate) event_times: EventTimes,
     pub(crate) audited_reads: AuditedReads,
     pub(crate) clocks: ClockSkewMonitor,
@@ -133,6 +136,7 @@ impl NodeServer {
             event_streams: Arc::new(Semaphore::new(EVENT_STREAMS_MAX)),
             workload_locks: WorkloadLocks::default(),
             backup_reads: BackupReads::default(),
+            database_exports: DatabaseExports::default(),
             event_times: EventTimes::default(),
             audited_reads: AuditedReads::default(),
             clocks: ClockSkewMonitor::default(),

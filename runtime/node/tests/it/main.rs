@@ -38,6 +38,7 @@ mod shard_functions;
 mod shutdown;
 mod socket_hooks;
 mod sockets;
+mod sql_admin;
 mod streaming;
 mod test_cluster;
 mod timers;

@@ -15,6 +15,7 @@ macro_rules! call_in {
             PeerRequest::Call(call) | PeerRequest::Send(call) | PeerRequest::Erase(call) => Some(call),
             PeerRequest::ClientCall(client) | PeerRequest::ClientSend(client) => Some($($borrow)+ client.call),
             PeerRequest::EditObject(edit) | PeerRequest::Replace(edit) => Some($($borrow)+ edit.call),
+            PeerRequest::Sql(sql) => Some($($borrow)+ sql.call),
             PeerRequest::Timer(timer) => Some($($borrow)+ timer.call),
             PeerRequest::Deliver(delivery) => Some($($borrow)+ delivery.call),
             PeerRequest::Message(message) => Some($($borrow)+ message.call),

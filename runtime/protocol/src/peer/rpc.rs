@@ -24,6 +24,7 @@ use crate::objects::{ObjectRowsRequest, ObjectsRequest};
 use crate::placement::{ComparisonReport, ComparisonRequest};
 use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
+use crate::sql;
 use crate::timers::{ListedTimer, TimerAlert, TimersRequest};
 
 /// A peer request with a known reply type.
@@ -137,6 +138,7 @@ rpcs! {
     Objects(ObjectsRequest) => Objects(Result<NodePage<String>, String>);
     ObjectRows(ObjectRowsRequest) => ObjectRows(Result<Vec<StateRow>, TransferError>);
     ObjectRowsReverse(ObjectRowsRequest) => ObjectRows(Result<Vec<StateRow>, TransferError>);
+    ReadDatabase(sql::ReadDatabase) => ReadDatabase(Result<sql::DatabasePart, TransferError>);
     ForgetObjects(Vec<ObjectName>) => Ack;
     Timers(TimersRequest) => Timers(Result<NodePage<ListedTimer>, String>);
     Messages(MessagesRequest) => Messages(Result<NodePage<ListedMessage>, String>);

@@ -65,6 +65,7 @@ mod shard_function_rebuild;
 mod shard_function_try;
 mod slow_link;
 mod sockets;
+mod sql_command;
 mod streaming;
 mod templates;
 mod third_party;

@@ -112,6 +112,11 @@ fn backup_and_repair_runs() -> Result<()> {
 }
 
 #[test]
+fn databases_runs() -> Result<()> {
+    follow("docs/operations/databases.md")
+}
+
+#[test]
 fn upgrading_runs() -> Result<()> {
     follow("docs/operations/upgrades.md")
 }

@@ -4,5 +4,6 @@ mod dead_letters;
 pub(super) mod erase;
 pub(super) mod list;
 pub(super) mod messages;
+pub(super) mod sql;
 pub(super) mod state;
 pub(super) mod timers;

@@ -1,10 +1,13 @@
 //! `shardloom state`: shows or edits the state of one object.
 
 use clap::{ArgGroup, Args};
-use shardloom_api::objects::{EDIT_ROWS, ROWS, RowChange, RowPatch, RowsQuery};
+use shardloom_api::Code;
+use shardloom_api::objects::{DatabaseSummary, EDIT_ROWS, ROWS, RowChange, RowPatch, RowsQuery};
+use shardloom_objects::sql_pages;
 
-use crate::client::LONG_TIMEOUT;
+use crate::client::{ClientError, LONG_TIMEOUT};
 use crate::global::Global;
+use crate::shell::quote;
 use crate::table::{Align, Table, truncate};
 
 /// Values in the table are truncated to this many characters.
@@ -13,7 +16,7 @@ const VALUE_CHARS_MAX: usize = 80;
 /// Show or edit the state of an object.
 ///
 /// The workload must use object scope. Bytes that are not text are shown as `\xNN`. Long values are truncated
-/// in the table, but not in the `--json` output.
+/// in the table, and an SQL database is summarized in one line. The `--json` output has every row in full.
 ///
 /// Edits are atomic and never run concurrently with a call to the object. They are recorded in the audit log.
 #[derive(Args)]
@@ -52,10 +55,23 @@ impl State {
         if !self.set.is_empty() || !self.delete.is_empty() {
             return self.edit(global);
         }
-        let query = RowsQuery { key: self.key, after: self.after, reverse: self.reverse };
-        let response = global.client()?.request(&ROWS, &self.workload, &query, &(), LONG_TIMEOUT)?;
+        let client = global.client()?;
+        let list = |summarize_sql| {
+            let (key, after) = (self.key.clone(), self.after.clone());
+            let query = RowsQuery { key, after, reverse: self.reverse, summarize_sql };
+            client.request(&ROWS, &self.workload, &query, &(), LONG_TIMEOUT)
+        };
+        let response = match list(!global.output().is_json()) {
+            // A node of an earlier release does not know the parameter.
+            Err(ClientError::Rejected { problem, .. })
+                if problem.is(Code::BadRequest) && problem.detail.contains("summarize_sql") =>
+            {
+                list(false)?
+            }
+            response => response?,
+        };
         global.output().print(&response.json, || {
-            if response.value.rows.is_empty() {
+            if response.value.rows.is_empty() && response.value.database.is_none() {
                 return "no rows\n".into();
             }
             let mut table =
@@ -66,6 +82,11 @@ impl State {
                     row.key.clone(),
                     truncate(&row.value, VALUE_CHARS_MAX),
                 ]);
+            }
+            if let Some(DatabaseSummary { pages, bytes }) = response.value.database {
+                let command = format!("shardloom sql {} {}", quote(&self.workload), quote(&self.key));
+                let summary = format!("SQL database, {bytes} bytes in {pages} page(s); see `{command}`");
+                table.row([sql_pages::BUCKET.to_owned(), String::new(), summary]);
             }
             let order = if self.reverse { "--reverse " } else { "" };
             let next =

@@ -12,7 +12,7 @@ use shardloom_store::state::Direction;
 
 use super::db::StateDb;
 use super::error::StateError;
-use super::keys::StateCopy;
+use super::keys::{StateCopy, state_key};
 use super::scan::{PageRequest, ScanLimit, merge};
 use super::unflushed::FlushHold;
 use crate::blocking::blocking;
@@ -56,6 +56,15 @@ impl FrozenState {
     /// Returns the bytes of the shard's log that have accumulated in memory while this view blocks the flush.
     pub fn waiting_bytes(&self) -> u64 {
         self.parts.hold.waiting_bytes()
+    }
+
+    /// Returns the value of a workload's key. May block on disk I/O.
+    pub fn get(&self, workload: &str, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        let key = state_key(workload, key);
+        match self.parts.overlay.get(&key) {
+            Some(value) => Ok(value.clone()),
+            None => self.parts.db.get(self.parts.copy, &key),
+        }
     }
 
     /// Reads the rows of all workloads from `start`, in order. A key is the length of the workload's name,

@@ -628,9 +628,8 @@ async fn dispatch(
 /// read-only.
 fn is_query(workload: &Workload, call: &CallRequest) -> bool {
     match call.kind {
-        CallKind::Query(_) => true,
         CallKind::Call => workload.is_read_only(&call.request.method),
-        _ => false,
+        _ => call.kind.is_query(),
     }
 }
 

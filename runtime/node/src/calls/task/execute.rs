@@ -71,7 +71,10 @@ impl ShardTask {
         }
         // Rare paths are boxed to keep the future of every call small.
         if let Some(query_guard) = &cx.call.query {
-            return Box::pin(self.run_query(cx, &request, &query_guard.object)).await;
+            return match &input.kind {
+                CallKind::Sql(command) => Box::pin(self.run_sql(cx, command)).await,
+                _ => Box::pin(self.run_query(cx, &request, &query_guard.object)).await,
+            };
         }
 
         if let Ok(parts) = cx.handle.take_orphaned_chunks()
@@ -108,6 +111,7 @@ impl ShardTask {
             CallKind::EditRows(changes) => Box::pin(cx.edit_rows(changes)).await,
             CallKind::Replace(rows) => Box::pin(cx.replace(rows)).await,
             CallKind::Erase => Box::pin(cx.erase()).await,
+            CallKind::Sql(command) => Box::pin(self.run_sql(cx, command)).await,
             CallKind::Message(command) => Box::pin(cx.change_message(**command)).await,
             CallKind::Deliver(delivery) => Box::pin(cx.deliver(delivery)).await,
             CallKind::Send => Box::pin(cx.send(&request, idempotent)).await,

@@ -7,7 +7,7 @@
 //! | topic | modules |
 //! |---|---|
 //! | other kinds of calls with a guest | `streamed`, `query`, `timer`, `messages` |
-//! | calls without a guest | `row_edits`, `erasure`, `expiry`; `closed_sockets` enqueues messages |
+//! | calls without a guest | `row_edits`, `sql`, `erasure`, `expiry`; `closed_sockets` enqueues messages |
 //! | interrupts and lost epochs | [`abort`] |
 //! | deduplication | [`earlier_attempts`] |
 //! | instances | the pool of [`instances`], `residents`; `request_gate` holds back outgoing requests |
@@ -35,6 +35,7 @@ mod reply;
 mod request_gate;
 pub mod residents;
 mod row_edits;
+pub(crate) mod sql;
 mod streamed;
 mod timer;
 mod warm_instance;

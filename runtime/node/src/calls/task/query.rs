@@ -136,7 +136,11 @@ impl AuthorizedCall<'_> {
 }
 
 /// Returns the state view for a query. It hides erased objects, and values that the log marks as expired.
-fn query_view(handle: &StateHandle, scope: StateScope, key: &str) -> Result<Arc<dyn StateView>, StateError> {
+pub(super) fn query_view(
+    handle: &StateHandle,
+    scope: StateScope,
+    key: &str,
+) -> Result<Arc<dyn StateView>, StateError> {
     if handle.may_have_erasures() && Erasure::new(key).is_in_progress(&*handle.view)? {
         return Ok(Arc::new(MemoryState::default()));
     }

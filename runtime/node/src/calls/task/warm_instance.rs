@@ -241,7 +241,7 @@ impl ShardTask {
     }
 
     /// Returns the clock that guests read, which also determines when their timers are due.
-    fn clock(&self) -> Clock {
+    pub(super) fn clock(&self) -> Clock {
         let (time, local_clock) = (Arc::clone(&self.context.time), Clock::default());
         // Calls wait until the cluster time is known. The local clock is the fallback for clusters in which
         // some members run another build.

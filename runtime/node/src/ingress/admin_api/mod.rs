@@ -23,6 +23,7 @@ pub mod repair;
 pub mod restore;
 pub mod secrets;
 pub mod settings;
+pub mod sql;
 pub mod status;
 pub mod timers;
 pub mod traffic;

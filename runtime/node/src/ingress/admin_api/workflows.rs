@@ -25,7 +25,7 @@ pub async fn show(
 ) -> Result<WorkflowDetails, Problem> {
     let details = workflows::show(&server, &request.parameter, &request.query).await?;
     if request.query.values {
-        audit_read(&server, &request.authorization, &request.parameter, &request.query.key).await;
+        audit_read(&server, &request.authorization, "read", &request.parameter, &request.query.key).await;
     }
     Ok(details)
 }

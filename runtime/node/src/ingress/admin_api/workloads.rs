@@ -185,14 +185,22 @@ pub async fn rows(server: Arc<NodeServer>, request: AdminRequest<RowsQuery>) -> 
     let (name, key, is_first) = (request.parameter, request.query.key.clone(), request.query.after.is_none());
     let rows = inspect::rows(&server, &name, request.query).await?;
     if is_first {
-        audit_read(&server, &request.authorization, &name, &key).await;
+        audit_read(&server, &request.authorization, "read", &name, &key).await;
     }
     Ok(rows)
 }
 
 /// Records in the audit log that an operator has read an object's state.
-pub(super) async fn audit_read(server: &NodeServer, authorization: &AuthorizedAction, name: &str, key: &str) {
-    if let Some(action) = server.audited_reads.message_for(&authorization.author().to_string(), name, key) {
+pub(super) async fn audit_read(
+    server: &NodeServer,
+    authorization: &AuthorizedAction,
+    verb: &str,
+    name: &str,
+    key: &str,
+) {
+    if let Some(action) =
+        server.audited_reads.message_for(&authorization.author().to_string(), verb, name, key)
+    {
         server.cluster.record_audit(authorization, action, None, None).await;
     }
 }

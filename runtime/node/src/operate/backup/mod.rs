@@ -6,7 +6,9 @@
 //! to. If the owner dies midway, the reader restarts the shard.
 //!
 //! Backups are restored by [`restore`], or by [`restore_by_shard`] for clients of the first release.
+//! [`database_export`] reads a single object's database in the same way.
 
+pub mod database_export;
 pub mod restore;
 pub mod restore_by_shard;
 pub(crate) mod restored_rows;
@@ -47,15 +49,15 @@ const READ_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Prefix of the names of internal workloads, which are excluded from backups.
 pub const INTERNAL_PREFIX: char = '.';
 
-/// Periodically aborts reads that are idle or hold too much log in memory.
+/// Periodically aborts reads and exports that are idle or hold too much log in memory.
 pub async fn expire_reads(server: &NodeServer) {
+    let is_active = |state: &FrozenShard, last_request: Instant| {
+        last_request.elapsed() < IDLE_TIMEOUT && state.waiting_bytes() <= WAITING_BYTES_MAX
+    };
     loop {
         sleep(READ_CHECK_INTERVAL).await;
-        let is_active = |backup_read: &BackupRead| {
-            backup_read.last_request.elapsed() < IDLE_TIMEOUT
-                && backup_read.state.waiting_bytes() <= WAITING_BYTES_MAX
-        };
-        server.backup_reads.lock().retain(|_, backup_read| is_active(backup_read));
+        server.backup_reads.lock().retain(|_, read| is_active(&read.state, read.last_request));
+        server.database_exports.lock().retain(|_, export| is_active(&export.state, export.last_request));
     }
 }
 

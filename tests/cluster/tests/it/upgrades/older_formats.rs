@@ -45,6 +45,19 @@ fn queries_are_rejected() {
 }
 
 #[test]
+fn sql_command_names_the_format_level() {
+    at_level(9, 1, |cluster| {
+        cluster.deploy("counter", "w", &["--state-scope", "object"])?;
+        for flags in [&["SELECT 1"][..], &["--write", "CREATE TABLE t(a)"], &["--export", "-"]] {
+            let output = cluster.cli_output(&[&["sql", "w", "a"], flags].concat())?;
+            let error = String::from_utf8_lossy(&output.stderr);
+            ensure!(!output.status.success() && error.contains("requires format level 10"), "{error}");
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn streamed_requests_redirect_to_owner() {
     at_level(7, 3, |cluster| {
         cluster.deploy("web-stream", "files", &["--key-from", "header:x-key", "--stream"])?;

@@ -1,0 +1,140 @@
+//! `shardloom sql --export`. The download goes to a file without a name, so that even a killed command leaves
+//! nothing behind. Only a complete database is copied to the destination.
+
+use std::fs::{self, File};
+use std::io::{self, IsTerminal, Read, Seek};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use serde_json::json;
+use shardloom_api::objects::ObjectQuery;
+use shardloom_api::sql::EXPORT;
+use shardloom_objects::sql_pages::PAGE_BYTES;
+
+use crate::client::{ClientError, OutgoingRequest};
+use crate::global::Global;
+use crate::progress;
+
+/// The maximum time without data. A node gives up sooner on a shard that has no owner.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The first bytes of every SQLite file.
+const MAGIC: &[u8] = b"SQLite format 3\0";
+/// The offset of the page count in SQLite's file header.
+const PAGE_COUNT_OFFSET: usize = 28;
+
+pub(super) struct Export {
+    pub(super) workload: String,
+    pub(super) key: String,
+    pub(super) path: PathBuf,
+    pub(super) may_replace: bool,
+}
+
+impl Export {
+    pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
+        if self.path == Path::new("-") {
+            ensure!(!io::stdout().is_terminal(), "the export is binary: redirect it, or name a file");
+            let mut download = tempfile::tempfile().context("cannot create a temporary file")?;
+            self.download(global, &mut download)?;
+            io::copy(&mut download, &mut io::stdout().lock())?;
+            return Ok(());
+        }
+        self.check_destination()?;
+        let cannot_write = || format!("cannot write {}", self.path.display());
+        let directory =
+            self.path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
+        let mut download = tempfile::tempfile_in(directory).with_context(cannot_write)?;
+        let bytes = self.download(global, &mut download)?;
+        self.save(&mut download, directory).with_context(cannot_write)?;
+        let path = self.path.display().to_string();
+        global.output().print(&json!({ "file": path, "bytes": bytes }), || {
+            format!("exported the database of {:?} to {path} ({bytes} bytes)", self.key)
+        })
+    }
+
+    fn check_destination(&self) -> anyhow::Result<()> {
+        let path = self.path.display();
+        if let Ok(metadata) = fs::symlink_metadata(&self.path) {
+            ensure!(
+                metadata.is_file(),
+                "{path} is not a regular file: name a file, or `-` for standard output"
+            );
+            ensure!(self.may_replace, "{path} already exists: choose another name, or pass --force");
+        }
+        for suffix in ["-wal", "-journal"] {
+            let mut journal = self.path.clone().into_os_string();
+            journal.push(suffix);
+            ensure!(
+                !Path::new(&journal).exists(),
+                "{path}{suffix} belongs to another database, and SQLite would apply it to the export: choose \
+                 another name, or close that database and remove the file"
+            );
+        }
+        Ok(())
+    }
+
+    /// Downloads the whole database, rewinds the file, and returns its size.
+    fn download(&self, global: &Global, file: &mut File) -> anyhow::Result<u64> {
+        let request =
+            OutgoingRequest::for_endpoint(&EXPORT, &self.workload, &ObjectQuery { key: self.key.clone() });
+        let (client, spinner) = (global.client()?, progress::spinner("exporting the database"));
+        let result = client.stream(request, IDLE_TIMEOUT, file);
+        spinner.finish_and_clear();
+        let reason = match result {
+            Ok(()) => match complete_size(file)? {
+                Some(bytes) => return Ok(bytes),
+                None => "the response is not a complete SQLite file".to_owned(),
+            },
+            Err(ClientError::Lost { reason, .. }) => reason,
+            Err(error) => return Err(super::explain(error, "").into()),
+        };
+        bail!("the export was interrupted, and nothing was written ({reason}); run the command again")
+    }
+
+    fn save(&self, download: &mut File, directory: &Path) -> io::Result<()> {
+        let mut copy =
+            tempfile::Builder::new().prefix(".export-").suffix(".partial").tempfile_in(directory)?;
+        io::copy(download, copy.as_file_mut())?;
+        copy.as_file().sync_all()?;
+        if self.may_replace { copy.persist(&self.path) } else { copy.persist_noclobber(&self.path) }?;
+        File::open(directory)?.sync_all()
+    }
+}
+
+/// Returns the size of a file that has all the pages that its header counts, and rewinds it. A proxy may drop
+/// the `content-length` that would reveal a truncated response.
+fn complete_size(file: &mut File) -> io::Result<Option<u64>> {
+    let (size, mut header) = (file.metadata()?.len(), [0; PAGE_COUNT_OFFSET + 4]);
+    if size < PAGE_BYTES as u64 {
+        return Ok(None);
+    }
+    file.rewind()?;
+    file.read_exact(&mut header)?;
+    file.rewind()?;
+    let [.., a, b, c, d] = header;
+    let expected_size = u64::from(u32::from_be_bytes([a, b, c, d])) * PAGE_BYTES as u64;
+    Ok(Some(size).filter(|_| header.starts_with(MAGIC) && size >= expected_size))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    #[test]
+    fn detects_missing_pages() {
+        let mut database = vec![0; 3 * PAGE_BYTES];
+        database[..MAGIC.len()].copy_from_slice(MAGIC);
+        database[PAGE_COUNT_OFFSET + 3] = 3;
+        let check = |bytes: &[u8]| {
+            let mut file = tempfile::tempfile().unwrap();
+            file.write_all(bytes).unwrap();
+            complete_size(&mut file).unwrap()
+        };
+        assert_eq!(check(&database), Some(database.len() as u64));
+        for bytes in [&[][..], &database[..2 * PAGE_BYTES], &database[..database.len() - 1], &database[1..]] {
+            assert_eq!(check(bytes), None);
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! An operator's statement on an object's database. A read runs like a query, and a write like an edit of the
+//! object's rows. The body of the reply is an [`SqlReply`].
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use shardloom_host::sql::{self as host, ResultSet, SqlCall, SqlEngine, SqlError, SqlSession, Statement};
+use shardloom_host::{CallError, Clock, Limits, StateError, StateView, Write};
+use shardloom_objects::feed::FeedChange;
+use shardloom_objects::object::scope_writes;
+use shardloom_objects::transaction::Transaction;
+use shardloom_objects::{erasure, sql_pages};
+use shardloom_protocol::call::{Executed, GuestFailure, GuestReply};
+use shardloom_protocol::sql::{SqlCommand, SqlReply, SqlValue};
+use shardloom_protocol::workload::StateScope;
+
+use super::ShardTask;
+use super::call::AuthorizedCall;
+use super::gate::LogEffect;
+use super::query::query_view;
+use super::reply::{CallCompletion, empty_reply};
+use super::write::CallChanges;
+use crate::guests;
+use crate::problem::{Code, Problem};
+
+/// The maximum size of a result. The reply must fit in a peer message of the normal class.
+const RESULT_BYTES_MAX: u64 = 8 << 20;
+/// SQLite's result code for a write in a read-only statement.
+const SQLITE_READONLY: u32 = 8;
+
+/// The reason why a statement has no result.
+enum StatementError {
+    /// The statement is at fault. The message starts with the name of an SQLite result code and a colon.
+    Invalid(String),
+    Failed(Problem),
+}
+
+impl From<StateError> for StatementError {
+    fn from(error: StateError) -> StatementError {
+        StatementError::Failed(Problem::new(Code::Internal, error.to_string()).executed(Executed::No))
+    }
+}
+
+/// A statement that has succeeded, but is not logged yet.
+struct StatementOutput {
+    result: ResultSet,
+    writes: Vec<Write>,
+    had_database: bool,
+    /// Holds the quota reservation of the writes.
+    _view: Arc<dyn StateView>,
+}
+
+impl ShardTask {
+    /// Runs an operator's statement, and logs its changes.
+    pub(super) async fn run_sql(&mut self, cx: &AuthorizedCall<'_>, command: &SqlCommand) -> CallCompletion {
+        if let Some(rejection) = cx.reject_shard_scope() {
+            return rejection;
+        }
+        if command.is_write {
+            cx.handle.recount_if_near_quota(cx.workload).await;
+        }
+        let clock = self.clock();
+        let output = tokio::select! {
+            biased;
+            output = cx.execute_sql(command, clock) => output,
+            () = cx.must_abort(&self.interrupts) => return cx.complete_aborted(),
+        };
+        let unchanged = || cx.check_not_deleted(Ok(LogEffect::Unchanged));
+        let StatementOutput { result, writes, had_database, _view } = match output {
+            Ok(output) => output,
+            Err(StatementError::Invalid(message)) => {
+                return cx.complete(unchanged(), Ok(Err(GuestFailure::Invalid(message))));
+            }
+            Err(StatementError::Failed(problem)) => return cx.complete(unchanged(), Err(problem)),
+        };
+        let reply = SqlReply {
+            columns: result.columns,
+            rows: result.rows.into_iter().map(|row| row.into_iter().map(from_host).collect()).collect(),
+            changes: result.changes,
+            is_changed: !writes.is_empty(),
+            is_created: !writes.is_empty() && !had_database,
+        };
+        let reply = match postcard::to_allocvec(&reply) {
+            Ok(body) => GuestReply { body: body.into(), ..empty_reply() },
+            Err(error) => return cx.fail(Problem::new(Code::Internal, error.to_string())),
+        };
+        let write_result = match cx.input.reserve_reply(&reply) {
+            Ok(()) if writes.is_empty() => Ok(LogEffect::Unchanged),
+            Ok(()) => {
+                let writes = scope_writes(StateScope::Object, cx.key(), writes);
+                let changes =
+                    CallChanges { writes, feed: Some(FeedChange::Remove), ..CallChanges::default() };
+                cx.write(changes, &reply).await
+            }
+            Err(error) => Err(error),
+        };
+        cx.complete_without_guest(cx.check_not_deleted(write_result), reply)
+    }
+}
+
+impl AuthorizedCall<'_> {
+    async fn execute_sql(
+        &self,
+        command: &SqlCommand,
+        clock: Clock,
+    ) -> Result<StatementOutput, StatementError> {
+        let open_view = || -> Result<_, StatementError> {
+            let view = query_view(self.handle, StateScope::Object, self.key())?;
+            let has_database = view.get(&sql_pages::key_space().key(sql_pages::HEAD_KEY))?.is_some();
+            if !has_database && !command.is_write {
+                let problem = Problem::new(Code::NotFound, self.explain_missing_database()?);
+                return Err(StatementError::Failed(problem.executed(Executed::No)));
+            }
+            Ok((view, has_database))
+        };
+        // The node may have to compile SQLite. Do that neither for a mistyped key, nor under the lock.
+        open_view()?;
+        let engine = self.sql_engine().await?;
+        let _read_guard = match &self.call.query {
+            Some(query_guard) => Some(query_guard.object.read().await),
+            None => None,
+        };
+        let (view, had_database) = open_view()?;
+
+        let limits = statement_limits(guests::limits(&self.workload.spec.limits), command);
+        let mut session = SqlSession::new(&engine, &limits, clock);
+        let mut transaction = Transaction::new(Arc::clone(&view), limits.write_limits());
+        let deadline =
+            self.call.deadline.min(Instant::now() + Duration::from_millis(command.timeout_ms.into()));
+        let call = SqlCall { key: self.key(), is_read_only: !command.is_write, deadline };
+        let values = command.values.iter().cloned().map(to_host).collect();
+        let statement = Statement { text: command.statement.clone(), values, names: command.names.clone() };
+        let result = match session.execute(&mut transaction, call, &statement).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(error)) if had_database => return Err(StatementError::Invalid(describe(&error, command))),
+            Ok(Err(error)) => {
+                let message = format!("{}; {}", describe(&error, command), self.explain_missing_database()?);
+                return Err(StatementError::Invalid(message));
+            }
+            Err(error) => return Err(from_call_error(&error, command)),
+        };
+        if session.end_call().is_err() {
+            let message = "SQLITE_MISUSE: the statement left a transaction open, so nothing was changed. End \
+                it with COMMIT, or omit BEGIN: every request is a transaction";
+            return Err(StatementError::Invalid(message.to_owned()));
+        }
+        let writes = if command.is_write { transaction.into_writes() } else { Vec::new() };
+        Ok(StatementOutput { result, writes, had_database, _view: view })
+    }
+
+    async fn sql_engine(&self) -> Result<SqlEngine, StatementError> {
+        let engine = self.services.guests.host().sql_engine().await.map_err(|error| {
+            let detail = format!("the shard's owner, node {}, cannot run SQL: {error}", self.services.node);
+            StatementError::Failed(Problem::new(Code::ShardUnavailable, detail))
+        })?;
+        if Instant::now() >= self.call.deadline {
+            let detail = "the deadline passed while the shard's owner was compiling SQLite";
+            return Err(StatementError::Failed(
+                Problem::new(Code::DeadlineExceeded, detail).executed(Executed::No),
+            ));
+        }
+        Ok(engine)
+    }
+
+    fn explain_missing_database(&self) -> Result<String, StateError> {
+        explain_missing_database(&*self.handle.view, &self.workload.name, self.key())
+    }
+}
+
+/// Explains why an object has no database. `view` has all of the workload's rows on the shard.
+pub(crate) fn explain_missing_database(
+    view: &dyn StateView,
+    workload: &str,
+    key: &str,
+) -> Result<String, StateError> {
+    let is_erased = erasure::Erasure::new(key).is_in_progress(view)?;
+    Ok(if !is_erased && erasure::has_data(view, key)? {
+        format!("{key:?} in {workload} has no SQL database; `shardloom state` shows its other data")
+    } else {
+        format!("{key:?} has no data in {workload}; check the key with `shardloom objects {workload}`")
+    })
+}
+
+/// Returns the limits of a statement. The workload's limits on its state apply. Its limits on time, memory
+/// and replies are tuned for its own calls, and must not keep an operator out.
+fn statement_limits(workload_limits: Limits, command: &SqlCommand) -> Limits {
+    Limits {
+        deadline_ms: command.timeout_ms,
+        memory_bytes: workload_limits.memory_bytes.max(Limits::default().memory_bytes),
+        reply_bytes: RESULT_BYTES_MAX,
+        ..workload_limits
+    }
+}
+
+fn describe(error: &SqlError, command: &SqlCommand) -> String {
+    let SqlError { code, name, message } = error;
+    if code & 0xff == SQLITE_READONLY && !command.is_write {
+        return format!("{name}: the statement tried to change the database; to allow that, pass --write");
+    }
+    format!("{name}: {message}")
+}
+
+fn from_call_error(error: &CallError, command: &SqlCommand) -> StatementError {
+    match error {
+        CallError::Timeout(_) => StatementError::Invalid(format!(
+            "SQLITE_INTERRUPT: the statement was stopped after {} ms; raise --timeout, or run it on a copy \
+             from --export",
+            command.timeout_ms
+        )),
+        CallError::Limit(_) => StatementError::Failed(Problem::new(Code::Overloaded, error.to_string())),
+        _ => StatementError::Failed(
+            Problem::new(Code::Internal, error.to_string()).executed(Executed::RolledBack),
+        ),
+    }
+}
+
+fn to_host(value: SqlValue) -> host::SqlValue {
+    match value {
+        SqlValue::Null => host::SqlValue::Null,
+        SqlValue::Integer(integer) => host::SqlValue::Integer(integer),
+        SqlValue::Real(real) => host::SqlValue::Real(real),
+        SqlValue::Text(text) => host::SqlValue::Text(text),
+        SqlValue::Blob(bytes) => host::SqlValue::Blob(bytes),
+    }
+}
+
+fn from_host(value: host::SqlValue) -> SqlValue {
+    match value {
+        host::SqlValue::Null => SqlValue::Null,
+        host::SqlValue::Integer(integer) => SqlValue::Integer(integer),
+        host::SqlValue::Real(real) => SqlValue::Real(real),
+        host::SqlValue::Text(text) => SqlValue::Text(text),
+        host::SqlValue::Blob(bytes) => SqlValue::Blob(bytes),
+    }
+}

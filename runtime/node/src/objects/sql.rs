@@ -1,0 +1,90 @@
+//! Sends an operator's SQL statement to the object's owner.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use shardloom_api::sql::{JsonSqlValue, SqlRequest, SqlResult, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX};
+use shardloom_control::features;
+use shardloom_protocol::sql::{SqlCommand, SqlReply};
+
+use super::inspect::object_scoped_workload;
+use super::internal_call::run_within;
+use crate::access::AuthorizedAction;
+use crate::calls::object_key;
+use crate::calls::request::CallKind;
+use crate::cluster::builds;
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+
+/// The time that a statement may wait before it starts. The owner may first have to compile SQLite.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Lists the tables and views. It omits the columns of views, because one broken view would fail the list.
+const LIST_TABLES: &str = "\
+    SELECT name, type, CASE WHEN type != 'view' THEN \
+        (SELECT group_concat(name, ', ') FROM pragma_table_xinfo(list.name) WHERE hidden != 1) END AS columns \
+    FROM pragma_table_list AS list \
+    WHERE schema = 'main' AND type != 'shadow' AND name NOT GLOB 'sqlite_*' ORDER BY name";
+
+/// Checks that an object can have a database.
+pub async fn check_target(server: &NodeServer, name: &str, key: &str) -> Result<(), Problem> {
+    object_scoped_workload(server, name)?;
+    object_key::check(key)?;
+    let is_reached = builds::wait_for_level(&server.cluster, features::SQL_COMMANDS).await;
+    is_reached.map_err(|message| Problem::new(Code::Refused, format!("cannot use SQL: {message}")))
+}
+
+/// Validates a request, and returns the command for the owner.
+pub fn to_command(request: SqlRequest) -> Result<SqlCommand, Problem> {
+    let bad_request = |message: String| Err(Problem::new(Code::BadRequest, message));
+    let SqlRequest { statement, params, named_params, write, timeout_ms, .. } = request;
+    let timeout_ms = timeout_ms.unwrap_or(TIMEOUT_MS_DEFAULT);
+    if !(1..=TIMEOUT_MS_MAX).contains(&timeout_ms) {
+        return bad_request(format!("the timeout is {timeout_ms} ms; expected 1 to {TIMEOUT_MS_MAX}"));
+    }
+    if !params.is_empty() && !named_params.is_empty() {
+        return bad_request("bind the parameters either by position or by name, not both".into());
+    }
+    let (names, named_values): (Vec<String>, Vec<JsonSqlValue>) = named_params.into_iter().unzip();
+    let values: Vec<_> = params.into_iter().chain(named_values).map(|value| value.0).collect();
+    let statement = match statement {
+        Some(statement) => statement,
+        None if write || !values.is_empty() => return bad_request("the statement is missing".into()),
+        None => LIST_TABLES.to_owned(),
+    };
+    Ok(SqlCommand { statement, values, names, is_write: write, timeout_ms })
+}
+
+/// Runs a command on the object's owner. The caller must record it in the audit log.
+pub async fn execute(
+    server: &NodeServer,
+    name: &str,
+    key: &str,
+    command: SqlCommand,
+) -> Result<SqlResult, Problem> {
+    let timeout = START_TIMEOUT + Duration::from_millis(command.timeout_ms.into());
+    let body = run_within(server, name, key, CallKind::Sql(Arc::new(command)), timeout).await?;
+    let SqlReply { columns, rows, changes, is_changed, is_created } = postcard::from_bytes(&body)
+        .map_err(|error| Problem::new(Code::Internal, format!("invalid reply from the owner: {error}")))?;
+    let rows = rows.into_iter().map(|row| row.into_iter().map(JsonSqlValue).collect()).collect();
+    Ok(SqlResult { columns, rows, changes, committed: is_changed, created: is_created })
+}
+
+/// Like [`execute`], and records the write in the audit log. Statements and SQLite's messages can contain
+/// user data, and readers can see the log, so the entry has neither.
+pub async fn execute_write(
+    server: &NodeServer,
+    authorization: &AuthorizedAction,
+    name: &str,
+    key: &str,
+    command: SqlCommand,
+) -> Result<SqlResult, Problem> {
+    let result = execute(server, name, key, command).await;
+    let rejection = result.as_ref().err().map(|problem| match problem.detail.split_once(':') {
+        Some((sqlite_code, _)) if problem.code == Code::Invalid => sqlite_code.to_owned(),
+        _ => problem.detail.clone(),
+    });
+    let action = format!("write to the database of {key:?} in {name}");
+    server.cluster.record_audit(authorization, action, None, rejection).await;
+    result
+}
