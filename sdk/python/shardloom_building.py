@@ -44,6 +44,8 @@ def load(name: str, warnings: str, settings: str | None = None) -> ModuleType:
         _keep_for_frameworks()
     for application in applications:
         _compile_templates(application)
+    if migrations := sys.modules.get("shardloom_sql.migrations"):
+        migrations.embed(PROJECT)
     files.install(PROJECT)
     if tempfile := sys.modules.get("tempfile"):
         # Frameworks keep uploads in these, and there is no disk for large ones to move to.

@@ -40,6 +40,11 @@ CLASS_IMPORTS = {
     f"shardloom_guest.{name}" for name in ["*", "Durable", "Event", "Socket", "call", "internal", "query", "workflow"]
 }
 CLASS_WORLD = "shard-handler-class"
+#: The modules that need the SQL interface, and the worlds that have it.
+SQL_IMPORTS = {"shardloom_sql", "shardloom_guest.sql", "shardloom_http.sql"}
+SQL_WORLDS = {"shard-handler": "shard-handler-sql", "http-proxy": "http-proxy-sql"}
+#: The prefixes of the worlds in which a module can define a class.
+CLASS_WORLDS = (CLASS_WORLD, SQL_WORLDS["shard-handler"])
 #: Worlds of which there is one that more hosts have, without a log.
 COMMON = {"http-proxy": "http-proxy-common", "http-proxy-sending": "http-proxy-common-sending"}
 #: What a module imports that writes to the log.
@@ -68,10 +73,15 @@ def world_of(handler: Path) -> str:
     modules = modules_of(handler)
     found = [world for name, world in WORLDS.items() if name in names]
     has_class = modules & CLASS_IMPORTS or (not found and "shardloom_guest" in modules)
-    if has_class and "http-proxy" not in found:
-        return CLASS_WORLD + ("-sending" if modules & MORE["shard-handler"]["-sending"] else "")
-    if len(found) != 1:
+    is_class = has_class and "http-proxy" not in found
+    if not is_class and len(found) != 1:
         raise SystemExit(f"{handler}: the module must define a subclass of Durable, {' or '.join(WORLDS)}")
+    base = "shard-handler" if is_class else found[0]
+    sending = "-sending" if modules & MORE[base]["-sending"] else ""
+    if modules & SQL_IMPORTS:
+        return SQL_WORLDS[base] + sending
+    if is_class:
+        return CLASS_WORLD + sending
     world = found[0] + "".join(more for more, users in MORE[found[0]].items() if modules & users)
     return world if world not in COMMON or logs(handler) else COMMON[world]
 
@@ -132,7 +142,7 @@ def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: 
 
     places = [handler.parent, HERE, *paths]
     with tempfile.TemporaryDirectory() as work:
-        Path(work, f"{ENTRY}.py").write_text(ENTRY_SOURCE.format(handler.stem, world.startswith(CLASS_WORLD)))
+        Path(work, f"{ENTRY}.py").write_text(ENTRY_SOURCE.format(handler.stem, world.startswith(CLASS_WORLDS)))
         command = [tool(), "-d", str(wit), "-w", world, "componentize"]
         for path in [*places, work]:
             command += ["-p", str(path)]

@@ -33,6 +33,7 @@ import shardloom_testing_clock as clock
 import shardloom_testing_guest as guest
 import shardloom_testing_http as http
 import shardloom_testing_imports as imports
+from shardloom_call import Call
 from shardloom_sender import HEADER, QUERY_HEADER, Sender
 from shardloom_testing_fetch import Answer, Fetched
 from shardloom_testing_http import Err, Response, Values
@@ -48,6 +49,7 @@ if TYPE_CHECKING:
     from shardloom_guest import Durable
     from shardloom_guest.classes.duration import Duration
     from shardloom_guest.classes.events import Publisher
+    from shardloom_sql import Connection
     from shardloom_testing_objects import Objects
     from shardloom_timers import Timer
 
@@ -146,6 +148,21 @@ class World(Host):
     def hints(self, event: Publisher[T]) -> list[T]:
         """Like `events`, for ephemeral events."""
         return self._take(event, "hint")
+
+    @contextmanager
+    def sql(self, target: Durable | str) -> Iterator[Connection]:
+        """Opens the database of a stub or key: `with world.sql(tracker) as db:`. The block is one call."""
+        # It imports the bindings that this module installs.
+        from shardloom_sql import connect
+
+        turn = Turn()
+        self._ask_by_name("begin", target if isinstance(target, str) else target.key, "")
+        try:
+            with unwatched(), Call():
+                yield connect()
+            turn.end = "done"
+        finally:
+            self._end(turn)
 
     def _take(self, event: Publisher[T], kind: str) -> list[T]:
         self._read_feed()

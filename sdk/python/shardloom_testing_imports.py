@@ -16,6 +16,7 @@ from shardloom_testing_fetch import Hosts
 from shardloom_testing_http import Buckets, Err, Ok
 from shardloom_testing_pipe import Declined, Value, pipe, text
 from shardloom_testing_questions import CODES, Asked, NoAnswer, Workloads
+from shardloom_testing_sql import Migration, SqlImport
 
 
 @dataclass
@@ -142,6 +143,8 @@ class Host:
     _under_way: UnderWay | None = None
     #: The handlers that have set timers, by key and name, and that have sent messages, by the key that they are for.
     _callers: dict[tuple[str, str | None], Caller] = field(default_factory=dict)
+    #: The migrations that the test host has received since its last reset.
+    _sent_migrations: list[Migration] | None = None
 
     def _change(self, word: str, *values: Value) -> list[bytes | None]:
         if self.buckets.closed:
@@ -310,6 +313,7 @@ def install(world: Host) -> None:
         binary_feed=binary_feed,
         sockets=_sockets(world),
         transaction=_module("wit_world.imports.transaction", discard=lambda: pipe.ask("discard")),
+        sql=_module("wit_world.imports.sql", **SqlImport(world).members()),
         shard_info=info,
         logging=logging,
         wasi_config_store=settings,

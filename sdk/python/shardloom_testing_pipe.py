@@ -11,6 +11,8 @@ from pathlib import Path
 SDK = Path(__file__).resolve().parent
 #: Seconds that an answer is waited for. One takes less than a millisecond, so only a process that hangs meets this.
 ANSWER_WAIT_MAX = 60.0
+#: Seconds to wait for an SQL statement. The first one compiles SQLite, which can take a minute on a busy machine.
+SQL_WAIT_MAX = 600.0
 #: Bytes that are read at once: what a pipe holds.
 READ_BYTES = 1 << 16
 SILENT = "the test host is not responding: check that the shardloom binary in SHARDLOOM_BIN or PATH matches this SDK's version"
@@ -21,10 +23,11 @@ Value = bytes | str | int | None
 class Declined(Exception):
     """The host does not take what a handler asks for: `case` is as the interfaces name it."""
 
-    def __init__(self, case: str, words: str) -> None:
-        super().__init__(f"{case}: {words}")
+    def __init__(self, case: str, values: list[bytes | None]) -> None:
         self.case = case
-        self.words = words
+        self.values = values
+        self.words = text(values[-1])
+        super().__init__(f"{case}: {self.words}")
 
 
 class Pipe:
@@ -52,11 +55,11 @@ class Pipe:
         if self._is_silent:
             raise RuntimeError(SILENT)
         self._write(" ".join([word, *map(_hex, values)]).encode() + b"\n")
-        case, *words = self._read().split(" ")
+        case, *words = self._read(SQL_WAIT_MAX if word == "sql" else ANSWER_WAIT_MAX).split(" ")
         said = [None if word == "-" else bytes.fromhex(word) for word in words]
         if case == "ok":
             return said
-        raise AssertionError(text(said[0])) if case == "error" else Declined(case, text(said[0]))
+        raise AssertionError(text(said[0])) if case == "error" else Declined(case, said)
 
     def rows(self, width: int, word: str, *values: Value) -> list[list[bytes | None]]:
         """The same for an answer that has so many values for each of its rows."""
@@ -69,22 +72,22 @@ class Pipe:
             try:
                 rest = rest[os.write(self._asked, rest) :]
             except BlockingIOError:
-                self._wait([], [self._asked])
+                self._wait([], [self._asked], ANSWER_WAIT_MAX)
             except BrokenPipeError:
                 return  # No answer comes then.
 
-    def _read(self) -> str:
+    def _read(self, seconds: float) -> str:
         line = bytearray()
         while not line.endswith(b"\n"):
-            self._wait([self._answers], [])
+            self._wait([self._answers], [], seconds)
             piece = os.read(self._answers, READ_BYTES)
             if not piece:
                 raise RuntimeError(f"the test host ({self._program}) exited: check stderr for the cause")
             line += piece
         return line[:-1].decode()
 
-    def _wait(self, readable: list[int], writable: list[int]) -> None:
-        if not any(select.select(readable, writable, [], ANSWER_WAIT_MAX)):
+    def _wait(self, readable: list[int], writable: list[int], seconds: float) -> None:
+        if not any(select.select(readable, writable, [], seconds)):
             self._is_silent = True
             raise RuntimeError(SILENT)
 

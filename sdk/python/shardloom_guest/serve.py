@@ -10,6 +10,7 @@ from wit_world import exports
 from wit_world.exports import handler
 
 import shardloom_log as log
+from shardloom_call import Call
 from shardloom_preload import preload
 from shardloom_start import begin
 
@@ -38,7 +39,8 @@ def serve(answer: Callable[[Request], Answer]) -> type[exports.Handler]:
             try:
                 begin()
                 asked = Request(request.key, request.method, request.headers, request.body)
-                answered = _replied(_awaited(answer(asked)))
+                with Call():
+                    answered = _replied(_awaited(answer(asked)))
             except Failure as failure:
                 raise Err(failure.case(str(failure))) from None
             except Exception as error:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 
 import shardloom_log as log
 from componentize_py_types import Err, Ok
+from shardloom_call import Call
 from shardloom_preload import preload
 from shardloom_start import begin
 from shardloom_text import bytes_of
@@ -32,13 +33,16 @@ def serve(answer: Callable[[Request], Answer]) -> type[exports.IncomingHandler]:
 
     class IncomingHandler(exports.IncomingHandler):
         def handle(self, request: types.IncomingRequest, response_out: types.ResponseOutparam) -> None:
+            call = Call()
             try:
                 try:
                     begin()
-                    response = _responded(answer(_receive(request)))
+                    with call:
+                        response = _responded(answer(_receive(request)))
                 except HttpError as error:
                     response = Response(f"{error}\n", error.status)
-                _send(response, response_out)
+                with call:
+                    _send(response, response_out)
             except Exception as error:
                 log.end_by(error)
                 raise

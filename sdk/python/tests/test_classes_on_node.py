@@ -286,3 +286,34 @@ class Workflow(unittest.TestCase):
             subscribed(client.object("job", "x").rows) as rows,
         ):
             next(rows)
+
+
+class Sql(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        deploy("ledger")
+
+    def setUp(self):
+        self.ledger = client.object("ledger", self.id(), timeout=DEADLINE_S)
+
+    def test_rows_commit_with_the_call(self):
+        self.assertEqual(self.ledger.entries(), [])
+        self.assertEqual(self.ledger.add("tea"), 1)
+        with self.assertRaises(Conflict):
+            self.ledger.add("fail")
+        self.assertEqual(self.ledger.entries(), [{"id": 1, "value": "tea"}])
+        self.assertEqual(client.object("ledger", "other").entries(), [])
+
+    def test_values_and_errors_cross_the_real_bindings(self):
+        values = [None, -(1 << 63), (1 << 63) - 1, 0.1, "\0ü", b"", b"\xff", 3, "2030-01-02"]
+        errors = ["OverflowError", "UnicodeEncodeError", "SQLITE_CONSTRAINT_PRIMARYKEY"]
+        self.assertEqual(self.ledger.round_trip(), [*map(repr, values), *errors])
+
+    def test_cursor_in_a_module_variable_expires(self):
+        # A new instance has an empty cursor.
+        results = {client.object("ledger", f"cursor {number}").reuse_cursor() for number in range(40)}
+        self.assertEqual(results - {"[]"}, {"expired"})
+
+    def test_parameters_and_rows_are_freed_during_a_call(self):
+        # An instance has 64 MiB.
+        self.assertEqual(self.ledger.churn(70), 140_000_000)

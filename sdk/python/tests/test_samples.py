@@ -95,6 +95,11 @@ class Samples(unittest.TestCase):
         bob.close()
         self.assertEqual((ada.received(), bob.received()), (["1 online", "hi", "bob left"], ["2 online"]))
 
+    def test_sql_in_the_readmes_sample(self) -> None:
+        tracker = world.object(handler_of(shown_in("SQL"), "Tracker"), "web")
+        self.assertEqual([tracker.open("Crash"), tracker.open("Typo")], [1, 2])
+        self.assertEqual([issue.title for issue in tracker.newest()], ["Typo", "Crash"])
+
     def test_workflow_in_the_readmes_sample(self) -> None:
         signup = world.object(handler_of(shown_in("Workflows"), "Signup"), "ada")
         world.answers("https://mail.example.com/send")

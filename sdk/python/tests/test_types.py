@@ -99,7 +99,7 @@ class Types(unittest.TestCase):
             for source in [*SDK.glob("shardloom_*"), *SDK.with_name("client-python").glob("shardloom_*.py")]:
                 (shutil.copytree if source.is_dir() else shutil.copy)(source, project / source.name)
             shutil.copy(TEMPLATES / "python/mypy.ini", project)
-            for number, template in enumerate(["python", "python-chat", "python-workflow"]):
+            for number, template in enumerate(["python", "python-chat", "python-sql", "python-workflow"]):
                 shutil.copy(TEMPLATES / template / "handler.py", project / f"handler{number}.py")
                 test = (TEMPLATES / template / "test_handler.py").read_text()
                 (project / f"test{number}.py").write_text(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections.abc import Mapping
 from datetime import date, time
 from enum import Enum
 from typing import Any, NoReturn
@@ -21,7 +20,8 @@ def _plain(value: Any) -> Any:
         return value.value
     if isinstance(value, (date, time)):
         return value.isoformat()
-    if isinstance(value, Mapping):
+    # A mapping, or an SQL row.
+    if hasattr(value, "keys") and hasattr(value, "__getitem__") and not isinstance(value, type):
         return dict(value)
     if isinstance(value, (set, frozenset)):
         # The order of a set differs between builds.

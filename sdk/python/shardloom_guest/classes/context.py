@@ -5,6 +5,8 @@ from __future__ import annotations
 from types import CoroutineType
 from typing import Any
 
+from shardloom_call import Call
+
 from ..request import Request
 
 #: The attribute of an instance that holds its `Context`.
@@ -32,6 +34,12 @@ class Context:
         self.coroutines: list[CoroutineType[Any, Any, Any]] = []
         #: The `socket.data` values that the call has read, with their stored JSON, by socket ID.
         self.socket_data: dict[str, tuple[Any, bytes]] = {}
+
+    def begin(self, request: Request) -> None:
+        self.request = request
+        # An SQL connection is reachable without `self`.
+        if Call.current is not None:
+            Call.current.check_sql = self._check_sql
 
     def is_reserved(self, name: str) -> bool:
         return self.reserved_prefix is not None and name.startswith(self.reserved_prefix)
@@ -63,6 +71,13 @@ class Context:
                 f"{operation} is not allowed in {self.read_only}, which is read-only: use a @call"
             )
         self.has_written = True
+
+    def _check_sql(self, writes: bool) -> None:
+        # The host rejects a query's writes, but it cannot tell `authorize` from the call that follows.
+        if writes and self.read_only in (None, "authorize"):
+            self.check_write("an SQL write")
+        else:
+            self.check_read("SQL")
 
 
 def context_of(instance: Any) -> Context:

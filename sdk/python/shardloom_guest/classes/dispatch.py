@@ -77,7 +77,8 @@ class Dispatcher:
 
     def _read(self, request: Request, name: str, run: Callable[[Durable], Reply]) -> Reply:
         context = self._new_context(request)
-        context.request, context.read_only = request, name
+        context.begin(request)
+        context.read_only = name
         try:
             # A waiting query would delay the object's commits.
             with blocked(REQUESTS, "a query cannot send HTTP requests: use a @call"):
@@ -90,7 +91,7 @@ class Dispatcher:
         # The instance is kept again only if the call succeeds.
         instance = self.residents.pop(request.key, None) if is_resident else None
         context = self._new_context(request) if instance is None else context_of(instance)
-        context.request = request
+        context.begin(request)
         try:
             if instance is None:
                 instance = self._create(context)

@@ -14,6 +14,7 @@ from typing import Any, NoReturn, TypeVar
 from urllib.parse import quote
 
 import shardloom_log as log
+from shardloom_call import Call
 from wit_world.imports import transaction
 
 from ..classes.context import Context
@@ -341,6 +342,8 @@ class Turn:
     def _discard(self) -> None:
         transaction.discard()
         self._context.socket_data.clear()
+        if Call.current:
+            Call.current.sql_session = None
 
     def _end(self, conclude: Callable[[], None]) -> None:
         """The first outcome counts."""
@@ -372,6 +375,9 @@ async def _attempt(body: Callable[[], Any], context: Context) -> tuple[Any, Base
         if inspect.isawaitable(result):
             result = await result
         store_socket_data(context)
+        # Otherwise the host would fail the whole turn, and the attempt would not count.
+        if Call.current and Call.current.sql_session:
+            Call.current.sql_session.check_committed()
         return result, None
     except (Exception, asyncio.CancelledError) as error:
         return None, error
