@@ -2,8 +2,10 @@
 
 import asyncio
 import re
+from collections.abc import Callable
 from datetime import timedelta
 
+import conformance_sql
 from shardloom_guest import (
     Conflict,
     Failed,
@@ -177,6 +179,15 @@ def decimal(request: Request) -> int:
     return int(body)
 
 
+def sql_method(method: Callable[[str], str]) -> Callable[[Request], str]:
+    return lambda request: conformance_sql.run(method, request.text(), Failed)
+
+
+def sql_rollback(request: Request) -> None:
+    sql_method(conformance_sql.insert)(request)
+    raise Failed("rolled back")
+
+
 Handler = methods(
     {
         "echo": echo,
@@ -206,6 +217,10 @@ Handler = methods(
         "socket": socket,
         "fetch": fetch,
         "sleep": sleep,
+        "sql": sql_method(conformance_sql.first_value),
+        "sql-copy": sql_method(conformance_sql.copy),
+        "sql-insert": sql_method(conformance_sql.insert),
+        "sql-rollback": sql_rollback,
         "log": log_body,
         "trap": trap,
         "spin": spin,

@@ -2,9 +2,11 @@
 
 import json
 import re
+from collections.abc import Callable
 from datetime import timedelta
 from urllib.parse import quote
 
+import conformance_sql
 from shardloom_http import (
     Bucket,
     HttpError,
@@ -164,6 +166,15 @@ def decimal(request: Request) -> int:
     return int(body)
 
 
+def sql_method(method: Callable[[str], str]) -> Callable[[Request, str], str]:
+    return lambda request, _: conformance_sql.run(method, request.text(), lambda message: HttpError(422, message))
+
+
+def sql_rollback(request: Request, key: str) -> None:
+    sql_method(conformance_sql.insert)(request, key)
+    raise HttpError(500, "rolled back")
+
+
 METHODS = {
     "echo": echo,
     "put": put,
@@ -188,6 +199,10 @@ METHODS = {
     "ask": ask,
     "view": view,
     "publish": publish,
+    "sql": sql_method(conformance_sql.first_value),
+    "sql-copy": sql_method(conformance_sql.copy),
+    "sql-insert": sql_method(conformance_sql.insert),
+    "sql-rollback": sql_rollback,
     "log": log_body,
     "trap": trap,
     "spin": spin,
