@@ -6,6 +6,7 @@ use shardloom_control::TokenRole::Admin;
 
 use crate::endpoint::EndpointScope::Workload;
 use crate::endpoint::{Content, Endpoint, Verb};
+use crate::string_enum::impl_enum_schema;
 
 /// Lists the objects of a workload.
 pub const LIST: Endpoint<ObjectListQuery, (), Objects> = Endpoint::new(
@@ -42,6 +43,15 @@ pub const REPLACE: Endpoint<ObjectQuery, (), RowPatchResult> = Endpoint::new(
     Admin,
     Workload,
     "Replace the values, timers, messages and idempotency records of one object, atomically",
+)
+.with_request_content(Content::Bytes("application/octet-stream"));
+/// Replaces an object's state with rows from a backup, which are sent in parts.
+pub const STAGED_RESTORE: Endpoint<StagedRestoreQuery, (), StagedRestoreResult> = Endpoint::new(
+    Verb::Post,
+    "/v1/workloads/{name}/restore",
+    Admin,
+    Workload,
+    "Run one step of restoring a large object: stage its rows in parts, and switch to them atomically",
 )
 .with_request_content(Content::Bytes("application/octet-stream"));
 
@@ -111,6 +121,49 @@ pub const REPLACED_BYTES_MAX: usize = 20 << 20;
 pub struct ObjectQuery {
     /// The object's key.
     pub key: String,
+}
+
+/// One request of a staged restore. Every request is idempotent.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StagedRestoreQuery {
+    /// The object's key.
+    pub key: String,
+    /// A random number that identifies the restore in all of its requests.
+    pub restore: u64,
+    /// `begin`, then `stage` with the rows of each part as the body, then `commit`, then `end`.
+    pub step: StagedRestoreStep,
+    /// For `stage`, the part's number, starting at 0. For `commit`, the number of parts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part: Option<u32>,
+    /// For `begin`, how many milliseconds the cluster waits for the next part before it discards the restore:
+    /// 1,000 to 3,600,000. Defaults to 600,000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u32>,
+}
+
+/// A step of a staged restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StagedRestoreStep {
+    /// Starts the restore, and cancels any other restore of the object that has not committed.
+    Begin,
+    /// Stages one part.
+    Stage,
+    /// Replaces the object with the staged rows.
+    Commit,
+    /// Waits until a committed restore is complete, or cancels one that has not committed.
+    End,
+}
+
+impl_enum_schema!(StagedRestoreStep, ["begin", "stage", "commit", "end"]);
+
+/// The result of one request of a staged restore.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct StagedRestoreResult {
+    /// Whether the step is complete. If not, send the same request again.
+    pub complete: bool,
 }
 
 /// A request to erase an object.

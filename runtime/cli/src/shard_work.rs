@@ -29,6 +29,15 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// permanent error, or the last transient one.
 pub(crate) fn with_retry<T>(
     description: &str,
+    attempt: impl FnMut() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    with_retry_if(description, is_transient, attempt)
+}
+
+/// Like [`with_retry`], with another definition of a transient error.
+pub(crate) fn with_retry_if<T>(
+    description: &str,
+    is_transient: fn(&anyhow::Error) -> bool,
     mut attempt: impl FnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let (end, mut interruptions) = (Instant::now() + RETRY_FOR, 0);

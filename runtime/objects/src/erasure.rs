@@ -1,4 +1,5 @@
-//! Erases an object: its values, timers, incoming messages, sockets, and the stored replies to its calls.
+//! Erases an object: its values, timers, incoming messages, sockets, the stored replies to its calls, and the
+//! staged rows of a restore that has not committed.
 //!
 //! ```text
 //! 0x0f, 0x06, the object's key    the numbers of the next message and of the next reply (8 bytes each, big-endian)
@@ -18,13 +19,11 @@ use bytes::Bytes;
 use crate::expiry::ExpiryWatermark;
 use crate::inbox::{self, InboxUpdate};
 use crate::messages::{self, DEAD_LETTER, PENDING};
-use crate::rows::{ERASED, next_key};
+use crate::rows::ERASED;
+use crate::staged_restore::staging_area::StagingArea;
 use crate::state::{StateError, StateView, Write};
 use crate::timers::{self, ERASING, EXPIRY_TIMER_NAME, Timer, TimerName};
-use crate::{object, replies, sockets};
-
-/// Maximum rows removed per step, and approximate bytes read. A batch contains each key up to four times.
-const STEP: (usize, usize) = (500, 128 << 10);
+use crate::{object, removal, replies, sockets, staged_restore};
 
 /// The value of an erasure marker. The erasure covers the messages and replies with lower numbers.
 #[derive(Clone, Copy, Debug)]
@@ -87,8 +86,7 @@ pub fn has_data(view: &dyn StateView, key: &str) -> Result<bool, StateError> {
 #[derive(Debug)]
 pub struct Erasure<'a> {
     key: &'a str,
-    /// All rows before this one are removed. Resuming here avoids scanning tombstones that are not yet
-    /// flushed.
+    /// All rows before this one are removed.
     resume_key: Bytes,
 }
 
@@ -108,19 +106,12 @@ impl<'a> Erasure<'a> {
         let key = self.key;
         let Some(row) = view.get(&marker_row(key))? else { return Ok(None) };
         let ErasureMarker { next_message, next_reply } = ErasureMarker::decode(&row)?;
-        for rows in erased_ranges(key, next_message) {
-            let start = rows.start.max(self.resume_key.clone());
-            if start >= rows.end {
-                continue;
-            }
-            let page = view.scan_keys(&start, Some(&rows.end), STEP.0, STEP.1)?;
-            let Some((last, _)) = page.last() else { continue };
-            self.resume_key = next_key(last);
-            let pending_delta = if last[0] == PENDING { -(page.len() as isize) } else { 0 };
-            let writes = page.into_iter().map(|(key, _)| Write { key, value: None }).collect();
-            return Ok(Some(InboxUpdate { writes, pending_delta }));
+        if let Some(step) = removal::next_step(view, &erased_ranges(key, next_message), &mut self.resume_key)?
+        {
+            return Ok(Some(step));
         }
         let mut writes = replies::strip_replies(view, key, next_reply)?;
+        writes.extend(staged_restore::marker_removal(key)?);
         writes.extend([
             inbox::reset_timer(view, key, now)?,
             TimerName { key, name: EXPIRY_TIMER_NAME }.write(None)?,
@@ -138,10 +129,16 @@ pub(crate) fn marker_row(key: &str) -> Bytes {
 
 /// Returns the ranges to remove, in key order, including only messages numbered below `message`. A row's
 /// auxiliary rows are removed with it.
-fn erased_ranges(key: &str, message: u64) -> [Range<Bytes>; 5] {
+fn erased_ranges(key: &str, message: u64) -> [Range<Bytes>; 6] {
     let messages = |kind| messages::inbox_prefix(kind, key)..messages::row(kind, key, message);
-    let values = object::prefix(key)..object::start_after(key);
-    [timers::guest_range(key), messages(PENDING), messages(DEAD_LETTER), sockets::row_range(key), values]
+    [
+        timers::guest_range(key),
+        messages(PENDING),
+        messages(DEAD_LETTER),
+        sockets::row_range(key),
+        StagingArea::new(key).range(),
+        object::range(key),
+    ]
 }
 
 #[cfg(test)]
@@ -230,11 +227,7 @@ mod tests {
 
     #[test]
     fn partly_erased_object_is_not_extracted() {
-        let extract_rows = |rows: &MemoryState| {
-            let mut extract = crate::extract::ObjectExtract::new("ada");
-            rows.0.iter().for_each(|(row, value)| extract.add_row(row.clone(), value.clone()).unwrap());
-            extract.into_rows().unwrap().len()
-        };
+        let extract_rows = |rows: &MemoryState| crate::extract::extract_all(rows, "ada").len();
         let mut rows = MemoryState::default();
         fill(&mut rows, "ada", "secret");
         assert!(extract_rows(&rows) > 0);

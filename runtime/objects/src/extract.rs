@@ -1,4 +1,5 @@
-//! Extracts one object from the rows of a backup, and replaces the object's current state with it.
+//! Extracts one object from the rows of a backup, and replaces the object's current state with it in one
+//! batch. Larger objects need a [staged restore](crate::staged_restore).
 //!
 //! An extract contains the object's values, TTLs and timers, under the keys that a call would write. It also
 //! contains *shared* rows, which the object's owner renumbers:
@@ -7,10 +8,11 @@
 //! - messages that were [in flight](crate::in_flight) to the object;
 //! - the [marker](shared_marker).
 
+mod reader;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -18,97 +20,26 @@ use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::messages::MessageName;
 use shardloom_sharding::protocol::rules::AllRules;
 
-use crate::expiry::{parse_ttl_row, ttl_row};
+#[cfg(test)]
+pub(crate) use self::reader::extract_all;
+pub use self::reader::{ObjectExtract, RowSink, ShardRows};
+use crate::expiry::parse_ttl_row;
 use crate::inbox::{self, InboxUpdate};
 use crate::limits::ENTRY_BYTES_MAX;
-use crate::memory::MemoryState;
 use crate::messages::{self, Channel, DEAD_LETTER, NEXT, PENDING};
 use crate::replies::restore::RecordOwner;
 use crate::rows::{RowKind, next_key};
 use crate::state::{StateError, StateView, Write};
 use crate::timers::{MESSAGES, Timer, TimerName};
-use crate::{erasure, object, parts, timers};
+use crate::{object, timers};
 
 /// Rows per scan when listing the rows to replace.
 const PAGE_ROWS: usize = 500;
+/// The first number for in-flight messages that become pending. It sorts after the numbers of the backup's
+/// inbox. The owner renumbers all of them.
+const IN_FLIGHT_NUMBER_MIN: u64 = u64::MAX / 2;
 /// The format level from which owners accept shared rows.
 pub const SHARED_SINCE: u32 = 10;
-
-/// Collects one object's rows from its workload's rows on a shard.
-#[derive(Debug)]
-pub struct ObjectExtract<'a> {
-    key: &'a str,
-    rows: MemoryState,
-    /// The row keys of the parts of its large values.
-    parts: BTreeSet<Bytes>,
-    /// The key of the erasure marker. If that row exists, the object counts as erased even if other rows
-    /// remain.
-    erasure_marker: Bytes,
-    owner: RecordOwner,
-}
-
-impl<'a> ObjectExtract<'a> {
-    pub fn new(key: &'a str) -> ObjectExtract<'a> {
-        ObjectExtract {
-            key,
-            rows: MemoryState::default(),
-            parts: BTreeSet::new(),
-            erasure_marker: erasure::marker_row(key),
-            owner: RecordOwner::new(key),
-        }
-    }
-
-    /// Adds a row if it belongs to the object. Fails if such a row is corrupt.
-    pub fn add_row(&mut self, row: Bytes, value: Bytes) -> Result<(), StateError> {
-        let manifest_target = parts::parse_manifest_key(&row);
-        let row_object = object::object_of(manifest_target.or(parse_ttl_row(&row)).unwrap_or(&row));
-        let is_own = row_object == Some(self.key);
-        if is_own && manifest_target.is_some() {
-            self.parts.extend(parts::part_keys(&value)?);
-        }
-        if is_own
-            || row == self.erasure_marker
-            || timers::guest_range(self.key).contains(&row)
-            || self.parts.contains(&row)
-            || is_in_inbox(self.key, &row)
-            || self.owner.owns(&row, &value)
-        {
-            self.rows.0.insert(row, value);
-        }
-        Ok(())
-    }
-
-    /// Whether a second pass over the rows is needed. Parts sort before the row that links them to their
-    /// value.
-    pub fn has_missing_parts(&self) -> bool {
-        self.parts.iter().any(|part| !self.rows.0.contains_key(part))
-    }
-
-    /// Returns the writes of a call that would create the object, and its shared rows. Fails if a part is
-    /// missing.
-    pub fn into_rows(self) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        if self.rows.0.contains_key(&self.erasure_marker) {
-            return Ok(Vec::new());
-        }
-        let prefix_len = object::prefix(self.key).len();
-        let mut rows = Vec::new();
-        for (row, value) in &self.rows.0 {
-            match (RowKind::from_row(row), parse_ttl_row(row)) {
-                (Some(RowKind::ObjectValue), _) => {
-                    let full_value = parts::read_split_value(&|row| self.rows.get(row), row)?;
-                    rows.push((row.slice(prefix_len..), full_value.unwrap_or_default()));
-                }
-                (Some(RowKind::Timer | RowKind::MessagePending | RowKind::MessageDeadLetter), _) => {
-                    rows.push((row.clone(), value.clone()))
-                }
-                (_, Some(row)) => rows.push((ttl_row(&row[prefix_len..]), value.clone())),
-                _ => {}
-            }
-        }
-        rows.extend(self.owner.extract(&self.rows.0)?);
-        Ok(rows)
-    }
-}
 
 /// Whether a row is valid in the extract of the object `key`.
 pub fn is_valid_row(key: &str, row: &Bytes, value: &[u8]) -> bool {
@@ -149,8 +80,7 @@ pub fn enqueue_in_flight(key: &str, rows: &mut [(Bytes, Bytes)], is_renamed: imp
     let mut in_flight: Vec<&mut Bytes> =
         rows.iter_mut().map(|(row, _)| row).filter(|row| is_in_flight(row)).collect();
     in_flight.sort();
-    // These numbers sort after those of the backup's inbox. The owner renumbers all of them.
-    for (number, row) in (u64::MAX / 2..).zip(in_flight) {
+    for (number, row) in (IN_FLIGHT_NUMBER_MIN..).zip(in_flight) {
         *row = messages::row(PENDING, key, number);
     }
 }
@@ -173,7 +103,7 @@ pub fn replace_state(
     key: &str,
     rows: Vec<Write>,
 ) -> Result<Option<Vec<Write>>, StateError> {
-    let ranges = [timers::guest_range(key), object::prefix(key)..object::start_after(key)];
+    let ranges = [timers::guest_range(key), object::range(key)];
     let Some(mut writes) = removals(view, ranges)? else { return Ok(None) };
     writes.extend(
         object::scope_writes(StateScope::Object, key, rows).into_iter().map(|row| (row.key, row.value)),
@@ -183,20 +113,36 @@ pub fn replace_state(
 
 /// Returns the writes that replace an object's inbox and idempotency records with the shared rows of an
 /// extract, or `None` if one batch cannot remove the inbox. The caller must hold the lock on shared rows.
-///
-/// Delivery marks do not change, because other keys use the same channels. A message that was in flight is
-/// therefore restored only if it has been delivered since. Otherwise its sender still delivers it.
 pub fn replace_shared(
     view: &dyn StateView,
     key: &str,
     rows: &BTreeMap<Bytes, Bytes>,
     now: u64,
 ) -> Result<Option<InboxUpdate>, StateError> {
-    let ranges = [PENDING, DEAD_LETTER]
-        .map(|kind| messages::inbox_prefix(kind, key)..messages::row(kind, key, u64::MAX));
+    let ranges = [PENDING, DEAD_LETTER].map(|kind| messages::inbox_range(kind, key));
     let Some(mut writes) = removals(view, ranges)? else { return Ok(None) };
     let removed_count = writes.keys().filter(|row| row[0] == PENDING).count() as isize;
-    let (mut number, mut added_count) = (inbox::next_number(view)?, 0);
+    let added = append_messages(view, key, rows)?;
+    writes.extend(added.writes.into_iter().map(|write| (write.key, write.value)));
+    let mut writes: Vec<Write> = writes.into_iter().map(|(key, value)| Write { key, value }).collect();
+    let timer = (added.pending_delta > 0).then(|| Timer::internal(now));
+    writes.push(TimerName { key, name: MESSAGES }.write(timer.as_ref())?);
+    let owner = RecordOwner::new(key);
+    writes.extend(owner.add_missing(view, rows, owner.remove_undone(view, rows, usize::MAX)?)?);
+    Ok(Some(InboxUpdate { writes, pending_delta: added.pending_delta - removed_count }))
+}
+
+/// Returns the writes that append the messages among an extract's rows to the object's inbox, without its
+/// timer.
+///
+/// Delivery marks do not change, because other keys use the same channels. A message that was in flight is
+/// therefore restored only if it has been delivered since. Otherwise its sender still delivers it.
+pub(crate) fn append_messages(
+    view: &dyn StateView,
+    key: &str,
+    rows: &BTreeMap<Bytes, Bytes>,
+) -> Result<InboxUpdate, StateError> {
+    let (mut number, mut update) = (inbox::next_number(view)?, InboxUpdate::default());
     // Pending messages sort before those in flight, which preserves the order of each channel.
     for (row, value) in rows {
         let kind = match RowKind::from_row(row) {
@@ -205,20 +151,19 @@ pub fn replace_shared(
             Some(RowKind::MessageMark) if is_delivered(view, row)? => PENDING,
             _ => continue,
         };
-        writes.insert(messages::row(kind, key, number), Some(value.clone()));
+        update.writes.push(Write { key: messages::row(kind, key, number), value: Some(value.clone()) });
+        update.pending_delta += isize::from(kind == PENDING);
         number += 1;
-        added_count += isize::from(kind == PENDING);
-        writes.insert(Bytes::from_static(&NEXT), Some(number.to_be_bytes().to_vec().into()));
     }
-    let mut writes: Vec<Write> = writes.into_iter().map(|(key, value)| Write { key, value }).collect();
-    let timer = (added_count > 0).then(|| Timer::internal(now));
-    writes.push(TimerName { key, name: MESSAGES }.write(timer.as_ref())?);
-    writes.extend(RecordOwner::new(key).restore(view, rows)?);
-    Ok(Some(InboxUpdate { writes, pending_delta: added_count - removed_count }))
+    if !update.writes.is_empty() {
+        let value = Some(Bytes::copy_from_slice(&number.to_be_bytes()));
+        update.writes.push(Write { key: Bytes::from_static(&NEXT), value });
+    }
+    Ok(update)
 }
 
 /// Whether the shard has accepted a message that was in flight during the backup.
-fn is_delivered(view: &dyn StateView, row: &[u8]) -> Result<bool, StateError> {
+pub(crate) fn is_delivered(view: &dyn StateView, row: &[u8]) -> Result<bool, StateError> {
     let Some((channel, name)) = Channel::from_row(row) else { return Ok(false) };
     let mark = view.get(&channel.mark())?.as_deref().and_then(MessageName::from_bytes);
     Ok(!name.is_new(AllRules, mark))

@@ -26,7 +26,7 @@ use crate::timers::{MESSAGES, Timer, TimerName};
 /// the log, but an old one keeps the key ahead of all others.
 const DUE_TIME_REUSE_MS: u64 = 1_000;
 /// The database's row size limit. A client's message that fills a row is stored without its last error.
-const ROW_BYTES_MAX: usize = 60 << 10;
+pub(crate) const ROW_BYTES_MAX: usize = 60 << 10;
 
 /// A destination key and its message.
 pub type IncomingMessage = (String, InboxMessage);

@@ -16,9 +16,9 @@
 //!   object;
 //! - [`queries`]: read-only calls; [`feed`]: events on the owner; [`subscription`]: events on a subscriber's
 //!   node; [`sockets`]: notifying an object of closed sockets;
-//! - [`extract`]: restoring one object from a backup; [`scope_migration`]: converting shard scope to object
-//!   scope; [`in_flight`]: which sent messages in a backup are already delivered; [`reshard`]: moving a
-//!   backup's rows to other shards;
+//! - [`extract`]: restoring one object from a backup; [`staged_restore`]: the same for a large object;
+//!   [`scope_migration`]: converting shard scope to object scope; [`in_flight`]: which sent messages in a
+//!   backup are already delivered; [`reshard`]: moving a backup's rows to other shards;
 //! - [`stored_keys`]: the keys that a new shard function must not move;
 //! - [`timer_scheduler`] with [`timer_scan`]: which timers a node runs next; [`channels`]: which channel it
 //!   delivers next; [`waits`]: why a timer or message has not run;
@@ -45,6 +45,7 @@ pub mod outbox;
 pub mod parts;
 pub mod queries;
 pub mod quota;
+mod removal;
 pub mod replies;
 pub mod reshard;
 pub mod rows;
@@ -52,6 +53,7 @@ pub mod scan;
 pub mod scope_migration;
 pub mod sockets;
 pub mod sql_pages;
+pub mod staged_restore;
 pub mod state;
 pub mod stored_keys;
 pub mod subscription;

@@ -151,6 +151,11 @@ pub fn inbox_prefix(kind: u8, key: &str) -> Bytes {
     [&[kind], key.as_bytes(), &[0]].concat().into()
 }
 
+/// Returns the range of the rows of one key's messages.
+pub(crate) fn inbox_range(kind: u8, key: &str) -> Range<Bytes> {
+    prefix_range(inbox_prefix(kind, key))
+}
+
 /// Parses a row key into the receiving key and the message number.
 pub fn parse_inbox_row(row: &[u8]) -> Option<(&str, u64)> {
     let (rest, number) = row.split_last_chunk()?;

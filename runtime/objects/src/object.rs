@@ -7,6 +7,7 @@
 //! An object's key contains no zero byte, so its rows are contiguous, and the next object's rows start at
 //! `0x10 | key | 0x01`.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -32,6 +33,11 @@ pub fn prefix(object: &str) -> Bytes {
     prefix.put_slice(object.as_bytes());
     prefix.put_u8(0);
     prefix.freeze()
+}
+
+/// Returns the range of an object's rows.
+pub(crate) fn range(object: &str) -> Range<Bytes> {
+    prefix(object)..start_after(object)
 }
 
 /// Returns the object that a row belongs to, if any.

@@ -162,10 +162,18 @@ pub(crate) fn id_in_manifest(manifest: &[u8]) -> Result<PartsId, StateError> {
     Ok(parse_manifest(manifest)?.0.id)
 }
 
-/// Returns the row keys of the parts that a manifest references.
-pub(crate) fn part_keys(manifest: &[u8]) -> Result<Vec<Bytes>, StateError> {
-    let (parts, _) = parse_manifest(manifest)?;
-    Ok((0..parts.count).map(|number| parts.part(number)).collect())
+/// Returns the size of the value that a manifest references.
+pub(crate) fn size_in_manifest(manifest: &[u8]) -> Result<usize, StateError> {
+    Ok(parse_manifest(manifest)?.1)
+}
+
+/// Returns the common prefix of the rows of a value's parts.
+pub(crate) fn part_prefix(id: PartsId) -> Bytes {
+    [&[EXPIRY, PART], &id[..]].concat().into()
+}
+
+pub(crate) fn encode_manifest(id: PartsId, bytes: usize) -> Bytes {
+    [&id[..], &(bytes as u32).to_be_bytes()].concat().into()
 }
 
 /// Returns the row key of a value's manifest.
@@ -271,9 +279,8 @@ pub fn split_values(
         }
         let Some(value) = write.value.replace(Bytes::new()) else { continue };
         let parts = Parts::new(ids()?, bytes);
-        let manifest = [&parts.id[..], &(bytes as u32).to_be_bytes()].concat();
         remaining_bytes = remaining_bytes - bytes + write.key.len() + MANIFEST_OVERHEAD_BYTES;
-        manifests.insert(manifest_key(&write.key), Some(Bytes::from(manifest)));
+        manifests.insert(manifest_key(&write.key), Some(encode_manifest(parts.id, bytes)));
         values.push((parts, value));
     }
     writes.extend(manifests.into_iter().map(|(key, value)| Write { key, value }));

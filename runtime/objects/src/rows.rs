@@ -37,7 +37,8 @@ pub enum RowKind {
     /// A message whose delivery was confirmed during a backup.
     MessageRetained = 0x0e,
     /// A value's [TTL](crate::expiry) or [parts](crate::parts), or an object's [erasure
-    /// marker](crate::erasure), [feed](crate::feed) or [sockets](crate::sockets).
+    /// marker](crate::erasure), [feed](crate::feed), [sockets](crate::sockets) or [staged
+    /// restore](crate::staged_restore).
     Auxiliary = 0x0f,
     /// A value of an [object](crate::object).
     ObjectValue = 0x10,
@@ -111,11 +112,12 @@ pub(crate) enum AuxiliaryKind {
     FeedHead = 7,
     FeedEvents = 8,
     Socket = 9,
+    StagedRestore = 10,
 }
 
 impl AuxiliaryKind {
     /// All kinds, ordered by discriminant.
-    pub(crate) const ALL: [AuxiliaryKind; 10] = [
+    pub(crate) const ALL: [AuxiliaryKind; 11] = [
         AuxiliaryKind::Ttl,
         AuxiliaryKind::TtlIndex,
         AuxiliaryKind::Part,
@@ -126,6 +128,7 @@ impl AuxiliaryKind {
         AuxiliaryKind::FeedHead,
         AuxiliaryKind::FeedEvents,
         AuxiliaryKind::Socket,
+        AuxiliaryKind::StagedRestore,
     ];
 
     /// Returns a row's kind, or `None` if it is not auxiliary or was introduced by a newer build.
@@ -157,6 +160,12 @@ pub const WATCHED: [u8; 2] = AuxiliaryKind::Socket.prefix();
 pub const LIVE_SINCE: u32 = 9;
 /// The format level from which a feed retains its events by time, and events can be large.
 pub const FEED_LOG_SINCE: u32 = 10;
+/// The prefix of the rows of [staged restores](crate::staged_restore).
+pub const STAGED: [u8; 2] = AuxiliaryKind::StagedRestore.prefix();
+/// The exclusive upper bound of those rows.
+pub const STAGED_END: [u8; 2] = [STAGED[0], STAGED[1] + 1];
+/// The format level that introduced staged restores.
+pub const STAGED_SINCE: u32 = 10;
 
 /// Returns the lowest format level that handles a row correctly, or `None` for a row from a newer build.
 pub fn level(row: &[u8]) -> Option<u32> {
@@ -164,6 +173,7 @@ pub fn level(row: &[u8]) -> Option<u32> {
         Some(&EXPIRY_WATERMARK) => Some(EXPIRY_WATERMARK_FORMAT_LEVEL),
         Some(&ERASED) => Some(ERASED_SINCE),
         Some(&(HEADS | EVENTS | WATCHED)) => Some(LIVE_SINCE),
+        Some(&STAGED) => Some(STAGED_SINCE),
         _ => RowKind::from_row(row).map(RowKind::level),
     }
 }

@@ -78,7 +78,7 @@ mod tests {
 
     use super::*;
     use crate::expiry_index::with_expiry;
-    use crate::extract::ObjectExtract;
+    use crate::extract::extract_all;
     use crate::parts::{SplitBatch, split_values};
     use crate::state::StateView;
 
@@ -125,14 +125,8 @@ mod tests {
 
     #[test]
     fn extract_matches_original_writes() {
-        let mut extract = ObjectExtract::new("ada");
-        for has_missing_parts in [true, false] {
-            for (row, value) in state(StateScope::Object).0 {
-                extract.add_row(row, value).unwrap();
-            }
-            assert_eq!(extract.has_missing_parts(), has_missing_parts);
-        }
-        let rows: BTreeMap<Bytes, Bytes> = extract.into_rows().unwrap().into_iter().collect();
+        let rows: BTreeMap<Bytes, Bytes> =
+            extract_all(&state(StateScope::Object), "ada").into_iter().collect();
         assert_eq!(
             rows,
             sample_writes("ada").into_iter().map(|write| (write.key, write.value.unwrap())).collect()

@@ -45,6 +45,9 @@ pub const FEED_CLEANUP: &str = "\x04";
 /// The name of the internal timer that polls the nodes of a key's [sockets](crate::sockets).
 pub const SOCKETS: &str = "\x05";
 
+/// The name of the internal timer that completes or discards a key's [restore](crate::staged_restore).
+pub const RESTORING: &str = "\x06";
+
 /// The first byte of the index by due time.
 pub const DUE: u8 = RowKind::TimerDue as u8;
 /// The first byte of the index of timers with dead-lettered runs.
@@ -190,6 +193,11 @@ impl TimerName<'_> {
         self.with_prefix(&[TIMERS])
     }
 
+    /// Returns the key of the timer's row in the index by due time.
+    pub fn due_row(&self, due: u64) -> Bytes {
+        self.with_prefix(&due_from(due))
+    }
+
     /// Returns the write that sets or removes this timer.
     pub fn write(&self, timer: Option<&Timer>) -> Result<Write, StateError> {
         Ok(Write { key: self.row(), value: timer.map(Timer::encode).transpose()?.map(Bytes::from) })
@@ -276,7 +284,7 @@ fn index_changes(change: &Write, before: Option<&[u8]>) -> Result<Vec<Write>, St
     let Some(name) = TimerName::from_row(&change.key) else { return Ok(Vec::new()) };
     let rows = |timer: Option<&[u8]>| -> Result<[Option<Bytes>; 2], StateError> {
         let Some(timer) = timer.map(Timer::decode).transpose()? else { return Ok([None, None]) };
-        let due = timer.schedule.due.map(|due| name.with_prefix(&due_from(due)));
+        let due = timer.schedule.due.map(|due| name.due_row(due));
         Ok([due, (timer.schedule.given_up > 0).then(|| name.with_prefix(&[DEAD_LETTER]))])
     };
     let (before, now) = (rows(before)?, rows(change.value.as_deref())?);

@@ -1,10 +1,11 @@
-//! Peer requests and replies about objects. All of them need format level 5.
+//! Peer requests and replies about objects. All of them need format level 5 or later.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::ShardId;
 
 use crate::call::Call;
+use crate::shard_file::StateRow;
 
 /// A request to list a workload's objects.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +28,38 @@ pub struct ObjectEdit {
     /// The call that carries it. No guest runs.
     pub call: Call,
     pub changes: RowChanges,
+}
+
+/// A request of a staged restore, forwarded to the object's owner. Since format level 10.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreCall {
+    /// The call that carries it. No guest runs.
+    pub call: Call,
+    pub request: RestoreRequest,
+}
+
+/// A request of the staged restore of one object.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreRequest {
+    /// The restore's ID, which the client chooses at random.
+    pub id: u64,
+    pub action: RestoreAction,
+}
+
+/// The requests of a staged restore, in the order in which a client sends them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestoreAction {
+    /// Starts the restore, and cancels any other restore of the object that has not committed.
+    Begin {
+        /// How long the owner waits for the next part before it discards the restore.
+        ttl_ms: u32,
+    },
+    /// Stages rows. Parts are numbered consecutively from 0.
+    Stage { part: u32, rows: Vec<StateRow> },
+    /// Replaces the object with the staged rows, provided that there are this many parts.
+    Commit { parts: u32 },
+    /// Completes the restore if it has committed, and cancels it otherwise.
+    End,
 }
 
 /// A request to read an object's rows.

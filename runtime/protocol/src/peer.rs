@@ -26,7 +26,7 @@ use crate::messages::{
     BlockedMessages, DeliveryCall, ListedMessage, MessageAlert, MessageCall, MessagesRequest, SentStatus,
     SentStatusRequest,
 };
-use crate::objects::{ObjectEdit, ObjectRowsRequest, ObjectsRequest};
+use crate::objects::{ObjectEdit, ObjectRowsRequest, ObjectsRequest, RestoreCall};
 use crate::placement::{ComparisonReport, ComparisonRequest};
 use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
@@ -172,6 +172,9 @@ pub enum PeerRequest {
     Sql(Box<SqlCall>),
     /// Fetches the next part of an object's database from the shard's owner. Since format level 10.
     ReadDatabase(ReadDatabase),
+    /// Runs a request of an object's staged restore, on the shard's owner. Gets a call's reply. Since format
+    /// level 10.
+    RestoreObject(Box<RestoreCall>),
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.

@@ -92,4 +92,6 @@ pub enum DatabasePart {
     },
     /// The object has no database. Contains a human-readable explanation.
     Missing(String),
+    /// The object is being restored, so its rows are incomplete.
+    Restoring,
 }

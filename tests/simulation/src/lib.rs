@@ -13,6 +13,7 @@
 //! - [`messages`]: messages from one shard to two others.
 //! - [`expiry`]: a value with a TTL.
 //! - [`parts`]: a value that is stored in parts.
+//! - [`restores`]: overlapping staged restores of one object.
 //! - [`objects`]: the state that a workload's objects share.
 //! - [`queries`], [`feeds`], [`sockets`]: queries, feeds and WebSockets on objects.
 
@@ -26,6 +27,7 @@ pub mod objects;
 pub mod parts;
 pub mod queries;
 pub mod random;
+pub mod restores;
 pub mod rules;
 mod shard_log;
 pub mod sockets;

@@ -14,7 +14,7 @@ use shardloom_protocol::call::{Call, GuestReply, GuestRequest};
 use shardloom_protocol::credentials::{ClientCall, Credentials};
 use shardloom_protocol::live::{ClosedSockets, LiveRequest, QuerySource, SocketContext};
 use shardloom_protocol::messages::{Delivery, DeliveryCall, MessageCall, MessageCommand};
-use shardloom_protocol::objects::{ObjectEdit, RowChanges};
+use shardloom_protocol::objects::{ObjectEdit, RestoreAction, RestoreCall, RestoreRequest, RowChanges};
 use shardloom_protocol::peer::PeerRequest;
 use shardloom_protocol::sql::{SqlCall, SqlCommand};
 use shardloom_protocol::timers::{TimerAction, TimerCall, TimerCommand};
@@ -102,6 +102,8 @@ pub enum CallKind {
     EditRows(Arc<RowChanges>),
     /// Replaces all rows of the object, at an operator's request.
     Replace(Arc<RowChanges>),
+    /// Runs a request of the object's staged restore.
+    Restore(Arc<RestoreRequest>),
     /// Erases the object, at an operator's request.
     Erase,
     /// Runs a statement on the object's database, at an operator's request.
@@ -137,6 +139,7 @@ impl CallKind {
             | CallKind::Message(_)
             | CallKind::EditRows(_)
             | CallKind::Replace(_)
+            | CallKind::Restore(_)
             | CallKind::Erase => Trigger::Manual,
             CallKind::Deliver(_) => Trigger::Delivered,
         }
@@ -148,6 +151,7 @@ impl CallKind {
         match self {
             CallKind::Call | CallKind::Query(_) | CallKind::Socket(_) => Some(CallCause::Client),
             CallKind::EditRows(_) | CallKind::Replace(_) | CallKind::Erase => Some(CallCause::Change),
+            CallKind::Restore(_) => self.is_edit().then_some(CallCause::Change),
             CallKind::Timer(command) if command.name == MESSAGES => Some(CallCause::Message),
             CallKind::Timer(command) => (!is_internal(&command.name)).then_some(CallCause::Timer),
             CallKind::Sql(command) => command.is_write.then_some(CallCause::Change),
@@ -164,8 +168,11 @@ impl CallKind {
 
     /// Returns whether an operator changes the object's values, without its guest.
     pub fn is_edit(&self) -> bool {
-        matches!(self, CallKind::EditRows(_) | CallKind::Replace(_) | CallKind::Erase)
-            || matches!(self, CallKind::Sql(command) if command.is_write)
+        match self {
+            CallKind::Restore(request) => matches!(request.action, RestoreAction::Commit { .. }),
+            CallKind::Sql(command) => command.is_write,
+            _ => matches!(self, CallKind::EditRows(_) | CallKind::Replace(_) | CallKind::Erase),
+        }
     }
 
     /// Returns whether the call is read-only whatever its method, and runs beside the object's other calls.
@@ -218,6 +225,10 @@ impl CallKind {
             CallKind::Replace(rows) => {
                 PeerRequest::Replace(Box::new(ObjectEdit { call, changes: rows.to_vec() }))
             }
+            CallKind::Restore(request) => PeerRequest::RestoreObject(Box::new(RestoreCall {
+                call,
+                request: RestoreRequest::clone(request),
+            })),
             CallKind::Erase => PeerRequest::Erase(call),
             CallKind::Sql(command) => {
                 PeerRequest::Sql(Box::new(SqlCall { call, command: SqlCommand::clone(command) }))

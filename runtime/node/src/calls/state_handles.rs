@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use shardloom_control::workload_of_namespace;
 use shardloom_host::{InstanceContext, StateError, StateView};
-use shardloom_objects::erasure;
 use shardloom_objects::expiry::{self, EXPIRY};
 use shardloom_objects::object::ObjectState;
 use shardloom_objects::outbox::MessageNamer;
 use shardloom_objects::parts::{Parts, manifest_range, orphans};
 use shardloom_objects::unexpired::UnexpiredView;
+use shardloom_objects::{erasure, staged_restore};
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, ShardId};
 use tokio::sync::MutexGuard;
@@ -62,6 +62,8 @@ struct RowMetadata {
     has_expiry: bool,
     /// Whether any object may be marked as erased.
     has_erasures: bool,
+    /// Whether any object may have a staged restore.
+    has_restores: bool,
     /// Whether any value may be split into chunks.
     has_chunks: bool,
     /// Chunks that no value refers to, because their writer lost the shard before it wrote the value.
@@ -80,6 +82,7 @@ impl RowMetadata {
         Ok(RowMetadata {
             has_expiry: expiry::is_used(view)?,
             has_erasures: erasure::is_any_marked(view)?,
+            has_restores: staged_restore::is_any_marked(view)?,
             has_chunks: has_rows(&start, &end)?,
             orphaned_chunks,
         })
@@ -131,11 +134,8 @@ impl StateHandle {
         if bytes <= limits.state_bytes {
             return;
         }
-        if !self.view.has_counted_unmetered() {
-            let _shared = self.lock_shared_rows().await;
-            if let Err(error) = self.view.count_unmetered().await {
-                tracing::debug!(target: LOG_TARGET, workload = workload.name, %error, "failed to measure stored replies");
-            }
+        if let Err(error) = self.count_quota_exempt().await {
+            tracing::debug!(target: LOG_TARGET, workload = workload.name, %error, "failed to measure stored replies");
         }
         if self.counted.swap(true, Ordering::Relaxed) {
             return;
@@ -143,6 +143,15 @@ impl StateHandle {
         if let Err(error) = self.state.recount(&self.namespace).await {
             tracing::debug!(target: LOG_TARGET, workload = workload.name, %error, "failed to measure state size");
         }
+    }
+
+    /// Measures the rows that do not count towards the quota, once, so that the view's size excludes them.
+    pub async fn count_quota_exempt(&self) -> Result<(), StateError> {
+        if self.view.has_counted_unmetered() {
+            return Ok(());
+        }
+        let _shared = self.lock_shared_rows().await;
+        self.view.count_unmetered().await
     }
 
     /// Locks the rows that all of the workload's objects share: stored replies with their count and clock,
@@ -181,9 +190,9 @@ impl StateHandle {
         self.with_metadata(|metadata| metadata.has_expiry)
     }
 
-    /// Returns whether expired values or an erased object's rows may have to be deleted before a call.
+    /// Returns whether an expiry, an erasure or a restore may have to be completed before a call.
     pub fn may_need_cleanup(&self) -> Result<bool, StateError> {
-        self.with_metadata(|metadata| metadata.has_expiry || metadata.has_erasures)
+        self.with_metadata(|metadata| metadata.has_expiry || metadata.has_erasures || metadata.has_restores)
     }
 
     /// Returns whether any object may be marked as erased.
@@ -194,6 +203,21 @@ impl StateHandle {
     /// Records that an object is about to be marked as erased.
     pub fn record_erasure(&self) -> Result<(), StateError> {
         self.with_metadata(|metadata| metadata.has_erasures = true)
+    }
+
+    /// Returns whether any object may have a staged restore.
+    pub fn may_have_restores(&self) -> bool {
+        self.with_metadata(|metadata| metadata.has_restores).unwrap_or(true)
+    }
+
+    /// Returns whether an object is in the middle of the switch of a staged restore.
+    pub fn is_switching(&self, key: &str) -> Result<bool, StateError> {
+        Ok(self.may_have_restores() && staged_restore::is_switching(&*self.view, key)?)
+    }
+
+    /// Records that a staged restore is about to begin.
+    pub fn record_restore(&self) -> Result<(), StateError> {
+        self.with_metadata(|metadata| metadata.has_restores = true)
     }
 
     /// Records that a value with a TTL is about to be written.

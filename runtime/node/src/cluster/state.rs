@@ -204,6 +204,9 @@ pub enum ShardWriteError {
     /// The writes may succeed later. Holds the reason that they cannot now.
     #[error("{0}")]
     Busy(String),
+    /// The object is in the middle of the switch of a staged restore.
+    #[error("the object is being restored from a backup: retry shortly")]
+    Restoring,
     /// One of the messages has no destination.
     #[error("{0}")]
     NoReceiver(String),

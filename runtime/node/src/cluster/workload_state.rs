@@ -9,6 +9,7 @@ use shardloom_host::{StateError, StateView, Write};
 use shardloom_objects::feed::is_feed_row;
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::parts::{is_value, manifest_range, read_split_value};
+use shardloom_objects::staged_restore::is_staging_row;
 use shardloom_objects::timers::DUE;
 use shardloom_objects::{replies, rows};
 use shardloom_protocol::batch::Change;
@@ -19,8 +20,8 @@ use super::state::ShardState;
 pub struct WorkloadState {
     rows: Arc<ShardState>,
     namespace: Arc<str>,
-    /// The size of stored replies and feeds, once counted. They belong to the host and do not count towards
-    /// the quota.
+    /// The size of stored replies, feeds and staged restores, once counted. They belong to the host and do
+    /// not count towards the quota.
     quota_exempt_bytes: OnceLock<AtomicI64>,
     /// The sum of all [`StagedBytes`].
     staged_bytes: AtomicU64,
@@ -77,13 +78,13 @@ impl WorkloadState {
         StagedBytes { total: &self.staged_bytes, own: 0 }
     }
 
-    /// Returns whether [`StateView::bytes`] excludes stored replies and feeds.
+    /// Returns whether [`StateView::bytes`] excludes the rows that do not count towards the quota.
     pub fn has_counted_unmetered(&self) -> bool {
         self.quota_exempt_bytes.get().is_some()
     }
 
-    /// Counts stored replies and feeds, so that [`StateView::bytes`] excludes them. They must not change in
-    /// the meantime.
+    /// Counts stored replies, feeds and staged restores, so that [`StateView::bytes`] excludes them. They must
+    /// not change in the meantime.
     pub async fn count_unmetered(&self) -> Result<(), StateError> {
         if self.has_counted_unmetered() {
             return Ok(());
@@ -93,6 +94,7 @@ impl WorkloadState {
         if feed_bytes > 0 {
             bytes += feed_bytes + self.count(&[TIMERS], &[DUE + 1], is_feed_row).await?;
         }
+        bytes += self.count(&rows::STAGED, &rows::STAGED_END, |_| true).await?;
         let _ = self.quota_exempt_bytes.set(AtomicI64::new(bytes));
         Ok(())
     }
@@ -110,12 +112,13 @@ impl WorkloadState {
         Ok(bytes)
     }
 
-    /// Returns how many bytes the feed rows among `changes` add to the quota-exempt size.
-    pub fn feed_growth(&self, changes: &[Change]) -> Result<i64, StateError> {
-        let feed_changes =
-            changes.iter().filter(|change| self.has_counted_unmetered() && is_feed_row(&change.key));
+    /// Returns how many bytes the feed rows and staged rows among `changes` add to the quota-exempt size.
+    pub fn feed_and_staging_growth(&self, changes: &[Change]) -> Result<i64, StateError> {
+        let is_exempt = |row: &[u8]| is_feed_row(row) || is_staging_row(row);
+        let exempt_changes =
+            changes.iter().filter(|change| self.has_counted_unmetered() && is_exempt(&change.key));
         let writes =
-            feed_changes.map(|Change { key, value }| Write { key: key.clone(), value: value.clone() });
+            exempt_changes.map(|Change { key, value }| Write { key: key.clone(), value: value.clone() });
         self.quota_exempt_growth(&writes.collect::<Vec<_>>())
     }
 

@@ -107,6 +107,7 @@ fn add_workload_routes(table: RouteTable) -> RouteTable {
         .json(&api::objects::EDIT_ROWS, workloads::edit_rows)
         .json(&api::objects::ERASE, workloads::erase)
         .serve(&api::objects::REPLACE, restore::object)
+        .serve(&api::objects::STAGED_RESTORE, restore::staged_object)
         .json(&api::sql::EXECUTE, sql::execute)
         .serve(&api::sql::EXPORT, sql::export)
         .json(&api::workflows::LIST, workflows::list)

@@ -166,6 +166,10 @@ impl NodeServer {
                 let kind = CallKind::Replace(Arc::new(edit.changes));
                 self.handle_internal_call(peer, edit.call, kind).await
             }
+            PeerRequest::RestoreObject(restore) => {
+                let kind = CallKind::Restore(Arc::new(restore.request));
+                self.handle_internal_call(peer, restore.call, kind).await
+            }
             PeerRequest::Erase(call) => self.handle_internal_call(peer, call, CallKind::Erase).await,
             PeerRequest::Sql(sql) => {
                 self.handle_internal_call(peer, sql.call, CallKind::Sql(Arc::new(sql.command))).await

@@ -16,7 +16,7 @@ use shardloom_host::{StateError, StateView as _};
 use shardloom_objects::object::{self, ObjectState};
 use shardloom_objects::rows::{ERASED_SINCE, next_key};
 use shardloom_objects::sql_pages::{self, Head};
-use shardloom_objects::{extract, key_layout};
+use shardloom_objects::{extract, key_layout, staged_restore};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::objects::{ObjectRowsRequest, ObjectsRequest, RowChanges};
 use shardloom_protocol::peer::{NodePage, TransferError, rpc};
@@ -34,7 +34,7 @@ use crate::calls::lookup::{self, check_not_restoring};
 use crate::calls::object_key;
 use crate::calls::request::CallKind;
 use crate::cluster::builds;
-use crate::cluster::state::ShardState;
+use crate::cluster::state::{ShardState, ShardWriteError};
 use crate::cluster::workload_state::WorkloadState;
 use crate::guests;
 use crate::problem::{Code, Problem};
@@ -208,6 +208,7 @@ pub(super) async fn stored_rows(
         None => Err(TransferError::NotServed),
     };
     let rows = rows.map_err(|rejection| match rejection {
+        TransferError::Refused(reason) => Problem::new(Code::ShardUnavailable, reason),
         TransferError::Failed(reason) => {
             Problem::new(Code::Internal, format!("cannot read the state on shard {shard}: {reason}"))
         }
@@ -227,8 +228,14 @@ pub async fn local_rows(
 ) -> Result<Vec<StateRow>, TransferError> {
     let permit = server.cluster.enter(params.shard).map_err(|_| TransferError::NotServed)?;
     let state = server.cluster.state(params.shard, permit.epoch()).ok_or(TransferError::NotServed)?;
-    let workload = WorkloadState::new(Arc::clone(&state), Arc::from(&*params.workload));
-    let object = ObjectState::new(Arc::new(workload), &params.key);
+    let workload = Arc::new(WorkloadState::new(Arc::clone(&state), Arc::from(&*params.workload)));
+    let check_not_switching = || match staged_restore::is_switching(&*workload, &params.key) {
+        Ok(false) => Ok(()),
+        Ok(true) => Err(TransferError::Refused(ShardWriteError::Restoring.to_string())),
+        Err(error) => Err(TransferError::Failed(error.to_string())),
+    };
+    check_not_switching()?;
+    let object = ObjectState::new(workload.clone(), &params.key);
     let after = params.after.as_deref();
     let rows = match order {
         RowOrder::Ascending => {
@@ -237,6 +244,7 @@ pub async fn local_rows(
         RowOrder::Descending => object.scan_reverse(&[], after, ROWS_MAX, ROWS_BYTES),
     };
     let rows = rows.map_err(|error| TransferError::Failed(error.to_string()))?;
+    check_not_switching()?;
     state.await_commit(state.last_write_position()).await?;
     if !permit.may_reply() {
         return Err(TransferError::NotServed);

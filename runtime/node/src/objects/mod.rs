@@ -6,6 +6,7 @@
 //! - [`inspect`] reads and edits an object's state. [`paging`] builds lists that span all shards.
 //! - [`sql`] runs an operator's statements on an object's database.
 //! - [`workflows`] decodes the rows of workflow runs for the CLI and the dashboard.
+//! - [`staged_restore`] restores a large object.
 //! - [`erasure_notices`] makes the other nodes drop their records of an erased object.
 
 pub(crate) mod bytes_as_text;
@@ -16,5 +17,6 @@ pub mod live;
 pub mod messages;
 pub mod paging;
 pub mod sql;
+pub mod staged_restore;
 pub mod timers;
 pub mod workflows;

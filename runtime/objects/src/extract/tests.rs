@@ -9,17 +9,12 @@ use shardloom_sharding::timers::RunOutcome;
 
 use super::*;
 use crate::in_flight::{DeliveryMarks, OutgoingMessage};
+use crate::memory::MemoryState;
 use crate::messages::{InboxMessage, SentMessage, decode, encode};
 use crate::replies::{HEADER, IdempotencyStatus, IdempotentCall, RECORD_AGE_MAX, REPLIES_MAX};
 
 const SENDER: ShardId = ShardId(1);
 const RECEIVER: ShardId = ShardId(2);
-
-fn extract(backup: &MemoryState, key: &str) -> Vec<(Bytes, Bytes)> {
-    let mut extract = ObjectExtract::new(key);
-    backup.0.iter().for_each(|(row, value)| extract.add_row(row.clone(), value.clone()).unwrap());
-    extract.into_rows().unwrap()
-}
 
 /// Applies the shared rows of an extract, and returns the change in the number of pending messages.
 fn restore(rows: &mut MemoryState, key: &str, extract: Vec<(Bytes, Bytes)>) -> isize {
@@ -72,8 +67,8 @@ fn restore_replaces_inbox_and_dead_letters() {
     deliver(&mut rows, "ada", 5);
     deliver(&mut rows, "adam", 6);
 
-    assert_eq!(restore(&mut rows, "ada", extract(&backup, "ada")), 1);
-    assert_eq!(restore(&mut rows, "ada", extract(&backup, "ada")), 0);
+    assert_eq!(restore(&mut rows, "ada", extract_all(&backup, "ada")), 1);
+    assert_eq!(restore(&mut rows, "ada", extract_all(&backup, "ada")), 0);
     deliver(&mut rows, "ada", 7);
     assert_eq!((drain(&mut rows, "ada"), drain(&mut rows, "adam")), (vec![2, 4, 7], vec![3, 6]));
     let dead_letters = rows.0.iter().filter(|(row, _)| row[0] == DEAD_LETTER);
@@ -97,7 +92,7 @@ fn messages_run_exactly_once_across_restore() {
             run_next(&mut rows, "ada", RunOutcome::Done);
 
             // The sender's copy contains every message.
-            let mut saved_rows = extract(&backup, "ada");
+            let mut saved_rows = extract_all(&backup, "ada");
             for number in 1..=SENT {
                 let row = Channel { workload: "w", shard: RECEIVER, origin: 0 }.row(name(number));
                 let message = OutgoingMessage::parse(SENDER, "w", &row).unwrap();
@@ -120,7 +115,7 @@ fn renamed_messages_are_restored_without_a_mark() {
     let mut backup = MemoryState::default();
     deliver(&mut backup, "ada", 1);
     for (is_renamed, expected) in [(false, vec![1]), (true, vec![1, 2, 3])] {
-        let mut saved_rows = extract(&backup, "ada");
+        let mut saved_rows = extract_all(&backup, "ada");
         for number in [3, 2] {
             let row = Channel { workload: "w", shard: RECEIVER, origin: 0 }.row(name(number));
             let message = OutgoingMessage::parse(SENDER, "w", &row).unwrap();
@@ -161,7 +156,7 @@ fn restore_forgets_undone_calls() {
     record(&mut rows, "ada", "large", 40_000, Duration::ZERO);
     record(&mut rows, "ada", "recent", 1, Duration::ZERO);
 
-    restore(&mut rows, "ada", extract(&backup, "ada"));
+    restore(&mut rows, "ada", extract_all(&backup, "ada"));
     for id in ["evicted", "large", "recent"] {
         assert_eq!(look_up(&rows, "ada", id), IdempotencyStatus::Unknown, "{id}");
     }
@@ -176,7 +171,7 @@ fn restore_adds_missing_records() {
         record(&mut backup, "ada", id, 30_000, Duration::ZERO);
     }
     record(&mut rows, "bob", "own", 1, Duration::ZERO);
-    restore(&mut rows, "ada", extract(&backup, "ada"));
+    restore(&mut rows, "ada", extract_all(&backup, "ada"));
     assert_eq!(look_up(&rows, "ada", "old"), IdempotencyStatus::Replied(1, None));
     assert_eq!(look_up(&rows, "ada", "new"), IdempotencyStatus::Replied(1, Some(reply(30_000))));
     assert_eq!(look_up(&rows, "bob", "own"), IdempotencyStatus::Replied(1, Some(reply(1))));

@@ -66,14 +66,14 @@ impl RecordOwner {
         Ok(extracted_rows)
     }
 
-    /// Returns the writes that replace the key's records with those in `saved_rows`. Only differences are
-    /// written.
-    pub(crate) fn restore(
+    /// Returns `writes`, the result of [`RecordOwner::remove_undone`], and the writes that add the records in
+    /// `saved_rows`. Only differences are written.
+    pub(crate) fn add_missing(
         &self,
         state: &dyn StateView,
         saved_rows: &BTreeMap<Bytes, Bytes>,
+        mut writes: BTreeMap<Bytes, Option<Bytes>>,
     ) -> Result<Vec<Write>, StateError> {
-        let mut writes = self.remove_undone(state, saved_rows)?;
         let mut missing = Vec::new();
         for (row, record) in self.newest_first(saved_rows.iter()) {
             if missing.len() == ADDED_MAX {
@@ -108,12 +108,13 @@ impl RecordOwner {
         Ok(writes.into_iter().map(|(key, value)| Write { key, value }).collect())
     }
 
-    /// Removes the records of calls that the backup does not contain. Records are not indexed by key, so this
-    /// scans all of them: at most [`RECORDS_MAX`](super::RECORDS_MAX).
-    fn remove_undone(
+    /// Removes up to `records_max` records of calls that the backup does not contain. Records are not indexed
+    /// by key, so this scans all of them: at most [`RECORDS_MAX`](super::RECORDS_MAX).
+    pub(crate) fn remove_undone(
         &self,
         state: &dyn StateView,
         saved_rows: &BTreeMap<Bytes, Bytes>,
+        records_max: usize,
     ) -> Result<BTreeMap<Bytes, Option<Bytes>>, StateError> {
         let (mut removals, mut start) = (BTreeMap::new(), Bytes::from_static(&[RECORD]));
         loop {
@@ -125,6 +126,9 @@ impl RecordOwner {
                 let record = saved_rows.get(&row).and_then(|value| self.parse(&row, value));
                 if record.is_none_or(|record| record.fingerprint != current.fingerprint) {
                     removals.extend([(row, None), (order_key(current.number), None)]);
+                }
+                if removals.len() / 2 >= records_max {
+                    return Ok(removals);
                 }
             }
         }

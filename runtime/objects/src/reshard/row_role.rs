@@ -21,6 +21,8 @@ pub(super) enum RowRole<'a> {
     Part(PartsId),
     /// It moves with its key, and refers to the numbers of messages and idempotency records.
     ErasureMarker(&'a str),
+    /// A row of a staged restore. It moves with its key, and can refer to a delivery mark.
+    Staged(&'a str),
     /// It moves with the key whose hash it contains, and is renumbered.
     IdempotencyRecord,
     /// A sent message. It moves with its sender, and is renamed for its new channel.
@@ -58,6 +60,7 @@ impl RowRole<'_> {
                     AuxiliaryKind::Part => RowRole::Part(id_of_part(row)?),
                     AuxiliaryKind::OrphanMarker => RowRole::Bookkeeping,
                     AuxiliaryKind::ErasureMarker => RowRole::ErasureMarker(leading_key(rest)?),
+                    AuxiliaryKind::StagedRestore => RowRole::Staged(leading_key(rest)?),
                     AuxiliaryKind::TtlIndex
                     | AuxiliaryKind::ExpiryWatermark
                     | AuxiliaryKind::FeedHead
@@ -74,6 +77,7 @@ impl RowRole<'_> {
             RowRole::Keyed(key)
             | RowRole::Inbox(key, _)
             | RowRole::PartsManifest(key)
+            | RowRole::Staged(key)
             | RowRole::ErasureMarker(key) => Some(key),
             RowRole::Part(_)
             | RowRole::IdempotencyRecord

@@ -12,18 +12,26 @@ use shardloom_sharding::protocol::rules::AllRules;
 use super::row_role::RowRole;
 use super::{KeyMovement, ReshardPlan, RowReader, ShardLookup, split_key};
 use crate::erasure::ErasureMarker;
+use crate::extract::is_delivered;
 use crate::in_flight::{DeliveryMarks, OutgoingMessage};
 use crate::key_layout::OUTBOX;
-use crate::messages::{Channel, SentMessage, decode};
+use crate::memory::MemoryState;
+use crate::messages::{self, Channel, PENDING, SentMessage, decode};
 use crate::outbox::UNROUTABLE;
 use crate::parts::{self, PartsId};
 use crate::quota::metered_bytes;
 use crate::replies::reshard::{RecordAge, RecordIndex};
+use crate::rows::RowKind;
+use crate::staged_restore::staging_area::StagingArea;
 use crate::state::StateError;
 
 /// Maximum total bytes of the copies of idempotency records whose key is unknown: about a million copies.
 /// Without a limit, every shard could receive the records of all others. The oldest are dropped first.
 const COPIES_BYTES_MAX: u64 = 128 << 20;
+
+/// The first number for the in-flight messages of a staged restore that become pending. It sorts after all
+/// numbers in an extract.
+const RESOLVED_NUMBER_MIN: u64 = u64::MAX / 4 * 3;
 
 /// Receives a staged row and its new shard.
 type StagedSink<'a, E> = dyn FnMut(ShardId, StateRow) -> Result<(), E> + 'a;
@@ -79,6 +87,10 @@ struct ShardIndex {
     parts: BTreeMap<PartsId, String>,
     /// The number of sent messages that have been read.
     outgoing: u64,
+    /// The delivery marks.
+    marks: MemoryState,
+    /// The number of in-flight messages of staged restores that have become pending.
+    resolved: u64,
 }
 
 impl<'a> Splitter<'a> {
@@ -167,6 +179,10 @@ impl<'a> Splitter<'a> {
                 // Staging has already stripped the replies that the marker covers.
                 value = ErasureMarker { next_reply: 0, ..ErasureMarker::decode(&value)? }.encode();
                 Some(self.shard_of(workload, key)?)
+            }
+            Some(RowRole::Staged(key)) => {
+                let new_shard = self.shard_of(workload, key)?;
+                return Ok(index.resolve_staged(key, &row)?.map(|row| (new_shard, row, value)));
             }
             Some(RowRole::IdempotencyRecord) => {
                 let record = index.records.stage(&value)?;
@@ -281,9 +297,26 @@ impl ShardIndex {
                     self.records.add_key(&message.from);
                 }
             }
+            RowRole::DeliveryMark => {
+                self.marks.0.insert(Bytes::copy_from_slice(row), Bytes::copy_from_slice(value));
+            }
             _ => {}
         }
         Ok(())
+    }
+
+    /// Returns the new key of a row of a staged restore, or `None` to drop it. The switch would compare an
+    /// in-flight message with a delivery mark that the new shard lacks, so that comparison happens here.
+    fn resolve_staged(&mut self, key: &str, row: &Bytes) -> Result<Option<Bytes>, StateError> {
+        let area = StagingArea::new(key);
+        match area.parse_row(row).filter(|row| RowKind::from_row(row) == Some(RowKind::MessageMark)) {
+            None => Ok(Some(row.clone())),
+            Some(message) if is_delivered(&self.marks, &message)? => {
+                self.resolved += 1;
+                Ok(Some(area.row(&messages::row(PENDING, key, RESOLVED_NUMBER_MIN + self.resolved))))
+            }
+            Some(_) => Ok(None),
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
 use shardloom_protocol::live::{FeedEntry, SocketContext, SocketId};
+use shardloom_protocol::objects::{RestoreAction, RestoreRequest};
 use shardloom_sharding::ids::{Epoch, NodeId, Position};
 use shardloom_sharding::key::shard_of_str;
 use shardloom_sharding::protocol::rules::AllRules;
@@ -22,6 +23,7 @@ use crate::outbox::{self, DeliveryBatch, MessageNamer};
 use crate::parts::{self, PART_BYTES, SplitBatch};
 use crate::replies::{HEADER, IdempotencyStatus, IdempotentCall, RECORD_AGE_MAX, RECORDS_MAX, REPLIES_MAX};
 use crate::rows::{AuxiliaryKind, RowKind};
+use crate::staged_restore::{self, RequestContext};
 use crate::state::{StateView, Write};
 use crate::timer_scheduler::WorkloadShard;
 use crate::timers::{self, Timer, TimerName};
@@ -71,6 +73,10 @@ enum Step {
     Erase,
     Publish,
     Watch,
+    /// Stages a value, and every message to the object that a sender still stores.
+    StageRestore,
+    /// Also commits that restore, and runs this many steps of its switch.
+    CommitRestore(usize),
 }
 
 const SINGLE_STEPS: [Step; 15] = [
@@ -141,6 +147,12 @@ impl Cluster {
 
     fn run(&mut self, object: Object, step: Step) {
         self.clock += 1;
+        match step {
+            Step::Deliver | Step::DeliverAndRetain => {
+                objects().for_each(|object| self.run_switch(object, usize::MAX))
+            }
+            _ => self.run_switch(object, usize::MAX),
+        }
         let ((workload, key), now, layout, origin) = (object, self.clock, self.layout, self.origin);
         let state = self.state(object);
         let set = |key: Bytes, value: Vec<u8>| Write { key, value: Some(value.into()) };
@@ -200,6 +212,11 @@ impl Cluster {
                 return self.calls.push((object, call));
             }
             Step::Erase => erasure::start_writes(state, key, now).unwrap().into(),
+            Step::StageRestore => return self.stage_restore(object, None),
+            Step::CommitRestore(steps) => {
+                self.stage_restore(object, Some(RestoreAction::Commit { parts: 1 }));
+                return self.run_switch(object, steps);
+            }
             Step::Publish => {
                 let context = feed::FeedContext { key, level: 10, now, nonce: 1 };
                 write(state, feed::create(AllRules, state, context).unwrap().1);
@@ -216,6 +233,49 @@ impl Cluster {
             }
         };
         write(state, writes);
+    }
+
+    fn stage_restore(&mut self, object: Object, commit: Option<RestoreAction>) {
+        let ((workload, key), id) = (object, self.clock);
+        let mut rows =
+            vec![StateRow { key: Bytes::from_static(b"\0restored"), value: id.to_string().into() }];
+        for ((shard, sender), state) in &self.states {
+            for (row, value) in &state.0 {
+                let Some(message) = OutgoingMessage::parse(*shard, sender, row) else { continue };
+                let extracted = message.extract_row(workload, key, value).unwrap();
+                rows.extend(extracted.map(|(key, value)| StateRow { key, value }));
+            }
+        }
+        self.run_erasure(object);
+        let (state, context) = (self.state(object), RequestContext { key, now: 0, state_bytes: u64::MAX });
+        let actions = [RestoreAction::Begin { ttl_ms: 1 }, RestoreAction::Stage { part: 0, rows }];
+        for request in actions.into_iter().chain(commit).map(|action| RestoreRequest { id, action }) {
+            loop {
+                let plan = staged_restore::handle_request(AllRules, state, context, &request).unwrap();
+                plan.batches.into_iter().for_each(|batch| write(state, batch));
+                if plan.is_complete {
+                    break;
+                }
+                write(state, staged_restore::next_step(state, key, 0).unwrap().unwrap().update.writes);
+            }
+        }
+    }
+
+    /// Runs up to `steps` steps of an object's switch.
+    fn run_switch(&mut self, object: Object, steps: usize) {
+        let state = self.state(object);
+        for _ in 0..steps {
+            let Some(step) = staged_restore::next_step(state, object.1, 0).unwrap() else { break };
+            let split = parts::split_values(&|row| state.get(row), step.update.writes, || unreachable!());
+            write(state, split.unwrap().writes);
+        }
+    }
+
+    fn run_erasure(&mut self, object: Object) {
+        let (state, mut erasure) = (self.state(object), Erasure::new(object.1));
+        while let Some(update) = erasure.step(state, 0).unwrap() {
+            write(state, update.writes);
+        }
     }
 
     /// Delivers one batch on each channel of a shard, and returns whether there was any. With `confirm`, the
@@ -320,12 +380,7 @@ impl Cluster {
         let sources: Vec<_> = self.states.keys().copied().collect();
         sources.into_iter().for_each(|source| while self.deliver(source, Some(false)) {});
         let mut lines = Vec::new();
-        for object in objects() {
-            let (state, mut erasure) = (self.state(object), Erasure::new(object.1));
-            while let Some(update) = erasure.step(state, 0).unwrap() {
-                write(state, update.writes);
-            }
-        }
+        objects().for_each(|object| self.run_erasure(object));
         for object @ (_, key) in objects() {
             let state = self.state(object);
             let mut see = |what: String| lines.push(format!("{object:?} {what}"));
@@ -394,7 +449,11 @@ fn layouts() -> impl Strategy<Value = Layout> {
 
 fn steps() -> impl Strategy<Value = Vec<(Object, Step)>> {
     let object = || prop::sample::select(Vec::from_iter(objects()));
-    let step = prop_oneof![2 => prop::sample::select(&SINGLE_STEPS[..]), 1 => object().prop_map(Step::Send)];
+    let step = prop_oneof![
+        12 => prop::sample::select(&SINGLE_STEPS[..]),
+        6 => object().prop_map(Step::Send),
+        1 => prop_oneof![Just(Step::StageRestore), (0..10_usize).prop_map(Step::CommitRestore)],
+    ];
     prop::collection::vec((object(), step), 0..120)
 }
 
@@ -419,6 +478,7 @@ fn steps_produce_every_kind_of_row() {
         cluster.run(ADA, Step::Send(ADA));
         cluster.run(ADA, step);
     }
+    cluster.run(("a", "bob"), Step::CommitRestore(0));
     let rows = || cluster.states.values().flat_map(|state| state.0.keys());
     for kind in RowKind::ALL {
         let is_shard_scoped = matches!(kind, RowKind::Value | RowKind::BucketValue);
@@ -428,6 +488,17 @@ fn steps_produce_every_kind_of_row() {
         assert!(rows().any(|row| AuxiliaryKind::from_row(row) == Some(kind)), "{kind:?}");
     }
     check(&cluster, MANY);
+}
+
+#[test]
+fn switch_continues_with_messages_in_flight() {
+    for steps in 0..10 {
+        let mut cluster = Cluster::new(ONE);
+        for step in [Step::Set, Step::Send(ADA), Step::Deliver, Step::Send(ADA), Step::CommitRestore(steps)] {
+            cluster.run(ADA, step);
+        }
+        check(&cluster, MANY);
+    }
 }
 
 #[test]

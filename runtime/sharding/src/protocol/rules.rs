@@ -148,10 +148,16 @@ pub enum Rule {
     AttemptOfOneEpoch,
     /// 44: a call is not answered while an attempt without a reply could still start.
     AnswerAfterAttempts,
+    /// 45: only the restore that the marker names can stage rows or commit.
+    StagingHasOneWriter,
+    /// 45: nothing reads an object between the commit of its restore and the end of the switch.
+    SwitchHidesObject,
+    /// 45: no message arrives while the switch replaces the inbox.
+    SwitchClosesInbox,
 }
 
 impl Rule {
-    pub const ALL: [Rule; 70] = [
+    pub const ALL: [Rule; 73] = [
         Rule::BuildOnCommitted,
         Rule::CommitPendingOnly,
         Rule::CommitInItsTerm,
@@ -222,6 +228,9 @@ impl Rule {
         Rule::RetryFencesEarlier,
         Rule::AttemptOfOneEpoch,
         Rule::AnswerAfterAttempts,
+        Rule::StagingHasOneWriter,
+        Rule::SwitchHidesObject,
+        Rule::SwitchClosesInbox,
     ];
 }
 

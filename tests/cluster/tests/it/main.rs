@@ -28,6 +28,7 @@ mod https;
 mod injected_faults;
 mod join;
 mod labels;
+mod large_objects;
 mod large_values;
 mod leases;
 mod libraries;

@@ -6,7 +6,7 @@ use shardloom_simulation::cluster::{Mix, Violation, run, run_mix};
 use shardloom_simulation::model::{ModelConfig, configs, search, search_after, walk};
 use shardloom_simulation::rules::RuleSet;
 use shardloom_simulation::{
-    deadlines, expiry, feeds, messages, objects, parts, queries, sockets, tasks, timers,
+    deadlines, expiry, feeds, messages, objects, parts, queries, restores, sockets, tasks, timers,
 };
 
 /// The check that detects a violation.
@@ -26,6 +26,7 @@ enum Detector {
     Messages,
     Expiry,
     Parts,
+    Restores,
     Objects,
     Queries,
     Feeds,
@@ -173,6 +174,9 @@ const TABLE: &[(Rule, Detector)] = &[
     (Rule::RetryFencesEarlier, Deadlines),
     (Rule::AttemptOfOneEpoch, Deadlines),
     (Rule::AnswerAfterAttempts, Deadlines),
+    (Rule::StagingHasOneWriter, Restores),
+    (Rule::SwitchHidesObject, Restores),
+    (Rule::SwitchClosesInbox, Restores),
 ];
 
 /// Limits that exceed the needs of every entry in the table.
@@ -226,6 +230,7 @@ fn every_disabled_rule_causes_violation() {
             Timers => first_failing_seed(*rule, |seed| timers::run(rules, seed)),
             Expiry => first_failing_seed(*rule, |seed| expiry::run(rules, seed)),
             Parts => first_failing_seed(*rule, |seed| parts::run(rules, seed)),
+            Restores => first_failing_seed(*rule, |seed| restores::run(rules, seed)),
             Objects => first_failing_seed(*rule, |seed| objects::run(rules, seed)),
             Queries => first_failing_seed(*rule, |seed| queries::run(rules, seed)),
             Feeds => first_failing_seed(*rule, |seed| feeds::run(rules, seed)),

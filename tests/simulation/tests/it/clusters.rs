@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use shardloom_simulation::cluster::{Mix, run, run_mix};
 use shardloom_simulation::rules::RuleSet;
 use shardloom_simulation::{
-    deadlines, expiry, feeds, messages, objects, parts, queries, sockets, tasks, timers,
+    deadlines, expiry, feeds, messages, objects, parts, queries, restores, sockets, tasks, timers,
 };
 
 /// The time budget for seeds in a normal test run. The test ends earlier if it reaches [`SEEDS_MAX`].
@@ -139,6 +139,14 @@ fn undetected_disk_rollback_violates_safety() {
 fn multipart_values_stay_complete() {
     for seed in 1..=SEEDS {
         let outcome = parts::run(RuleSet(None), seed);
+        assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
+    }
+}
+
+#[test]
+fn staged_restores_are_atomic() {
+    for seed in 1..=SEEDS {
+        let outcome = restores::run(RuleSet(None), seed);
         assert!(outcome.is_ok(), "seed {seed}: {outcome:?}");
     }
 }

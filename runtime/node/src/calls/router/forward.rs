@@ -140,7 +140,7 @@ impl<'a> ForwardAttempt<'a> {
         };
         let class = match &route_state.call.kind {
             CallKind::Deliver(delivery) if delivery.bytes() > SMALL_BODY_BYTES_MAX => TrafficClass::Bulk,
-            CallKind::Replace(_) => TrafficClass::Bulk,
+            CallKind::Replace(_) | CallKind::Restore(_) => TrafficClass::Bulk,
             _ => traffic_class(
                 &route_state.call.request,
                 replies_are_large(workload, self.owner.shard, self.format_level),

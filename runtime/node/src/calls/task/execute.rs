@@ -20,7 +20,7 @@ use super::reply::{CallCompletion, empty_reply, state_deleted_problem};
 use super::timer::FROM_HEADER;
 use super::warm_instance::{GuestRun, to_host_request};
 use super::write::CallChanges;
-use super::{ShardTask, earlier_attempts, erasure, expiry};
+use super::{ShardTask, earlier_attempts, erasure, expiry, staged_restore};
 use crate::access::token_secret::contains_token;
 use crate::access::{AuthorizedRun, RunRequest, check_access};
 use crate::admission::check_rate_limits;
@@ -86,6 +86,7 @@ impl ShardTask {
         if !cx.call.is_enqueue && cx.handle.may_need_cleanup().unwrap_or(true) {
             let cleanup = async {
                 erasure::finish(cx).await?;
+                staged_restore::finish_switch(cx).await?;
                 expiry::expire_for_call(cx).await
             };
             match Box::pin(cleanup).await {
@@ -110,6 +111,7 @@ impl ShardTask {
             }
             CallKind::EditRows(changes) => Box::pin(cx.edit_rows(changes)).await,
             CallKind::Replace(rows) => Box::pin(cx.replace(rows)).await,
+            CallKind::Restore(request) => Box::pin(cx.restore(request)).await,
             CallKind::Erase => Box::pin(cx.erase()).await,
             CallKind::Sql(command) => Box::pin(self.run_sql(cx, command)).await,
             CallKind::Message(command) => Box::pin(cx.change_message(**command)).await,
@@ -208,6 +210,12 @@ async fn deduplicate(
     // An earlier owner may have left the reply of an erased object.
     if !cx.call.is_enqueue && handle.may_have_erasures() {
         Box::pin(erasure::try_finish(cx)).await;
+    }
+    // A restore replaces the object's idempotency records too.
+    if handle.may_have_restores()
+        && let Err(error) = Box::pin(staged_restore::finish_switch(cx)).await
+    {
+        return Some(cx.complete(Err(error), Ok(Ok(empty_reply()))));
     }
     match idempotent.look_up(&*handle.view) {
         // The call that stored the reply may not have committed yet.

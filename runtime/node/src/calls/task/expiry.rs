@@ -41,6 +41,9 @@ pub(super) async fn expire_for_query(
 }
 
 async fn expire(cx: &CallContext<'_>) -> Result<Option<u64>, ShardWriteError> {
+    if cx.handle.is_switching(cx.key())? {
+        return Ok(None);
+    }
     // A build without expiry watermarks may own the shard next, and would expose expired values that are
     // still stored. Delete them all until the cluster's format level supports watermarks.
     let allow_partial_sweep = cx.services.cluster.view().format_level.0 >= EXPIRY_WATERMARK_FORMAT_LEVEL;

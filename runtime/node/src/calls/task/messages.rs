@@ -20,6 +20,7 @@ use super::failure_report::StoredCall;
 use super::gate::LogEffect;
 use super::reply::CallCompletion;
 use super::reply::empty_reply;
+use super::staged_restore::check_inbox_open;
 use super::timer::{StoredCallResult, stored_request};
 use super::write::{CallChanges, SharedRowsChange};
 use super::{ShardTask, TaskContext};
@@ -92,6 +93,9 @@ impl AuthorizedCall<'_> {
             idempotent,
             shared: Some(Box::new(move |view, shared| {
                 let (arrivals, mark) = new_messages(view)?;
+                if self.handle.may_have_restores() {
+                    arrivals.iter().try_for_each(|(key, _)| check_inbox_open(view, key))?;
+                }
                 let waiting_count = shared.waiting(view)?;
                 let bytes: usize = arrivals.iter().map(|(_, message)| message.body.len()).sum();
                 if !arrivals.is_empty() && *waiting_count + arrivals.len() > WAITING_MAX {

@@ -7,7 +7,7 @@
 //! | topic | modules |
 //! |---|---|
 //! | other kinds of calls with a guest | `streamed`, `query`, `timer`, `messages` |
-//! | calls without a guest | `row_edits`, `sql`, `erasure`, `expiry`; `closed_sockets` enqueues messages |
+//! | calls without a guest | `row_edits`, `sql`, `staged_restore`, `erasure`, `expiry`, `closed_sockets` |
 //! | interrupts and lost epochs | [`abort`] |
 //! | deduplication | [`earlier_attempts`] |
 //! | instances | the pool of [`instances`], `residents`; `request_gate` holds back outgoing requests |
@@ -36,6 +36,7 @@ mod request_gate;
 pub mod residents;
 mod row_edits;
 pub(crate) mod sql;
+mod staged_restore;
 mod streamed;
 mod timer;
 mod warm_instance;

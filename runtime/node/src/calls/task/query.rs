@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use shardloom_host::{InvocationKind, StateError, StateView};
+use shardloom_host::{InvocationKind, StateView};
 use shardloom_objects::erasure::Erasure;
 use shardloom_objects::expiry::ExpiryWatermark;
 use shardloom_objects::feed;
@@ -68,7 +68,7 @@ impl ShardTask {
         let _read_guard = object.read().await;
         let view = match query_view(cx.handle, workload.spec.state_scope, &request.key) {
             Ok(view) => view,
-            Err(error) => return complete_with_error(error.into()),
+            Err(error) => return complete_with_error(error),
         };
         let mut guest_request = to_host_request(request);
         let query_sender = sender(query);
@@ -136,11 +136,15 @@ impl AuthorizedCall<'_> {
 }
 
 /// Returns the state view for a query. It hides erased objects, and values that the log marks as expired.
+/// Fails during the switch of a restore, because a query must not wait for it.
 pub(super) fn query_view(
     handle: &StateHandle,
     scope: StateScope,
     key: &str,
-) -> Result<Arc<dyn StateView>, StateError> {
+) -> Result<Arc<dyn StateView>, ShardWriteError> {
+    if handle.is_switching(key)? {
+        return Err(ShardWriteError::Restoring);
+    }
     if handle.may_have_erasures() && Erasure::new(key).is_in_progress(&*handle.view)? {
         return Ok(Arc::new(MemoryState::default()));
     }

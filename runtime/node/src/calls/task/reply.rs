@@ -71,6 +71,7 @@ impl CallContext<'_> {
                     }
                     ShardWriteError::DiskFull { .. } => (Code::DiskFull, Executed::RolledBack),
                     ShardWriteError::Busy(_) => (Code::Overloaded, Executed::RolledBack),
+                    ShardWriteError::Restoring => (Code::ShardUnavailable, Executed::No),
                     ShardWriteError::NoReceiver(_) => (Code::ShardFunctionFailed, Executed::RolledBack),
                     _ => (Code::Internal, Executed::RolledBack),
                 };

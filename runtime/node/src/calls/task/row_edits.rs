@@ -32,8 +32,8 @@ impl AuthorizedCall<'_> {
     /// Replaces an object's state with the rows of an [extract](shardloom_objects::extract), in one batch.
     pub(super) async fn replace(&self, rows: &RowChanges) -> CallCompletion {
         let key = self.key();
-        let too_many = "the object has too many rows to replace at once: restore its workload into another \
-            cluster, and copy the object from there";
+        let too_many = "the object has too many rows to replace in one request: upgrade all nodes and the \
+            CLI, which then restores it in parts";
         let (shared, object_rows): (Vec<Write>, Vec<Write>) =
             to_writes(rows).into_iter().partition(|row| is_shared_row(&row.key));
         let shared: BTreeMap<Bytes, Bytes> =

@@ -20,6 +20,7 @@ use super::gate::LogEffect;
 use super::query::query_view;
 use super::reply::{CallCompletion, empty_reply};
 use super::write::CallChanges;
+use crate::cluster::state::ShardWriteError;
 use crate::guests;
 use crate::problem::{Code, Problem};
 
@@ -38,6 +39,13 @@ enum StatementError {
 impl From<StateError> for StatementError {
     fn from(error: StateError) -> StatementError {
         StatementError::Failed(Problem::new(Code::Internal, error.to_string()).executed(Executed::No))
+    }
+}
+
+impl From<ShardWriteError> for StatementError {
+    fn from(error: ShardWriteError) -> StatementError {
+        let code = if error == ShardWriteError::Restoring { Code::ShardUnavailable } else { Code::Internal };
+        StatementError::Failed(Problem::new(code, error.to_string()).executed(Executed::No))
     }
 }
 

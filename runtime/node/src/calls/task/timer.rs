@@ -8,7 +8,9 @@ use shardloom_host::{HttpTarget, InvocationKind, Request, StateView, Write};
 use shardloom_objects::expiry_index::reschedule_sweep;
 use shardloom_objects::feed::{FeedChange, SubscriberPresence};
 use shardloom_objects::object::scope_writes;
-use shardloom_objects::timers::{ERASING, EXPIRY_TIMER_NAME, FEED_CLEANUP, MESSAGES, Timer, TimerName};
+use shardloom_objects::timers::{
+    ERASING, EXPIRY_TIMER_NAME, FEED_CLEANUP, MESSAGES, RESTORING, Timer, TimerName,
+};
 use shardloom_protocol::call::GuestFailure;
 use shardloom_protocol::live::ObjectName;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
@@ -45,7 +47,9 @@ impl ShardTask {
     ) -> CallCompletion {
         let key = cx.key();
         let complete_unchanged = |answer| cx.complete(Ok(LogEffect::Unchanged), Ok(answer));
-        if command.act == TimerAction::Fire && self.context.cluster.view().paused.contains(&cx.workload.name)
+        if command.act == TimerAction::Fire
+            && command.name != RESTORING
+            && self.context.cluster.view().paused.contains(&cx.workload.name)
         {
             return CallCompletion::without_writes(
                 CallOutcome::NotRun,
@@ -63,8 +67,8 @@ impl ShardTask {
         };
         // The timer no longer exists, so the scheduler or the operator is too late.
         let Some(timer) = timer else {
-            if command.name == ERASING {
-                // Erasure steps run before every call, including this one.
+            if command.name == ERASING || command.name == RESTORING {
+                // An earlier call has run the remaining steps, or this one did before it started.
                 return complete_unchanged(Ok(empty_reply()));
             }
             return complete_unchanged(Err(GuestFailure::NotFound(format!(
@@ -88,6 +92,7 @@ impl ShardTask {
                         Ok(next) => changes.writes.push(next),
                         Err(error) => return cx.read_failure(error),
                     },
+                    RESTORING => return cx.handle_restore_timer(now).await,
                     FEED_CLEANUP => {
                         changes.feed = Some(FeedChange::CleanUp(self.subscribers(cx.workload, key)))
                     }

@@ -191,7 +191,7 @@ impl CallContext<'_> {
     ) -> Result<LogEffect, ShardWriteError> {
         let workload = self.handle.namespace.to_string();
         let request = if reply.is_some() { self.call.id } else { 0 };
-        let growth = self.handle.view.feed_growth(&changes)?;
+        let growth = self.handle.view.feed_and_staging_growth(&changes)?;
         let batch = WriteBatch { request, workload, changes, reply, idempotency: None };
         let (view_changes, mut exclusive) = (self.services.cluster.changed(), None);
         loop {

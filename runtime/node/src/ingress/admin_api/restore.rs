@@ -9,20 +9,20 @@ use axum::extract::rejection::BytesRejection;
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use shardloom_api::backup::Kept;
-use shardloom_api::objects::{ObjectQuery, REPLACED_BYTES_MAX, RowPatchResult};
+use shardloom_api::objects::{ObjectQuery, REPLACED_BYTES_MAX, RowPatchResult, StagedRestoreResult};
 use shardloom_api::restore::{
     Begin, Done, GivenUp, Restore, RestoreStage, RestoredShard, Restores, Step, StepName, Which,
 };
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::{self, RestoreRows, RestoreShard, RestoreStep};
-use shardloom_protocol::shard_file::decode_rows;
+use shardloom_protocol::shard_file::{StateRow, decode_rows};
 use shardloom_sharding::ids::ShardId;
 
 use super::backup::parse_shard;
 use crate::access::AuthorizedAction;
 use crate::ingress::admin_request::{AdminRequest, PathParam, parse_query};
 use crate::ingress::auth::Authorized;
-use crate::objects::inspect;
+use crate::objects::{inspect, staged_restore};
 use crate::operate::backup::{restore, restore_by_shard};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -115,11 +115,27 @@ pub async fn object(
     rows: Body,
 ) -> Result<Json<RowPatchResult>, Problem> {
     let ObjectQuery { key } = parse_query(raw_query.as_deref().unwrap_or_default())?;
+    Ok(Json(inspect::replace(&server, &authorization, &name, &key, read_object_rows(rows).await?).await?))
+}
+
+/// `POST /v1/workloads/{name}/restore?key=KEY&restore=NUMBER&step=begin|stage|commit|end`
+pub async fn staged_object(
+    State(server): State<Arc<NodeServer>>,
+    Authorized(authorization): Authorized,
+    PathParam(name): PathParam,
+    RawQuery(raw_query): RawQuery,
+    rows: Body,
+) -> Result<Json<StagedRestoreResult>, Problem> {
+    let query = parse_query(raw_query.as_deref().unwrap_or_default())?;
+    let rows = read_object_rows(rows).await?;
+    Ok(Json(staged_restore::run_request(&server, &authorization, &name, query, rows).await?))
+}
+
+async fn read_object_rows(body: Body) -> Result<Vec<StateRow>, Problem> {
     let bad_request =
         |error: &dyn std::fmt::Display| Problem::new(Code::BadRequest, format!("invalid rows: {error}"));
-    let rows = to_bytes(rows, REPLACED_BYTES_MAX).await.map_err(|error| bad_request(&error))?;
-    let rows = decode_rows(rows).map_err(|error| bad_request(&error))?;
-    Ok(Json(inspect::replace(&server, &authorization, &name, &key, rows).await?))
+    let bytes = to_bytes(body, REPLACED_BYTES_MAX).await.map_err(|error| bad_request(&error))?;
+    decode_rows(bytes).map_err(|error| bad_request(&error))
 }
 
 /// Runs one step of a single-shard restore.

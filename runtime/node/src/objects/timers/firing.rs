@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use shardloom_objects::staged_restore;
 use shardloom_objects::timer_scan::{TimerPage, TimerScan};
 use shardloom_objects::timer_scheduler::{SchedulerCommand, SchedulerEvent, WorkloadShard};
 use shardloom_objects::timers::{SOCKETS, parse_due_row};
@@ -34,6 +35,8 @@ const SERVING_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// Interval at which every workload and shard is scanned, regardless of notifications.
 const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum number of restores in paused workloads that run at a time. The others wait for their next scan.
+const PAUSED_RESTORES_MAX: usize = 8;
 /// Number of scans before yielding. Each may hit the disk.
 const SCANS_PER_YIELD: usize = 8;
 
@@ -49,6 +52,8 @@ struct TimerDriver<'a> {
     needs_open: bool,
     commands: Vec<SchedulerCommand>,
     runs: JoinSet<SchedulerEvent>,
+    /// The runs that bypass the scheduler. See [`TimerDriver::fire_restore_timer`].
+    paused_restores: JoinSet<bool>,
 }
 
 /// Fires timers until the server shuts down.
@@ -61,6 +66,7 @@ pub async fn run(server: &Arc<NodeServer>) {
         needs_open: true,
         commands: Vec::new(),
         runs: JoinSet::new(),
+        paused_restores: JoinSet::new(),
     };
     let (mut view_changes, mut last_full_scan) = (server.cluster.changed(), Instant::now());
     server.router.time.wait_until_known().await;
@@ -202,13 +208,30 @@ impl TimerDriver<'_> {
             self.needs_open |= self.shards.close(location.shard);
             return Some(TimerPage::default());
         };
-        let page = scan.read(&WorkloadState::new(state, Arc::clone(&location.workload)), self.now());
+        let rows = WorkloadState::new(state, Arc::clone(&location.workload));
+        let page = scan.read(&rows, self.now());
         if let Err(error) = &page {
             tracing::warn!(shard = %location.shard, workload = &*location.workload, %error, "failed to read \
                 timers");
         }
         let may_run = !view.paused.contains(&*location.workload) && !view.is_local_disk_full();
-        page.ok().filter(|page| may_run || page.firing.is_empty())
+        let page = page.ok().filter(|page| may_run || page.firing.is_empty());
+        if page.is_none() {
+            self.fire_restore_timer(location, &rows);
+        }
+        page
+    }
+
+    /// Fires a due timer of a staged restore although the workload's other timers may not run. Such a timer
+    /// runs no guest, and an operator who pauses a workload for a restore expects the restore to complete.
+    fn fire_restore_timer(&mut self, location: &WorkloadShard, rows: &WorkloadState) {
+        while self.paused_restores.try_join_next().is_some() {}
+        if self.paused_restores.len() < PAUSED_RESTORES_MAX
+            && let Ok(Some(row)) = staged_restore::find_due_timer(rows, self.now())
+        {
+            let (server, location) = (Arc::clone(self.server), location.clone());
+            self.paused_restores.spawn(async move { fire(&server, &location, &row).await });
+        }
     }
 }
 

@@ -7,17 +7,20 @@ use bytes::{Bytes, BytesMut};
 use shardloom_host::StateError;
 use shardloom_objects::parts::read_split_value;
 use shardloom_objects::sql_pages::{self, HEAD_KEY, Head, PAGE_BYTES};
+use shardloom_objects::staged_restore::{self, RestoreMarker};
 use shardloom_objects::{erasure, object};
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::peer::{TransferError, rpc};
 use shardloom_protocol::sql::{DatabasePart, ReadDatabase};
 use shardloom_sharding::ids::NodeId;
+use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::{Instant, sleep};
 
 use super::{PART_BYTES, WAITING_BYTES_MAX, owner, send_to_owner, to_problem};
 use crate::calls::lookup::check_not_restoring;
 use crate::calls::task::sql::explain_missing_database;
 use crate::cluster::frozen::FrozenShard;
+use crate::cluster::state::ShardWriteError;
 use crate::cluster::workload_state::WorkloadState;
 use crate::objects::inspect::object_scoped_workload;
 use crate::problem::{Code, Problem};
@@ -100,6 +103,9 @@ impl DatabaseReader {
             Ok(DatabasePart::Missing(reason)) => {
                 Err(Problem::new(Code::NotFound, reason).executed(Executed::No))
             }
+            Ok(DatabasePart::Restoring) => {
+                Err(Problem::new(Code::ShardUnavailable, ShardWriteError::Restoring.to_string()))
+            }
             Err(TransferError::Busy) => Err(Problem::new(
                 Code::Overloaded,
                 format!("the shard's owner is already exporting {EXPORTS_MAX} databases: try again later"),
@@ -114,7 +120,7 @@ pub async fn read_local(server: &NodeServer, request: ReadDatabase) -> Result<Da
     let mut export = if request.offset == 0 {
         match take_snapshot(server, &request).await? {
             Ok(export) => export,
-            Err(reason) => return Ok(DatabasePart::Missing(reason)),
+            Err(reply) => return Ok(reply),
         }
     } else {
         // Remove the export from the table while it is in use, so that two requests cannot share it.
@@ -139,11 +145,11 @@ pub async fn read_local(server: &NodeServer, request: ReadDatabase) -> Result<Da
     Ok(DatabasePart::Pages { bytes, file_bytes })
 }
 
-/// Starts an export. The inner error explains why the object has no database.
+/// Starts an export. The inner error is the reply if there is no database to export.
 async fn take_snapshot(
     server: &NodeServer,
     request: &ReadDatabase,
-) -> Result<Result<DatabaseExport, String>, TransferError> {
+) -> Result<Result<DatabaseExport, DatabasePart>, TransferError> {
     let ReadDatabase { workload, key, shard, .. } = request;
     let export_permit = server.database_exports.try_acquire().ok_or(TransferError::Busy)?;
     let permit = server.cluster.enter(*shard).map_err(|_| TransferError::NotServed)?;
@@ -153,11 +159,17 @@ async fn take_snapshot(
     if !permit.may_reply() {
         return Err(TransferError::NotServed);
     }
+    if let Some(marker) = frozen.get(workload, &staged_restore::marker_row(key)).map_err(to_failure)?
+        && RestoreMarker::decode(&marker).map_err(to_failure)?.hides_object(AllRules)
+    {
+        return Ok(Err(DatabasePart::Restoring));
+    }
     let is_erased = frozen.get(workload, &erasure::marker_write(key).key).map_err(to_failure)?.is_some();
     let head = read_row(&frozen, request, HEAD_KEY).map_err(to_failure)?;
     let Some(head) = head.filter(|_| !is_erased) else {
         let view = WorkloadState::new(state, workload.as_str().into());
-        return explain_missing_database(&view, workload, key).map(Err).map_err(to_failure);
+        let reason = explain_missing_database(&view, workload, key).map_err(to_failure)?;
+        return Ok(Err(DatabasePart::Missing(reason)));
     };
     let head = Head::decode(&head).map_err(to_failure)?;
     Ok(Ok(DatabaseExport {

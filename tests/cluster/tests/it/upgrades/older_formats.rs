@@ -5,6 +5,7 @@ use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts};
 
 use super::wait_for_level;
+use crate::backup::back_up;
 
 /// Runs a test on a cluster that stays at a format level.
 fn at_level(level: u64, nodes: usize, test: impl FnOnce(&mut Cluster) -> Result<()>) {
@@ -82,5 +83,20 @@ fn streamed_requests_redirect_to_owner() {
                 Ok(())
             },
         )
+    });
+}
+
+#[test]
+fn level_9_restores_an_object_in_one_request() {
+    at_level(9, 1, |cluster| {
+        cluster.deploy("scripted", "w", &["--state-scope", "object"])?;
+        let run = |script: &str| cluster.call(0, "w", "ada", "", script.as_bytes())?.ensure_ok();
+        // At level 10, an object of this size is restored in parts.
+        run("set-bytes photo 3000000")?;
+        let backup = back_up(cluster, "saved")?;
+        run("delete photo")?;
+        cluster.cli(&["restore", &backup, "--workload", "w", "--key", "ada"])?;
+        ensure!(run("get photo")?.text() == "3000000 bytes\n");
+        Ok(())
     });
 }

@@ -7,6 +7,8 @@ mod full;
 mod object;
 pub(super) mod partial;
 pub(super) mod reshard;
+mod saved_object;
+mod staged_object;
 pub(super) mod steps;
 mod versions;
 
@@ -28,6 +30,7 @@ use crate::prompt::{self, PromptMode};
 use crate::{operation_client, output};
 use full::{RestoreJob, abort};
 use reshard::FunctionOverride;
+use saved_object::SavedObject;
 use steps::VerifiedBackup;
 
 const PAUSED_UNTIL_DEPLOYED: &str =
@@ -159,16 +162,16 @@ impl Restore {
             scope == Some(StateScope::Object),
             "cannot use --key: {workload} uses shard scope in this backup, so it has no objects"
         );
-        let rows = object::find(client, backup, workload, key)?;
+        let saved = SavedObject::find(client, backup, workload, key)?;
         self.confirm(
             &format!("The values, timers, messages and idempotency records of {key:?} in {workload}"),
             backup,
         )?;
-        object::replace(client, workload, key, &rows)?;
-        let reply = json!({ "directory": backup.location.display().to_string(), "workload": workload, "key": key, "rows": rows.len() });
-        global
-            .output()
-            .print(&reply, || format!("restored object {key} of {workload} ({} row(s))", rows.len()))
+        object::replace(client, &saved)
+            .with_context(|| format!("cannot restore object {key:?} of {workload}"))?;
+        let rows = saved.row_count;
+        let reply = json!({ "directory": backup.location.display().to_string(), "workload": workload, "key": key, "rows": rows });
+        global.output().print(&reply, || format!("restored object {key} of {workload} ({rows} row(s))"))
     }
 
     fn run_partial(

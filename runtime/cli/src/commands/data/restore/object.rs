@@ -1,61 +1,49 @@
 //! Restores one object from a backup, replacing its current state.
 
-use anyhow::{Context, ensure};
-use bytes::Bytes;
+use anyhow::ensure;
 use shardloom_api::Code;
 use shardloom_api::objects::{ObjectQuery, REPLACE, REPLACED_BYTES_MAX, RowPatchResult};
-use shardloom_objects::extract::{ObjectExtract, enqueue_in_flight, is_shared_row, shared_marker};
-use shardloom_objects::rows::RowKind;
+use shardloom_objects::extract::{is_shared_row, shared_marker};
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 
-use super::reshard;
-use super::steps::VerifiedBackup;
+use super::saved_object::SavedObject;
+use super::staged_object::{PART_BYTES, StagedRestore};
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
-use crate::commands::data::backup::sent_messages;
 use crate::output;
 
 /// Prefix of the error with which builds of format level 9 reject messages and idempotency records.
 const LEVEL_9_REJECTION: &str = "these are not the values and timers of";
 
-/// Returns an object's values, timers, messages and idempotency records from a backup. Fails if the backup
-/// has no values, timers or messages for the object.
-pub(crate) fn find(
-    client: &Client,
-    backup: &VerifiedBackup,
-    workload: &str,
-    key: &str,
-) -> anyhow::Result<Vec<StateRow>> {
-    let exists =
-        |rows: &[(Bytes, Bytes)]| rows.iter().any(|(row, _)| RowKind::from_row(row) != Some(RowKind::Reply));
-    let mut rows = Vec::new();
-    let shards = backup.manifest.shards.iter().zip(&backup.contents);
-    for (entry, _) in shards.filter(|(_, contents)| contents.names.contains(workload)) {
-        let mut extract = ObjectExtract::new(key);
-        let read_rows = |extract: &mut ObjectExtract<'_>| {
-            backup.files.rows(entry, &mut |row| match row.split_key()? {
-                (name, key) if name == workload => Ok(extract.add_row(key, row.value.clone())?),
-                _ => Ok(()),
-            })
-        };
-        read_rows(&mut extract)?;
-        if extract.has_missing_parts() {
-            read_rows(&mut extract)?;
-        }
-        rows.extend(extract.into_rows()?);
-        if exists(&rows) {
-            break;
+/// Replaces the object's state: in one request if it is small, and otherwise in parts.
+pub(super) fn replace(client: &Client, object: &SavedObject<'_>) -> anyhow::Result<()> {
+    if object.bytes <= PART_BYTES {
+        match replace_at_once(client, object) {
+            // The rows to remove count too.
+            Err(error) if is_rejection(&error, &[Code::BodyTooLarge]) => {}
+            result => return result,
         }
     }
-    rows.extend(sent_messages::in_flight_to(&*backup.files, &backup.manifest.shards, workload, key)?);
-    ensure!(exists(&rows), "the backup has no object {key:?} of {workload}; nothing was changed");
-    let moved = reshard::moved_since(client, backup)?;
-    enqueue_in_flight(key, &mut rows, |sender| moved.contains(sender) || moved.contains(workload));
-    Ok(rows.into_iter().map(|(key, value)| StateRow { key, value }).collect())
+    match StagedRestore::begin(client, object) {
+        Ok(restore) => restore.complete(),
+        // The node or the cluster is below format level 10.
+        Err(error) if is_rejection(&error, &[Code::UnknownRoute, Code::Refused]) => {
+            if object.bytes > REPLACED_BYTES_MAX {
+                return Err(error.context(too_large_message(object.bytes)));
+            }
+            replace_at_once(client, object)
+        }
+        Err(error) => Err(error),
+    }
 }
 
-/// Replaces the object's state with these rows. Below format level 10, restores only values and timers, and
+/// Replaces the object's state in one request. Below format level 10, restores only values and timers, and
 /// prints a warning.
-pub(crate) fn replace(client: &Client, workload: &str, key: &str, rows: &[StateRow]) -> anyhow::Result<()> {
+fn replace_at_once(client: &Client, object: &SavedObject<'_>) -> anyhow::Result<()> {
+    let (SavedObject { workload, key, .. }, mut rows) = (object, Vec::new());
+    object.read(&mut |row| {
+        rows.push(row);
+        Ok(())
+    })?;
     let (marker_key, value) = shared_marker();
     let marker = StateRow { key: marker_key, value };
     let response = match send(client, workload, key, rows.iter().chain([&marker])) {
@@ -87,19 +75,23 @@ fn send<'a>(
     rows: impl IntoIterator<Item = &'a StateRow>,
 ) -> anyhow::Result<usize> {
     let body = encode_rows(rows)?;
-    ensure!(
-        body.len() <= REPLACED_BYTES_MAX,
-        "object {key:?} is {} bytes, over the limit of {REPLACED_BYTES_MAX} for --key. Restore its \
-         workload into another cluster and copy the data from there",
-        body.len()
-    );
+    ensure!(body.len() <= REPLACED_BYTES_MAX, too_large_message(body.len()));
     let request =
         OutgoingRequest::for_endpoint(&REPLACE, workload, &ObjectQuery { key: key.to_owned() }).body(&body);
     let request = request.header("content-type", REPLACE.request_content.media_type()).deadline(LONG_TIMEOUT);
-    let response = client
-        .send_json::<RowPatchResult>(request)
-        .with_context(|| format!("cannot restore object {key:?} of {workload}"))?;
-    Ok(response.value.changes)
+    Ok(client.send_json::<RowPatchResult>(request)?.value.changes)
+}
+
+fn too_large_message(bytes: usize) -> String {
+    format!(
+        "the object is {bytes} bytes, and until all nodes are upgraded, the limit for --key is \
+         {REPLACED_BYTES_MAX}. Upgrade them, or restore the whole workload"
+    )
+}
+
+fn is_rejection(error: &anyhow::Error, codes: &[Code]) -> bool {
+    let Some(ClientError::Rejected { problem, .. }) = error.downcast_ref() else { return false };
+    codes.iter().any(|code| problem.is(*code))
 }
 
 fn is_level_9_rejection(error: &anyhow::Error) -> bool {

@@ -1,0 +1,65 @@
+//! Passes the requests of an object's [staged restore](shardloom_objects::staged_restore) to its owner.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use shardloom_api::objects::{StagedRestoreQuery, StagedRestoreResult, StagedRestoreStep};
+use shardloom_control::FormatLevel;
+use shardloom_objects::rows::STAGED_SINCE;
+use shardloom_protocol::objects::{RestoreAction, RestoreRequest};
+use shardloom_protocol::shard_file::StateRow;
+
+use super::inspect::object_scoped_workload;
+use super::internal_call::{run, run_audited};
+use crate::access::AuthorizedAction;
+use crate::calls::request::CallKind;
+use crate::cluster::builds;
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+
+/// How long staged rows outlive the client's last part, in milliseconds. A client retries a part for a few
+/// minutes at most.
+const TTL_MS_DEFAULT: u32 = 600_000;
+/// The TTLs that a client may choose instead. Staged rows count towards no quota, so they must not stay long.
+const TTL_MS_RANGE: RangeInclusive<u32> = 1_000..=3_600_000;
+
+/// Runs one request through the object's call queue. The audit log records the commit.
+pub async fn run_request(
+    server: &NodeServer,
+    authorization: &AuthorizedAction,
+    name: &str,
+    query: StagedRestoreQuery,
+    rows: Vec<StateRow>,
+) -> Result<StagedRestoreResult, Problem> {
+    object_scoped_workload(server, name)?;
+    let action = to_action(&query, rows).map_err(|reason| Problem::new(Code::BadRequest, reason))?;
+    builds::wait_for_level(&server.cluster, FormatLevel(STAGED_SINCE)).await.map_err(|reason| {
+        Problem::new(Code::Refused, format!("cannot restore an object in parts: {reason}"))
+    })?;
+    let (key, kind) = (&query.key, CallKind::Restore(Arc::new(RestoreRequest { id: query.restore, action })));
+    let complete = if query.step == StagedRestoreStep::Commit {
+        let action = format!("restore {key:?} in {name} from a backup");
+        run_audited(server, authorization, action, name, key, kind).await? == "true"
+    } else {
+        run(server, name, key, kind).await? == "true"
+    };
+    Ok(StagedRestoreResult { complete })
+}
+
+fn to_action(query: &StagedRestoreQuery, rows: Vec<StateRow>) -> Result<RestoreAction, String> {
+    let part = || query.part.ok_or("this step requires the `part` query parameter");
+    match query.step {
+        StagedRestoreStep::Stage => Ok(RestoreAction::Stage { part: part()?, rows }),
+        _ if !rows.is_empty() => Err("only the step `stage` has a body".into()),
+        StagedRestoreStep::Begin => match query.ttl_ms.unwrap_or(TTL_MS_DEFAULT) {
+            ttl_ms if TTL_MS_RANGE.contains(&ttl_ms) => Ok(RestoreAction::Begin { ttl_ms }),
+            ttl_ms => Err(format!(
+                "ttl_ms is {ttl_ms}; expected {} to {}",
+                TTL_MS_RANGE.start(),
+                TTL_MS_RANGE.end()
+            )),
+        },
+        StagedRestoreStep::Commit => Ok(RestoreAction::Commit { parts: part()? }),
+        StagedRestoreStep::End => Ok(RestoreAction::End),
+    }
+}
