@@ -32,23 +32,27 @@ fn cache() -> PathBuf {
 
 /// Links cached code into the data directories `nodes`, ahead of a deploy of a file or a project.
 ///
-/// For a large component that is not cached, this calls `compile_alone`, so that only one node compiles it.
+/// For a component that is not cached, and is large or needs SQLite, this calls `compile_alone`, so that only
+/// one node compiles it.
 pub(crate) fn link_cached(component: &str, nodes: &[PathBuf], compile_alone: impl FnOnce()) {
     let link_to_nodes =
         |files: &[DirEntry]| nodes.iter().for_each(|data| link(files, &data.join(COMPONENTS)));
-    let bytes = fs::read(component);
-    let imports_sql = |bytes: &Vec<u8>| bytes.windows(SQL_IMPORT.len()).any(|window| window == SQL_IMPORT);
     // A project is not built yet, so its imports are unknown.
-    if bytes.as_ref().ok().is_none_or(|bytes| bytes.len() as u64 >= LARGE_BYTES || imports_sql(bytes)) {
+    let Ok(bytes) = fs::read(component) else {
         link_sqlite(nodes);
-    }
-    let Ok(bytes) = bytes else { return link_to_nodes(&runtimes(&cache())) };
+        return link_to_nodes(&runtimes(&cache()));
+    };
+    let is_large = bytes.len() as u64 >= LARGE_BYTES
+        || bytes.windows(SQL_IMPORT.len()).any(|window| window == SQL_IMPORT);
     let digest = Sha256::digest(&bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    if bytes.len() as u64 >= LARGE_BYTES && list(&cache(), &digest, NATIVE).is_empty() {
+    if is_large && list(&cache(), &digest, NATIVE).is_empty() {
         match nodes {
             [_] => link_to_nodes(&runtimes(&cache())),
             _ => compile_alone(),
         }
+    }
+    if is_large {
+        link_sqlite(nodes);
     }
     link_to_nodes(&list(&cache(), &digest, NATIVE));
 }

@@ -17,6 +17,7 @@
 //! - [`bank`]: a load of bank transfers, checked against a ledger.
 //! - [`durable_calls`]: an exactly-once load of messages and timers; `payments` tracks the expected balances.
 //! - [`live`]: a load of subscribers and WebSockets, which must receive each event once.
+//! - [`sql`]: a load of SQL statements, checked against a model.
 //! - [`proxy`]: nginx, HAProxy and Caddy.
 //! - [`s3`]: an S3 server.
 //! - [`bulk_rows`]: fills a cluster with rows, and compares the contents of clusters.
@@ -83,6 +84,7 @@ pub mod s3;
 pub mod shared;
 pub mod sites;
 pub mod small_disk;
+pub mod sql;
 pub mod sums;
 pub mod tool;
 pub mod wait;

@@ -33,10 +33,14 @@ mod log;
 mod needs_clock;
 mod newer_wasm;
 mod posted;
+#[path = "../../../../tests/harness/src/random.rs"]
+#[allow(dead_code, unreachable_pub, reason = "the harness exports it")]
+mod random;
 mod rate_limiter;
 mod room;
 mod scripted;
 mod shard_function_fuel;
+mod sql;
 mod state;
 mod timed;
 mod url_shortener;

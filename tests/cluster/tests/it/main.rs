@@ -67,6 +67,7 @@ mod shard_function_try;
 mod slow_link;
 mod sockets;
 mod sql_command;
+mod sql_runtime;
 mod streaming;
 mod templates;
 mod third_party;

@@ -1,0 +1,101 @@
+//! SQL on real nodes. The host's tests cover the cases that need no cluster.
+
+mod largest_call;
+mod versions;
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use shardloom_harness::ClusterOptions;
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
+use shardloom_harness::http::{Reply, call_path};
+use shardloom_harness::sql::{DEPLOY_FLAGS, GUEST, SqlLoad};
+
+use crate::upgrades::wait_for_latest_format_level;
+
+/// The timeout of a call that writes 16 MiB on a busy machine.
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Returns the options for a cluster in which every node stores every shard.
+fn options(nodes: usize) -> Result<ClusterOptions> {
+    Ok(ClusterOptions { shards: 4, replicas: nodes as u32, ..ClusterOptions::new(nodes)? })
+}
+
+/// Deploys the guest as `w`. Its migrations are named `step-1` and up.
+fn deploy(cluster: &Cluster, migrations: &[&str], flags: &[&str]) -> Result<()> {
+    wait_for_latest_format_level(cluster)?;
+    let flag = |(number, script)| format!("--config=migration.step-{number}={script}");
+    let config: Vec<String> = (1..).zip(migrations).map(flag).collect();
+    let config: Vec<&str> = config.iter().map(String::as_str).collect();
+    cluster.deploy(GUEST, "w", &[&DEPLOY_FLAGS[..], &["--limit=deadline_ms=60000"], &config, flags].concat())
+}
+
+fn call(cluster: &Cluster, key: &str, method: &str, steps: Value) -> Result<Reply> {
+    let request = cluster.request(cluster.first_running()?, "POST", &call_path("w", key, method));
+    let request = request.header("shardloom-timeout-ms", &CALL_TIMEOUT.as_millis().to_string());
+    request.json(&steps).timeout(2 * CALL_TIMEOUT).send()
+}
+
+/// Runs a call that must succeed, and returns the result of each step.
+fn run(cluster: &Cluster, key: &str, steps: Value) -> Result<Vec<Value>> {
+    call(cluster, key, "run", steps)?.ensure_ok()?.json()
+}
+
+/// Checks the rows of a statement, which runs with the given method.
+fn check_rows(cluster: &Cluster, key: &str, method: &str, sql: &str, expected: Value) -> Result<()> {
+    let results: Value = call(cluster, key, method, json!([sql]))?.ensure_ok()?.json()?;
+    ensure!(results[0]["rows"] == expected, "{method} of {sql} on {key}: {results}, expected {expected}");
+    Ok(())
+}
+
+#[test]
+fn resident_object_forgets_uncommitted_and_erased_rows() {
+    with_cluster(options(1), |cluster| {
+        deploy(cluster, &["CREATE TABLE t(name)"], &["--resident"])?;
+        let insert = |name: &str| json!({ "sql": "INSERT INTO t VALUES (?)", "values": [name] });
+        let check = |key, rows: Value| {
+            let check = |method| check_rows(cluster, key, method, "SELECT name FROM t", rows.clone());
+            ["run", "query"].into_iter().try_for_each(check)
+        };
+        for key in ["ada", "bob"] {
+            run(cluster, key, json!([insert(key)]))?;
+        }
+        let endings = [
+            (json!({ "do": "reject" }), 409),
+            (json!({ "do": "trap" }), 500),
+            (json!({ "do": "discard" }), 200),
+            (json!("BEGIN"), 422),
+        ];
+        for (ending, status) in endings {
+            let reply = call(cluster, "ada", "run", json!([insert("lost"), ending]))?;
+            ensure!(reply.status == status, "{ending}: {} {}", reply.status, reply.text());
+            check("ada", json!([["ada"]]))?;
+        }
+        run(cluster, "ada", json!([insert("lost"), { "do": "erase" }]))?;
+        check("ada", json!([]))?;
+        check("bob", json!([["bob"]]))?;
+        cluster.cli(&["erase", "w", "bob"])?;
+        check("bob", json!([]))
+    });
+}
+
+#[test]
+fn random_statements_survive_crashes() {
+    with_cluster(ClusterOptions::new(3), |cluster| {
+        wait_for_latest_format_level(cluster)?;
+        SqlLoad::deploy(cluster)?;
+        let load = SqlLoad { nodes: cluster.urls(), seed: 1, name: "crashes".to_owned() };
+        let ((), stats) = load.run_during(|| {
+            (0..cluster.size()).try_for_each(|victim| {
+                cluster.kill(victim)?;
+                cluster.wait_until_served(READY_TIMEOUT)?;
+                cluster.restart(victim)?;
+                cluster.wait_for_members(cluster.size(), READY_TIMEOUT)?;
+                cluster.wait_until_settled(READY_TIMEOUT)
+            })
+        })?;
+        println!("{stats}");
+        Ok(())
+    });
+}
