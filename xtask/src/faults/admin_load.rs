@@ -9,6 +9,7 @@ use shardloom_harness::cluster::Cluster;
 use shardloom_harness::durable_calls::DurableCallLoad;
 use shardloom_harness::live;
 use shardloom_harness::shared::SharedLoad;
+use shardloom_harness::sql::SqlLoad;
 
 use super::kinds::FaultKind;
 use super::operator::{self, Operator};
@@ -42,7 +43,9 @@ impl AdminLoad {
     /// Runs the load while `action` runs. Fails if `action` fails or the load detects a violated guarantee.
     pub(super) fn during(self, action: impl FnOnce() -> Result<()>) -> Result<AdminStats> {
         let AdminLoad { operator, terminals } = self;
-        let workloads = [&SharedLoad::WORKLOADS[..], &DurableCallLoad::WORKLOADS, &[live::WORKLOAD]].concat();
+        let workloads =
+            [&SharedLoad::WORKLOADS[..], &DurableCallLoad::WORKLOADS, &SqlLoad::WORKLOADS, &[live::WORKLOAD]]
+                .concat();
         let end = &AtomicBool::new(false);
         thread::scope(|scope| {
             let work = scope.spawn(|| operator.run_until(&workloads, end));

@@ -13,19 +13,11 @@ use super::report::FaultReport;
 use super::sequence::{FaultSequence, SERVED_TIMEOUT};
 
 /// Transfers money during `faults` faults.
-pub(super) fn run(mut cluster: Cluster, faults: usize, clients: usize, seed: u64) -> Result<FaultReport> {
+pub(super) fn run(cluster: &mut Cluster, faults: usize, clients: usize, seed: u64) -> Result<FaultReport> {
     // This many outages within a few minutes would quarantine every node.
     cluster.cli(&["settings", "set", "flap_limit=0"])?;
     cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
     cluster.wait("the feed workload to deploy", SERVED_TIMEOUT, LiveLoad::deploy)?;
-    let results = run_with_load(&mut cluster, faults, clients, seed);
-    results.map_err(|error| {
-        eprintln!("{}", cluster.logs());
-        error.context(format!("bank, seed {seed}"))
-    })
-}
-
-fn run_with_load(cluster: &mut Cluster, faults: usize, clients: usize, seed: u64) -> Result<FaultReport> {
     let nodes = cluster.urls();
     let load = BankLoad { nodes, clients, seed, name: format!("bank-{seed}"), completed: AtomicU64::new(0) };
     let live = LiveLoad::new(cluster, &load.name, seed)?;

@@ -49,16 +49,13 @@ impl Class {
     }
 }
 
-pub(super) fn run(mut cluster: Cluster, faults: usize, seed: u64) -> Result<FaultReport> {
+pub(super) fn run(cluster: &mut Cluster, faults: usize, seed: u64) -> Result<FaultReport> {
     let classes = [
         Class::build("ledger", "ledgers", &["http:127.0.0.1"])?,
         Class::build("order", "orders", &["http:127.0.0.1", "call:ledgers"])?,
     ];
-    classes.iter().try_for_each(|class| class.deploy(&cluster, 0))?;
-    run_with_load(&mut cluster, &classes, faults, seed).map_err(|error| {
-        eprintln!("{}", cluster.logs());
-        error.context(format!("classes, seed {seed}"))
-    })
+    classes.iter().try_for_each(|class| class.deploy(cluster, 0))?;
+    run_with_load(cluster, &classes, faults, seed)
 }
 
 fn run_with_load(cluster: &mut Cluster, classes: &[Class], faults: usize, seed: u64) -> Result<FaultReport> {

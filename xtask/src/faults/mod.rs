@@ -10,6 +10,7 @@
 //! - [`terminal`]: simulated CLI users that run and interrupt commands. [`admin_load`] runs them together
 //!   with the operator.
 //! - [`sequence`]: many random faults, under the load of [`bank`] or [`classes`].
+//! - [`sql`]: the SQL load, which runs during every kind of fault.
 //! - [`prove`]: shows that a build with a broken guarantee is detected.
 //! - [`report`]: the printed results.
 
@@ -24,6 +25,7 @@ mod prove;
 mod report;
 mod run;
 mod sequence;
+mod sql;
 mod terminal;
 
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -109,10 +111,12 @@ impl Faults {
                 continue;
             }
             outcomes.push(match kind {
-                FaultKind::Bank => {
-                    bank::run(self.cluster(kind, sequence::NODES)?, self.faults, self.clients, seed)?
+                FaultKind::Bank => self.run_sequence(kind, seed, |cluster| {
+                    bank::run(cluster, self.faults, self.clients, seed)
+                })?,
+                FaultKind::Classes => {
+                    self.run_sequence(kind, seed, |cluster| classes::run(cluster, self.faults, seed))?
                 }
-                FaultKind::Classes => classes::run(self.cluster(kind, sequence::NODES)?, self.faults, seed)?,
                 kind => self.repeat(kind, seed)?,
             });
         }
@@ -148,6 +152,22 @@ impl Faults {
         kinds::NODES + usize::from(self.operate)
     }
 
+    /// Runs a kind that consists of a long sequence of faults.
+    fn run_sequence(
+        &self,
+        kind: FaultKind,
+        seed: u64,
+        run: impl FnOnce(&mut Cluster) -> Result<FaultReport>,
+    ) -> Result<FaultReport> {
+        let mut cluster = self.cluster(kind, sequence::NODES)?;
+        let (mut report, sql_stats) = sql::run_during(&mut cluster, seed, run).map_err(|error| {
+            eprintln!("{}", cluster.logs());
+            error.context(format!("{kind:?}, seed {seed}"))
+        })?;
+        report.sql_stats = Some(sql_stats);
+        Ok(report)
+    }
+
     /// Performs all runs of one kind. They share a cluster, unless each starts on an older build.
     fn repeat(&self, kind: FaultKind, seed: u64) -> Result<FaultReport> {
         let mut cluster = self.cluster(kind, self.nodes())?;
@@ -170,7 +190,18 @@ impl Faults {
                 links: links.as_ref(),
             };
             let describe = || format!("{kind:?}, run {number}, seed {}", run.seed);
-            let check_result = run.execute(&mut cluster).and_then(|results| {
+            // An older build does not support SQL.
+            let results = if self.upgrade {
+                run.execute(&mut cluster)
+            } else {
+                sql::run_during(&mut cluster, seed, |cluster| run.execute(cluster)).map(
+                    |(results, sql_stats)| {
+                        outcome.sql_stats.get_or_insert_default().merge(sql_stats);
+                        results
+                    },
+                )
+            };
+            let check_result = results.and_then(|results| {
                 eprintln!("{}: {}", describe(), results.format_line());
                 results.check(kind.may_fail() || self.upgrade)?;
                 Ok(results)

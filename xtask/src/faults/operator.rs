@@ -132,13 +132,18 @@ impl Operator {
 
     fn deploy(&mut self, workload: &str, iteration: u64, canary: Option<&str>) -> Result<()> {
         let current = self.request("GET", &format!("/v1/workloads/{workload}"), None, REPLY_TIMEOUT)?;
-        let manifest = json!({
+        let mut manifest = json!({
             "component": current["component"],
-            "config": { "turn": iteration.to_string() },
+            "config": current["config"],
             "canary": canary,
             "state_scope": current["state_scope"],
             "read_only": current["read_only"],
         });
+        manifest["config"]["turn"] = iteration.to_string().into();
+        // Older builds reject this field.
+        if current["resident"] == true {
+            manifest["resident"] = true.into();
+        }
         self.request("PUT", &format!("/v1/workloads/{workload}"), Some(&manifest), DEPLOY_TIMEOUT)?;
         self.stats.deploys += 1;
         Ok(())

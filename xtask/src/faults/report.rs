@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use shardloom_harness::delay::DelaySummary;
 use shardloom_harness::live::LiveStats;
+use shardloom_harness::sql::SqlStats;
 
 use super::admin_load::AdminStats;
 use super::kinds::FaultKind;
@@ -27,6 +28,8 @@ pub(super) struct FaultReport {
     pub(super) slowest: Vec<Duration>,
     /// The observations of subscribers and sockets, if there were any.
     pub(super) feed_stats: Option<LiveStats>,
+    /// The calls of the SQL load, if it ran.
+    pub(super) sql_stats: Option<SqlStats>,
     /// The concurrent admin activity, if there was any.
     pub(super) admin_stats: Option<AdminStats>,
     /// The totals of the deadline probes, if there were any.
@@ -46,6 +49,7 @@ impl FaultReport {
             gaps,
             slowest,
             feed_stats: None,
+            sql_stats: None,
             admin_stats: None,
             delay: None,
         }
@@ -76,7 +80,7 @@ impl FaultReport {
             (median_and_max(&self.gaps), median_and_max(&self.slowest));
         format!(
             "{:<11} {:>2} runs  {:>9} calls, {:>8} of them writes, {:>8} judged by histories, {:>4} pending, {:>4} failed  \
-             gap p50 {gap:.3?} worst {gap_worst:.3?}  slowest call p50 {slowest:.3?} worst {slowest_worst:.3?}{}{}{}",
+             gap p50 {gap:.3?} worst {gap_worst:.3?}  slowest call p50 {slowest:.3?} worst {slowest_worst:.3?}{}{}{}{}",
             format!("{:?}", self.kind),
             self.slowest.len(),
             self.calls,
@@ -85,6 +89,7 @@ impl FaultReport {
             self.pending,
             self.failed,
             self.feed_stats.map(|feed_stats| format!("\n            {feed_stats}")).unwrap_or_default(),
+            self.sql_stats.map(|stats| format!("\n            {stats}")).unwrap_or_default(),
             self.delay.map(|delay| format!("\n            {delay}")).unwrap_or_default(),
             self.admin_stats.map(|stats| format!("\n            {stats}")).unwrap_or_default(),
         )
@@ -98,7 +103,7 @@ impl FaultReport {
                 "gap_p50_ms": gap.as_millis() as u64, "gap_worst_ms": gap_worst.as_millis() as u64,
                 "slowest_p50_ms": slowest.as_millis() as u64, "slowest_worst_ms": slowest_worst.as_millis() as u64,
                 "followed": self.feed_stats.map(|feed_stats| feed_stats.to_json()),
-                "delay": self.delay,
+                "delay": self.delay, "sql": self.sql_stats,
                 "operated": self.admin_stats.map(|stats| stats.to_string()) })
     }
 }
