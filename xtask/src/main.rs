@@ -25,6 +25,7 @@ mod python_guest;
 mod record;
 mod simulate;
 mod sqlite;
+mod sqllogictest;
 mod step;
 mod test;
 mod wasm_target;
@@ -51,6 +52,7 @@ enum XtaskCommand {
     Simulate(simulate::Simulate),
     Bench(bench::Bench),
     Faults(faults::Faults),
+    Sqllogictest(sqllogictest::SqlLogicTest),
     Fuzz(fuzz::Fuzz),
     Record(record::Record),
     Package(package::Package),
@@ -67,6 +69,7 @@ fn main() -> ExitCode {
         XtaskCommand::Simulate(simulate) => simulate.run(),
         XtaskCommand::Bench(bench) => bench.run(),
         XtaskCommand::Faults(faults) => faults.run(),
+        XtaskCommand::Sqllogictest(sqllogictest) => sqllogictest.run(),
         XtaskCommand::Fuzz(fuzz) => fuzz.run(),
         XtaskCommand::Record(record) => record.run(),
         XtaskCommand::Package(package) => package.run(),

@@ -23,6 +23,7 @@ mod scale;
 mod shard_move;
 mod shard_move_load;
 mod skew;
+mod sql;
 mod state;
 mod storage;
 mod subscribers;
@@ -56,6 +57,7 @@ enum Benchmark {
     Neighbours(isolation::IsolationBench),
     Values(values::ValuesBench),
     State(state::StateBench),
+    Sql(sql::SqlBench),
     Storage(storage::StorageBench),
     Engines(engines::EnginesBench),
     Client(client::ClientBench),
@@ -85,6 +87,7 @@ impl Bench {
             Benchmark::Neighbours(neighbours) => neighbours.run(),
             Benchmark::Values(values) => values.run(),
             Benchmark::State(state) => state.run(),
+            Benchmark::Sql(sql) => sql.run(),
             Benchmark::Storage(storage) => storage.run(),
             Benchmark::Engines(engines) => engines.run(),
             Benchmark::Client(client) => client.run(),
@@ -109,7 +112,7 @@ fn cargo_bench(package: &str, name: &str) -> Result<()> {
 }
 
 /// Builds the guests and the release binary, unless the environment names existing ones.
-fn prepare() -> Result<()> {
+pub(crate) fn prepare() -> Result<()> {
     if std::env::var_os("SHARDLOOM_GUESTS").is_none() {
         guests::build_rust(&wasm_target::ensure()?)?;
     }
