@@ -377,7 +377,7 @@ mod tests {
             assert_eq!(decode_code::<CodeMetadata>(corrupt_bytes), None, "bit {bit}");
         }
         for length in 0..intact_bytes.len() {
-            assert_eq!(decode_code(intact_bytes[..length].to_vec()), None, "cut to {length}");
+            assert_eq!(decode_code::<CodeMetadata>(intact_bytes[..length].to_vec()), None, "cut to {length}");
         }
     }
 
