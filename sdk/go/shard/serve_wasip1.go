@@ -24,7 +24,9 @@ func handle(key, method string, headers, headersLen uint32, body string) *[5]uin
 		request.Headers = append(request.Headers, Header{header.Text(0), header.Text(8)})
 	}
 	abi.Entered()
+	endSQLCall := host.BeginSQLCall()
 	reply, err := serving(request)
+	endSQLCall()
 	if host.AtCallEnd != nil {
 		host.AtCallEnd()
 	}

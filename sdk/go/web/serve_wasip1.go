@@ -23,7 +23,9 @@ func init() {
 func handle(incoming, out uint32) {
 	request := received(incoming)
 	response := &response{out: out, header: http.Header{}, isHead: request.Method == http.MethodHead}
+	endSQLCall := host.BeginSQLCall()
 	serving.ServeHTTP(response, request)
+	endSQLCall()
 	response.end()
 	request.Body.Close()
 	incomingRequestDrop(incoming)

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"shardloom"
+	"shardloom/conformance/sqlmethods"
 	_ "shardloom/fetch"
 	"shardloom/shard"
 )
@@ -49,6 +50,10 @@ func init() {
 		"socket":         socket,
 		"fetch":          fetch,
 		"sleep":          sleep,
+		"sql":            sqlMethod(sqlmethods.FirstText),
+		"sql-copy":       sqlMethod(sqlmethods.Copy),
+		"sql-insert":     sqlMethod(sqlmethods.Insert),
+		"sql-rollback":   sqlRollback,
 		"log":            log,
 		"trap":           trap,
 		"spin":           spin,
@@ -254,6 +259,18 @@ func sleep(request *shard.Request) (shard.Reply, error) {
 	milliseconds, err := decimal(request)
 	time.Sleep(time.Duration(milliseconds) * time.Millisecond)
 	return shard.Reply{}, err
+}
+
+func sqlMethod(run func(body string) (string, error)) shard.Answer {
+	return func(request *shard.Request) (shard.Reply, error) {
+		reply, err := run(string(request.Body))
+		return shard.Text(reply), err
+	}
+}
+
+func sqlRollback(request *shard.Request) (shard.Reply, error) {
+	_, err := sqlmethods.Insert(string(request.Body))
+	return shard.Reply{}, cmp.Or(err, shard.Failed("rolled back"))
 }
 
 func log(request *shard.Request) (shard.Reply, error) {

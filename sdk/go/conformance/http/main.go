@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"shardloom"
+	"shardloom/conformance/sqlmethods"
 	"shardloom/web"
 )
 
@@ -61,6 +62,11 @@ var methods = map[string]func(*call) error{
 	"trap":      func(*call) error { panic("as asked") },
 	"spin":      spin,
 	"alloc":     alloc,
+
+	"sql":          sqlMethod(sqlmethods.FirstText),
+	"sql-copy":     sqlMethod(sqlmethods.Copy),
+	"sql-insert":   sqlMethod(sqlmethods.Insert),
+	"sql-rollback": sqlRollback,
 }
 
 // refusal is an error with a status of its own.
@@ -314,6 +320,24 @@ func publish(call *call) error {
 		err = shardloom.Recheck("*")
 	}
 	return err
+}
+
+func sqlMethod(run func(body string) (string, error)) func(*call) error {
+	return func(call *call) error {
+		reply, err := run(string(call.body))
+		if err != nil {
+			return refusal{http.StatusUnprocessableEntity, err.Error()}
+		}
+		_, err = io.WriteString(call, reply)
+		return err
+	}
+}
+
+func sqlRollback(call *call) error {
+	if _, err := sqlmethods.Insert(string(call.body)); err != nil {
+		return refusal{http.StatusUnprocessableEntity, err.Error()}
+	}
+	return refusal{http.StatusInternalServerError, "rolled back"}
 }
 
 func log(call *call) error {

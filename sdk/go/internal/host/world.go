@@ -66,6 +66,8 @@ type World struct {
 	handler Handler
 	// The handlers that have set timers, by key and sender, and that have sent messages, by the key that they are for.
 	callers map[[2]string]Caller
+	// The schema that the test host last received.
+	schema *Schema
 }
 
 // Current is the world that guests ask.
@@ -100,6 +102,7 @@ func (world *World) Turn(key string, again Handler, run func() Outcome) {
 		ask("end", outcome)
 	}()
 	defer world.enter()()
+	defer BeginSQLCall()()
 	outcome = run()
 }
 

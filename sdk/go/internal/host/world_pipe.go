@@ -29,6 +29,8 @@ type pipe struct {
 	lines          *bufio.Reader
 	// Whether an answer has not come in time: it would be taken for that of the next line.
 	isSilent bool
+	// Serializes the commands of goroutines, such as those of database/sql.
+	mutex sync.Mutex
 }
 
 // opened is the one pipe of this process. The other process ends with this one.
@@ -60,6 +62,8 @@ func start(command *exec.Cmd) (*pipe, error) {
 
 // exchange gives the line that answers this one.
 func (pipe *pipe) exchange(line []byte) string {
+	pipe.mutex.Lock()
+	defer pipe.mutex.Unlock()
 	if pipe.isSilent {
 		panic(silent)
 	}

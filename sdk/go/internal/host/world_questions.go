@@ -69,6 +69,7 @@ func (world *World) askOwn(key, method string, body []byte, from string) (answer
 			err = failure
 		}
 	}()
+	defer BeginSQLCall()()
 	answer, outcome, err = world.handler.Answer(key, method, body, from)
 	return answer, err
 }

@@ -13,7 +13,7 @@ use super::venv;
 use crate::project::ProjectKind;
 
 /// The WIT world for Go shard handlers. Unused imports are dropped.
-const SHARD_HANDLER: &str = "shard-handler-timed-sending";
+const SHARD_HANDLER: &str = "shard-handler-sql-sending";
 
 /// The WIT world for Go `wasi:http` components. Unused imports are dropped.
 const HTTP: &str = "http-proxy-placed-keyvalue";

@@ -1,0 +1,6 @@
+-- +goose Up
+CREATE TABLE lists(id INTEGER PRIMARY KEY);
+CREATE TABLE items(name varchar(20) UNIQUE, list INTEGER REFERENCES lists DEFERRABLE INITIALLY DEFERRED);
+
+-- +goose Down
+DROP TABLE items;
