@@ -19,7 +19,7 @@ bindings=$(echo "$world" | tr - _)
 # There may be the same world with more: timers, messages and values that expire, or another draft of wasi:keyvalue. The names are
 # those of the world without.
 case $world in
-shard-handler) from=shard-handler-timed-sending ;;
+shard-handler) from=shard-handler-sql-sending ;;
 http-proxy-placed) from=http-proxy-placed-keyvalue ;;
 *) from=$world ;;
 esac

@@ -1,4 +1,4 @@
-// Convenience over what `wit-bindgen c` makes of world `shard-handler-timed-sending`, named `shard-handler`: bytes, replies, refusals, state,
+// Convenience over what `wit-bindgen c` makes of world `shard-handler-sql-sending`, named `shard-handler`: bytes, replies, refusals, state,
 // timers, messages, questions, the feed, settings, log. What of the world is not used is not in the component.
 //
 //     static bool answer(sl_request *request, sl_reply *reply, sl_failure *failure) {

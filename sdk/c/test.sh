@@ -17,7 +17,7 @@ compile() {
   ${CC:-cc} -std=c11 -g -Wall -Wextra -Werror -fsanitize=address,undefined -fno-sanitize-recover=all "$@"
 }
 if [ -z "${WIT_BINDINGS:-}" ]; then
-  bindings --world shard-handler-timed-sending --rename-world shard-handler
+  bindings --world shard-handler-sql-sending --rename-world shard-handler
   bindings --world http-proxy-placed-keyvalue --rename-world http-proxy-placed
 fi
 compile -c "$here/testing/shardloom_pipe.c" -o "$work/pipe.o"

@@ -80,7 +80,7 @@ fn has_sanitizers(work: &Path) -> Result<bool> {
 fn write_bindings(wit: &Path, world: &str, work: &Path) -> Result<Vec<PathBuf>> {
     let mut resolve = Resolve::default();
     let (package, _) = resolve.push_dir(wit).with_context(|| wit.display().to_string())?;
-    let mut variant = ["timed-sending", "keyvalue"].into_iter().map(|suffix| format!("{world}-{suffix}"));
+    let mut variant = ["sql-sending", "keyvalue"].into_iter().map(|suffix| format!("{world}-{suffix}"));
     let variant = variant.find(|name| resolve.packages[package].worlds.contains_key(name));
     let id = resolve.select_world(&[package], Some(variant.as_deref().unwrap_or(world)))?;
     let mut files = Files::default();

@@ -1,6 +1,7 @@
 // The conformance guest in C; ../../CONFORMANCE.md says what each method does.
 
 #include "shardloom.h"
+#include "sql_methods.h"
 
 typedef bool answer(sl_request *request, sl_reply *reply, sl_failure *failure);
 
@@ -267,6 +268,25 @@ static bool sleep_for(sl_request *request, sl_reply *reply, sl_failure *failure)
   return sl_reply_empty(reply);
 }
 
+static bool run_sql(sql_method *method, sl_request *request, sl_reply *reply, sl_failure *failure) {
+  sl_buffer text = {0};
+  if (method(request->body, &text, failure)) return sl_reply_take_text(reply, text);
+  free(text.ptr);
+  return false;
+}
+
+static bool sql(sl_request *request, sl_reply *reply, sl_failure *failure) { return run_sql(first_text, request, reply, failure); }
+static bool sql_copy(sl_request *request, sl_reply *reply, sl_failure *failure) { return run_sql(copy_row, request, reply, failure); }
+static bool sql_insert(sl_request *request, sl_reply *reply, sl_failure *failure) { return run_sql(insert_item, request, reply, failure); }
+
+static bool sql_rollback(sl_request *request, sl_reply *reply, sl_failure *failure) {
+  sl_buffer text = {0};
+  if (insert_item(request->body, &text, failure)) sl_failed(failure, "rolled back");
+  (void)reply;
+  free(text.ptr);
+  return false;
+}
+
 static bool log_body(sl_request *request, sl_reply *reply, sl_failure *failure) {
   if (!is_text(request, failure)) return false;
   sl_log(WASI_LOGGING_LOGGING_LEVEL_INFO, "conformance", request->body);
@@ -307,7 +327,7 @@ static const struct {
     {"timers", timers},   {"cancel", cancel},   {"send", send},       {"log", log_body},  {"trap", trap},
     {"spin", spin},       {"alloc", alloc},     {"erase", erase},     {"ask", ask},       {"view", view},
     {"publish", publish}, {"publish-binary", publish_binary}, {"socket", describe_socket}, {"fetch", fetch}, {"sleep", sleep_for},
-    {"last", last},
+    {"last", last},       {"sql", sql},         {"sql-copy", sql_copy}, {"sql-insert", sql_insert}, {"sql-rollback", sql_rollback},
 };
 
 static bool answer_by_method(sl_request *request, sl_reply *reply, sl_failure *failure) {
@@ -317,7 +337,7 @@ static bool answer_by_method(sl_request *request, sl_reply *reply, sl_failure *f
   return sl_no_method(failure, request->method,
                       "echo, put, get, delete, scan, last, rollback, invalid, not-found, conflict, failed, large, place, config, "
                       "later, repeat, timers, cancel, erase, send, ask, view, publish, publish-binary, socket, fetch, sleep, "
-                      "log, trap, spin, alloc");
+                      "sql, sql-copy, sql-insert, sql-rollback, log, trap, spin, alloc");
 }
 
 SL_SERVE(answer_by_method)

@@ -1,6 +1,7 @@
 // The conformance guest of wasi:http in C; ../../CONFORMANCE.md says what each method does.
 
 #include "shardloom_http.h"
+#include "sql_methods.h"
 
 // What a method works with; `key` is the first part of the path.
 typedef struct {
@@ -206,6 +207,22 @@ static void publish(call *call) {
   if (sl_publish(sl_c("put"), data, response)) sl_recheck(sl_c("*"), response);
 }
 
+static bool run_sql(sql_method *method, call *call) {
+  sl_buffer text = {0};
+  bool is_ok = method(call->request->body, &text, call->response);
+  if (is_ok) sl_respond_take_text(call->response, 200, text);
+  else call->response->status = 422;
+  return is_ok;
+}
+
+static void sql(call *call) { run_sql(first_text, call); }
+static void sql_copy(call *call) { run_sql(copy_row, call); }
+static void sql_insert(call *call) { run_sql(insert_item, call); }
+
+static void sql_rollback(call *call) {
+  if (run_sql(insert_item, call)) sl_respond(call->response, 500, "rolled back");
+}
+
 static void log_body(call *call) {
   if (is_text(call)) sl_log(WASI_LOGGING_LOGGING_LEVEL_INFO, "conformance", call->request->body);
 }
@@ -237,7 +254,8 @@ static const struct {
     {"large", large},     {"place", place},     {"config", config},   {"later", later},   {"repeat", repeat},
     {"timers", timers},   {"cancel", cancel},   {"send", send},       {"log", log_body},  {"trap", trap},
     {"spin", spin},       {"alloc", alloc},     {"erase", erase},     {"ask", ask},       {"view", view},
-    {"publish", publish}, {"last", last},
+    {"publish", publish}, {"last", last},     {"sql", sql},         {"sql-copy", sql_copy}, {"sql-insert", sql_insert},
+    {"sql-rollback", sql_rollback},
 };
 
 static void answer_by_method(call *call, sl_bytes method) {

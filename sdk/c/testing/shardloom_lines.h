@@ -11,7 +11,7 @@ char *world_exchange(const unsigned char *line, size_t len);
 // An answer. Its values stay until the next call; one that is none has no `ptr`. Only `world.refusal` makes it WORLD_CLOSED,
 // and only a question WORLD_FAILED.
 typedef struct {
-  enum { WORLD_OK, WORLD_INVALID, WORLD_REFUSED, WORLD_TOO_LARGE, WORLD_QUOTA_EXCEEDED, WORLD_CLOSED, WORLD_FAILED } tag;
+  enum { WORLD_OK, WORLD_INVALID, WORLD_REFUSED, WORLD_TOO_LARGE, WORLD_QUOTA_EXCEEDED, WORLD_CLOSED, WORLD_FAILED, WORLD_SQL_ERROR } tag;
   sl_bytes *values;
   size_t len;
 } world_said;
@@ -90,6 +90,7 @@ static inline world_said world_send_line(const char *word, const sl_bytes *value
   world_said said = world_decode(answer);
   while (said.tag < WORLD_CLOSED && strcmp(answer, tags[said.tag]) != 0) said.tag++;
   if (said.tag < WORLD_CLOSED) return said;
+  if (strcmp(answer, "sql-error") == 0) return (world_said){WORLD_SQL_ERROR, said.values, said.len};
   bool has_failed = strcmp(answer, "failed") == 0;
   if (has_failed && (strcmp(word, "ask") == 0 || strcmp(word, "end") == 0)) return (world_said){WORLD_FAILED, said.values, said.len};
   sl_bytes why = (has_failed || strcmp(answer, "error") == 0) && said.len > 0 ? said.values[0] : sl_c("unexpected response");

@@ -63,12 +63,19 @@ static inline void world_check(bool right, const char *what, const char *file, i
 #include "shardloom_views.h"
 #include "shardloom_imports.h"
 #include "shardloom_http_mocks.h"
+// Bindings that were generated for an older world lack SQL.
+#ifdef SHARDLOOM_SHARD_SQL_SQL_VALUE_NULL
+#include "shardloom_sql_imports.h"
+#endif
 
 // Forgets all rows, timers, messages and the test's settings and answers, and sets the clock back.
 static inline void world_reset(void) {
   while (world_timed_keys_len > 0) sl_free(&world_timed_keys[--world_timed_keys_len]);
   sl_free(&world_test.key);
   world_reset_http();
+#ifdef SHARDLOOM_SQL_IMPORTS_H
+  sl_sql_current_database = (sl_database){0};
+#endif
   world_memory.lasting = 0;
   world_forget();
   world_project();

@@ -21,8 +21,8 @@ const SHARD_HANDLER: &str = "shard-handler";
 /// The WIT world for C `wasi:http` components. Unused imports are dropped.
 const HTTP: &str = "http-proxy-placed";
 
-/// The suffixes of a world's variants, by preference. The WIT files of an older project lack the first.
-const WORLD_SUFFIXES: [&str; 3] = ["timed-sending", "timed", "keyvalue"];
+/// The suffixes of a world's variants, by preference. The WIT files of an older project lack the newer ones.
+const WORLD_SUFFIXES: [&str; 4] = ["sql-sending", "timed-sending", "timed", "keyvalue"];
 
 /// The name of the bindings of a shard function or weigher, by which the SDK's headers refer to them.
 const PLACEMENT_BINDINGS: &str = "sl-wit";
