@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::client::HandlerClient;
 use super::style::Rejection;
-use super::{LOG_TIMEOUT, live, socket, waiting};
+use super::{LOG_TIMEOUT, live, socket, sql, waiting};
 
 /// A conformance test.
 pub(super) struct ConformanceCase {
@@ -20,7 +20,7 @@ pub(super) struct ConformanceCase {
 const FIRES_WITHIN: Duration = Duration::from_secs(30);
 
 /// The cases for both styles, in the order in which they run.
-pub(super) const CASES: [ConformanceCase; 25] = [
+pub(super) const CASES: [ConformanceCase; 30] = [
     ConformanceCase { name: "echo", check: echo },
     ConformanceCase { name: "state", check: state },
     ConformanceCase { name: "unicode keys", check: unicode_keys },
@@ -41,6 +41,11 @@ pub(super) const CASES: [ConformanceCase; 25] = [
     ConformanceCase { name: "handlers ask", check: live::handler_queries },
     ConformanceCase { name: "clients ask", check: live::client_queries },
     ConformanceCase { name: "feed", check: live::feed },
+    ConformanceCase { name: "SQL values", check: sql::values },
+    ConformanceCase { name: "SQL named parameters", check: sql::named_parameters },
+    ConformanceCase { name: "SQL errors", check: sql::errors },
+    ConformanceCase { name: "SQL migrations", check: sql::migrations },
+    ConformanceCase { name: "SQL rollback", check: sql::rollback },
     ConformanceCase { name: "log", check: log },
     ConformanceCase { name: "idempotency key", check: idempotency_key },
     ConformanceCase { name: "trap", check: trap },

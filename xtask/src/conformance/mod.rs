@@ -12,6 +12,7 @@ mod languages;
 mod live;
 mod results;
 mod socket;
+mod sql;
 mod style;
 mod subscriber;
 mod upstream;
