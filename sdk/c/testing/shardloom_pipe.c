@@ -22,6 +22,8 @@ int kill(pid_t process, int signal);
 
 // Seconds that an answer is waited for. One takes less than a millisecond, so only a process that hangs meets this.
 int world_answer_wait_s = 60;
+// The factor of that wait for a statement, which may have to compile SQLite first.
+enum { WORLD_SQL_WAIT_FACTOR = 10 };
 
 static struct {
   const char *program;
@@ -82,8 +84,9 @@ char *world_exchange(const unsigned char *line, size_t len) {
   static char *answer;
   answer = NULL;
   size_t got = 0, room = 0;
+  int wait_s = world_answer_wait_s * (len > 4 && memcmp(line, "sql ", 4) == 0 ? WORLD_SQL_WAIT_FACTOR : 1);
   for (time_t begun = time(NULL); got == 0 || answer[got - 1] != '\n';) {
-    if (difftime(time(NULL), begun) > world_answer_wait_s) world_pipe_fail("is not responding", "timed out");
+    if (difftime(time(NULL), begun) > wait_s) world_pipe_fail("is not responding", "timed out");
     struct pollfd ends[] = {{world_pipe.answers[0], POLLIN, 0}, {world_pipe.asked[1], POLLOUT, 0}};
     if (poll(ends, len > 0 ? 2 : 1, 1000) <= 0) continue;
     ssize_t sent = ends[1].revents ? write(ends[1].fd, line, len) : 0;

@@ -4,6 +4,7 @@ package host
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -19,6 +20,9 @@ import (
 
 // answerWaitMax is how long an answer is waited for. One takes less than a millisecond, so only a process that hangs meets this.
 const answerWaitMax = time.Minute
+
+// sqlWaitMax is the timeout of a statement, which may have to compile SQLite first.
+const sqlWaitMax = 10 * time.Minute
 
 const silent = "the test host is not responding: check that the shardloom binary in SHARDLOOM_BIN or PATH matches this SDK's version"
 
@@ -69,6 +73,9 @@ func (pipe *pipe) exchange(line []byte) string {
 	}
 	// Where a system has no deadlines for pipes, the wait has none.
 	deadline := time.Now().Add(answerWaitMax)
+	if bytes.HasPrefix(line, []byte("sql ")) {
+		deadline = time.Now().Add(sqlWaitMax)
+	}
 	_, _ = pipe.asked.SetWriteDeadline(deadline), pipe.answers.SetReadDeadline(deadline)
 	// Where this fails, no answer comes.
 	_, _ = pipe.asked.Write(append(line, '\n'))

@@ -26,6 +26,9 @@ pub(super) type ResponseValues = Vec<Option<Vec<u8>>>;
 /// Response timeout. A response takes under a millisecond, so only a hung process reaches it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The number of response timeouts that a statement may take, because it may have to compile SQLite first.
+const SQL_TIMEOUTS: u32 = 10;
+
 const HOST_EXITED: &str = "the test host exited: check stderr for the cause";
 const HOST_UNRESPONSIVE: &str = "the test host is not responding: check that the shardloom binary in SHARDLOOM_BIN or \
                       PATH matches this SDK's version";
@@ -116,15 +119,28 @@ impl Pipe {
             return Err(failure);
         }
         let sent = self.writer.write_all(line.as_bytes());
-        let failure = match sent.and_then(|()| (&mut self.reader).lines().next().transpose()) {
+        let timeouts = if line.starts_with("sql ") { SQL_TIMEOUTS } else { 1 };
+        let failure = match sent.and_then(|()| self.read_response(timeouts)) {
             Ok(Some(response)) => return Ok(response),
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                HOST_UNRESPONSIVE
-            }
+            Err(error) if is_timeout(&error) => HOST_UNRESPONSIVE,
             _ => HOST_EXITED,
         };
         Err(self.failure.insert(failure))
     }
+
+    /// Reads a line, waiting for this many timeouts in total. Returns `None` if the process has exited.
+    fn read_response(&mut self, timeouts: u32) -> io::Result<Option<String>> {
+        for _ in 1..timeouts {
+            if !self.reader.fill_buf().is_err_and(|error| is_timeout(&error)) {
+                break;
+            }
+        }
+        (&mut self.reader).lines().next().transpose()
+    }
+}
+
+fn is_timeout(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
 impl Drop for Pipe {
@@ -190,6 +206,7 @@ mod tests {
         let short = Duration::from_millis(20);
         assert_fails_with("exec sleep 600", short, "now\n", HOST_UNRESPONSIVE);
         assert_fails_with("exec sleep 600", short, &"0".repeat(4 << 20), HOST_UNRESPONSIVE);
+        assert_fails_with("exec sleep 600", short, "sql 00\n", HOST_UNRESPONSIVE);
         assert_fails_with("exit", RESPONSE_TIMEOUT, "now\n", HOST_EXITED);
     }
 }
