@@ -64,6 +64,9 @@ enum BackupsAction {
         url: String,
         #[command(flatten)]
         retention: Retention,
+        /// Count the backups of all clusters together. Use this to delete those of a replaced cluster.
+        #[arg(long)]
+        all_clusters: bool,
         /// Discard an incomplete backup that has uploaded nothing for this long. If it is still running, it
         /// fails.
         #[arg(long, value_name = "DURATION", default_value_t = ABANDONED_AFTER)]
@@ -79,8 +82,9 @@ impl Backups {
         match self.action {
             BackupsAction::List { url } => list(global, &open(&url)?),
             BackupsAction::Verify { location } => verify(global, &location),
-            BackupsAction::Prune { url, retention, abandoned_after, dry_run } => {
-                let report = PruneJob { retention, abandoned_after, dry_run }.run(&open(&url)?)?;
+            BackupsAction::Prune { url, retention, all_clusters, abandoned_after, dry_run } => {
+                let report =
+                    PruneJob { retention, all_clusters, abandoned_after, dry_run }.run(&open(&url)?)?;
                 global.output().print(&json!(report), || report.to_text())
             }
         }

@@ -131,6 +131,15 @@ fn incremental_backup_restores_at_every_scope() -> Result<()> {
         cluster.cli(&["undeploy", bulk_rows::WORKLOAD, "--delete-state", "--yes"])?;
         let emptied = operator.run(&["backup", URL])?;
         ensure!(number(&emptied, "shards_reused")? == 0 && number(&emptied, "rows")? < 100, "{emptied}");
+
+        let foreign = Operator { cluster: &target, ..operator }.run(&["backup", URL, "--keep", "1"])?;
+        let remaining = operator.complete()?;
+        ensure!(
+            remaining == [emptied["id"].clone(), foreign["id"].clone()],
+            "each cluster keeps one: {remaining:?}"
+        );
+        let pruned = operator.run(&["backups", "prune", URL, "--keep", "1", "--all-clusters"])?;
+        ensure!(pruned["deleted"] == json!([emptied["id"]]), "{pruned}");
         Ok(())
     })
 }

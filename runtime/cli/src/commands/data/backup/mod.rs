@@ -121,7 +121,7 @@ fn write_to_bucket(
     reply["bytes_sent"] = json!(bucket.traffic.sent());
     reply["bytes_received"] = json!(bucket.traffic.received());
     text += &format!("\nsent {}; {reused} shard(s) were unchanged", HumanBytes(bucket.traffic.sent()));
-    let job = PruneJob { retention, abandoned_after: ABANDONED_AFTER, dry_run: false };
+    let job = PruneJob { retention, all_clusters: false, abandoned_after: ABANDONED_AFTER, dry_run: false };
     let pruned = retention.is_set().then(|| job.run(bucket)).transpose();
     if let Ok(Some(report)) = &pruned {
         reply["pruned"] = json!(report);

@@ -2,7 +2,7 @@
 //!
 //! Indexes are deleted before blobs, so an interrupted prune leaves only unused blobs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
 use anyhow::{Context, bail};
@@ -25,11 +25,11 @@ pub(crate) const ABANDONED_AFTER: Age = Age { seconds: 12 * 3_600 };
 /// The number of times that the references are read, if a backup completes during each reading.
 const ATTEMPTS_MAX: usize = 5;
 
-/// The backups to keep. The newest is always kept.
+/// The backups of one cluster to keep. The newest is always kept.
 #[derive(Args, Clone, Copy, Default)]
 #[group(id = "retention")]
 pub(crate) struct Retention {
-    /// Keep this many of the newest backups in the bucket, and delete the others.
+    /// Keep this many of the newest backups of each cluster, and delete the others.
     #[arg(long, value_name = "COUNT")]
     keep: Option<NonZeroUsize>,
     /// Keep the backups that are younger than this, such as 30d, and delete the others.
@@ -63,6 +63,8 @@ pub(crate) struct PruneReport {
     /// Incomplete backups that may still be running.
     incomplete: Vec<BackupId>,
     kept: usize,
+    /// The number of clusters whose backups were counted separately.
+    clusters: usize,
     bytes_freed: u64,
     dry_run: bool,
 }
@@ -74,7 +76,14 @@ impl PruneReport {
         let abandoned = self.abandoned.iter().map(|id| format!("{verb} the abandoned backup {id}\n"));
         let incomplete =
             self.incomplete.iter().map(|id| format!("kept the data of {id}, which may still be running\n"));
-        let lines: String = deleted.chain(abandoned).chain(incomplete).collect();
+        let clusters = (self.clusters > 1).then(|| {
+            format!(
+                "{} clusters have backups under this prefix, and each keeps its own; to count them together, \
+                 run `shardloom backups prune` with --all-clusters\n",
+                self.clusters
+            )
+        });
+        let lines: String = deleted.chain(abandoned).chain(incomplete).chain(clusters).collect();
         format!(
             "{lines}{verb} {} of unused data; {} backup(s) remain",
             HumanBytes(self.bytes_freed),
@@ -85,6 +94,8 @@ impl PruneReport {
 
 pub(crate) struct PruneJob {
     pub(crate) retention: Retention,
+    /// Whether the retention applies to all backups together, instead of to those of each cluster.
+    pub(crate) all_clusters: bool,
     pub(crate) abandoned_after: Age,
     pub(crate) dry_run: bool,
 }
@@ -102,7 +113,10 @@ impl PruneJob {
         // Only these can be deleted. Their uploader's marker or index is older than this listing.
         let blobs = bucket.list(blob::DIRECTORY)?;
         let (complete, markers) = (index::list(bucket)?, bucket.list(marker::DIRECTORY)?);
-        let deleted = self.retention.expired(&complete, now_unix_s);
+        let series = if self.all_clusters { vec![complete.clone()] } else { by_cluster(bucket, &complete)? };
+        let mut deleted =
+            Vec::from_iter(series.iter().flat_map(|ids| self.retention.expired(ids, now_unix_s)));
+        deleted.sort_unstable();
         let (abandoned, incomplete): (Vec<BackupId>, Vec<BackupId>) =
             marker::list(bucket)?.into_iter().partition(|id| {
                 let marker_key = marker::key(*id);
@@ -125,8 +139,24 @@ impl PruneJob {
             bucket.delete(unused.into_iter().map(|blob| blob.key))?;
         }
         let kept = complete.len() - deleted.len();
-        Ok(PruneReport { deleted, abandoned, incomplete, kept, bytes_freed, dry_run: self.dry_run })
+        let (clusters, dry_run) = (series.len(), self.dry_run);
+        Ok(PruneReport { deleted, abandoned, incomplete, kept, clusters, bytes_freed, dry_run })
     }
+}
+
+/// Groups backups by cluster, oldest first. The backups of a new and empty cluster must not displace those
+/// that it is meant to restore. A backup with an unreadable index counts towards the cluster of the next one.
+fn by_cluster(bucket: &Bucket, ids: &[BackupId]) -> anyhow::Result<Vec<Vec<BackupId>>> {
+    let (mut series, mut cluster) = (BTreeMap::<String, Vec<BackupId>>::new(), String::new());
+    for id in ids.iter().rev().copied() {
+        if let Some(Ok(index)) =
+            bucket.get(&index::key(id))?.map(|bytes| BackupIndex::parse(bucket, id, &bytes))
+        {
+            cluster = index.manifest.cluster;
+        }
+        series.entry(cluster.clone()).or_default().insert(0, id);
+    }
+    Ok(series.into_values().collect())
 }
 
 /// The blobs that complete and running backups need.
@@ -196,7 +226,8 @@ mod tests {
     fn spares_foreign_objects_and_stops_at_unreadable_index() {
         let (bucket, id) = (Bucket::in_memory(), BackupId::generate(1).unwrap());
         let retention = Retention { keep: NonZeroUsize::new(1), keep_for: None };
-        let job = PruneJob { retention, abandoned_after: ABANDONED_AFTER, dry_run: false };
+        let job =
+            PruneJob { retention, all_clusters: false, abandoned_after: ABANDONED_AFTER, dry_run: false };
         let keys = || Vec::from_iter(bucket.list("data").unwrap().into_iter().map(|object| object.key));
         Blob::upload(&bucket, id, blob::digest(b"rows"), b"rows").unwrap();
         bucket.put("data/notes.txt", Vec::new()).unwrap();
