@@ -8,6 +8,8 @@ import { MessageChannel, Worker, receiveMessageOnPort } from "node:worker_thread
 const SDK = fileURLToPath(new URL("..", import.meta.url));
 /** Milliseconds that an answer is waited for. One takes less than a millisecond, so only a process that hangs meets this. */
 const ANSWER_WAIT_MAX = 60_000;
+/** The wait for a statement. The first one compiles SQLite, which takes a debug build minutes on a busy machine. */
+const SQL_WAIT_MAX = 600_000;
 const SILENT = "the test host is not responding: check that the shardloom binary in SHARDLOOM_BIN or PATH matches this SDK's version";
 
 /** The host does not take what a handler asks for: `tag` is as the interfaces name it. */
@@ -42,7 +44,7 @@ export function ask(word, ...values) {
   const before = Atomics.load(answered, 0);
   port.postMessage([word, ...values.map(hex)].join(" "));
   // The wake-up for the answer before may come late.
-  while (Atomics.wait(answered, 0, before, ANSWER_WAIT_MAX) === "ok");
+  while (Atomics.wait(answered, 0, before, word === "sql" ? SQL_WAIT_MAX : ANSWER_WAIT_MAX) === "ok");
   const { line, trouble = SILENT } = receiveMessageOnPort(port)?.message ?? {};
   if (line === undefined) throw new Error(trouble);
   const [tag, ...words] = line.split(" ");
