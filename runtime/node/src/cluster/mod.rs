@@ -134,6 +134,11 @@ impl ClusterClient {
         Ok(LogEnds { disk: log_ends.disk(), tails })
     }
 
+    /// Returns this node, and the shards whose state is damaged on its disk.
+    pub fn damaged_shards(&self) -> (NodeId, Vec<ShardId>) {
+        (self.handle.me(), self.handle.log_ends().damaged())
+    }
+
     /// Previews a plan. Fails if this node is not the leader, or the request's assumptions are impossible.
     pub async fn plan(&self, request: PreviewRequest) -> Result<PlanPreview, PlanRejection> {
         self.handle.plan(request).await

@@ -247,9 +247,7 @@ impl NodeServer {
             PeerRequest::MoveProgress => PeerReply::MoveProgress(self.cluster.total_progress()),
             PeerRequest::WallClock => PeerReply::WallClock(now_unix_ms()),
             PeerRequest::Clock => PeerReply::Clock(self.router.start_guard.now()),
-            PeerRequest::DamagedShards => {
-                PeerReply::DamagedShards((self.cluster.me(), self.cluster.log_ends().damaged()))
-            }
+            PeerRequest::DamagedShards => PeerReply::DamagedShards(self.cluster.damaged_shards()),
             PeerRequest::Healing => PeerReply::Healing(self.cluster.healing().await),
             PeerRequest::Plan(params) => {
                 PeerReply::Plan(Box::pin(self.cluster.plan(params)).await.map(Box::new))

@@ -27,7 +27,7 @@ impl DamagedReplicas {
         let can_reply =
             |node: &NodeId| *node == view.this_node || view.format_level >= features::DAMAGED_SHARDS;
         let nodes = view.live_nodes().filter(can_reply).collect();
-        let local = || ready((view.this_node, server.cluster.log_ends().damaged()));
+        let local = || ready(server.cluster.damaged_shards());
         let replies = server
             .cluster
             .fan_out(nodes, TrafficClass::Control, rpc::DamagedShards, REPLY_TIMEOUT, local)
