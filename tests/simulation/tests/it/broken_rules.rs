@@ -35,8 +35,8 @@ enum Detector {
 }
 
 use Detector::{
-    After, Cluster, Deadlines, Expiry, Feeds, Messages, Objects, Parts, Queries, Search, Seeds, Sockets,
-    Tasks, Timers, Walk,
+    After, Cluster, Deadlines, Expiry, Feeds, Messages, Objects, Parts, Queries, Restores, Search, Seeds,
+    Sockets, Tasks, Timers, Walk,
 };
 
 const TABLE: &[(Rule, Detector)] = &[
