@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::clients::join_client;
 use shardloom_harness::cluster::{Cluster, with_cluster};
@@ -243,14 +244,11 @@ fn sql(cluster: &Cluster, key: &str, statements: &[&str]) -> Result<Vec<Value>> 
     Ok(results.iter().map(|result| result["rows"].clone()).collect())
 }
 
-/// Checks the database's integrity, and returns a summary that depends on every row.
-fn summarize_database(cluster: &Cluster) -> Result<Value> {
-    let summary = "SELECT count(*), sum(length(body)), sum(id * unicode(hex(substr(body, -1)))) FROM files";
-    let [integrity, summary] =
-        ["PRAGMA integrity_check", summary].map(|statement| sql(cluster, KEY, &[statement]));
-    let integrity = integrity?.remove(0);
-    ensure!(integrity == json!([["ok"]]), "{integrity}");
-    Ok(summary?.remove(0))
+/// Returns the hash of the exported database. A statement that read all of it could exceed its deadline.
+fn hash_database(cluster: &Cluster) -> Result<Vec<u8>> {
+    let export = cluster.cli_output(&["sql", "w", KEY, "--export", "-"])?;
+    ensure!(export.status.success(), "{}", String::from_utf8_lossy(&export.stderr));
+    Ok(Sha256::digest(export.stdout).to_vec())
 }
 
 fn timed<T>(action: &str, run: impl FnOnce() -> Result<T>) -> Result<T> {
@@ -284,12 +282,12 @@ fn database_is_backed_up_restored_and_erased() {
         timed("fill", || {
             (0..megabytes.div_ceil(2)).try_for_each(|_| sql(cluster, KEY, &[insert]).map(drop))
         })?;
-        let saved = summarize_database(cluster)?;
+        let saved = hash_database(cluster)?;
         eprintln!("{} bytes are stored", stored_bytes(cluster)?);
         let backup = timed("backup", || back_up(cluster, "saved"))?;
 
         sql(cluster, KEY, &["DELETE FROM files WHERE id <= 300", insert, "CREATE TABLE later(id)"])?;
-        ensure!(summarize_database(cluster)? != saved);
+        ensure!(hash_database(cluster)? != saved);
         let is_done = AtomicBool::new(false);
         thread::scope(|scope| {
             let neighbour = scope.spawn(|| -> Result<()> {
@@ -306,7 +304,7 @@ fn database_is_backed_up_restored_and_erased() {
             is_done.store(true, Ordering::Relaxed);
             join_client(neighbour)?.and(result)
         })?;
-        ensure!(summarize_database(cluster)? == saved);
+        ensure!(hash_database(cluster)? == saved);
         ensure!(sql(cluster, KEY, &["SELECT name FROM sqlite_schema"])? == [json!([["files"]])]);
 
         // Erase an object that has both parts and plain rows.
@@ -316,7 +314,7 @@ fn database_is_backed_up_restored_and_erased() {
         with_cluster(options(1), |other| {
             wait_for_latest_format_level(other)?;
             timed("full restore", || other.cli(&["restore", &backup]))?;
-            ensure!(summarize_database(other)? == saved);
+            ensure!(hash_database(other)? == saved);
             erase_database(other)
         });
         Ok(())
