@@ -193,6 +193,7 @@ fn errors_name_cause_and_change_nothing() -> Result<()> {
         operator.fails(&["backups", "list", "s3://missing"], "Create the bucket")?;
         operator.fails(&["restore", URL], "has no complete backup")?;
         operator.fails(&["backups", "prune", URL], "--keep")?;
+        operator.fails(&["backups", "prune", &format!("{URL}-typo"), "--keep", "1"], "has no backups")?;
         operator.fails(&["backups", "prune", URL, "--keep-for", "30"], "such as 12h")?;
 
         let (backup, expected) = (operator.run(&["backup", URL])?, bulk_rows::digest(operator.cluster)?);

@@ -113,6 +113,9 @@ impl PruneJob {
         // Only these can be deleted. Their uploader's marker or index is older than this listing.
         let blobs = bucket.list(blob::DIRECTORY)?;
         let (complete, markers) = (index::list(bucket)?, bucket.list(marker::DIRECTORY)?);
+        if blobs.is_empty() && complete.is_empty() && markers.is_empty() {
+            bail!("{} has no backups; use the URL that you passed to `shardloom backup`", bucket.url);
+        }
         let series = if self.all_clusters { vec![complete.clone()] } else { by_cluster(bucket, &complete)? };
         let mut deleted =
             Vec::from_iter(series.iter().flat_map(|ids| self.retention.expired(ids, now_unix_s)));
