@@ -38,6 +38,8 @@ async fn count(client: &Client, key: &str) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_behave_like_queries_and_edits() {
     let (cluster, key, shard) = start_room_cluster(Limits::default()).await;
+    // On a busy machine, compiling takes longer than a request may.
+    cluster.server(0).guests.host().sql_engine().await.unwrap();
     let reply = write(&cluster.client(1), &key, "CREATE TABLE t(n); INSERT INTO t VALUES (0)").await;
     assert_eq!(reply.json()["created"], true, "{}", reply.text());
     lost_reply_repeats_nothing(&cluster, &key, shard).await;
