@@ -67,6 +67,9 @@ pub(super) const CLASS_LANGUAGES: [ClassLanguage; 3] = [
 /// The languages whose guests are single files, with their file extensions.
 const SINGLE_FILE_GUESTS: [(&str, &str); 3] = [("c", ".c"), ("javascript", ".ts"), ("python", ".py")];
 
+/// The modules that the guests of a language import. They are not guests themselves.
+const SHARED_MODULES: [&str; 2] = ["javascript/conformance/sql.ts", "python/conformance/conformance_sql.py"];
+
 impl Language {
     /// Builds the guest of a style.
     pub(super) fn build(&self, style: WorkloadStyle, toolchain: &Toolchain) -> Result<GuestBuild> {
@@ -93,7 +96,7 @@ pub(super) fn check_list() -> Result<()> {
         for entry in fs::read_dir(&directory).with_context(|| directory.display().to_string())? {
             let file = entry?.file_name().to_string_lossy().into_owned();
             let name = format!("{language}/conformance/{file}");
-            if file.ends_with(extension) && !is_known(&name) {
+            if file.ends_with(extension) && !is_known(&name) && !SHARED_MODULES.contains(&name.as_str()) {
                 bail!("sdk/{name} is not in the lists of xtask/src/conformance/languages.rs");
             }
         }
