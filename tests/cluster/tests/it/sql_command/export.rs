@@ -16,9 +16,9 @@ use shardloom_harness::tool;
 use super::{expect_error, insert_blobs, sql, with_workload};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Pairs of rows whose sum never changes. One row of each pair is near either end of the file.
+/// A write that keeps the sum of two rows, which are at opposite ends of the file.
 const TRANSFER: &str = "UPDATE debits SET n = n - 1; UPDATE credits SET n = n + 1; \
-    UPDATE blobs SET data = randomblob(4000) WHERE id % 1000 = 0";
+    UPDATE blobs SET data = randomblob(4000) WHERE id IN (1, 13000, 26000)";
 
 /// Checks a file with the `sqlite3` program, and the output of a statement on it.
 fn check_with_sqlite3(file: &Path, statement: &str, expected: &str) -> Result<()> {
