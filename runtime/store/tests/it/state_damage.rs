@@ -108,15 +108,15 @@ fn missing_or_truncated_table_damages_the_groups_in_the_lost_part() {
 /// Damages every subset of the tables in each way, runs the store, and then restores the files one by one.
 #[test]
 fn restored_tables_restore_their_groups() {
-    for (subset, quarters) in (1..4).flat_map(|subset| [None, Some(0), Some(2)].map(|kept| (subset, kept))) {
+    for (subset, eighths) in (1..4).flat_map(|subset| [None, Some(0), Some(1)].map(|kept| (subset, kept))) {
         let dir = tempfile::tempdir().unwrap();
         let Checked { store, groups } = create(dir.path());
         drop(store);
         let files = tables(dir.path()).into_iter().enumerate().filter(|(index, _)| subset >> index & 1 == 1);
         let files = Vec::from_iter(files.map(|(_, path)| (fs::read(&path).unwrap(), path)));
         for (bytes, path) in &files {
-            match quarters {
-                Some(quarters) => fs::write(path, &bytes[..bytes.len() * quarters / 4]).unwrap(),
+            match eighths {
+                Some(eighths) => fs::write(path, &bytes[..bytes.len() * eighths / 8]).unwrap(),
                 None => fs::remove_file(path).unwrap(),
             }
         }
@@ -127,13 +127,13 @@ fn restored_tables_restore_their_groups() {
             for _ in 0..10 {
                 store.compact(next_week).unwrap();
             }
-            assert!(store.damaged_groups().contains(&7), "{subset} {quarters:?}");
+            assert!(store.damaged_groups().contains(&7), "{subset} {eighths:?}");
             drop(store);
             fs::write(path, bytes).unwrap();
         }
         let store = try_open(dir.path(), TABLE_BYTES).unwrap();
         for (group, rows) in groups {
-            assert_eq!(store.scan(group, Scan::ALL).unwrap(), Vec::from_iter(rows), "{subset} {quarters:?}");
+            assert_eq!(store.scan(group, Scan::ALL).unwrap(), Vec::from_iter(rows), "{subset} {eighths:?}");
         }
     }
 }
