@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
@@ -16,18 +17,20 @@ use shardloom_host::{StateError, StateView as _};
 use shardloom_objects::object::{self, ObjectState};
 use shardloom_objects::rows::{ERASED_SINCE, next_key};
 use shardloom_objects::sql_pages::{self, Head};
+use shardloom_objects::timers::ERASING;
 use shardloom_objects::{extract, key_layout, staged_restore};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::objects::{ObjectRowsRequest, ObjectsRequest, RowChanges};
 use shardloom_protocol::peer::{NodePage, TransferError, rpc};
 use shardloom_protocol::shard_file::StateRow;
+use shardloom_protocol::timers::{TimerAction, TimerCommand};
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::ShardId;
 use shardloom_transport::TrafficClass;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::bytes_as_text::{escape, unescape};
-use super::internal_call::run_audited;
+use super::internal_call::{run, run_audited};
 use super::paging::{self, PEER_TIMEOUT};
 use crate::access::AuthorizedAction;
 use crate::calls::lookup::{self, check_not_restoring};
@@ -47,6 +50,10 @@ const ROWS_MAX: usize = 1_000;
 const ROWS_BYTES: usize = 1 << 20;
 /// Maximum number of rows per edit, which is about as many as an operator can review.
 const CHANGES_MAX: usize = 100;
+/// How long an erase request waits for the rows to be deleted. The CLI waits for five minutes.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(240);
+/// The delay between two attempts of that wait. A handover takes about as long.
+const DELETION_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The order in which an object's rows are listed.
 #[derive(Clone, Copy, Debug)]
@@ -320,7 +327,22 @@ pub async fn erase(
     let action =
         format!("erase the object of {name} whose key has the sha256 {}", Digest(Sha256::digest(key).into()));
     let had_state = run_audited(server, authorization, action, name, key, CallKind::Erase).await?;
+    wait_for_deletion(server, name, key).await;
     Ok(Erased { kept_anything: had_state == "true" })
+}
+
+/// Waits until an erased object's rows are deleted, which can take longer than one call. The erasure is
+/// already decided, so a failure is not an error: its timer deletes the rest.
+async fn wait_for_deletion(server: &NodeServer, name: &str, key: &str) {
+    let deadline = Instant::now() + DELETION_TIMEOUT;
+    // Like any call, this one first runs the remaining steps. It then has nothing left to do.
+    let command = Arc::new(TimerCommand { name: ERASING.to_owned(), act: TimerAction::RunNow });
+    while let Err(problem) = run(server, name, key, CallKind::Timer(Arc::clone(&command))).await
+        && problem.code.is_transient()
+        && Instant::now() < deadline
+    {
+        sleep(DELETION_RETRY_DELAY).await;
+    }
 }
 
 async fn require_format_level(server: &NodeServer) -> Result<(), Problem> {

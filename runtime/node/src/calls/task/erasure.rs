@@ -1,5 +1,7 @@
 //! Executes the [erasure](shardloom_objects::erasure) of an object.
 
+use std::time::Instant;
+
 use shardloom_host::Write;
 use shardloom_objects::erasure::{self, Erasure};
 use shardloom_objects::feed::{self, FeedChange};
@@ -31,18 +33,27 @@ impl AuthorizedCall<'_> {
     }
 }
 
-/// Completes an erasure in the call that marked the object, so that its rows are gone when the caller gets
-/// the reply. Returns whether it completed an erasure.
-pub(super) async fn try_finish(cx: &CallContext<'_>) -> bool {
-    // The erasure is already decided. If this fails, a timer or the next call deletes the remaining rows.
-    finish(cx).await.unwrap_or_else(|error| {
+/// Runs the steps of an erasure in the call that marked the object, so that its rows are normally gone when
+/// the caller gets the reply. Uses at most half of the remaining time, because the reply must not be late.
+/// Returns whether the object was marked.
+pub(super) async fn run_before_reply(cx: &CallContext<'_>) -> bool {
+    let now = Instant::now();
+    let stop_at = now + cx.call.deadline.saturating_duration_since(now) / 2;
+    // The erasure is already decided. A timer or the next call deletes the remaining rows.
+    run_steps(cx, Some(stop_at)).await.unwrap_or_else(|error| {
         tracing::debug!(shard = %cx.handle.shard, %error, "failed to delete an erased object's rows");
         false
     })
 }
 
-/// Runs the remaining steps of an object's erasure, if the object is marked. Returns whether it was marked.
-pub(super) async fn finish(cx: &CallContext<'_>) -> Result<bool, ShardWriteError> {
+/// Runs the remaining steps of an object's erasure, if the object is marked.
+pub(super) async fn finish(cx: &CallContext<'_>) -> Result<(), ShardWriteError> {
+    run_steps(cx, None).await.map(drop)
+}
+
+/// Returns whether the object was marked.
+async fn run_steps(cx: &CallContext<'_>, stop_at: Option<Instant>) -> Result<bool, ShardWriteError> {
+    let has_time = || stop_at.is_none_or(|stop_at| Instant::now() < stop_at);
     let key = cx.key();
     let mut erasure = Erasure::new(key);
     if !erasure.is_in_progress(&*cx.handle.view)? {
@@ -53,13 +64,13 @@ pub(super) async fn finish(cx: &CallContext<'_>) -> Result<bool, ShardWriteError
         .records
         .erased
         .push(ObjectName { workload: cx.call.workload.name.clone(), key: key.to_owned() });
-    while feed::has_rows_to_purge(&*cx.handle.view, key)? {
+    while has_time() && feed::has_rows_to_purge(&*cx.handle.view, key)? {
         cx.wait_for_commit(cx.handle.state.last_write_position()).await?;
         let changes =
             CallChanges { feed: Some(FeedChange::Trim), is_internal_write: true, ..CallChanges::default() };
         cx.write(changes, &empty_reply()).await?;
     }
-    while erasure.is_in_progress(&*cx.handle.view)? {
+    while has_time() && erasure.is_in_progress(&*cx.handle.view)? {
         // Wait for the commit, so that other calls on the shard queue behind at most one step.
         cx.wait_for_commit(cx.handle.state.last_write_position()).await?;
         let mut shared_rows = cx.handle.lock_shared_rows().await;

@@ -208,8 +208,11 @@ async fn deduplicate(
     }
     let idempotent = idempotent?;
     // An earlier owner may have left the reply of an erased object.
-    if !cx.call.is_enqueue && handle.may_have_erasures() {
-        Box::pin(erasure::try_finish(cx)).await;
+    if !cx.call.is_enqueue
+        && handle.may_have_erasures()
+        && let Err(error) = Box::pin(erasure::finish(cx)).await
+    {
+        return Some(cx.complete(Err(error), Ok(Ok(empty_reply()))));
     }
     // A restore replaces the object's idempotency records too.
     if handle.may_have_restores()

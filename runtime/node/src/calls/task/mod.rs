@@ -328,7 +328,7 @@ impl ShardTask {
             gate.release_while(pin!(meter_cpu(pin!(self.execute(&cx, &view)), |used| cpu += used))).await;
         self.record_load(&cx, log_effect, cpu);
         if matches!(log_effect, LogEffect::Appended) && !call.is_enqueue && handle.may_have_erasures() {
-            let mut steps = Box::pin(erasure::try_finish(&cx));
+            let mut steps = Box::pin(erasure::run_before_reply(&cx));
             let (is_erased, finished_count) = gate.release_while(steps.as_mut()).await;
             released_count += finished_count;
             if is_erased {
