@@ -68,18 +68,17 @@ pub(super) fn run(bench: &SqlBench) -> Result<()> {
         bench.rows
     );
     for (case, rounds) in &results {
-        let rate = |case: Case| results.get(&case).map_or(f64::NAN, Rounds::rate);
+        let ratio = |other: Case| results.get(&other).map(|other| other.rate() / rounds.rate());
         let comparison = match (case.system, case.operation) {
             (SHARDLOOM, Operation::PointSelect) => {
-                let ratio = rate(Case { operation: Operation::KeyValueRead, ..*case }) / rounds.rate();
-                format!("takes {ratio:.2} times as long as a key-value read")
+                ratio(Case { operation: Operation::KeyValueRead, ..*case })
+                    .map(|ratio| format!("takes {ratio:.2} times as long as a key-value read"))
             }
-            (SHARDLOOM, _) => String::new(),
-            _ => format!(
-                "{SHARDLOOM} has {:.2} times this rate",
-                rate(Case { system: SHARDLOOM, ..*case }) / rounds.rate()
-            ),
+            (SHARDLOOM, _) => None,
+            _ => ratio(Case { system: SHARDLOOM, ..*case })
+                .map(|ratio| format!("{SHARDLOOM} has {ratio:.2} times this rate")),
         };
+        let comparison = comparison.unwrap_or_default();
         println!(
             "{:>3} clients  {:<15} {:<9} {:>7.0} /s   p50 {:>7.3} ms   p99 {:>7.3} ms   {comparison}",
             case.clients,
