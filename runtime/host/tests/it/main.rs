@@ -67,6 +67,7 @@ fn every_guest_has_a_test() {
         "booking",
         "editor",
         "inventory",
+        "issue-tracker",
         "leaderboard",
         "rate-limiter",
         "session-store",
