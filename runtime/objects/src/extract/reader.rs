@@ -110,7 +110,9 @@ impl<'a> ObjectExtract<'a> {
         sink: &mut RowSink<'_, E>,
     ) -> Result<(), E> {
         let missing_part = || StateError::new("part of a large value is missing");
-        let (mut records, mut next_message) = (BTreeMap::new(), 0);
+        let (mut records, mut next_message) = (BTreeMap::new(), 0_u64);
+        // The numbers for staged rows whose chunks come later, in case they are messages.
+        let mut reserved_numbers: BTreeMap<Bytes, u64> = BTreeMap::new();
         let (mut pieces, mut assembled_count) = (BytesMut::new(), 0);
         shard(&mut |row, value| {
             let piece = row.split_last_chunk().and_then(|(prefix, number)| {
@@ -128,7 +130,13 @@ impl<'a> ObjectExtract<'a> {
                     assembled_count += 1;
                     (split.row.clone(), pieces.split().freeze())
                 }
-                None if self.split_rows.contains(&row) => return Ok(()),
+                None if self.split_rows.contains(&row) => {
+                    if let Some(row) = self.staging_area.parse_row(&row) {
+                        reserved_numbers.insert(Bytes::copy_from_slice(&row), next_message);
+                        next_message = next_message.saturating_add(1);
+                    }
+                    return Ok(());
+                }
                 None if self.staging_area.parse_row(&row).is_none() => (row, value),
                 None => match self.staging_area.decode(&value)? {
                     StagedValue::Inline(value) => (row, value),
@@ -143,8 +151,11 @@ impl<'a> ObjectExtract<'a> {
                 }
                 // Staged messages come from another backup. They follow the installed ones, in their order.
                 Some(RowKind::MessagePending | RowKind::MessageDeadLetter) => {
-                    let saved_number = parse_inbox_row(&row).filter(|_| !is_staged).map(|(_, number)| number);
-                    let number = saved_number.unwrap_or(next_message);
+                    let number = match is_staged {
+                        true => reserved_numbers.get(&row).copied(),
+                        false => parse_inbox_row(&row).map(|(_, number)| number),
+                    };
+                    let number = number.unwrap_or(next_message);
                     next_message = next_message.max(number.saturating_add(1));
                     sink(messages::row(row[0], self.key, number), value)
                 }
