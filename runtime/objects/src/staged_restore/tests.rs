@@ -91,8 +91,9 @@ impl Shard {
 
     /// Adds rows to an object. Their contents and half of their names depend on `version`.
     fn fill(&mut self, key: &str, version: u8, contents: Contents) {
-        let name =
-            |number: usize| if number % 2 == 0 { format!("{number}") } else { format!("{number}.{version}") };
+        let name = |number: usize| {
+            if number.is_multiple_of(2) { format!("{number}") } else { format!("{number}.{version}") }
+        };
         let set = |key: Bytes, value: Vec<u8>| Write { key, value: Some(value.into()) };
         for first in (0..contents.values).step_by(300) {
             let mut writes = Vec::new();
