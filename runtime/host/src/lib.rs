@@ -20,7 +20,7 @@
 //! - State access, under the rules of [`shardloom_objects`]: `transaction_slot`, and the import adapters
 //!   `plain_store`, `buckets`, `keyvalue`, `timers` (with `clock`), `messages` (with `recipients`), `expiry`,
 //!   `erasure`, `ranges`, `sockets`, `discard`, and `queries` and `feed` (with `gateway`).
-//! - Each object's database: [`sql`].
+//! - Each object's database: [`sql`], and `sql_import` for guests.
 //! - Cryptography for guests: `crypto`, built on [`shardloom_crypto`].
 //! - Plug-ins: [`shard_function`] and [`weigher`], built on `pure`.
 
@@ -80,6 +80,7 @@ mod scheduler;
 mod slots;
 mod sockets;
 mod spans;
+mod sql_import;
 mod streams;
 mod ticker;
 mod timers;

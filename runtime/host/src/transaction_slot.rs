@@ -8,7 +8,6 @@ use shardloom_objects::StateError;
 use shardloom_objects::transaction::Transaction;
 
 use crate::call::{CallError, CallOutput, Failure, Reply};
-use crate::sql::OpenTransaction;
 
 /// A guest's current access to state. Clones refer to the same slot.
 #[derive(Clone, Default)]
@@ -40,6 +39,11 @@ struct NoActiveCall;
      response"
 )]
 pub(crate) struct TransactionClosed;
+
+/// The error for a call that replies in the middle of an SQL transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the call ended with an open SQL transaction: close each BEGIN and SAVEPOINT before replying")]
+pub struct OpenTransaction;
 
 impl TransactionSlot {
     fn lock(&self) -> MutexGuard<'_, TransactionState> {

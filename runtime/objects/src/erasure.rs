@@ -2,7 +2,8 @@
 //! staged rows of a restore that has not committed.
 //!
 //! ```text
-//! 0x0f, 0x06, the object's key    the numbers of the next message and of the next reply (8 bytes each, big-endian)
+//! 0x0f, 0x06, the object's key    the numbers of the next message and of the next reply (8 bytes each,
+//! big-endian)
 //! ```
 //!
 //! This row is the erasure marker. One batch writes it, so the log decides the erasure. The rows are then

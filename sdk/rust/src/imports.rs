@@ -2,7 +2,6 @@
 
 pub(crate) mod http;
 pub(crate) mod sockets;
-pub(crate) mod sql;
 
 use std::rc::Rc;
 use std::sync::Once;
@@ -13,17 +12,7 @@ use crate::host::{Host, Level, Place, Row};
 use crate::state_error::StateError;
 use crate::{AskError, Call, Dates, Due, Failure, Handler, State, Timer};
 
-/// Bindings that wit-bindgen generates from `wit/`.
-#[allow(missing_docs, unsafe_code, unreachable_pub, clippy::all)]
-pub mod bindings {
-    wit_bindgen::generate!({
-        path: "wit",
-        world: "shard-handler-sql-sending",
-        generate_all,
-        pub_export_macro: true,
-        default_bindings_module: "shardloom_guest::imports::bindings",
-    });
-}
+pub use crate::bindings;
 
 use bindings::exports::shardloom::shard::handler;
 use bindings::shardloom::shard::{

@@ -52,6 +52,9 @@
 //! - [`testing`] runs a class or a handler in unit tests.
 //! - `host` abstracts over a node and the test host, and `imports` implements it for a node.
 
+#[cfg(target_arch = "wasm32")]
+#[doc(hidden)]
+pub mod bindings;
 mod call;
 pub mod class;
 mod failure;

@@ -25,10 +25,13 @@
 //! bind parameters. [`Row`] and [`FromSql`] read results, and `deserializer` passes them to serde. `host`
 //! selects the node or the test host.
 
+mod backend;
 mod database;
 mod deserializer;
 mod error;
 pub(crate) mod host;
+#[cfg(target_arch = "wasm32")]
+mod imports;
 mod migration;
 mod params;
 mod row;

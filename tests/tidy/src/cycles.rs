@@ -55,7 +55,8 @@ fn module_path(file: &str) -> Option<ModulePath> {
 
 fn graph(modules: &BTreeMap<ModulePath, &str>) -> Graph {
     let mut graph = Graph::new();
-    for (from, text) in modules {
+    let is_test = |module: &ModulePath| module.last().is_some_and(|name| name == "tests");
+    for (from, text) in modules.iter().filter(|(module, _)| !is_test(module)) {
         for to in referenced_paths(text, from) {
             let common_length = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
             // If one module contains the other, this is not an edge between siblings.

@@ -8,32 +8,18 @@
 //!    left the file half-written, the connection and its buffered pages are dropped. `Database::execute` does
 //!    both.
 
-use std::mem::{replace, take};
+use std::mem::replace;
 
-use shardloom_objects::sql_pages::PageFile;
-
-use super::error::{ERROR, MISUSE};
+use super::call_scope::CallScope;
+use super::connection::Connection;
+use super::error::ERROR;
 use super::migrations::MigrationList;
-use super::sandbox::{ConnectionState, NEW_CALL, READ_ONLY, REOPEN, Sandbox};
+use super::sandbox::READ_ONLY;
 use super::{Migration, ResultSet, SqlEngine, SqlError, SqlResult, Statement};
-use crate::clock::Clock;
-use crate::cpu_time::TimeLimiter;
-use crate::limits::Limits;
-use crate::transaction_slot::{TransactionClosed, TransactionSlot};
 
 /// The largest sandbox that is retained after a call. A full page cache fits. WebAssembly memory cannot
 /// shrink, so this is how the memory of a large statement is returned.
 const RETAINED_BYTES_MAX: u64 = 12 << 20;
-
-/// The call in which a statement runs.
-pub(super) struct CallScope<'a> {
-    pub(super) key: &'a str,
-    pub(super) is_read_only: bool,
-    pub(super) limits: &'a Limits,
-    pub(super) clock: &'a Clock,
-    pub(super) transaction: &'a TransactionSlot,
-    pub(super) time_limiter: &'a TimeLimiter,
-}
 
 /// The SQL state of one instance.
 pub(crate) struct Database {
@@ -43,30 +29,19 @@ pub(crate) struct Database {
     connection: Option<Box<Connection>>,
 }
 
-/// A sandbox, and what is known about its connection.
-pub(super) struct Connection {
-    sandbox: Sandbox,
-    /// Whether the sandbox's file is that of the current call.
-    is_attached: bool,
-    /// Whether the file has all of the instance's migrations.
-    is_migrated: bool,
-    /// The options that the next run needs.
-    next_options: u32,
-}
-
 impl Database {
     pub(crate) fn new(engine: SqlEngine) -> Database {
         Database { engine, migrations: MigrationList::default(), connection: None }
     }
 
-    pub(super) fn set_migrations(&mut self, migrations: Vec<Migration>) {
+    pub(crate) fn set_migrations(&mut self, migrations: Vec<Migration>) {
         let previous = replace(&mut self.migrations, MigrationList::new(migrations));
         if let Some(connection) = &mut self.connection {
             connection.is_migrated &= previous == self.migrations;
         }
     }
 
-    pub(super) fn is_in_transaction(&self) -> bool {
+    pub(crate) fn is_in_transaction(&self) -> bool {
         let connection = self.connection.as_ref().filter(|connection| connection.is_attached);
         connection.is_some_and(|connection| connection.state().is_in_transaction())
     }
@@ -87,7 +62,7 @@ impl Database {
     ///
     /// # Cancel safety
     /// Dropping the future drops the connection and its open transaction.
-    pub(super) async fn execute(
+    pub(crate) async fn execute(
         &mut self,
         statement: Statement,
         scope: &CallScope<'_>,
@@ -139,61 +114,5 @@ impl Database {
             return Ok(connection.sandbox.flush()?.map(|()| connection));
         }
         Ok(Ok(connection))
-    }
-}
-
-impl Connection {
-    async fn attach(
-        previous: Option<Box<Connection>>,
-        engine: &SqlEngine,
-        scope: &CallScope<'_>,
-    ) -> SqlResult<Box<Connection>> {
-        let file = match scope.transaction.with(|transaction| PageFile::open(transaction, scope.key))?? {
-            Ok(file) => file,
-            Err(rejection) => return Ok(Err(SqlError::from_rejection(&rejection))),
-        };
-        let Some(mut connection) = previous else {
-            return Ok(Box::pin(Sandbox::new(engine, file, scope)).await?.map(|sandbox| {
-                Box::new(Connection { sandbox, is_attached: true, is_migrated: false, next_options: REOPEN })
-            }));
-        };
-        let (stamp, state) = (file.stamp(), connection.state());
-        let cached_stamp = replace(connection.sandbox.file(), file).stamp();
-        if stamp.is_none() || stamp != cached_stamp || state.is_in_transaction() || state.is_customized() {
-            connection.next_options |= REOPEN;
-            connection.is_migrated = false;
-            connection.sandbox.connection = ConnectionState::default();
-        }
-        connection.next_options |= NEW_CALL;
-        connection.is_attached = true;
-        Ok(Ok(connection))
-    }
-
-    pub(super) fn state(&self) -> ConnectionState {
-        self.sandbox.connection
-    }
-
-    pub(super) fn is_empty(&mut self) -> bool {
-        self.sandbox.file().page_count() == 0
-    }
-
-    pub(super) async fn run(
-        &mut self,
-        statement: Statement,
-        options: u32,
-        scope: &CallScope<'_>,
-    ) -> SqlResult<ResultSet> {
-        self.sandbox.run(statement, options | take(&mut self.next_options), scope).await
-    }
-
-    /// Makes the next statement behave like the call's first.
-    pub(super) fn restart_call(&mut self) {
-        self.next_options |= NEW_CALL;
-    }
-}
-
-impl From<TransactionClosed> for SqlError {
-    fn from(closed: TransactionClosed) -> SqlError {
-        SqlError::new(MISUSE, closed.to_string())
     }
 }

@@ -4,13 +4,14 @@ use shardloom_objects::limits::Rejection;
 
 use super::SqlError;
 use crate::stop::{LimitHit, truncate};
+use crate::transaction_slot::TransactionClosed;
 
 pub(super) const ERROR: u32 = 1;
 pub(super) const NOMEM: u32 = 7;
 pub(super) const FULL: u32 = 13;
 pub(super) const TOOBIG: u32 = 18;
 pub(super) const CONSTRAINT_FOREIGNKEY: u32 = CONSTRAINT | 3 << 8;
-pub(super) const MISUSE: u32 = 21;
+const MISUSE: u32 = 21;
 pub(super) const RANGE: u32 = 25;
 const INTERNAL: u32 = 2;
 const IOERR: u32 = 10;
@@ -21,14 +22,10 @@ const CONSTRAINT: u32 = 19;
 /// The names of the primary codes, in order.
 const PRIMARY_NAMES: &str = "OK ERROR INTERNAL PERM ABORT BUSY LOCKED NOMEM READONLY INTERRUPT IOERR CORRUPT \
     NOTFOUND FULL CANTOPEN PROTOCOL EMPTY SCHEMA TOOBIG CONSTRAINT MISMATCH MISUSE NOLFS AUTH FORMAT RANGE NOTADB";
-/// The suffixes of the extended codes of `SQLITE_CONSTRAINT`, from 1. Programs rarely need other extended names.
+/// The suffixes of the extended codes of `SQLITE_CONSTRAINT`, from 1. Programs rarely need other extended
+/// names.
 const CONSTRAINT_NAMES: &str =
     "CHECK COMMITHOOK FOREIGNKEY FUNCTION NOTNULL PRIMARYKEY TRIGGER UNIQUE VTAB ROWID PINNED DATATYPE";
-
-/// The error for a call that replies in the middle of an SQL transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the call ended with an open SQL transaction: close each BEGIN and SAVEPOINT before replying")]
-pub struct OpenTransaction;
 
 impl SqlError {
     pub(super) fn new(code: u32, message: impl Into<String>) -> SqlError {
@@ -61,5 +58,11 @@ impl SqlError {
     /// Returns whether SQLite may have failed to undo the statement's page writes.
     pub(super) fn is_storage_failure(&self) -> bool {
         matches!(self.code & 0xff, INTERNAL | NOMEM | IOERR | CORRUPT | FULL | CANTOPEN)
+    }
+}
+
+impl From<TransactionClosed> for SqlError {
+    fn from(closed: TransactionClosed) -> SqlError {
+        SqlError::new(MISUSE, closed.to_string())
     }
 }

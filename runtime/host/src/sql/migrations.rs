@@ -1,6 +1,7 @@
 //! Applies the migrations that an object lacks, and detects those that were edited after it applied them.
 
-use super::database::{CallScope, Connection};
+use super::call_scope::CallScope;
+use super::connection::Connection;
 use super::error::{CONSTRAINT_FOREIGNKEY, ERROR};
 use super::sandbox::MIGRATION;
 use super::{Migration, SqlError, SqlResult, SqlValue, Statement};

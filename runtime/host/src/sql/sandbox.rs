@@ -8,7 +8,7 @@ use shardloom_objects::sql_pages::{PAGE_BYTES, Page, PageFile};
 use shardloom_objects::transaction::Transaction;
 use wasmtime::{Caller, Linker, Memory, Store, TypedFunc, format_err};
 
-use super::database::CallScope;
+use super::call_scope::CallScope;
 use super::error::{NOMEM, TOOBIG};
 use super::results::ResultBuilder;
 use super::{ResultSet, SqlEngine, SqlError, SqlResult, SqlValue, Statement};

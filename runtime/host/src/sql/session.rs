@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use shardloom_objects::transaction::Transaction;
 
-use super::database::CallScope;
+use super::call_scope::CallScope;
 use super::{Database, Migration, OpenTransaction, ResultSet, SqlEngine, SqlError, Statement};
 use crate::call::CallError;
 use crate::clock::Clock;

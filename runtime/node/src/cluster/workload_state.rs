@@ -83,8 +83,8 @@ impl WorkloadState {
         self.quota_exempt_bytes.get().is_some()
     }
 
-    /// Counts stored replies, feeds and staged restores, so that [`StateView::bytes`] excludes them. They must
-    /// not change in the meantime.
+    /// Counts stored replies, feeds and staged restores, so that [`StateView::bytes`] excludes them. They
+    /// must not change in the meantime.
     pub async fn count_unmetered(&self) -> Result<(), StateError> {
         if self.has_counted_unmetered() {
             return Ok(());

@@ -47,8 +47,8 @@ impl StoreInner {
         incomplete.try_for_each(|slice| self.rewrite(&slice.table, Some(id)))
     }
 
-    /// Moves the complete slices of a table to a new one, and marks the others as incomplete. The slice of the
-    /// `salvaged` group moves in any case. The caller holds the compaction lock.
+    /// Moves the complete slices of a table to a new one, and marks the others as incomplete. The slice of
+    /// the `salvaged` group moves in any case. The caller holds the compaction lock.
     pub(super) fn rewrite(
         self: &Arc<Self>,
         table: &Arc<TableFile>,

@@ -1,33 +1,12 @@
-//! The interface to the database of the current call, on a node or on the test host.
+//! Selects the database of the current call, on a node or on the test host.
 
 #[cfg(not(target_arch = "wasm32"))]
 use std::{cell::RefCell, panic, rc::Rc};
 
+pub(crate) use super::backend::{ResultSet, SqlHost};
 use super::error::Result;
 use super::migration::Migration;
 use super::params::Bindings;
-use super::value::Value;
-
-/// The result of a statement, as in `wit/sql.wit`.
-pub(crate) struct ResultSet {
-    pub(crate) columns: Vec<String>,
-    pub(crate) column_types: Vec<String>,
-    pub(crate) rows: Vec<Vec<Value>>,
-    pub(crate) changes: u64,
-    pub(crate) last_insert_rowid: i64,
-}
-
-/// The host side of `wit/sql.wit`.
-pub(crate) trait SqlHost {
-    fn set_migrations(&self, migrations: &[Migration]);
-
-    fn execute(&self, statement: &str, bindings: Bindings) -> Result<ResultSet>;
-
-    fn in_transaction(&self) -> bool;
-
-    /// Replaces the record of the migrations that were last set, and returns the previous one.
-    fn swap_migrations(&self, migrations: &'static [Migration]) -> &'static [Migration];
-}
 
 /// Runs a statement. Sets the migrations first, unless the host already has them.
 pub(super) fn execute(
@@ -52,7 +31,7 @@ pub(super) fn in_transaction() -> bool {
 /// a statement.
 #[cfg(target_arch = "wasm32")]
 fn current() -> impl SqlHost {
-    crate::imports::sql::SqlImports
+    super::imports::SqlImports
 }
 
 #[cfg(not(target_arch = "wasm32"))]

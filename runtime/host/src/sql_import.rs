@@ -3,10 +3,9 @@
 use shardloom_objects::queries::InvocationKind;
 use wasmtime::format_err;
 
-use super::database::CallScope;
-use super::{Database, Migration, ResultSet, SqlResult, SqlValue, Statement};
 use crate::bindings::sql::shardloom::shard::sql as wit;
 use crate::guest::Guest;
+use crate::sql::{CallScope, Database, Migration, ResultSet, SqlResult, SqlValue, Statement};
 
 /// Returns the database of a guest. Every guest with this import has one.
 fn require(database: &mut Option<Database>) -> wasmtime::Result<&mut Database> {

@@ -2,9 +2,9 @@
 
 use std::cell::Cell;
 
-use super::bindings::shardloom::shard::sql::{self, SqlError, SqlValue};
-use crate::sql::host::{ResultSet, SqlHost};
-use crate::sql::{Bindings, Error, Migration, Result, Value};
+use super::backend::{ResultSet, SqlHost};
+use super::{Bindings, Error, Migration, Result, Value};
+use crate::bindings::shardloom::shard::sql::{self, SqlError, SqlValue};
 
 /// The [`SqlHost`] that calls the component's imports.
 pub(crate) struct SqlImports;
