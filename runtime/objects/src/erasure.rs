@@ -21,6 +21,7 @@ use crate::expiry::ExpiryWatermark;
 use crate::inbox::{self, InboxUpdate};
 use crate::messages::{self, DEAD_LETTER, PENDING};
 use crate::rows::ERASED;
+pub(crate) use crate::rows::erasure_marker_row as marker_row;
 use crate::staged_restore::staging_area::StagingArea;
 use crate::state::{StateError, StateView, Write};
 use crate::timers::{self, ERASING, EXPIRY_TIMER_NAME, Timer, TimerName};
@@ -122,10 +123,6 @@ impl<'a> Erasure<'a> {
         ]);
         Ok(Some(InboxUpdate { writes, pending_delta: 0 }))
     }
-}
-
-pub(crate) fn marker_row(key: &str) -> Bytes {
-    [&ERASED, key.as_bytes()].concat().into()
 }
 
 /// Returns the ranges to remove, in key order, including only messages numbered below `message`. A row's

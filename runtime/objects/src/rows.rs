@@ -178,6 +178,11 @@ pub fn level(row: &[u8]) -> Option<u32> {
     }
 }
 
+/// Returns the key of an object's [erasure marker](crate::erasure).
+pub(crate) fn erasure_marker_row(key: &str) -> Bytes {
+    [&ERASED, key.as_bytes()].concat().into()
+}
+
 /// Returns the smallest key that is greater than `row`.
 pub fn next_key(row: &[u8]) -> Bytes {
     [row, &[0]].concat().into()

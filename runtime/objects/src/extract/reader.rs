@@ -9,11 +9,11 @@ use crate::expiry::{parse_ttl_row, ttl_row};
 use crate::messages::{self, parse_inbox_row};
 use crate::parts::{self, PART_BYTES};
 use crate::replies::restore::RecordOwner;
-use crate::rows::RowKind;
+use crate::rows::{RowKind, erasure_marker_row};
 use crate::staged_restore::staging_area::{StagedValue, StagingArea};
 use crate::staged_restore::{RestoreMarker, RestorePhase};
 use crate::state::StateError;
-use crate::{erasure, object, timers};
+use crate::{object, timers};
 
 /// Receives a row's key and value.
 pub type RowSink<'a, E> = dyn FnMut(Bytes, Bytes) -> Result<(), E> + 'a;
@@ -60,7 +60,7 @@ impl<'a> ObjectExtract<'a> {
             switch_phase: None,
             has_data: false,
         };
-        let (erasure_marker, mut is_erased, mut has_records) = (erasure::marker_row(key), false, false);
+        let (erasure_marker, mut is_erased, mut has_records) = (erasure_marker_row(key), false, false);
         shard(&mut |row, value| {
             is_erased |= row == erasure_marker;
             match extract.live_row(&row, &value) {
