@@ -1,9 +1,10 @@
-//! Overlapping restores, invalid parts, batch sizes and quotas.
+//! Interrupts generated restores after every batch, and checks each way in which they can continue.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use proptest::prelude::*;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
 use shardloom_protocol::objects::{RestoreAction, RestoreRequest};
 use shardloom_protocol::shard_file::StateRow;
@@ -11,7 +12,7 @@ use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::timers::{RunOutcome, Schedule};
 
 use super::*;
-use crate::erasure;
+use crate::erasure::{self, Erasure};
 use crate::expiry::{self, ttl_row};
 use crate::expiry_index::with_expiry;
 use crate::extract::{extract_all, shared_marker};
@@ -49,6 +50,8 @@ const SMALL: Contents =
 struct Shard {
     rows: MemoryState,
     next_parts_id: Cell<u128>,
+    /// The rows after each batch, while they are being recorded.
+    history: Option<Vec<MemoryState>>,
 }
 
 impl Shard {
@@ -58,6 +61,9 @@ impl Shard {
             assert!(key.len() <= 2 << 10 && value.as_ref().map_or(0, Bytes::len) <= inbox::ROW_BYTES_MAX);
         }
         self.rows.apply(batch);
+        if let Some(history) = &mut self.history {
+            history.push(self.rows.clone());
+        }
     }
 
     fn write(&mut self, writes: Vec<Write>) {
@@ -74,6 +80,13 @@ impl Shard {
         if !split.replaced.is_empty() {
             self.log(split.replaced.iter().flat_map(Parts::removal).collect());
         }
+    }
+
+    /// Returns the shard of a new owner that has recovered these rows.
+    fn recover(rows: &MemoryState) -> Shard {
+        let mut shard = Shard { rows: rows.clone(), next_parts_id: Cell::new(1 << 64), history: None };
+        shard.rows.apply(parts::orphans(rows).unwrap().iter().flat_map(Parts::removal));
+        shard
     }
 
     /// Adds rows to an object. Their contents and half of their names depend on `version`.
@@ -275,6 +288,92 @@ fn shard_with(version: u8, contents: Contents) -> Shard {
     shard.fill(KEY, version, contents);
     shard.fill(NEIGHBOUR, version, SMALL);
     shard
+}
+
+fn check_interruptions(old: Contents, new: Contents, part_rows: usize) {
+    let (mut shard, backup) = (shard_with(1, old), shard_with(2, new).rows);
+    let (old, new, neighbour) =
+        (observe(&shard.rows, KEY), observe(&backup, KEY), observe(&shard.rows, NEIGHBOUR));
+    let (undo, requests) = (actions(&shard.rows, 700), actions(&backup, part_rows));
+    shard.history = Some(Vec::new());
+    let (mut interruptions, mut is_committed) = (Vec::new(), false);
+    for (index, action) in requests.iter().enumerate() {
+        shard.request(CONTEXT, 7, action.clone()).unwrap();
+        is_committed |= matches!(action, RestoreAction::Commit { .. });
+        let history = shard.history.replace(Vec::new()).unwrap();
+        interruptions.extend(history.into_iter().map(|rows| (index, is_committed, rows)));
+    }
+    for (index, is_committed, rows) in interruptions {
+        let expected = if is_committed { &new } else { &old };
+        let check = |shard: &Shard, expected: &Observation, case: &str| {
+            let phase = RestoreMarker::read(&rows, KEY).unwrap().map(|marker| marker.phase);
+            assert!(observe(&shard.rows, KEY) == *expected, "{case}, request {index}, {phase:?}");
+            assert!(observe(&shard.rows, NEIGHBOUR) == neighbour, "{case}, request {index}, {phase:?}");
+            shard.assert_clean();
+        };
+        assert!(
+            is_switching(&rows, KEY).unwrap() || observe(&rows, KEY) == *expected,
+            "a reader sees a mixture"
+        );
+
+        let mut shard = Shard::recover(&rows);
+        shard.run_timers();
+        check(&shard, expected, "the client is gone");
+
+        let mut shard = Shard::recover(&rows);
+        shard.restore(7, &requests[index..]);
+        check(&shard, &new, "the client retries");
+
+        let mut shard = Shard::recover(&rows);
+        shard.restore(8, &undo);
+        check(&shard, &old, "another restore follows");
+
+        let mut shard = Shard::default();
+        shard.restore(9, &actions(&rows, 700));
+        assert!(observe(&shard.rows, KEY) == *expected, "a backup has a mixture, request {index}");
+
+        let mut shard = Shard::recover(&rows);
+        while is_switching(&shard.rows, KEY).unwrap() {
+            shard.step();
+        }
+        shard.write(erasure::start_writes(&shard.rows, KEY, 5).unwrap().into());
+        let mut erasure = Erasure::new(KEY);
+        while let Some(step) = erasure.step(&shard.rows, 5).unwrap() {
+            shard.write(step.writes);
+        }
+        assert_eq!(erasure::has_data(&shard.rows, KEY), Ok(false));
+        shard.assert_clean();
+    }
+}
+
+fn contents() -> impl Strategy<Value = Contents> {
+    // Some counts exceed one step.
+    let count = || prop_oneof![3 => 0..4_usize, 1 => 501..520_usize];
+    (count(), prop_oneof![Just(10), Just(4_096)], 0..3_usize, count(), count(), 0..4_usize).prop_map(
+        |(values, value_bytes, large_values, timers, messages, records)| Contents {
+            values,
+            value_bytes,
+            large_values,
+            timers,
+            messages,
+            records,
+        },
+    )
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(12))]
+
+    #[test]
+    fn interrupted_restore_leaves_old_or_new_object(old in contents(), new in contents(), part_rows in 200..900_usize) {
+        check_interruptions(old, new, part_rows);
+    }
+}
+
+#[test]
+fn every_phase_survives_interruption() {
+    let contents = Contents { values: 301, value_bytes: 4_096, large_values: 2, messages: 502, ..SMALL };
+    check_interruptions(contents, contents, 600);
 }
 
 #[test]

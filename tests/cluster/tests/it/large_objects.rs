@@ -1,12 +1,14 @@
 //! Backup, restore and erasure of objects that are too large for one call.
 
+use std::fs;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::clients::join_client;
 use shardloom_harness::cluster::{Cluster, with_cluster};
@@ -17,6 +19,8 @@ use crate::upgrades::wait_for_latest_format_level;
 
 /// The deadline of each wait, generous for a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+/// The size of the database, unless `SHARDLOOM_MEGABYTES` sets it.
+const MEGABYTES_DEFAULT: u64 = 6;
 const KEY: &str = "ada";
 const FLAGS: [&str; 4] = ["--state-scope", "object", "--read-only", "query"];
 
@@ -231,5 +235,88 @@ fn restore_survives_owner_crashes() {
             is_done.store(true, Ordering::Relaxed);
             join_client(reader)?.and(result)
         })
+    });
+}
+
+/// Runs SQL statements in one call, and returns the rows of each.
+fn sql(cluster: &Cluster, key: &str, statements: &[&str]) -> Result<Vec<Value>> {
+    let results: Vec<Value> = serde_json::from_str(&call(cluster, key, &json!(statements).to_string())?)?;
+    Ok(results.iter().map(|result| result["rows"].clone()).collect())
+}
+
+/// Returns the hash of the exported database. A statement that read all of it could exceed its deadline.
+fn hash_database(cluster: &Cluster) -> Result<Vec<u8>> {
+    let export = cluster.cli_output(&["sql", "w", KEY, "--export", "-"])?;
+    ensure!(export.status.success(), "{}", String::from_utf8_lossy(&export.stderr));
+    Ok(Sha256::digest(export.stdout).to_vec())
+}
+
+fn timed<T>(action: &str, run: impl FnOnce() -> Result<T>) -> Result<T> {
+    let (start, result) = (Instant::now(), run());
+    eprintln!("{action}: {:.1?}", start.elapsed());
+    result.context(action.to_owned())
+}
+
+/// Erases the database, and checks that only the head and the two pages of its neighbour remain.
+fn erase_database(cluster: &Cluster) -> Result<()> {
+    timed("erase", || cluster.cli(&["erase", "w", KEY]))?;
+    let manifest = fs::read(format!("{}/manifest.json", back_up(cluster, "erased")?))?;
+    let rows = &serde_json::from_slice::<Value>(&manifest)?["shards"][0]["rows"];
+    ensure!(*rows == 3, "{rows} rows remain");
+    Ok(())
+}
+
+#[test]
+fn database_is_backed_up_restored_and_erased() {
+    with_cluster(options(3), |cluster| {
+        let megabytes =
+            std::env::var("SHARDLOOM_MEGABYTES").map_or(Ok(MEGABYTES_DEFAULT), |size| size.parse())?;
+        wait_for_latest_format_level(cluster)?;
+        cluster.deploy("sql", "w", &[&FLAGS[..], &["--limit", "deadline_ms=30000"]].concat())?;
+        let create = "CREATE TABLE files(id INTEGER PRIMARY KEY, body BLOB)";
+        sql(cluster, "bob", &[create])?;
+        sql(cluster, KEY, &[create])?;
+        // Most pages of such a call are stored as parts.
+        let insert = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 500) \
+                      INSERT INTO files(body) SELECT randomblob(4000) FROM n";
+        timed("fill", || {
+            (0..megabytes.div_ceil(2)).try_for_each(|_| sql(cluster, KEY, &[insert]).map(drop))
+        })?;
+        let saved = hash_database(cluster)?;
+        eprintln!("{} bytes are stored", stored_bytes(cluster)?);
+        let backup = timed("backup", || back_up(cluster, "saved"))?;
+
+        sql(cluster, KEY, &["DELETE FROM files WHERE id <= 300", insert, "CREATE TABLE later(id)"])?;
+        ensure!(hash_database(cluster)? != saved);
+        let is_done = AtomicBool::new(false);
+        thread::scope(|scope| {
+            let neighbour = scope.spawn(|| -> Result<()> {
+                let mut slowest = Duration::ZERO;
+                while !is_done.load(Ordering::Relaxed) {
+                    let start = Instant::now();
+                    sql(cluster, "bob", &["REPLACE INTO files VALUES (1, randomblob(8))"])?;
+                    slowest = slowest.max(start.elapsed());
+                }
+                eprintln!("slowest write to another object: {slowest:.1?}");
+                Ok(())
+            });
+            let result = timed("restore of the object", || cluster.cli(&restore_args(&backup)));
+            is_done.store(true, Ordering::Relaxed);
+            join_client(neighbour)?.and(result)
+        })?;
+        ensure!(hash_database(cluster)? == saved);
+        ensure!(sql(cluster, KEY, &["SELECT name FROM sqlite_schema"])? == [json!([["files"]])]);
+
+        // Erase an object that has both parts and plain rows.
+        sql(cluster, KEY, &[insert])?;
+        erase_database(cluster)?;
+
+        with_cluster(options(1), |other| {
+            wait_for_latest_format_level(other)?;
+            timed("full restore", || other.cli(&["restore", &backup]))?;
+            ensure!(hash_database(other)? == saved);
+            erase_database(other)
+        });
+        Ok(())
     });
 }
