@@ -74,11 +74,13 @@ mod all {
         javascript_http: "js", "http";
         python_counter: "python", "counter";
         python_chat: "python", "chat";
+        python_sql: "python", "sql";
         python_workflow: "python", "workflow";
         python_handler: "python", "handler";
         python_http: "python", "http";
         rust_counter: "rust", "counter";
         rust_chat: "rust", "chat";
+        rust_sql: "rust", "sql";
         rust_handler: "rust", "handler";
         rust_http: "rust", "http";
         go_handler: "go", "handler";
