@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn partly_erased_object_is_not_extracted() {
-        let extract_rows = |rows: &MemoryState| crate::extract::extract_all(rows, "ada").len();
+        let extract_rows = |rows: &MemoryState| crate::extract_reader::extract_all(rows, "ada").len();
         let mut rows = MemoryState::default();
         fill(&mut rows, "ada", "secret");
         assert!(extract_rows(&rows) > 0);

@@ -8,7 +8,6 @@
 //! - messages that were [in flight](crate::in_flight) to the object;
 //! - the [marker](shared_marker).
 
-mod reader;
 #[cfg(test)]
 mod tests;
 
@@ -20,9 +19,6 @@ use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::messages::MessageName;
 use shardloom_sharding::protocol::rules::AllRules;
 
-#[cfg(test)]
-pub(crate) use self::reader::extract_all;
-pub use self::reader::{ObjectExtract, RowSink, ShardRows};
 use crate::expiry::parse_ttl_row;
 use crate::inbox::{self, InboxUpdate};
 use crate::limits::ENTRY_BYTES_MAX;
@@ -91,7 +87,7 @@ pub fn shared_marker() -> (Bytes, Bytes) {
     (Bytes::from_static(&NEXT), Bytes::new())
 }
 
-fn is_in_inbox(key: &str, row: &[u8]) -> bool {
+pub(crate) fn is_in_inbox(key: &str, row: &[u8]) -> bool {
     matches!(row.first(), Some(&(PENDING | DEAD_LETTER)))
         && messages::parse_inbox_row(row).is_some_and(|(to, _)| to == key)
 }

@@ -16,7 +16,8 @@
 //!   object;
 //! - [`queries`]: read-only calls; [`feed`]: events on the owner; [`subscription`]: events on a subscriber's
 //!   node; [`sockets`]: notifying an object of closed sockets;
-//! - [`extract`]: restoring one object from a backup; [`staged_restore`]: the same for a large object;
+//! - [`extract`] with [`extract_reader`]: restoring one object from a backup; [`staged_restore`]: the same
+//! for a large object;
 //!   [`scope_migration`]: converting shard scope to object scope; [`in_flight`]: which sent messages in a
 //!   backup are already delivered; [`reshard`]: moving a backup's rows to other shards;
 //! - [`stored_keys`]: the keys that a new shard function must not move;
@@ -33,6 +34,7 @@ pub mod erasure;
 pub mod expiry;
 pub mod expiry_index;
 pub mod extract;
+pub mod extract_reader;
 pub mod feed;
 pub mod in_flight;
 pub mod inbox;

@@ -78,7 +78,7 @@ mod tests {
 
     use super::*;
     use crate::expiry_index::with_expiry;
-    use crate::extract::extract_all;
+    use crate::extract_reader::extract_all;
     use crate::parts::{SplitBatch, split_values};
     use crate::state::StateView;
 

@@ -8,6 +8,7 @@ use shardloom_sharding::ids::{Epoch, Position, ShardId};
 use shardloom_sharding::timers::RunOutcome;
 
 use super::*;
+use crate::extract_reader::extract_all;
 use crate::in_flight::{DeliveryMarks, OutgoingMessage};
 use crate::memory::MemoryState;
 use crate::messages::{InboxMessage, SentMessage, decode, encode};

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
 use bytes::Bytes;
-use shardloom_objects::extract::{self, ObjectExtract, enqueue_in_flight};
+use shardloom_objects::extract::enqueue_in_flight;
+use shardloom_objects::extract_reader::{self, ObjectExtract};
 use shardloom_objects::rows::RowKind;
 use shardloom_protocol::shard_file::StateRow;
 
@@ -92,7 +93,7 @@ impl<'a> SavedObject<'a> {
     fn read_shard(
         &self,
         entry: &ShardEntry,
-        sink: &mut extract::RowSink<'_, anyhow::Error>,
+        sink: &mut extract_reader::RowSink<'_, anyhow::Error>,
     ) -> anyhow::Result<()> {
         self.backup.files.rows(entry, &mut |row| match row.split_key()? {
             (name, key) if name == self.workload => sink(key, row.value.clone()),

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
 
-use super::is_in_inbox;
 use crate::expiry::{parse_ttl_row, ttl_row};
+use crate::extract::{is_in_inbox, is_shared_row};
 use crate::messages::{self, parse_inbox_row};
 use crate::parts::{self, PART_BYTES};
 use crate::replies::restore::RecordOwner;
@@ -182,8 +182,7 @@ impl<'a> ObjectExtract<'a> {
             return is_pending.then_some((row, true));
         }
         let row = self.live_row(row, value)?;
-        let is_new =
-            if super::is_shared_row(&row) { !has_old_shared_rows } else { phase == InstallingValues };
+        let is_new = if is_shared_row(&row) { !has_old_shared_rows } else { phase == InstallingValues };
         is_new.then_some((row, false))
     }
 
