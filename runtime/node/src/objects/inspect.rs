@@ -326,8 +326,13 @@ pub async fn erase(
     require_format_level(server).await?;
     let action =
         format!("erase the object of {name} whose key has the sha256 {}", Digest(Sha256::digest(key).into()));
+    let started = Instant::now();
     let had_state = run_audited(server, authorization, action, name, key, CallKind::Erase).await?;
-    wait_for_deletion(server, name, key).await;
+    // The call leaves rows only once half of its time is over. After a quick reply, another call would just
+    // wait behind those of the new object.
+    if started.elapsed() >= Duration::from_millis(server.timings.call_default_ms / 4) {
+        wait_for_deletion(server, name, key).await;
+    }
     Ok(Erased { kept_anything: had_state == "true" })
 }
 
