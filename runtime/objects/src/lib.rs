@@ -17,9 +17,8 @@
 //! - [`queries`]: read-only calls; [`feed`]: events on the owner; [`subscription`]: events on a subscriber's
 //!   node; [`sockets`]: notifying an object of closed sockets;
 //! - [`extract`] with [`extract_reader`]: restoring one object from a backup; [`staged_restore`]: the same
-//! for a large object;
-//!   [`scope_migration`]: converting shard scope to object scope; [`in_flight`]: which sent messages in a
-//!   backup are already delivered; [`reshard`]: moving a backup's rows to other shards;
+//!   for a large object; [`scope_migration`]: converting shard scope to object scope; [`in_flight`]: which
+//!   sent messages in a backup are already delivered; [`reshard`]: moving a backup's rows to other shards;
 //! - [`stored_keys`]: the keys that a new shard function must not move;
 //! - [`timer_scheduler`] with [`timer_scan`]: which timers a node runs next; [`channels`]: which channel it
 //!   delivers next; [`waits`]: why a timer or message has not run;
