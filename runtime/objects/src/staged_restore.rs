@@ -67,7 +67,7 @@ pub struct RestoreMarker {
     /// The ID that the client chose.
     id: u64,
     phase: RestorePhase,
-    /// How long the marker and the staged rows outlive the client's last request.
+    /// The lifetime of the marker and the staged rows after the client's last request.
     ttl_ms: u32,
     /// The number of parts that are completely staged.
     parts: u32,

@@ -51,7 +51,7 @@ pub struct RestoreRequest {
 pub enum RestoreAction {
     /// Starts the restore, and cancels any other restore of the object that has not committed.
     Begin {
-        /// How long the owner waits for the next part before it discards the restore.
+        /// The idle timeout, after which the owner discards the restore.
         ttl_ms: u32,
     },
     /// Stages rows. Parts are numbered consecutively from 0.

@@ -182,7 +182,7 @@ impl StateStore {
         self.inner.damage_found.notified().await;
     }
 
-    /// Deletes the files of damaged tables that were set aside when their loss was accepted.
+    /// Deletes the `.damaged` files, which remain after a loss is accepted.
     pub fn remove_damaged_files(&self) -> Result<(), DbError> {
         self.inner.tables.remove_damaged()
     }

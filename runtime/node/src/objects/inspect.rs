@@ -50,7 +50,7 @@ const ROWS_MAX: usize = 1_000;
 const ROWS_BYTES: usize = 1 << 20;
 /// Maximum number of rows per edit, which is about as many as an operator can review.
 const CHANGES_MAX: usize = 100;
-/// How long an erase request waits for the rows to be deleted. The CLI waits for five minutes.
+/// The timeout for deleting an erased object's rows. The CLI waits for five minutes.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(240);
 /// The delay between two attempts of that wait. A handover takes about as long.
 const DELETION_RETRY_DELAY: Duration = Duration::from_millis(100);

@@ -17,8 +17,8 @@ use crate::cluster::builds;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
-/// How long staged rows outlive the client's last part, in milliseconds. A client retries a part for a few
-/// minutes at most.
+/// The lifetime of staged rows after the client's last part, in milliseconds. A client retries a part for a
+/// few minutes at most.
 const TTL_MS_DEFAULT: u32 = 600_000;
 /// The TTLs that a client may choose instead. Staged rows count towards no quota, so they must not stay long.
 const TTL_MS_RANGE: RangeInclusive<u32> = 1_000..=3_600_000;

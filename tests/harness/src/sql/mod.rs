@@ -33,7 +33,7 @@ const CLIENTS: [&str; 4] = [POOLED, POOLED, POOLED, RESIDENT];
 const OBJECTS_PER_CLIENT: usize = 12;
 /// The timeout of one attempt, after which the next node is tried.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a call is retried. The longest fault lasts a minute.
+/// The timeout for the retries of a call. The longest fault lasts a minute.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(180);
 /// The pause before each attempt. A call writes about 20 KB, and some faults use small disks.
 const PAUSE: Duration = Duration::from_millis(30);

@@ -22,8 +22,8 @@ use crate::cluster::state::ShardWriteError;
 use crate::guests;
 use crate::problem::{Code, Problem};
 
-/// How long a request or a timer runs steps before it returns, well within its deadline. While staged rows
-/// are being discarded, the object's calls wait for at most this long.
+/// The time for which one request or timer runs steps, well within its deadline. While staged rows are being
+/// discarded, the object's calls wait for at most this long.
 const TIME_SLICE: Duration = Duration::from_secs(1);
 
 /// The reason why a request failed.
