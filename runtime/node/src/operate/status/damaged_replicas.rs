@@ -65,7 +65,7 @@ impl DamagedReplicas {
         {
             *counts.entry(node).or_default() += 1;
         }
-        let warning = |(node, count): (NodeId, usize)| {
+        let warning = |node: NodeId, count: usize| {
             format!(
                 "node {node} is rebuilding damaged or missing state from other nodes: {count} of its {} shards \
                  are left, and have one fewer replica until then. Do not stop other nodes or replace their \
@@ -73,6 +73,6 @@ impl DamagedReplicas {
                 view.map.replica_count(node)
             )
         };
-        counts.into_iter().map(warning).collect()
+        counts.into_iter().map(|(node, count)| warning(node, count)).collect()
     }
 }
