@@ -183,7 +183,9 @@ async fn single_node_serves_intact_shards() {
         .await;
         cluster.close(0).await;
     }
-    assert!(!files(&cluster.data(0).join("state"), "damaged").is_empty(), "the damaged table is kept");
+    let damaged_value = value(2, 7).replacen('v', "#", 1);
+    let tables = files(&cluster.data(0).join("state"), "table");
+    assert!(tables.iter().any(|table| !find(table, &damaged_value).is_empty()), "the damaged table is kept");
 }
 
 #[tokio::test(flavor = "multi_thread")]
