@@ -2,6 +2,8 @@
 //! that was not committed.
 
 use serde_json::{Value, json};
+use shardloom_host::{InvocationKind, Write};
+use shardloom_objects::sql_pages::parse_page_key;
 
 use super::runner::{SqlRunner, attempt, series};
 use crate::state::TestState;
@@ -106,6 +108,20 @@ async fn cache_follows_replaced_state() {
         runner.state = state;
         assert_eq!(runner.rows("ada", SELECT).await, rows);
     }
+}
+
+/// Only a connection that has kept its page cache can answer without the stored pages.
+#[tokio::test]
+async fn next_call_reuses_the_page_cache() {
+    let mut runner = SqlRunner::new(&[SCHEMA]).await;
+    runner.call("ada", json!([insert("cached")])).await;
+    let is_page = |key: &[u8]| key.last_chunk::<8>().and_then(|number| parse_page_key(number)).is_some();
+    let pages = runner.state.rows().into_iter().filter(|(key, _)| is_page(key));
+    runner.state.apply(&Vec::from_iter(pages.map(|(key, _)| Write { key, value: None })));
+    assert_eq!(runner.rows("ada", SELECT).await, json!([["cached"]]));
+    runner.restart();
+    let result = runner.invoke("ada", InvocationKind::ClientQuery, &json!([SELECT]).to_string()).await;
+    assert!(result.is_err(), "a new connection must miss the pages");
 }
 
 #[tokio::test]
