@@ -87,6 +87,11 @@ impl ShardState {
             .map_err(to_state_error)
     }
 
+    /// See [`ServedState::damaged_reads`].
+    pub fn damaged_reads(&self) -> u64 {
+        self.served.damaged_reads()
+    }
+
     /// Returns the size of the workload's keys and values on the shard.
     pub fn bytes(&self, workload: &str) -> u64 {
         self.served.bytes(&self.namespace(workload))

@@ -78,7 +78,7 @@ pub struct Limits {
     /// Free space at which a full disk stops counting as full. The gap to the low watermark keeps shards from
     /// moving back and forth.
     pub disk_high_bytes: u64,
-    /// Maximum bytes written on this node but not yet flushed to its database. Above that, writes wait.
+    /// Maximum memory for writes that this node has not flushed to its database. Above that, writes wait.
     pub unflushed_bytes_max: u64,
     /// Memory for cached shard state. Defaults to a sixteenth of the memory of the machine or the process's
     /// cgroup, but at most 128 MiB, because the operating system's page cache holds the rest.

@@ -36,6 +36,7 @@ use crate::access::AuthorizedAction;
 use crate::calls::lookup::{self, check_not_restoring};
 use crate::calls::object_key;
 use crate::calls::request::CallKind;
+use crate::calls::task::ROWS_DELETED_HEADER;
 use crate::cluster::builds;
 use crate::cluster::state::{ShardState, ShardWriteError};
 use crate::cluster::workload_state::WorkloadState;
@@ -272,10 +273,10 @@ pub async fn edit_rows(
     let changes = validate_changes(&version, &edit)?;
     let (count, key) = (changes.len(), &edit.key);
     let action = format!("change {count} row(s) of {key:?} in {name}");
-    let outcome =
+    let reply =
         run_audited(server, authorization, action, name, key, CallKind::EditRows(Arc::new(changes))).await?;
     // An owner on an older build does not report the count.
-    Ok(RowPatchResult { changes: outcome.parse().unwrap_or(count) })
+    Ok(RowPatchResult { changes: String::from_utf8_lossy(&reply.body).parse().unwrap_or(count) })
 }
 
 /// Replaces an object's rows with those from a backup, atomically and through its call queue. Below format
@@ -326,14 +327,12 @@ pub async fn erase(
     require_format_level(server).await?;
     let action =
         format!("erase the object of {name} whose key has the sha256 {}", Digest(Sha256::digest(key).into()));
-    let started = Instant::now();
-    let had_state = run_audited(server, authorization, action, name, key, CallKind::Erase).await?;
-    // The call leaves rows only once half of its time is over. After a quick reply, another call would just
-    // wait behind those of the new object.
-    if started.elapsed() >= Duration::from_millis(server.timings.call_default_ms / 4) {
+    let reply = run_audited(server, authorization, action, name, key, CallKind::Erase).await?;
+    // A needless second call would wait behind the calls of the new object.
+    if !reply.headers.iter().any(|(header, _)| header == ROWS_DELETED_HEADER) {
         wait_for_deletion(server, name, key).await;
     }
-    Ok(Erased { kept_anything: had_state == "true" })
+    Ok(Erased { kept_anything: reply.body == "true" })
 }
 
 /// Waits until an erased object's rows are deleted, which can take longer than one call. The erasure is

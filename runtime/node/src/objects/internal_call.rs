@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use shardloom_api::messages::CHANGES_MAX;
 use shardloom_api::timers::Act;
-use shardloom_protocol::call::GuestRequest;
+use shardloom_protocol::call::{GuestReply, GuestRequest};
 use tokio::time::Instant;
 
 use crate::access::AuthorizedAction;
@@ -32,13 +32,23 @@ pub(super) async fn run_within(
     kind: CallKind,
     timeout: Duration,
 ) -> Result<Bytes, Problem> {
+    Ok(exchange(server, workload, key, kind, timeout).await?.body)
+}
+
+async fn exchange(
+    server: &NodeServer,
+    workload: &str,
+    key: &str,
+    kind: CallKind,
+    timeout: Duration,
+) -> Result<GuestReply, Problem> {
     let open_call = server.router.register_call();
     let (key, method, body) = (key.to_owned(), String::new(), Bytes::new());
     let request = GuestRequest { key, method, headers: Vec::new(), body, http: None };
     let this_node = server.cluster.view().this_node;
     let deadline = Instant::now() + timeout;
     let call = CallRequest::internal(open_call.id(), request, kind, this_node, deadline);
-    Ok(server.router.call(workload, None, call).await?.result.map_err(failure_problem)?.body)
+    server.router.call(workload, None, call).await?.result.map_err(failure_problem)
 }
 
 /// Like [`run`], on behalf of an operator. The audit log records the operator, the action and any rejection.
@@ -49,11 +59,12 @@ pub(super) async fn run_audited(
     workload: &str,
     key: &str,
     kind: CallKind,
-) -> Result<String, Problem> {
-    let result = run(server, workload, key, kind).await;
+) -> Result<GuestReply, Problem> {
+    let timeout = Duration::from_millis(server.timings.call_default_ms);
+    let result = exchange(server, workload, key, kind, timeout).await;
     let rejection = result.as_ref().err().map(|problem| problem.detail.clone());
     server.cluster.record_audit(authorization, action, None, rejection).await;
-    Ok(String::from_utf8_lossy(&result?).into_owned())
+    result
 }
 
 /// An operator's change to one timer or message.

@@ -39,7 +39,7 @@ pub async fn run_request(
     let (key, kind) = (&query.key, CallKind::Restore(Arc::new(RestoreRequest { id: query.restore, action })));
     let complete = if query.step == StagedRestoreStep::Commit {
         let action = format!("restore {key:?} in {name} from a backup");
-        run_audited(server, authorization, action, name, key, kind).await? == "true"
+        run_audited(server, authorization, action, name, key, kind).await?.body == "true"
     } else {
         run(server, name, key, kind).await? == "true"
     };

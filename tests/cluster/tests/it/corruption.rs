@@ -1,6 +1,7 @@
 //! Bit flips on a node's disk are either detected or harmless.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -114,18 +115,20 @@ fn wait_until_flushed(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Flips a bit in every copy of `value` in the tables of a stopped node.
+/// Flips a bit in every copy of `value` in the tables of a node.
 fn flip(data: &Path, value: &str) -> Result<()> {
     let mut flips = 0;
     for entry in fs::read_dir(data.join("state"))? {
         let file = entry?.path();
         if file.extension().is_some_and(|extension| extension == "table") {
-            let mut bytes = fs::read(&file)?;
+            let bytes = fs::read(&file)?;
             let offsets =
                 Vec::from_iter((0..bytes.len()).filter(|at| bytes[*at..].starts_with(value.as_bytes())));
-            offsets.iter().for_each(|offset| bytes[offset + 4] ^= 8);
+            let table = fs::File::options().write(true).open(&file)?;
+            for offset in &offsets {
+                table.write_all_at(&[bytes[offset + 4] ^ 8], *offset as u64 + 4)?;
+            }
             flips += offsets.len();
-            fs::write(&file, bytes)?;
         }
     }
     ensure!(flips > 0, "{value:?} is in no table of {}", data.display());
@@ -163,6 +166,28 @@ fn corruption_on_every_replica_loses_nothing() {
         cluster.wait_until_served(READY_TIMEOUT)?;
         ensure!(intact_keys(cluster, 1)?.len() == KEYS, "values are missing without the first node");
         Ok(())
+    });
+}
+
+#[test]
+fn call_that_meets_damage_is_retried() {
+    with_cluster(ClusterOptions::new(3), |cluster| {
+        cluster.deploy("kv", "kv", &[])?;
+        // The size triggers a flush, which moves the start of the value from memory to a table.
+        let large_value = value(7) + &"x".repeat(3 << 19);
+        let reply = cluster.call(0, "kv", "large", "put", large_value.as_bytes())?.ensure_ok()?;
+        let owner = cluster.index_of(reply.header("shardloom-node"))?;
+        until("the value to be in a table", READY_TIMEOUT, || {
+            ensure!(cluster.metric::<u64>(owner, "shardloom_state_disk_bytes")? > 1 << 19, "not flushed");
+            flip(&cluster.node(owner).data_directory(), &value(7))
+        })?;
+        until("a call to meet the damage", READY_TIMEOUT, || {
+            let reply = cluster.call(0, "kv", "large", "get", b"")?;
+            assert_ne!(reply.status, 500, "{}", reply.text());
+            assert!(reply.ensure_ok()?.text() == large_value, "the value has changed");
+            ensure!(cluster.metric::<u64>(owner, "shardloom_state_damaged_tables_total")? > 0, "no damage");
+            Ok(())
+        })
     });
 }
 

@@ -46,8 +46,8 @@ pub struct StateOptions {
     pub flush_bytes: u64,
     /// All shards are flushed once this many bytes are unflushed in total.
     pub flush_total_bytes: u64,
-    /// Writes wait while this many bytes written on this node are unflushed. The owner holds them in memory
-    /// and frees flushed bytes at the end of a round, so it holds up to twice as many.
+    /// Writes wait while this node's unflushed writes take this many bytes of memory. All shards are flushed
+    /// at half of it. The owner frees flushed bytes at the end of a round, so it holds up to twice as many.
     pub unflushed_bytes_max: u64,
     /// How long a throttled write waits before it is rejected. Half of a call's default deadline.
     pub backlog_wait: Duration,
@@ -83,6 +83,9 @@ impl Default for StateOptions {
         }
     }
 }
+
+/// The memory that an owner needs for an unflushed row, beyond its key and value, in bytes.
+pub(crate) const UNFLUSHED_ROW_BYTES: usize = 256;
 
 /// A log retains at most the free disk space divided by this for a replica that is being built, because
 /// several may be built at once.

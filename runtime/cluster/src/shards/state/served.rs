@@ -10,6 +10,7 @@ mod failpoints;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -25,7 +26,8 @@ use super::error::{BatchWriteError, StateError};
 use super::frozen::FrozenState;
 use super::keys::{StateCopy, state_key};
 use super::limits::{
-    BATCH_BYTES_MAX, KEY_BYTES_MAX, REPLY_STORED_BYTES_MAX, SCAN_PAGE_ROWS, VALUE_BYTES_MAX,
+    BATCH_BYTES_MAX, KEY_BYTES_MAX, REPLY_STORED_BYTES_MAX, SCAN_PAGE_ROWS, UNFLUSHED_ROW_BYTES,
+    VALUE_BYTES_MAX,
 };
 use super::overlay::{Overlay, key_range};
 use super::scan::{PageRequest, ScanLimit, merge, next_key};
@@ -53,6 +55,8 @@ pub struct ServedState {
     log: ShardLogReader,
     committed: watch::Receiver<Position>,
     inner: Mutex<ServedInner>,
+    /// The number of reads that failed because the copy has lost rows.
+    damaged_reads: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -94,7 +98,11 @@ impl ServedState {
             #[cfg(feature = "failpoints")]
             delay: None,
         });
-        (ServedState { shard_epoch, copy, db, unflushed, submit, log, committed, inner }, sender)
+        let damaged_reads = AtomicU64::new(0);
+        (
+            ServedState { shard_epoch, copy, db, unflushed, submit, log, committed, inner, damaged_reads },
+            sender,
+        )
     }
 
     fn inner(&self) -> MutexGuard<'_, ServedInner> {
@@ -109,8 +117,16 @@ impl ServedState {
     /// Reads from the database. The copy is deleted only after this state has stopped, so a result is valid
     /// if the state is still served afterwards.
     fn read_db<T>(&self, read: impl FnOnce(&StateDb) -> Result<T, StateError>) -> Result<T, StateError> {
-        let output = read(&self.db)?;
+        let output = read(&self.db).inspect_err(|error| {
+            self.damaged_reads.fetch_add(u64::from(error.is_damage()), Ordering::Relaxed);
+        })?;
         self.served_inner().map(|_| output)
+    }
+
+    /// Returns the number of reads that have failed because the copy has lost rows. Such a read succeeds once
+    /// the copy is repaired, or on the shard's next owner.
+    pub fn damaged_reads(&self) -> u64 {
+        self.damaged_reads.load(Ordering::Relaxed)
     }
 
     /// Returns the shard, and the epoch in which it is served.
@@ -262,7 +278,7 @@ impl ServedState {
             return Err(BatchWriteError::DiskFull { full_for });
         }
         // On a full disk, flushes may be stuck, and only the removals that get this far can resolve that.
-        let bytes = batch.encoded_bytes() as u64;
+        let bytes = (batch.encoded_bytes() + batch.changes.len() * UNFLUSHED_ROW_BYTES) as u64;
         if !self.db.space().is_full() && !self.unflushed.admit(self.shard_epoch.shard, bytes).await {
             return Err(BatchWriteError::Backlog);
         }

@@ -19,7 +19,7 @@ struct ShardLag {
     last_position: Position,
     /// The bytes logged since the last flush.
     bytes: u64,
-    /// The part of `bytes` that this node wrote as the shard's owner.
+    /// The memory of the entries that this node wrote as the shard's owner.
     owned_bytes: u64,
     /// The bytes of state that the unflushed entries remove.
     freed_bytes: u64,
@@ -85,6 +85,11 @@ impl Unflushed {
         self.inner.lock()
     }
 
+    /// Returns the backlog at which all shards are flushed. It leaves space for the writes during the flush.
+    fn owned_flush_bytes(&self) -> u64 {
+        self.options.unflushed_bytes_max / 2
+    }
+
     /// Counts a write to an owned shard, once the backlog is below its limit. Returns false if it stays above
     /// the limit for too long.
     ///
@@ -94,9 +99,12 @@ impl Unflushed {
     pub(crate) async fn admit(&self, shard: ShardId, bytes: u64) -> bool {
         let reserve = || {
             let mut inner = self.inner();
-            if inner.is_backlogged(&self.options) {
+            if inner.has_backlog_of(self.options.unflushed_bytes_max) {
                 self.wake.notify_one();
                 return false;
+            }
+            if (inner.owned_bytes + 1..=inner.owned_bytes + bytes).contains(&self.owned_flush_bytes()) {
+                self.wake.notify_one();
             }
             inner.owned_bytes += bytes;
             inner.shards.entry(shard).or_default().owned_bytes += bytes;
@@ -203,8 +211,9 @@ impl Unflushed {
     pub(crate) fn next_action(&self, now: Instant) -> FlushAction {
         let mut inner = self.inner();
         let is_overdue = inner.unflushed_since.is_some_and(|since| now >= since + self.options.flush_every);
-        let should_flush_all =
-            is_overdue || inner.bytes >= self.options.flush_total_bytes || inner.is_backlogged(&self.options);
+        let should_flush_all = is_overdue
+            || inner.bytes >= self.options.flush_total_bytes
+            || inner.has_backlog_of(self.owned_flush_bytes());
         let UnflushedInner { shards, hold_counts: held_shards, .. } = &*inner;
         let is_due = |(shard, lag): &(&ShardId, &ShardLag)| {
             (should_flush_all || lag.is_large(&self.options))
@@ -289,9 +298,9 @@ impl UnflushedInner {
         ready.map(|(_, lag)| lag.owned_bytes).chain(self.flushing.values().copied()).sum()
     }
 
-    fn is_backlogged(&self, options: &StateOptions) -> bool {
+    fn has_backlog_of(&self, bytes: u64) -> bool {
         // The first comparison spares most writes the walk over all shards.
-        self.owned_bytes >= options.unflushed_bytes_max && self.backlog_bytes() >= options.unflushed_bytes_max
+        self.owned_bytes >= bytes && self.backlog_bytes() >= bytes
     }
 
     fn start_timer(&mut self) -> bool {
@@ -413,6 +422,19 @@ mod tests {
         assert_eq!(unflushed.inner().owned_bytes, 10);
         unflushed.refund(ShardId(2), 10);
         assert_eq!(unflushed.inner().owned_bytes, 0);
+    }
+
+    #[tokio::test]
+    async fn flush_starts_before_writers_wait() {
+        let unflushed = Unflushed::new(StateOptions { unflushed_bytes_max: 100, ..StateOptions::default() });
+        assert!(unflushed.admit(SHARD, 49).await);
+        unflushed.record_applied(SHARD, Position(1));
+        unflushed.woken().await;
+        assert!(matches!(unflushed.next_action(Instant::now()), FlushAction::Wait(Some(_))));
+        assert!(unflushed.admit(SHARD, 1).await);
+        assert_eq!(unflushed.woken().now_or_never(), Some(()));
+        assert_eq!(unflushed.next_action(Instant::now()), FlushAction::Flush(vec![(SHARD, Position(1))]));
+        assert_eq!(unflushed.backlog_stats().delayed, 0);
     }
 
     #[tokio::test]

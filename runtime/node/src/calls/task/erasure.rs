@@ -13,7 +13,29 @@ use super::call::{AuthorizedCall, CallContext};
 use super::reply::CallCompletion;
 use super::reply::empty_reply;
 use super::write::CallChanges;
+use crate::calls::outcome::CallOutcome;
 use crate::cluster::state::ShardWriteError;
+
+/// The reply to an operator's erasure has this header if no row of the object remains.
+pub const ROWS_DELETED_HEADER: &str = "shardloom-rows-deleted";
+
+/// The result of running the steps of an erasure.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ErasureProgress {
+    /// The object is not being erased, or its steps failed.
+    NotMarked,
+    /// Rows remain, because the time ran out.
+    Partial,
+    Complete,
+}
+
+impl ErasureProgress {
+    pub(super) fn report_in(self, outcome: &mut CallOutcome) {
+        if let (ErasureProgress::Complete, CallOutcome::Ran { answer: Ok(reply), .. }) = (self, outcome) {
+            reply.headers.push((ROWS_DELETED_HEADER.to_owned(), String::new()));
+        }
+    }
+}
 
 impl AuthorizedCall<'_> {
     /// Erases an object at an operator's request. The reply says whether the object had any data.
@@ -35,14 +57,13 @@ impl AuthorizedCall<'_> {
 
 /// Runs the steps of an erasure in the call that marked the object, so that its rows are normally gone when
 /// the caller gets the reply. Uses at most half of the remaining time, because the reply must not be late.
-/// Returns whether the object was marked.
-pub(super) async fn run_before_reply(cx: &CallContext<'_>) -> bool {
+pub(super) async fn run_before_reply(cx: &CallContext<'_>) -> ErasureProgress {
     let now = Instant::now();
     let stop_at = now + cx.call.deadline.saturating_duration_since(now) / 2;
     // The erasure is already decided. A timer or the next call deletes the remaining rows.
     run_steps(cx, Some(stop_at)).await.unwrap_or_else(|error| {
         tracing::debug!(shard = %cx.handle.shard, %error, "failed to delete an erased object's rows");
-        false
+        ErasureProgress::NotMarked
     })
 }
 
@@ -51,13 +72,15 @@ pub(super) async fn finish(cx: &CallContext<'_>) -> Result<(), ShardWriteError> 
     run_steps(cx, None).await.map(drop)
 }
 
-/// Returns whether the object was marked.
-async fn run_steps(cx: &CallContext<'_>, stop_at: Option<Instant>) -> Result<bool, ShardWriteError> {
+async fn run_steps(
+    cx: &CallContext<'_>,
+    stop_at: Option<Instant>,
+) -> Result<ErasureProgress, ShardWriteError> {
     let has_time = || stop_at.is_none_or(|stop_at| Instant::now() < stop_at);
     let key = cx.key();
     let mut erasure = Erasure::new(key);
     if !erasure.is_in_progress(&*cx.handle.view)? {
-        return Ok(false);
+        return Ok(ErasureProgress::NotMarked);
     }
     cx.services.records.forget(&cx.call.workload.name, key);
     cx.services
@@ -84,7 +107,8 @@ async fn run_steps(cx: &CallContext<'_>, stop_at: Option<Instant>) -> Result<boo
         cx.write(changes, &empty_reply()).await.inspect_err(|_| shared_rows.invalidate_counts())?;
         cx.handle.view.add_quota_exempt_bytes(growth);
     }
-    Ok(true)
+    let has_rows = erasure.is_in_progress(&*cx.handle.view)?;
+    Ok(if has_rows { ErasureProgress::Partial } else { ErasureProgress::Complete })
 }
 
 /// Returns the writes to idempotency records, which do not count towards the quota.

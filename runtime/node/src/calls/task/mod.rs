@@ -59,6 +59,8 @@ use self::abort::QueuedInterrupts;
 use self::call::CallContext;
 pub use self::call::QueuedCall;
 use self::commit_latency::CommitLatency;
+use self::erasure::ErasureProgress;
+pub use self::erasure::ROWS_DELETED_HEADER;
 use self::failure_report::FailureContext;
 use self::gate::{GatedReply, LogEffect, OutputGate};
 use self::instances::InstancePool;
@@ -74,7 +76,7 @@ use super::records::load_meter::Usage;
 use super::records::loads::LoadCounter;
 use super::records::version_counts::{CallTracker, VersionCounters, VersionCounts};
 use super::records::{CallRecorder, CallRecords};
-use super::request::{Attempt, CallRequest};
+use super::request::{Attempt, CallKind, CallRequest};
 use super::start_guard::StartGuard;
 use super::state_handles::{StateHandle, StateHandles};
 use crate::admission::KeyLimiter;
@@ -323,15 +325,22 @@ impl ShardTask {
         let mut tracker = self.track_call(&workload, recorder);
         let cx = CallContext { services, call: &call, input, workload: &workload, handle: &handle };
         let mut gate = std::mem::take(&mut self.gate);
-        let mut cpu = Duration::ZERO;
-        let (CallCompletion { outcome, log_effect, upto }, mut released_count) =
+        let (mut cpu, damaged_reads) = (Duration::ZERO, handle.state.damaged_reads());
+        let (mut completion, mut released_count) =
             gate.release_while(pin!(meter_cpu(pin!(self.execute(&cx, &view)), |used| cpu += used))).await;
+        if handle.state.damaged_reads() != damaged_reads {
+            completion.retry_after_damage();
+        }
+        let CallCompletion { mut outcome, log_effect, upto } = completion;
         self.record_load(&cx, log_effect, cpu);
         if matches!(log_effect, LogEffect::Appended) && !call.is_enqueue && handle.may_have_erasures() {
             let mut steps = Box::pin(erasure::run_before_reply(&cx));
-            let (is_erased, finished_count) = gate.release_while(steps.as_mut()).await;
+            let (progress, finished_count) = gate.release_while(steps.as_mut()).await;
             released_count += finished_count;
-            if is_erased {
+            if matches!(input.kind, CallKind::Erase) {
+                progress.report_in(&mut outcome);
+            }
+            if progress != ErasureProgress::NotMarked {
                 tracker.recorder.record_erasure(&input.request.key);
                 self.load.forget(&workload.name, &input.request.key);
             }

@@ -30,6 +30,16 @@ impl CallCompletion {
     pub(super) fn without_writes(outcome: CallOutcome, gate_position: Position) -> CallCompletion {
         CallCompletion { outcome, log_effect: LogEffect::Unchanged, upto: gate_position }
     }
+
+    /// Has a call routed again if it failed without effect while a read met damaged state. The router retries
+    /// until the state is repaired, the shard has moved, or the deadline has passed.
+    pub(super) fn retry_after_damage(&mut self) {
+        let is_internal =
+            matches!(&self.outcome, CallOutcome::Failed(problem) if problem.code == Code::Internal);
+        if is_internal && self.log_effect == LogEffect::Unchanged {
+            self.outcome = CallOutcome::Aborted;
+        }
+    }
 }
 
 impl CallContext<'_> {
