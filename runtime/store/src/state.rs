@@ -108,6 +108,8 @@ struct StoreInner {
     reserve: Reserve,
     rows: RowCache,
     layout: RwLock<Arc<Layout>>,
+    /// The IDs of the tables that the manifest did not list at startup.
+    unlisted_tables: Mutex<Vec<u64>>,
     /// Serializes changes to the layout. Readers do not take it, so they never wait for a sync.
     commit_lock: Mutex<()>,
     /// Serializes changes to existing runs.
@@ -124,9 +126,8 @@ struct StoreInner {
 }
 
 impl StateStore {
-    /// Opens or creates the store in `dir`. Reads only the manifest, and tables that are known to be
-    /// damaged. Fails with [`DbError::Damaged`] if the manifest is lost,
-    /// in which case nothing is changed.
+    /// Opens or creates the store in `dir`. Reads only the manifest, and tables that are known to be damaged.
+    /// Deletes nothing. Fails with [`DbError::Damaged`] if the manifest is lost.
     pub fn open(dir: &Path, space: &DiskSpace, options: StoreOptions) -> Result<StateStore, DbError> {
         fs::create_dir_all(dir).map_err(DbError::io("create", dir))?;
         sync_dir(dir.parent().unwrap_or(dir)).map_err(DbError::io("sync the parent of", dir))?;
@@ -145,7 +146,7 @@ impl StateStore {
         rewrite::recover_restored_tables(&mut layout)?;
         let used_tables = layout.tables();
         tables.skip_ids(used_tables.keys().copied());
-        tables.remove_unused(table_ids.into_iter().filter(|id| !used_tables.contains_key(id)))?;
+        let unlisted_tables = table_ids.into_iter().filter(|id| !used_tables.contains_key(id)).collect();
         let reserve = Reserve::open(dir, space)?;
         let inner = StoreInner {
             options,
@@ -153,6 +154,7 @@ impl StateStore {
             reserve,
             rows: RowCache::new(options.cache_bytes),
             layout: RwLock::new(Arc::new(layout)),
+            unlisted_tables: Mutex::new(unlisted_tables),
             commit_lock: Mutex::default(),
             compaction_lock: Mutex::default(),
             is_compaction_blocked: AtomicBool::default(),
@@ -182,8 +184,16 @@ impl StateStore {
         self.inner.damage_found.notified().await;
     }
 
-    /// Deletes the `.damaged` files, which remain after a loss is accepted.
-    pub fn remove_damaged_files(&self) -> Result<(), DbError> {
+    /// Deletes the `.damaged` files, which remain after a loss is accepted, and the tables that the manifest
+    /// did not list at startup. Those are normally left by a crash, but hold the newest rows if the manifest
+    /// was replaced by an older one. The caller must therefore know that no rows are missing.
+    pub fn remove_leftover_files(&self) -> Result<(), DbError> {
+        let mut unlisted_tables = self.inner.unlisted_tables.lock();
+        // A missing table also indicates an older manifest, and no read may have noticed it yet.
+        let is_complete = || self.inner.layout().tables().values().all(|usage| usage.table.path().exists());
+        if !unlisted_tables.is_empty() && is_complete() {
+            self.inner.tables.remove_unused(unlisted_tables.drain(..))?;
+        }
         self.inner.tables.remove_damaged()
     }
 

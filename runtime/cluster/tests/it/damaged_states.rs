@@ -189,6 +189,25 @@ async fn single_node_serves_intact_shards() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn start_with_an_older_manifest_can_be_undone() {
+    let mut cluster = TestCluster::start_with(1, SHARDS, Timing::DEFAULT, eager()).await;
+    let manifest = cluster.data(0).join("state/manifest");
+    let older_manifest = fs::read(&manifest).unwrap();
+    fill(&cluster, 1).await;
+    cluster.close(0).await;
+    let newest_manifest = fs::read(&manifest).unwrap();
+    fs::write(&manifest, older_manifest).unwrap();
+    cluster.restart(0).await;
+    assert!(!cluster.handle(0).log_ends().damaged().is_empty());
+    cluster.close(0).await;
+    fs::write(&manifest, newest_manifest).unwrap();
+    cluster.restart(0).await;
+    for shard in 0..SHARDS {
+        check(&cluster, shard).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn running_owner_repairs_the_damage_that_a_read_finds() {
     // Nothing stays in this cache.
     let options = StateOptions { cache_bytes: 0, ..eager() };

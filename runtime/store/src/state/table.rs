@@ -170,7 +170,10 @@ impl TableDir {
 
     /// Deletes tables that a crash has left behind.
     pub(super) fn remove_unused(&self, mut ids: impl Iterator<Item = u64>) -> Result<(), DbError> {
-        let result = ids.try_for_each(|id| fs::remove_file(self.table_path(id)));
+        let result = ids.try_for_each(|id| match fs::remove_file(self.table_path(id)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            result => result,
+        });
         result.map_err(DbError::io("remove an unused table of", &self.path))
     }
 

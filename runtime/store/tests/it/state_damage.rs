@@ -100,8 +100,45 @@ fn missing_or_truncated_table_damages_the_groups_in_the_lost_part() {
         assert_eq!(table.with_extension("damaged").exists(), quarters.is_some());
         assert_eq!(store.scan(6, Scan::ALL).unwrap(), []);
         assert_eq!(store.get(7, &key(10)).unwrap().unwrap(), "new 7 10", "the other table is intact");
-        store.remove_damaged_files().unwrap();
+        store.remove_leftover_files().unwrap();
         assert!(!table.with_extension("damaged").exists());
+    }
+}
+
+/// Starts the store with each of its earlier manifests, and then puts the newest one back.
+#[test]
+fn older_manifest_loses_no_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut checked, manifest) = (create(dir.path()), dir.path().join("manifest"));
+    let mut older_manifests = Vec::new();
+    for round in 0..6 {
+        older_manifests.push(fs::read(&manifest).unwrap());
+        checked.write((0..8).map(|group| ((group, 1), Some(vec![round; 90].into()))).collect());
+        while checked.store.compact(SystemTime::now()).unwrap() {}
+    }
+    let Checked { store, groups } = checked;
+    drop(store);
+    let (newest_manifest, mut incomplete_count) = (fs::read(&manifest).unwrap(), 0);
+    for older_manifest in older_manifests {
+        fs::write(&manifest, older_manifest).unwrap();
+        let store = try_open(dir.path(), TABLE_BYTES).unwrap();
+        scrub(&store);
+        // Without a missing table, only the caller can tell that rows are missing.
+        if !store.damaged_groups().is_empty() {
+            store.remove_leftover_files().unwrap();
+            incomplete_count += 1;
+        }
+    }
+    assert!(incomplete_count > 0, "no merge has deleted a table");
+
+    fs::write(&manifest, newest_manifest).unwrap();
+    let crash_leftover = dir.path().join("9999.table");
+    fs::write(&crash_leftover, "the start of a table").unwrap();
+    let store = try_open(dir.path(), TABLE_BYTES).unwrap();
+    store.remove_leftover_files().unwrap();
+    assert!(!crash_leftover.exists());
+    for (group, rows) in groups {
+        assert_eq!(store.scan(group, Scan::ALL).unwrap(), Vec::from_iter(rows));
     }
 }
 

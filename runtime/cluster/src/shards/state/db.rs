@@ -289,7 +289,7 @@ impl StateDb {
         transaction.commit()?;
         self.changed.notify_one();
         if self.damaged().is_empty() && self.damaged_copies().is_empty() {
-            self.store.remove_damaged_files()?;
+            self.store.remove_leftover_files()?;
         }
         Ok(())
     }

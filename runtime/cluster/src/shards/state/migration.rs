@@ -40,6 +40,8 @@ pub(super) fn run(
     }
     let started = Instant::now();
     tracing::info!(dir = %dir.display(), "migrating state.db; this takes about a minute for each 2 GB of rows");
+    // An interrupted migration may have left a whole copy.
+    store.remove_leftover_files()?;
     let source = LegacyState::open(dir, checkpoints, space)?;
     let bytes = source.bytes();
     copy(&source, store.begin_import()).map_err(|error| match error {

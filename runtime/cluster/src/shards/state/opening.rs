@@ -101,7 +101,7 @@ pub(crate) fn open(
     log_damage(&db, peers, rebuilt.len());
     write(wal, rebuilt)?;
     if db.damaged_copies().is_empty() && db.damaged().is_empty() {
-        db.store.remove_damaged_files()?;
+        db.store.remove_leftover_files()?;
         legacy::remove_damaged_copies(&legacy_path)?;
     }
     Ok(OpenedStateDb { db, disk, garbage })
