@@ -170,12 +170,13 @@ impl Peers {
         set.iter().any(|other| self.same_node(*other, peer))
     }
 
-    /// Whether an unreachable node that has no replica in `set` could come back and receive one.
-    pub(super) fn has_unreachable_candidate(&self, set: &[Peer]) -> bool {
-        let is_candidate =
-            |member: &Member| member.status == MemberStatus::Unreachable && member.capacity > 0;
-        let unreachable = self.all.iter().enumerate().filter(|(_, member)| is_candidate(member));
-        unreachable.map(|(peer, _)| peer as Peer).any(|peer| !self.shares_node(peer, set))
+    /// Whether an unreachable or full node that has no replica in `set` could recover and receive one.
+    pub(super) fn has_unavailable_candidate(&self, set: &[Peer]) -> bool {
+        let is_candidate = |member: &Member| {
+            matches!(member.status, MemberStatus::Unreachable | MemberStatus::Full) && member.capacity > 0
+        };
+        let unavailable = self.all.iter().enumerate().filter(|(_, member)| is_candidate(member));
+        unavailable.map(|(peer, _)| peer as Peer).any(|peer| !self.shares_node(peer, set))
     }
 
     /// Counts the peers of `set` that are in `zone`.

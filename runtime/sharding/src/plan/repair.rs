@@ -147,11 +147,11 @@ fn add_replicas(
         }
     }
     let mut after = with_eligible_owner(draft, picker, weight, after);
-    // The shard may shrink to the number of remaining nodes. But an unreachable node counts neither as a
-    // replacement for a draining node nor as removed.
+    // The shard may shrink to the number of remaining nodes. But an unreachable or full node counts neither
+    // as a replacement for a draining node nor as removed.
     let is_writable = |peer: &Peer| peers.is_reachable(*peer) && peers.status(*peer) != MemberStatus::Full;
     let all_available =
-        after.replicas().iter().all(is_writable) && !peers.has_unreachable_candidate(after.replicas());
+        after.replicas().iter().all(is_writable) && !peers.has_unavailable_candidate(after.replicas());
     if !after.replicas().is_empty() && all_available {
         return after;
     }

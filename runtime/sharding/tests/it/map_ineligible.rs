@@ -41,6 +41,25 @@ fn full_node_keeps_only_its_replicas() {
 }
 
 #[test]
+fn drain_waits_for_a_full_node() {
+    for (node_count, full_member) in (3..=5).flat_map(|count| (1..count).map(move |member| (count, member))) {
+        let mut cluster = PlannerFixture::new(60, 3);
+        cluster.join_many(node_count);
+        cluster.settle(1);
+        cluster.set_status(full_member, MemberStatus::Full);
+        cluster.set_status(0, MemberStatus::Draining);
+        cluster.settle(3);
+        assert!(
+            cluster.map.shards().all(|shard| cluster.map.replicas(shard).len() == 3),
+            "{node_count} nodes"
+        );
+        cluster.set_status(full_member, MemberStatus::Live);
+        cluster.settle(3);
+        assert_eq!(owned_and_held(&cluster, 0), (0, 0));
+    }
+}
+
+#[test]
 fn quarantined_node_keeps_only_its_replicas() {
     let mut cluster = PlannerFixture::new(60, 3);
     cluster.join_many(4);
