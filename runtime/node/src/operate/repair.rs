@@ -19,6 +19,7 @@ use shardloom_sharding::protocol::control::EmptyShardPolicy;
 use shardloom_sharding::protocol::quorum::seal_quorum;
 use shardloom_transport::TrafficClass;
 
+use super::status::serving;
 use crate::access::AuthorizedAction;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -71,7 +72,8 @@ pub async fn find_damaged(
     }
     let is_wanted = |shard: &ShardId| requested_shards.is_empty() || requested_shards.contains(shard);
     let shards: Vec<ShardId> = view.map.shards().filter(is_wanted).collect();
-    let log_ends = fetch_all_log_ends(server, &view, &shards).await;
+    let (log_ends, served_flags) =
+        tokio::join!(fetch_all_log_ends(server, &view, &shards), serving::collect(server, &view));
     let mut damaged_shards = Vec::new();
     for shard in shards {
         let replicas: Vec<Replica> = view.map.replicas(shard).collect();
@@ -80,12 +82,16 @@ pub async fn find_damaged(
             (*disk == replica.disk).then(|| Some((*replica, *tails.get(&shard)?))).flatten()
         };
         let mut survivors: Vec<(Replica, Tail)> = replicas.iter().filter_map(end).collect();
-        if survivors.len() < seal_quorum(replicas.len()) {
+        let has_same_disk =
+            |replica: &&Replica| log_ends.get(&replica.node).is_some_and(|(disk, _)| *disk == replica.disk);
+        // A replica with damaged state still has its log, and a serving owner is rebuilding the state.
+        let log_count = replicas.iter().filter(has_same_disk).count();
+        let is_rebuilding = served_flags[shard.index()] && !survivors.is_empty();
+        let reachable_count = if is_rebuilding { log_count } else { survivors.len() };
+        if reachable_count < seal_quorum(replicas.len()) {
             survivors.sort_by_key(|(_, tail)| std::cmp::Reverse(*tail));
             let is_partly_readable = |replica: &&Replica| {
-                let has_same_disk =
-                    log_ends.get(&replica.node).is_some_and(|(disk, _)| *disk == replica.disk);
-                has_same_disk && survivors.iter().all(|(survivor, _)| survivor != *replica)
+                has_same_disk(replica) && survivors.iter().all(|(survivor, _)| survivor != *replica)
             };
             let partly_readable = replicas.iter().filter(is_partly_readable).copied().collect();
             let is_down = |node: &NodeId| !log_ends.contains_key(node) && view.members.contains_key(node);
@@ -101,9 +107,8 @@ pub async fn find_damaged(
             });
         } else if !requested_shards.is_empty() {
             let detail = format!(
-                "shard {shard} does not need repair: {} of its {} replicas are reachable, so it will \
+                "shard {shard} does not need repair: {reachable_count} of its {} replicas are reachable, so it will \
                  recover automatically",
-                survivors.len(),
                 replicas.len()
             );
             return Err(Problem::new(Code::Refused, detail));

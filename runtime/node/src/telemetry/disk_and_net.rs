@@ -31,6 +31,7 @@ impl Collector for DiskAndNetCollector {
         let stats = self.cluster.stats();
         let (wal, flushes, traffic) = (stats.wal, stats.flushes, stats.traffic);
         let (backlog, store, control) = (stats.backlog, stats.store, stats.control);
+        let damaged_shards = self.cluster.log_ends().damaged().len() as u64;
         let mut counter = |name, help, unit: Option<Unit>, value: u64| {
             let metric = ConstCounter::new(value);
             let encoder = encoder.encode_descriptor(name, help, unit.as_ref(), metric.metric_type())?;
@@ -79,6 +80,7 @@ impl Collector for DiskAndNetCollector {
             ("wal_live", "WAL data that is still needed", Some(Unit::Bytes), wal.live_bytes),
             ("state_unflushed", "Writes not yet flushed to the database", Some(Unit::Bytes), backlog.bytes),
             ("state_disk", "Size of the table files of shard state", Some(Unit::Bytes), store.disk_bytes),
+            ("state_damaged_shards", "Shards whose state on this node is damaged", None, damaged_shards),
             ("state_cache", "Shard state in the cache", Some(Unit::Bytes), store.cache_bytes),
             (
                 "state_compaction_backlog",

@@ -173,15 +173,18 @@ fn corruption_on_every_replica_loses_nothing() {
 fn call_that_meets_damage_is_retried() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("kv", "kv", &[])?;
-        // The size triggers a flush, which moves the start of the value from memory to a table.
-        let large_value = value(7) + &"x".repeat(3 << 19);
-        let reply = cluster.call(0, "kv", "large", "put", large_value.as_bytes())?.ensure_ok()?;
-        let owner = cluster.index_of(reply.header("shardloom-node"))?;
-        until("the value to be in a table", READY_TIMEOUT, || {
-            ensure!(cluster.metric::<u64>(owner, "shardloom_state_disk_bytes")? > 1 << 19, "not flushed");
-            flip(&cluster.node(owner).data_directory(), &value(7))
-        })?;
-        until("a call to meet the damage", READY_TIMEOUT, || {
+        let mut attempt = 0;
+        // An attempt reads no damaged block if the shard moves, or if the value is still in memory.
+        until("a call to meet the damage", 2 * READY_TIMEOUT, || {
+            attempt += 1;
+            // The size triggers a flush, which moves the start of the value from memory to a table.
+            let large_value = value(attempt) + &"x".repeat(3 << 19);
+            let reply = cluster.call(0, "kv", "large", "put", large_value.as_bytes())?.ensure_ok()?;
+            let owner = cluster.index_of(reply.header("shardloom-node"))?;
+            until("the value to be in a table", READY_TIMEOUT, || {
+                ensure!(cluster.metric::<u64>(owner, "shardloom_state_disk_bytes")? > 1 << 19, "not flushed");
+                flip(&cluster.node(owner).data_directory(), &value(attempt))
+            })?;
             let reply = cluster.call(0, "kv", "large", "get", b"")?;
             assert_ne!(reply.status, 500, "{}", reply.text());
             assert!(reply.ensure_ok()?.text() == large_value, "the value has changed");
@@ -216,6 +219,7 @@ fn status_reports_a_rebuild_until_it_is_complete() {
                 Ok(())
             })?;
         }
+        ensure!(cluster.metric::<u64>(2, "shardloom_state_damaged_shards")? > 0);
         ensure!(cluster.cli(&["status", "--wait", "1", "--all-nodes"]).is_err(), "the wait must not end");
         cluster.cli(&["settings", "set", "move_rate=64MiB/s"])?;
         cluster.cli(&["status", "--wait", "120", "--all-nodes"])?;
@@ -261,6 +265,25 @@ fn sole_replica_corruption_affects_one_shard() {
         cluster.wait_until_served(READY_TIMEOUT)?;
         ensure!(intact_keys(cluster, 0)?.len() == KEYS, "values are missing after another restart");
         Ok(())
+    });
+}
+
+#[test]
+fn every_node_reports_shards_without_an_intact_replica() {
+    let options = ClusterOptions::new(2).map(|options| ClusterOptions { shards: 2, replicas: 1, ..options });
+    with_cluster(options, |cluster| {
+        cluster.deploy("kv", "kv", &[])?;
+        put_all(cluster, 6)?;
+        wait_until_flushed(cluster)?;
+        cluster.terminate(1)?;
+        fs::remove_file(cluster.node(1).data_directory().join("state/manifest"))?;
+        cluster.restart(1)?;
+        until("the outage to be reported", READY_TIMEOUT, || {
+            let status = cluster.status(0)?;
+            let has_cause = status.warnings.iter().any(|text| text.contains("damaged or missing on node"));
+            ensure!(has_cause && status.shards.unavailable == 1, "{status:?}");
+            Ok(())
+        })
     });
 }
 

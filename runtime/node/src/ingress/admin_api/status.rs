@@ -89,7 +89,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
     let assessment = tolerance::assess_without(&server.cluster, &view, leader.is_some(), damaged.iter());
     let mut shards = ShardTotals { total: view.shard_count(), ..ShardTotals::default() };
     for shard in view.map.shards() {
-        let state = shard_state(&view, &served_flags, shard);
+        let state = shard_state(&view, &served_flags, &damaged, shard);
         shards.served += u32::from(state == ShardState::Served);
         shards.unavailable += u32::from(state == ShardState::Unavailable);
         let intact_replicas = view.map.replicas(shard).len() - damaged.count(shard);
@@ -247,7 +247,8 @@ pub async fn shards(
 }
 
 async fn shard_rows(server: &NodeServer, view: &View) -> Vec<Shard> {
-    let served_flags = serving::collect(server, view).await;
+    let (served_flags, damaged) =
+        tokio::join!(serving::collect(server, view), DamagedReplicas::collect(server, view));
     let weight =
         |shard: ShardId| view.weights.as_ref().and_then(|weights| weights.get(shard.index())).copied();
     let row = |shard: ShardId| Shard {
@@ -255,7 +256,7 @@ async fn shard_rows(server: &NodeServer, view: &View) -> Vec<Shard> {
         owner: view.map.owner(shard).map(format_node_id),
         replicas: format_node_ids(view.map.replicas(shard).map(|replica| replica.node)),
         epoch: view.map.epoch(shard).0,
-        state: shard_state(view, &served_flags, shard),
+        state: shard_state(view, &served_flags, &damaged, shard),
         weight: weight(shard).unwrap_or(1),
         load: None,
     };
@@ -291,8 +292,14 @@ async fn busiest_shards(server: &NodeServer, view: &View, rows: Vec<Shard>, limi
 }
 
 /// Returns a shard's state. A shard is served if its owner reports serving it and no change is in progress.
-pub fn shard_state(view: &View, served_flags: &[bool], shard: ShardId) -> ShardState {
+pub fn shard_state(
+    view: &View,
+    served_flags: &[bool],
+    damaged: &DamagedReplicas,
+    shard: ShardId,
+) -> ShardState {
     match view.unsettled.get(&shard) {
+        _ if damaged.is_lost(view, shard) => ShardState::Unavailable,
         Some(HandoverStatus::Unavailable) => ShardState::Unavailable,
         Some(HandoverStatus::Resharding) => ShardState::Resharding,
         Some(HandoverStatus::Settled) | None if view.map.owner(shard).is_none() => ShardState::Unavailable,

@@ -15,6 +15,7 @@ use shardloom_sharding::route::HandoverStatus;
 use super::status::{format_node_id, format_node_ids, shard_state};
 use crate::cluster::history::PlacementExplanation;
 use crate::ingress::admin_request::AdminRequest;
+use crate::operate::status::damaged_replicas::DamagedReplicas;
 use crate::operate::status::{missing_components, serving};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -32,7 +33,8 @@ pub async fn why(server: Arc<NodeServer>, request: AdminRequest) -> Result<Why, 
     let shard = ShardId(number.ok_or_else(unknown)?);
     let (served_flags, missing_components) =
         tokio::join!(serving::collect(&server, &view), missing_components::describe_nodes(&server, &view));
-    let state = shard_state(&view, &served_flags, shard);
+    let damaged = DamagedReplicas::collect(&server, &view).await;
+    let state = shard_state(&view, &served_flags, &damaged, shard);
     let explanation = server.cluster.explain_placement(shard);
     let replicas: Vec<NodeId> = view.map.replicas(shard).map(|replica| replica.node).collect();
     let to_api_change = |change: &EpochChange| ShardChange {

@@ -24,9 +24,7 @@ pub struct DamagedReplicas(BTreeMap<ShardId, BTreeSet<NodeId>>);
 impl DamagedReplicas {
     /// Queries all live nodes, or only this one if some of them are too old to reply.
     pub async fn collect(server: &NodeServer, view: &View) -> DamagedReplicas {
-        let can_reply =
-            |node: &NodeId| *node == view.this_node || view.format_level >= features::DAMAGED_SHARDS;
-        let nodes = view.live_nodes().filter(can_reply).collect();
+        let nodes = view.live_nodes_supporting(features::DAMAGED_SHARDS);
         let local = || ready(server.cluster.damaged_shards());
         let replies = server
             .cluster
@@ -53,6 +51,32 @@ impl DamagedReplicas {
         self.0.get(&shard).map_or(0, BTreeSet::len)
     }
 
+    /// Returns whether damage leaves a shard without an intact replica on a live node, so that none can serve it.
+    pub fn is_lost(&self, view: &View, shard: ShardId) -> bool {
+        let is_live = |node: &NodeId| view.members.get(node).is_some_and(|member| member.live);
+        self.0.get(&shard).is_some_and(|damaged_nodes| {
+            view.map
+                .replicas(shard)
+                .all(|replica| damaged_nodes.contains(&replica.node) || !is_live(&replica.node))
+        })
+    }
+
+    /// Reports the shards that damage has made unavailable.
+    pub fn outage(&self, view: &View) -> Option<String> {
+        let (shards, nodes): (BTreeSet<ShardId>, BTreeSet<NodeId>) =
+            self.iter().filter(|(shard, _)| self.is_lost(view, *shard)).unzip();
+        (!shards.is_empty()).then(|| {
+            format!(
+                "{} of {} shards are unavailable: their state is damaged or missing on node {}, and no other live \
+                 node has a replica. Start any node that is down, and do not remove it, because it may hold the \
+                 last one. To list the other ways to recover, run `shardloom repair shards` (a dry run)",
+                shards.len(),
+                view.shard_count(),
+                Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(" and ")
+            )
+        })
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (ShardId, NodeId)> {
         self.0.iter().flat_map(|(shard, nodes)| nodes.iter().map(|node| (*shard, *node)))
     }
@@ -61,8 +85,7 @@ impl DamagedReplicas {
     /// reported as unavailable instead.
     pub fn warnings(&self, view: &View) -> Vec<String> {
         let mut counts: BTreeMap<NodeId, usize> = BTreeMap::new();
-        for (_, node) in self.iter().filter(|(shard, _)| self.count(*shard) < view.map.replicas(*shard).len())
-        {
+        for (_, node) in self.iter().filter(|(shard, _)| !self.is_lost(view, *shard)) {
             *counts.entry(node).or_default() += 1;
         }
         let warning = |node: NodeId, count: usize| {

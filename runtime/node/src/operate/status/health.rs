@@ -28,7 +28,7 @@ pub fn check(
     if let Some(outage) = outage(view, responders, now) {
         return (Health::Down, vec![outage]);
     }
-    let lost = unavailable(view, assessment).or_else(|| ownerless(shards));
+    let lost = unavailable(view, assessment).or_else(|| damaged.outage(view)).or_else(|| ownerless(shards));
     let unreachable = unreachable_nodes(view, assessment, now);
     let health = match (&lost, &unreachable) {
         (Some(_), _) => Health::Down,
