@@ -71,7 +71,10 @@ pub(crate) struct BucketUrl {
 /// Returns whether a command-line argument is a URL instead of a local path.
 pub(crate) fn is_url(location: &Path) -> bool {
     let scheme = location.to_str().and_then(|text| text.split_once("://")).map(|(scheme, _)| scheme);
-    scheme.is_some_and(|scheme| !scheme.is_empty() && scheme.chars().all(|c| c.is_ascii_alphanumeric()))
+    // A mistyped bucket URL must not become a local directory.
+    location.to_str().is_some_and(|text| text.to_ascii_lowercase().starts_with("s3:"))
+        || scheme
+            .is_some_and(|scheme| !scheme.is_empty() && scheme.chars().all(|c| c.is_ascii_alphanumeric()))
 }
 
 impl BucketUrl {
@@ -150,7 +153,16 @@ mod tests {
         for path in ["backup", "./s3://b", "/mnt/a://b", "s3"] {
             assert_eq!(BucketUrl::detect(Path::new(path)).unwrap(), None);
         }
-        for url in ["gs://b", "https://host/b", "s3://", "s3:///p", "s3://host:9000/b", "s3://b/../p"] {
+        for url in [
+            "gs://b",
+            "s3:/b",
+            "s3:b",
+            "https://host/b",
+            "s3://",
+            "s3:///p",
+            "s3://host:9000/b",
+            "s3://b/../p",
+        ] {
             assert!(BucketUrl::detect(Path::new(url)).is_err(), "{url}");
         }
     }

@@ -138,6 +138,7 @@ fn incremental_backup_restores_at_every_scope() -> Result<()> {
             remaining == [emptied["id"].clone(), foreign["id"].clone()],
             "each cluster keeps one: {remaining:?}"
         );
+        operator.fails(&["restore", URL, "--workload", "missing"], "several clusters have backups")?;
         let pruned = operator.run(&["backups", "prune", URL, "--keep", "1", "--all-clusters"])?;
         ensure!(pruned["deleted"] == json!([emptied["id"]]), "{pruned}");
         Ok(())

@@ -18,20 +18,34 @@ use super::{messages, segments};
 use crate::bucket_url::BackupId;
 use crate::commands::data::backup::files::{BackupFiles, RowSink};
 use crate::commands::data::backup::manifest::{BackupManifest, FileEntry, ShardEntry};
-use crate::progress;
 use crate::shard_work::map_shards;
+use crate::{output, progress};
 
 /// Downloads the index of backup `id`, or of the newest backup. Also returns the backup's ID, and the digest
 /// that identifies it in a restore.
 pub(crate) fn find(bucket: &Bucket, id: Option<BackupId>) -> anyhow::Result<(BackupId, BackupIndex, Digest)> {
-    let (url, newest) = (&bucket.url, index::list(bucket)?.pop());
-    let id = id.or(newest).with_context(|| {
+    let (url, ids, is_named) = (&bucket.url, index::list(bucket)?, id.is_some());
+    let id = id.or(ids.last().copied()).with_context(|| {
         format!("{url} has no complete backup; use the URL that you passed to `shardloom backup`")
     })?;
     let bytes = bucket.get(&index::key(id))?.with_context(|| {
         format!("{url} has no complete backup {id}; run `shardloom backups list {url}` to list the backups")
     })?;
-    Ok((id, BackupIndex::parse(bucket, id, &bytes)?, blob::digest(&bytes)))
+    let index = BackupIndex::parse(bucket, id, &bytes)?;
+    // After a disaster, the replacement cluster's schedule may already have added an empty backup.
+    if !is_named
+        && let Some(oldest) = ids.first().copied().filter(|oldest| *oldest != id)
+        && let Some(Ok(other)) =
+            bucket.get(&index::key(oldest))?.map(|bytes| BackupIndex::parse(bucket, oldest, &bytes))
+        && other.manifest.cluster != index.manifest.cluster
+    {
+        output::print_stderr(format!(
+            "shardloom: warning: several clusters have backups under {url}, and the newest is of cluster {}. To \
+             select another, add its ID from `shardloom backups list {url}`",
+            index.manifest.cluster
+        ));
+    }
+    Ok((id, index, blob::digest(&bytes)))
 }
 
 pub(crate) struct DownloadedBackup {
