@@ -70,7 +70,10 @@ impl Sqlite {
         zig.args(["cc", "-target", "wasm32-wasi", "-mexec-model=reactor", "-O2", "-s", "-g0", "-Wall"]);
         zig.arg("-Wl,-z,stack-size=524288").args(OPTIONS.map(|option| format!("-DSQLITE_{option}")));
         zig.arg("-I").arg(&amalgamation).arg(patched);
-        run(zig.args(["vfs.c", "execute.c"].map(|name| sources.join(name))).arg("-o").arg(&output))?;
+        run(zig
+            .args(["vfs.c", "execute.c", "string.c"].map(|name| sources.join(name)))
+            .arg("-o")
+            .arg(&output))?;
         let (module, path) = (fs::read(&output)?, sources.join("sqlite.wasm"));
         if self.check {
             ensure!(

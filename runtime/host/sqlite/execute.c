@@ -42,6 +42,8 @@ static uint32_t options;
 static bool is_customized;
 // Whether this `execute` has changed rows or dropped a table.
 static bool may_orphan_rows;
+// The text that is running and its current statement, or NULL during the first statement.
+static const char *script, *script_position;
 
 static bool is_listed(const char *const *names, const char *name) {
   while (*names && sqlite3_stricmp(*names, name) != 0) names++;
@@ -74,7 +76,15 @@ static bool fail(int code, const char *message) {
   return false;
 }
 
-static bool fail_from_db(void) { return fail(sqlite3_extended_errcode(db), sqlite3_errmsg(db)); }
+// Reports SQLite's error. Within a script of several lines, it adds the line on which the statement starts.
+static bool fail_from_db(void) {
+  int line = 1;
+  for (const char *at = script; at < script_position; at++) line += *at == '\n';
+  char *located = line > 1 ? sqlite3_mprintf("%s (line %d)", sqlite3_errmsg(db), line) : NULL;
+  fail(sqlite3_extended_errcode(db), located ? located : sqlite3_errmsg(db));
+  sqlite3_free(located);
+  return false;
+}
 
 static int authorize_pragma(const char *name, const char *argument) {
   if (!argument || is_listed(STATELESS_PRAGMAS, name)) return SQLITE_OK;
@@ -236,6 +246,7 @@ static void run_text(char *text, uint32_t bytes) {
   // A pragma takes effect when it is prepared.
   bool is_cacheable = bytes <= CACHED_TEXT_BYTES_MAX && !(options & MIGRATION) && !starts_with(first, "PRAGMA");
   for (bool is_ok = *rest || host_check_parameter_count(0); is_ok && *rest; is_cacheable = false) {
+    if (rest != first) script = text, script_position = rest;
     sqlite3_stmt *statement;
     if (sqlite3_prepare_v2(db, rest, -1, &statement, &rest) != SQLITE_OK) {
       fail_from_db();
@@ -257,6 +268,7 @@ static void run_text(char *text, uint32_t bytes) {
     // The next statement may open a transaction, whose failure must not undo this one.
     if (is_ok && *rest && !(options & MIGRATION) && sqlite3_get_autocommit(db)) is_ok = host_flush();
   }
+  script = script_position = NULL;
   free(text);
 }
 

@@ -14,10 +14,6 @@ import (
 
 var emptySchema = &host.Schema{}
 
-// downMarkers start the section that reverts a migration in the files of goose, sql-migrate and dbmate. They are
-// in lowercase and without whitespace.
-var downMarkers = []string{"--+goosedown", "--+migratedown", "--migrate:down"}
-
 func readSchema(files fs.FS) (*host.Schema, error) {
 	if files == nil {
 		return emptySchema, nil
@@ -34,7 +30,7 @@ func readSchema(files fs.FS) (*host.Schema, error) {
 		if !utf8.Valid(script) || !utf8.ValidString(path) {
 			return fmt.Errorf("%q is not UTF-8", path)
 		}
-		migrations = append(migrations, host.Migration{Name: path, Script: upSection(string(script))})
+		migrations = append(migrations, host.Migration{Name: path, Script: string(script)})
 		return nil
 	})
 	if err != nil {
@@ -51,21 +47,6 @@ func readSchema(files fs.FS) (*host.Schema, error) {
 func isMigration(name string) bool {
 	name = "." + strings.ToLower(name)
 	return strings.HasSuffix(name, ".sql") && !strings.HasSuffix(name, ".down.sql")
-}
-
-// upSection returns a script without the section that reverts it.
-func upSection(script string) string {
-	length := 0
-	for line := range strings.Lines(script) {
-		if strings.HasPrefix(strings.TrimSpace(line), "--") {
-			comment := strings.ToLower(strings.Join(strings.Fields(line), ""))
-			if slices.ContainsFunc(downMarkers, func(marker string) bool { return strings.HasPrefix(comment, marker) }) {
-				break
-			}
-		}
-		length += len(line)
-	}
-	return script[:length]
 }
 
 // comparePaths compares runs of digits by value, so that 2_b.sql precedes 10_a.sql.

@@ -21,7 +21,7 @@ pub(super) struct MigrationList(Vec<HashedMigration>);
 struct HashedMigration {
     name: String,
     script: String,
-    /// The SHA-256 of `script`, in hexadecimal.
+    /// The SHA-256 of `script` without surrounding whitespace, in hexadecimal.
     hash: String,
 }
 
@@ -29,8 +29,8 @@ impl MigrationList {
     pub(super) fn new(migrations: Vec<Migration>) -> MigrationList {
         let hash = |Migration { name, script }| {
             // A checkout on another system must not look like an edit.
-            let script = script.trim_start_matches('\u{feff}').trim().replace("\r\n", "\n");
-            HashedMigration { name, hash: Digest::compute(script.as_bytes()).to_string(), script }
+            let script = without_down_sections(script.trim_start_matches('\u{feff}')).replace("\r\n", "\n");
+            HashedMigration { name, hash: Digest::compute(script.trim().as_bytes()).to_string(), script }
         };
         MigrationList(migrations.into_iter().map(hash).collect())
     }
@@ -110,6 +110,28 @@ impl HashedMigration {
             }
         }
         Ok(Ok(()))
+    }
+}
+
+/// Blanks the sections that revert a script, if it marks its sections as goose, sql-migrate, dbmate or the npm
+/// package `sqlite` does. Line numbers stay the same.
+fn without_down_sections(script: &str) -> String {
+    let has_sections = script.lines().any(|line| starts_section(line, "up"));
+    let mut is_down = false;
+    let keep_up_line = |line| {
+        is_down = has_sections && (starts_section(line, "down") || is_down && !starts_section(line, "up"));
+        if is_down { "\n" } else { line }
+    };
+    script.split_inclusive('\n').map(keep_up_line).collect()
+}
+
+fn starts_section(line: &str, direction: &str) -> bool {
+    let Some(comment) = line.trim_start().strip_prefix("--").map(str::to_lowercase) else { return false };
+    match Vec::from_iter(comment.split_whitespace())[..] {
+        ["+goose" | "+migrate", word, ..] => word == direction,
+        [word] if word == direction => true,
+        [word, ..] => word.strip_prefix("migrate:") == Some(direction),
+        [] => false,
     }
 }
 

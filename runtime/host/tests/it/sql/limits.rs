@@ -104,6 +104,20 @@ async fn deadline_ms() {
     runner.assert_stored("ada", NAMES, json!([["first"]])).await;
 }
 
+/// Each input would need minutes if its parser searched the rest of it at every step.
+#[tokio::test]
+async fn long_inputs_stay_within_the_deadline() {
+    let mut runner = SqlRunner::new(&[]).await;
+    runner.set_limits(Limits { deadline_ms: 20_000, ..relaxed_limits() });
+    let script = "/* a */ -- b\n ;".repeat(200_000) + "SELECT 1";
+    let text = "replace(hex(zeroblob(500000)), '00', '1,  ')";
+    let json = format!("SELECT json_array_length('[' || {text} || '1]')");
+    let like = format!("SELECT {text} LIKE '%,x%'");
+    for (statement, expected) in [(script, 1), (json, 500_001), (like, 0)] {
+        assert_eq!(runner.rows("ada", &statement).await, json!([[expected]]));
+    }
+}
+
 #[tokio::test]
 async fn pages_do_not_count_as_changes() {
     let mut runner = SqlRunner::new(&[SCHEMA]).await;

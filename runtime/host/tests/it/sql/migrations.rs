@@ -49,6 +49,28 @@ async fn line_endings_and_padding_are_not_edits() {
 }
 
 #[tokio::test]
+async fn down_sections_do_not_run() {
+    let mut runner = SqlRunner::new(&[]).await;
+    let mut scripts =
+        vec![format!("-- down\n{CREATE}"), format!("-- +goose Up\n-- +goose Downgrade\n{CREATE}")];
+    for prefix in ["-- +goose ", "--+migrate ", "  -- migrate:", "-- "] {
+        let (up, down) = (format!("{prefix}Up\r\n{CREATE}\n"), format!("{prefix}Down\nDROP TABLE issues;\n"));
+        scripts.extend([format!("{up}{down}"), format!("{down}{up}")]);
+    }
+    for script in &scripts {
+        runner.deploy(&[script]);
+        runner.call(script, json!([INSERT])).await;
+    }
+}
+
+#[tokio::test]
+async fn error_names_the_line_of_its_statement() {
+    let mut runner = SqlRunner::new(&[&format!("\n{CREATE}\n{INSERT};\nDROP TABLE missing;")]).await;
+    let error = runner.call_err("ada", json!([SELECT])).await;
+    assert!(error.contains("no such table: missing (line 6)"), "{error}");
+}
+
+#[tokio::test]
 async fn old_code_runs_on_a_newer_schema() {
     let migrations = [CREATE, ADD_STATE];
     let mut runner = SqlRunner::new(&migrations).await;
