@@ -39,12 +39,15 @@ def connect(
     detect_types: int = 0,
     isolation_level: str | None = _UNSET,
     autocommit: bool | int = LEGACY_TRANSACTION_CONTROL,
+    timeout: float = 5.0,
+    check_same_thread: bool = True,
 ) -> Connection:
     """Returns a connection to the database of the running call's object. It also works in top-level code.
 
     `migrations` is a directory of `.sql` files, relative to the calling module, or a list of scripts, or a
     dict from names to scripts. Without it, the connection uses the migrations of the program's other
-    connections. The remaining options are those of `sqlite3`.
+    connections. The remaining options are those of `sqlite3`. `timeout` and `check_same_thread` have no
+    effect, because there are no locks and no threads.
     """
     global _default_migrations
     loaded = None

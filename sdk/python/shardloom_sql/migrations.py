@@ -64,7 +64,7 @@ def _from_directory(path: str) -> Migrations:
     if Call.current is not None and os.path.basename(path) != EMBEDDED_DIRECTORY:
         raise ValueError(
             f"{path} is not in the component: name the directory `{EMBEDDED_DIRECTORY}`,"
-            " or call `connect` with it in top-level code"
+            " or call `connect` with it in top-level code. The argument names migrations, not a database"
         )
     if not os.path.isdir(path):
         raise ValueError(

@@ -53,6 +53,10 @@ export class Cursor {
     return Number(this.#result.changes);
   }
 
+  get rowsWritten() {
+    return this.changes;
+  }
+
   get lastInsertRowid() {
     return narrowed(this.#result.lastInsertRowid);
   }

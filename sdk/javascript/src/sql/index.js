@@ -65,6 +65,10 @@ class Database {
     return runTransaction(body, (statement) => this.exec(statement));
   }
 
+  get databaseSize() {
+    return Number(this.exec("SELECT page_count * page_size AS bytes FROM pragma_page_count, pragma_page_size").one().bytes);
+  }
+
   get sql() {
     return this;
   }

@@ -30,6 +30,8 @@ export interface Cursor<Row> extends IterableIterator<Row> {
   readonly columnNames: string[];
   /** The number of rows that an `INSERT`, `UPDATE` or `DELETE` changed. */
   readonly changes: number;
+  /** The same as `changes`, for code that is written for Durable Objects. It does not count index entries. */
+  readonly rowsWritten: number;
   /** The rowid of the call's most recent insert, or 0. It is a `bigint` only if it is not a safe integer. */
   readonly lastInsertRowid: number | bigint;
   /** Returns the remaining rows. */
@@ -60,6 +62,8 @@ export interface Database {
 
   /** This database. With `transactionSync`, it gives the shape of a Durable Object's `ctx.storage`, which Drizzle expects. */
   readonly sql: Database;
+  /** The size of the database in bytes, including free pages. */
+  readonly databaseSize: number;
   /** The same as `transaction`. */
   transactionSync<Result>(body: () => Result): Result;
 }

@@ -56,6 +56,8 @@ export const CASES = {
   "a cursor advances"(sql) {
     const inserted = sql.exec("INSERT INTO notes(text) VALUES ('a'), ('b'), ('c'), ('d')");
     assert.deepEqual([inserted.changes, inserted.lastInsertRowid, inserted.toArray()], [4, 4, []]);
+    assert.equal(inserted.rowsWritten, 4);
+    assert.ok(sql.databaseSize >= 8192);
     const cursor = sql.exec("SELECT id, text FROM notes");
     assert.deepEqual(cursor.columnNames, ["id", "text"]);
     assert.throws(() => cursor.one(), /there are 4/);
