@@ -140,6 +140,9 @@ pub struct StagedRestoreQuery {
     /// 1,000 to 3,600,000. Defaults to 600,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u32>,
+    /// For `commit`, whether to fail with `conflict` if the object has values, timers or messages.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub if_absent: bool,
 }
 
 /// A step of a staged restore.

@@ -37,6 +37,7 @@ mod shard_work;
 mod shell;
 mod slow_request;
 mod source;
+mod staged_object;
 mod table;
 pub mod terminal;
 mod terms;

@@ -74,9 +74,22 @@ pub fn is_any_marked(view: &dyn StateView) -> Result<bool, StateError> {
     Ok(!view.scan(&ERASED, Some(&[ERASED[0], ERASED[1] + 1]), 1, 0)?.is_empty())
 }
 
-/// Whether an object has values, timers or messages.
+/// Whether an object has values, timers, messages or a staged restore.
 pub fn has_data(view: &dyn StateView, key: &str) -> Result<bool, StateError> {
-    for rows in erased_ranges(key, u64::MAX) {
+    has_rows(view, erased_ranges(key, u64::MAX))
+}
+
+/// Like [`has_data`], but ignores a staged restore.
+pub fn has_live_data(view: &dyn StateView, key: &str) -> Result<bool, StateError> {
+    let staged_rows = StagingArea::new(key).range();
+    has_rows(view, erased_ranges(key, u64::MAX).into_iter().filter(|rows| *rows != staged_rows))
+}
+
+fn has_rows(
+    view: &dyn StateView,
+    ranges: impl IntoIterator<Item = Range<Bytes>>,
+) -> Result<bool, StateError> {
+    for rows in ranges {
         if !view.scan_keys(&rows.start, Some(&rows.end), 1, 0)?.is_empty() {
             return Ok(true);
         }

@@ -60,6 +60,23 @@ pub struct PageFile {
 impl Head {
     const EMPTY: Head = Head { stamp: 0, page_count: 0, file_header: [0; FILE_HEADER_BYTES] };
 
+    /// Returns the head of a file without pages. `stamp` must never have been used.
+    pub fn new(stamp: u128) -> Head {
+        Head { stamp, ..Head::EMPTY }
+    }
+
+    /// Extends the file to include a page, and returns the page's row. A page of zeros has none.
+    pub fn add_page(&mut self, number: u32, page: &Page) -> Option<Bytes> {
+        self.page_count = self.page_count.max(number);
+        if number != 1 {
+            return encode_page(page);
+        }
+        let mut body = *page;
+        self.file_header.copy_from_slice(&body[..FILE_HEADER_BYTES]);
+        body[..FILE_HEADER_BYTES].fill(0);
+        encode_page(&body)
+    }
+
     pub fn decode(row: &[u8]) -> Result<Head, StateError> {
         let parse = || {
             let (stamp, rest) = row.split_first_chunk()?;
@@ -73,7 +90,7 @@ impl Head {
         parse().ok_or_else(|| StateError::new("the head row of the SQL database is corrupt"))
     }
 
-    fn encode(&self) -> Bytes {
+    pub fn encode(&self) -> Bytes {
         [&self.stamp.to_be_bytes()[..], &self.page_count.to_be_bytes(), &self.file_header].concat().into()
     }
 }
@@ -178,14 +195,8 @@ impl PageFile {
 
     /// Buffers a page, and extends the file to include it. After a rejection, the file must be dropped.
     pub fn write(&mut self, transaction: &Transaction, number: u32, page: &Page) -> ImportResult<()> {
-        self.head.page_count = self.head.page_count.max(number);
-        if number != 1 {
-            return self.buffer(transaction, number, encode_page(page));
-        }
-        let mut body = *page;
-        self.head.file_header.copy_from_slice(&body[..FILE_HEADER_BYTES]);
-        body[..FILE_HEADER_BYTES].fill(0);
-        self.buffer(transaction, number, encode_page(&body))
+        let row = self.head.add_page(number, page);
+        self.buffer(transaction, number, row)
     }
 
     /// Shortens the file. After a rejection, the file must be dropped.

@@ -57,7 +57,11 @@ pub enum RestoreAction {
     /// Stages rows. Parts are numbered consecutively from 0.
     Stage { part: u32, rows: Vec<StateRow> },
     /// Replaces the object with the staged rows, provided that there are this many parts.
-    Commit { parts: u32 },
+    Commit {
+        parts: u32,
+        /// Whether to fail if the object has values, timers or messages.
+        if_absent: bool,
+    },
     /// Completes the restore if it has committed, and cancels it otherwise.
     End,
 }

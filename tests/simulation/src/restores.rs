@@ -43,7 +43,7 @@ impl RestoreClient {
                 let row = StateRow { key: vec![0, part as u8].into(), value: version_bytes(self.id) };
                 RestoreAction::Stage { part, rows: vec![row] }
             }
-            Some(VALUES) => RestoreAction::Commit { parts: VALUES },
+            Some(VALUES) => RestoreAction::Commit { parts: VALUES, if_absent: false },
             Some(_) => RestoreAction::End,
         }
     }

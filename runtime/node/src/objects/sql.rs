@@ -21,7 +21,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Lists the tables and views. It omits the columns of views, because one broken view would fail the list.
 const LIST_TABLES: &str = "\
-    SELECT name, type, CASE WHEN type != 'view' THEN \
+    SELECT name, type, CASE WHEN type = 'table' \
+        OR list.name IN (SELECT name FROM sqlite_schema WHERE type = 'table' AND sql LIKE '%USING%fts5%') THEN \
         (SELECT group_concat(name, ', ') FROM pragma_table_xinfo(list.name) WHERE hidden != 1) END AS columns \
     FROM pragma_table_list AS list \
     WHERE schema = 'main' AND type != 'shadow' AND name NOT GLOB 'sqlite_*' ORDER BY name";

@@ -38,7 +38,7 @@ pub async fn run_request(
     })?;
     let (key, kind) = (&query.key, CallKind::Restore(Arc::new(RestoreRequest { id: query.restore, action })));
     let complete = if query.step == StagedRestoreStep::Commit {
-        let action = format!("restore {key:?} in {name} from a backup");
+        let action = format!("restore {key:?} in {name} from a backup or an SQLite file");
         run_audited(server, authorization, action, name, key, kind).await?.body == "true"
     } else {
         run(server, name, key, kind).await? == "true"
@@ -59,7 +59,7 @@ fn to_action(query: &StagedRestoreQuery, rows: Vec<StateRow>) -> Result<RestoreA
                 TTL_MS_RANGE.end()
             )),
         },
-        StagedRestoreStep::Commit => Ok(RestoreAction::Commit { parts: part()? }),
+        StagedRestoreStep::Commit => Ok(RestoreAction::Commit { parts: part()?, if_absent: query.if_absent }),
         StagedRestoreStep::End => Ok(RestoreAction::End),
     }
 }

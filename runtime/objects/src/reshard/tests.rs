@@ -214,7 +214,7 @@ impl Cluster {
             Step::Erase => erasure::start_writes(state, key, now).unwrap().into(),
             Step::StageRestore => return self.stage_restore(object, None),
             Step::CommitRestore(steps) => {
-                self.stage_restore(object, Some(RestoreAction::Commit { parts: 1 }));
+                self.stage_restore(object, Some(RestoreAction::Commit { parts: 1, if_absent: false }));
                 return self.run_switch(object, steps);
             }
             Step::Publish => {

@@ -57,6 +57,8 @@ pub enum RestoreError {
          or it was idle for too long. Run it again if it is still needed"
     )]
     NotInProgress,
+    #[error("the object already has data, and is unchanged")]
+    Exists,
     #[error(
         "the restored object has at least {bytes} bytes, so the workload's state on its shard would exceed the \
          state_bytes limit of {limit}. The object is unchanged: raise the limit with `shardloom deploy --limit \
@@ -78,6 +80,7 @@ impl RequestPlan {
 }
 
 /// Returns the effect of a request. Before a commit, the caller must run a [`QuotaCheck`](super::QuotaCheck).
+/// It must also check `if_absent`, atomically with the commit's write.
 pub fn handle_request(
     rules: impl Rules,
     view: &dyn StateView,
@@ -119,7 +122,7 @@ pub fn handle_request(
         (RestoreAction::Stage { .. }, Some(_)) => {
             Err(RestoreError::Invalid("the restore is already committed, and accepts no more parts".into()))
         }
-        (RestoreAction::Commit { parts }, Some(marker)) => {
+        (RestoreAction::Commit { parts, .. }, Some(marker)) => {
             check_part_count(&marker, *parts)?;
             Ok(RequestPlan::complete(match marker.phase {
                 Staging => RestoreMarker { phase: ClearingInbox, ..marker }.write_with_timer(key, now)?,

@@ -276,7 +276,7 @@ fn actions(backup: &MemoryState, part_rows: usize) -> Vec<RestoreAction> {
     let parts = (0..)
         .zip(rows.chunks(part_rows))
         .map(|(part, rows)| RestoreAction::Stage { part, rows: rows.into() });
-    let commit = RestoreAction::Commit { parts: rows.len().div_ceil(part_rows) as u32 };
+    let commit = RestoreAction::Commit { parts: rows.len().div_ceil(part_rows) as u32, if_absent: false };
     [RestoreAction::Begin { ttl_ms: TTL_MS }]
         .into_iter()
         .chain(parts)
@@ -436,7 +436,9 @@ fn largest_rows_fit_their_batches() {
     let part = rows.iter().map(|(key, value)| StateRow { key: key.clone(), value: value.clone() }).collect();
     let (mut shard, context) = (Shard::default(), RequestContext { key: &key, ..CONTEXT });
     let stage = RestoreAction::Stage { part: 0, rows: part };
-    for action in [RestoreAction::Begin { ttl_ms: TTL_MS }, stage, RestoreAction::Commit { parts: 1 }] {
+    for action in
+        [RestoreAction::Begin { ttl_ms: TTL_MS }, stage, RestoreAction::Commit { parts: 1, if_absent: false }]
+    {
         shard.request(context, 1, action).unwrap();
     }
     while let Some(step) = next_step(&shard.rows, &key, 5).unwrap() {

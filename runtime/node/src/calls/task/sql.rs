@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use shardloom_host::sql::{self as host, ResultSet, SqlCall, SqlEngine, SqlError, SqlSession, Statement};
-use shardloom_host::{CallError, Clock, Limits, StateError, StateView, Write};
+use shardloom_host::{CallError, Clock, LimitHit, Limits, StateError, StateView, Write};
 use shardloom_objects::feed::FeedChange;
 use shardloom_objects::object::scope_writes;
 use shardloom_objects::transaction::Transaction;
@@ -140,11 +140,11 @@ impl AuthorizedCall<'_> {
         let statement = Statement { text: command.statement.clone(), values, names: command.names.clone() };
         let result = match session.execute(&mut transaction, call, &statement).await {
             Ok(Ok(result)) => result,
-            Ok(Err(error)) if had_database => return Err(StatementError::Invalid(describe(&error, command))),
-            Ok(Err(error)) => {
+            Ok(Err(error)) if !had_database && error.message.starts_with("no such table") => {
                 let message = format!("{}; {}", describe(&error, command), self.explain_missing_database()?);
                 return Err(StatementError::Invalid(message));
             }
+            Ok(Err(error)) => return Err(StatementError::Invalid(describe(&error, command))),
             Err(error) => return Err(from_call_error(&error, command)),
         };
         if session.end_call().is_err() {
@@ -215,6 +215,9 @@ fn from_call_error(error: &CallError, command: &SqlCommand) -> StatementError {
              from --export",
             command.timeout_ms
         )),
+        CallError::Limit(LimitHit::Stack(_)) => StatementError::Invalid(
+            "SQLITE_TOOBIG: the statement is nested too deeply for the stack".to_owned(),
+        ),
         CallError::Limit(_) => StatementError::Failed(Problem::new(Code::Overloaded, error.to_string())),
         _ => StatementError::Failed(
             Problem::new(Code::Internal, error.to_string()).executed(Executed::RolledBack),

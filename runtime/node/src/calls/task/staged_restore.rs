@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use shardloom_host::{StateView, Write};
+use shardloom_objects::erasure::has_live_data;
 use shardloom_objects::feed::FeedChange;
 use shardloom_objects::staged_restore::{
     QuotaCheck, RequestContext, RestoreError, RestoreMarker, handle_request, handle_timeout, next_step,
@@ -60,6 +61,9 @@ impl AuthorizedCall<'_> {
             Err(RequestFailure::Rejected(RestoreError::Invalid(reason))) => {
                 self.fail(Problem::new(Code::BadRequest, reason))
             }
+            Err(RequestFailure::Rejected(error @ RestoreError::Exists)) => {
+                self.fail(Problem::new(Code::Conflict, error.to_string()))
+            }
             Err(RequestFailure::Rejected(error)) => self.fail(Problem::new(Code::Refused, error.to_string())),
         }
     }
@@ -94,9 +98,19 @@ impl AuthorizedCall<'_> {
             for writes in plan.batches {
                 self.wait_for_commit(self.handle.state.last_write_position()).await?;
                 // Only a commit changes the object, so only a commit counts as executed.
-                let changes = CallChanges { is_internal_write: !is_commit, ..staging_changes(writes) };
-                if self.write(changes, reply).await? == LogEffect::Appended && is_commit {
-                    log_effect = LogEffect::Appended;
+                let mut changes = CallChanges { is_internal_write: !is_commit, ..staging_changes(writes) };
+                let if_absent = matches!(request.action, RestoreAction::Commit { if_absent: true, .. });
+                if if_absent {
+                    // Checked under the lock, because messages arrive outside the object's queue.
+                    changes.shared = Some(Box::new(|view, _| match has_live_data(view, context.key)? {
+                        true => Err(ShardWriteError::Conflict),
+                        false => Ok(Vec::new()),
+                    }));
+                }
+                match self.write(changes, reply).await {
+                    Ok(LogEffect::Appended) if is_commit => log_effect = LogEffect::Appended,
+                    Err(ShardWriteError::Conflict) if if_absent => return Err(RestoreError::Exists.into()),
+                    result => drop(result?),
                 }
             }
             if plan.is_complete || Instant::now() >= slice_end {

@@ -1,6 +1,7 @@
 //! `shardloom sql`, and how `shardloom state` treats a database. The workload `w` has no SQL of its own.
 
 mod export;
+mod import;
 
 use std::io::Write;
 use std::process::Stdio;
@@ -66,7 +67,8 @@ fn queries_changes_and_exports_a_database() {
         state_summarizes_pages(cluster)?;
         export::survives_restore(cluster)?;
         export::keeps_existing_files(cluster)?;
-        audit_omits_data(cluster)
+        audit_omits_data(cluster)?;
+        import::imports_files_of_sqlite3(cluster)
     });
 }
 

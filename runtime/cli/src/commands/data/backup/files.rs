@@ -1,11 +1,7 @@
 //! The interface through which a restore reads a backup, from a directory or from a bucket.
 
-use shardloom_protocol::shard_file::StateRow;
-
 use super::manifest::{FileEntry, ShardEntry};
-
-/// Receives rows one at a time.
-pub(crate) type RowSink<'a> = dyn FnMut(StateRow) -> anyhow::Result<()> + 'a;
+pub(crate) use crate::staged_object::RowSink;
 
 /// The shards and components of a backup.
 pub(crate) trait BackupFiles: Sync {

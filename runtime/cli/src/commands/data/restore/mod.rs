@@ -8,7 +8,6 @@ mod object;
 pub(super) mod partial;
 pub(super) mod reshard;
 mod saved_object;
-mod staged_object;
 pub(super) mod steps;
 mod versions;
 

@@ -7,9 +7,9 @@ use shardloom_objects::extract::{is_shared_row, shared_marker};
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 
 use super::saved_object::SavedObject;
-use super::staged_object::{PART_BYTES, StagedRestore};
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::output;
+use crate::staged_object::{ObjectContents, PART_BYTES, RowSink, StagedRestore, is_rejection};
 
 /// Prefix of the error with which builds of format level 9 reject messages and idempotency records.
 const LEVEL_9_REJECTION: &str = "these are not the values and timers of";
@@ -23,7 +23,12 @@ pub(super) fn replace(client: &Client, object: &SavedObject<'_>) -> anyhow::Resu
             result => return result,
         }
     }
-    match StagedRestore::begin(client, object) {
+    let SavedObject { workload, key, row_count, .. } = *object;
+    let read = |sink: &mut RowSink<'_>| object.read(sink);
+    match StagedRestore::begin(
+        client,
+        ObjectContents { workload, key, if_absent: false, row_count, read: &read },
+    ) {
         Ok(restore) => restore.complete(),
         // The node or the cluster is below format level 10.
         Err(error) if is_rejection(&error, &[Code::UnknownRoute, Code::Refused]) => {
@@ -87,11 +92,6 @@ fn too_large_message(bytes: usize) -> String {
         "the object is {bytes} bytes, and until all nodes are upgraded, the limit for --key is \
          {REPLACED_BYTES_MAX}. Upgrade them, or restore the whole workload"
     )
-}
-
-fn is_rejection(error: &anyhow::Error, codes: &[Code]) -> bool {
-    let Some(ClientError::Rejected { problem, .. }) = error.downcast_ref() else { return false };
-    codes.iter().any(|code| problem.is(*code))
 }
 
 fn is_level_9_rejection(error: &anyhow::Error) -> bool {

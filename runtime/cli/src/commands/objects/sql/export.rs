@@ -12,16 +12,13 @@ use shardloom_api::objects::ObjectQuery;
 use shardloom_api::sql::EXPORT;
 use shardloom_objects::sql_pages::PAGE_BYTES;
 
+use super::file_header;
 use crate::client::{ClientError, OutgoingRequest};
 use crate::global::Global;
 use crate::progress;
 
 /// The maximum time without data. A node gives up sooner on a shard that has no owner.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The first bytes of every SQLite file.
-const MAGIC: &[u8] = b"SQLite format 3\0";
-/// The offset of the page count in SQLite's file header.
-const PAGE_COUNT_OFFSET: usize = 28;
 
 pub(super) struct Export {
     pub(super) workload: String,
@@ -61,13 +58,12 @@ impl Export {
             );
             ensure!(self.may_replace, "{path} already exists: choose another name, or pass --force");
         }
-        for suffix in ["-wal", "-journal"] {
-            let mut journal = self.path.clone().into_os_string();
-            journal.push(suffix);
+        for journal in file_header::journals(&self.path) {
             ensure!(
-                !Path::new(&journal).exists(),
-                "{path}{suffix} belongs to another database, and SQLite would apply it to the export: choose \
-                 another name, or close that database and remove the file"
+                !journal.exists(),
+                "{} belongs to another database, and SQLite would apply it to the export: choose \
+                 another name, or close that database and remove the file",
+                journal.display()
             );
         }
         Ok(())
@@ -104,37 +100,12 @@ impl Export {
 /// Returns the size of a file that has all the pages that its header counts, and rewinds it. A proxy may drop
 /// the `content-length` that would reveal a truncated response.
 fn complete_size(file: &mut File) -> io::Result<Option<u64>> {
-    let (size, mut header) = (file.metadata()?.len(), [0; PAGE_COUNT_OFFSET + 4]);
+    let (size, mut first_page) = (file.metadata()?.len(), [0; PAGE_BYTES]);
     if size < PAGE_BYTES as u64 {
         return Ok(None);
     }
     file.rewind()?;
-    file.read_exact(&mut header)?;
+    file.read_exact(&mut first_page)?;
     file.rewind()?;
-    let [.., a, b, c, d] = header;
-    let expected_size = u64::from(u32::from_be_bytes([a, b, c, d])) * PAGE_BYTES as u64;
-    Ok(Some(size).filter(|_| header.starts_with(MAGIC) && size >= expected_size))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::Write;
-
-    use super::*;
-
-    #[test]
-    fn detects_missing_pages() {
-        let mut database = vec![0; 3 * PAGE_BYTES];
-        database[..MAGIC.len()].copy_from_slice(MAGIC);
-        database[PAGE_COUNT_OFFSET + 3] = 3;
-        let check = |bytes: &[u8]| {
-            let mut file = tempfile::tempfile().unwrap();
-            file.write_all(bytes).unwrap();
-            complete_size(&mut file).unwrap()
-        };
-        assert_eq!(check(&database), Some(database.len() as u64));
-        for bytes in [&[][..], &database[..2 * PAGE_BYTES], &database[..database.len() - 1], &database[1..]] {
-            assert_eq!(check(bytes), None);
-        }
-    }
+    Ok(file_header::check(&first_page, size).ok().map(|_| size))
 }

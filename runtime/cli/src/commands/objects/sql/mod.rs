@@ -1,6 +1,8 @@
-//! `shardloom sql`: runs a statement on an object's database, or exports the database.
+//! `shardloom sql`: runs a statement on an object's database, or exports or imports the database.
 
 mod export;
+mod file_header;
+mod import;
 mod parameters;
 mod result_table;
 
@@ -21,7 +23,7 @@ use crate::duration::Timeout;
 use crate::global::Global;
 use crate::terminal;
 
-/// Run SQL on an object's database, or export it.
+/// Run SQL on an object's database, or export or import it.
 ///
 /// The statement runs on the object's owner, and sees only committed data. It is read-only unless you pass
 /// `--write`. Without a statement, the command reads one from standard input. If that is a terminal or is
@@ -35,7 +37,8 @@ use crate::terminal;
   shardloom sql issues acme 'SELECT * FROM issues ORDER BY id DESC LIMIT 20'
   shardloom sql issues acme 'SELECT * FROM issues WHERE author = :who' --param who=ada
   shardloom sql issues acme --write < repair.sql
-  shardloom sql issues acme --export acme.sqlite")]
+  shardloom sql issues acme --export acme.sqlite
+  shardloom sql issues acme-copy --import acme.sqlite")]
 pub struct Sql {
     /// Workload name.
     workload: String,
@@ -56,18 +59,25 @@ pub struct Sql {
     #[arg(long, value_name = "DURATION")]
     timeout: Option<Timeout>,
     /// Write a snapshot of the database to an SQLite file, or to standard output with `-`.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["statement", "write", "param", "timeout"])]
+    #[arg(long, value_name = "FILE", group = "file", conflicts_with_all = ["statement", "write", "param", "timeout"])]
     export: Option<PathBuf>,
-    /// Let `--export` replace an existing file.
-    #[arg(long, requires = "export")]
+    /// Create the object from an SQLite file.
+    #[arg(long, value_name = "FILE", group = "file", conflicts_with_all = ["statement", "param", "timeout"])]
+    import: Option<PathBuf>,
+    /// Let `--export` replace an existing file, or let `--import` replace an existing object, including its
+    /// values, timers and messages.
+    #[arg(long, requires = "file")]
     force: bool,
 }
 
 impl Sql {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let Sql { workload, key, statement, write, param, timeout, export, force } = self;
+        let Sql { workload, key, statement, write, param, timeout, export, import, force } = self;
         if let Some(path) = export {
             return export::Export { workload, key, path, may_replace: force }.run(global);
+        }
+        if let Some(path) = import {
+            return import::Import { workload, key, path, may_replace: force }.run(global);
         }
         let statement = read_statement(statement)?;
         ensure!(
@@ -81,7 +91,7 @@ impl Sql {
         ensure!(
             body.len() <= JSON_BODY_BYTES_MAX,
             "the statement and its parameters take {} bytes; the limit is {JSON_BODY_BYTES_MAX}. Split them into \
-             several commands",
+             several commands, or load a whole database with --import",
             body.len()
         );
         let outgoing = OutgoingRequest::for_endpoint(&EXECUTE, &workload, &())
@@ -107,6 +117,10 @@ fn read_statement(argument: Option<String>) -> anyhow::Result<Option<String>> {
         _ => {
             let mut bytes = Vec::new();
             io::stdin().read_to_end(&mut bytes).context("cannot read standard input")?;
+            ensure!(
+                !bytes.starts_with(file_header::MAGIC),
+                "the input is an SQLite file: pass it to --import"
+            );
             decode(&bytes).context("cannot read standard input")?
         }
     };
@@ -124,6 +138,10 @@ fn explain(mut error: ClientError, statement: &str) -> ClientError {
         if problem.is(Code::UnknownRoute) {
             "the node runs a release without SQL: upgrade all nodes".clone_into(&mut problem.detail);
             *hint = "";
+        } else if problem.detail.contains("sqlite_master may not be modified") {
+            problem
+                .detail
+                .push_str(". Load a dump with virtual tables into `sqlite3`, and pass its file to --import");
         } else if problem.detail.starts_with("SQLITE_ERROR") {
             problem.detail.push_str(&confusable_hint(statement));
         }
