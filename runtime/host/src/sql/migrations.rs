@@ -113,16 +113,17 @@ impl HashedMigration {
     }
 }
 
-/// Blanks the sections that revert a script, if it marks its sections as goose, sql-migrate, dbmate or the npm
-/// package `sqlite` does. Line numbers stay the same.
+/// Blanks the sections that revert a script, as goose, sql-migrate, dbmate and the npm package `sqlite` mark
+/// them. Line numbers stay the same.
 fn without_down_sections(script: &str) -> String {
-    let has_sections = script.lines().any(|line| starts_section(line, "up"));
-    let mut is_down = false;
-    let keep_up_line = |line| {
-        is_down = has_sections && (starts_section(line, "down") || is_down && !starts_section(line, "up"));
-        if is_down { "\n" } else { line }
+    let (has_up_section, mut is_down) = (script.lines().any(|line| starts_section(line, "up")), false);
+    let mut is_kept = |line: &str| {
+        // On its own, `-- down` may be an ordinary comment.
+        let starts_down = starts_section(line, "down") && (has_up_section || line.contains(['+', ':']));
+        is_down = starts_down || is_down && !starts_section(line, "up");
+        !is_down
     };
-    script.split_inclusive('\n').map(keep_up_line).collect()
+    script.split_inclusive('\n').map(|line| if is_kept(line) { line } else { "\n" }).collect()
 }
 
 fn starts_section(line: &str, direction: &str) -> bool {

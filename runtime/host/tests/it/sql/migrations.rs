@@ -53,6 +53,7 @@ async fn down_sections_do_not_run() {
     let mut runner = SqlRunner::new(&[]).await;
     let mut scripts =
         vec![format!("-- down\n{CREATE}"), format!("-- +goose Up\n-- +goose Downgrade\n{CREATE}")];
+    scripts.push(format!("{CREATE}\n-- +goose Down\nDROP TABLE issues;"));
     for prefix in ["-- +goose ", "--+migrate ", "  -- migrate:", "-- "] {
         let (up, down) = (format!("{prefix}Up\r\n{CREATE}\n"), format!("{prefix}Down\nDROP TABLE issues;\n"));
         scripts.extend([format!("{up}{down}"), format!("{down}{up}")]);

@@ -51,7 +51,7 @@ impl DamagedReplicas {
         self.0.get(&shard).map_or(0, BTreeSet::len)
     }
 
-    /// Returns whether damage leaves a shard without an intact replica on a live node, so that none can serve it.
+    /// Returns whether damage leaves a shard without an intact replica on any live node.
     pub fn is_lost(&self, view: &View, shard: ShardId) -> bool {
         let is_live = |node: &NodeId| view.members.get(node).is_some_and(|member| member.live);
         self.0.get(&shard).is_some_and(|damaged_nodes| {
