@@ -2,16 +2,15 @@
 
 use super::call_scope::CallScope;
 use super::connection::Connection;
-use super::error::{CONSTRAINT_FOREIGNKEY, ERROR};
+use super::error::ERROR;
 use super::sandbox::MIGRATION;
-use super::{Migration, SqlError, SqlResult, SqlValue, Statement};
+use super::{Migration, SqlError, SqlResult, SqlValue, Statement, foreign_keys};
 use crate::digest::Digest;
 
 const READ_HISTORY: &str = "SELECT name, hash FROM _shardloom_migrations ORDER BY number";
 const CREATE_HISTORY: &str = "CREATE TABLE IF NOT EXISTS _shardloom_migrations \
                               (number INTEGER PRIMARY KEY, name TEXT NOT NULL, hash TEXT NOT NULL)";
 const RECORD: &str = "INSERT INTO _shardloom_migrations (name, hash) VALUES (?, ?)";
-const FIND_ORPHAN: &str = r#"SELECT "table", parent FROM pragma_foreign_key_check LIMIT 1"#;
 
 /// The migrations of an instance, oldest first.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -56,7 +55,8 @@ impl MigrationList {
             let mut result = migration.run(connection, &mut may_orphan_rows, scope).await?;
             // A later migration may repair the references of an earlier one.
             if result.is_ok() && may_orphan_rows && index + 1 == missing.len() {
-                result = check_foreign_keys(connection, scope).await?;
+                let scripts = Vec::from_iter(missing.iter().map(|migration| &*migration.script)).join("\n");
+                result = foreign_keys::check(&scripts, connection, scope).await?;
             }
             if let Err(error) = result {
                 let message = format!("migration {:?} failed: {}", migration.name, error.message);
@@ -144,18 +144,4 @@ async fn read_history(connection: &mut Connection, scope: &CallScope<'_>) -> Sql
         Err(error) if error.message.starts_with("no such table") => Ok(Vec::new()),
         result => result.map(|result| result.rows),
     })
-}
-
-async fn check_foreign_keys(connection: &mut Connection, scope: &CallScope<'_>) -> SqlResult<()> {
-    let result = connection.run(Statement::new(FIND_ORPHAN), 0, scope).await?;
-    Ok(result.and_then(|result| match result.rows.first().map(Vec::as_slice) {
-        Some([SqlValue::Text(table), SqlValue::Text(parent)]) => {
-            let message = format!(
-                "a row of {table} refers to a missing row of {parent}; foreign key actions do not run during \
-                 migrations"
-            );
-            Err(SqlError::new(CONSTRAINT_FOREIGNKEY, message))
-        }
-        _ => Ok(()),
-    }))
 }

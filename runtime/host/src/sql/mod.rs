@@ -14,6 +14,7 @@ mod connection;
 mod database;
 mod engine;
 mod error;
+mod foreign_keys;
 mod migrations;
 mod parameters;
 mod results;

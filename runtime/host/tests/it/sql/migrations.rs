@@ -128,6 +128,28 @@ async fn migration_that_orphans_rows_fails() {
     assert!(error.contains("SQLITE_CONSTRAINT_FOREIGNKEY") && error.contains("issues"), "{error}");
 }
 
+/// An orphan from before the migration shows whether its table is checked.
+#[tokio::test]
+async fn checks_only_the_foreign_keys_that_a_migration_reaches() {
+    let schema = format!(
+        "{PARENT_AND_CHILD} CREATE TABLE labels(name); CREATE TABLE \"close list\"(id); \
+         CREATE TRIGGER close AFTER INSERT ON \"close list\" BEGIN DELETE FROM projects WHERE id = new.id; END"
+    );
+    let mut runner = SqlRunner::new(&[&schema]).await;
+    runner.call("ada", json!(["PRAGMA foreign_keys = OFF", "INSERT INTO issues VALUES (7)"])).await;
+    for script in [
+        "UPDATE Issues SET project = project",
+        "UPDATE projects SET name = 'b'",
+        "INSERT INTO [close list] VALUES (2)",
+    ] {
+        runner.deploy(&[&schema, script]);
+        let error = runner.call_err("ada", json!([SELECT])).await;
+        assert!(error.contains("refers to a missing row"), "{script}: {error}");
+    }
+    runner.deploy(&[&schema, "INSERT INTO labels VALUES ('bug'); DROP TABLE labels"]);
+    runner.call("ada", json!([SELECT])).await;
+}
+
 #[tokio::test]
 async fn query_migrates_in_memory() {
     let mut runner = SqlRunner::new(&[CREATE]).await;
