@@ -31,9 +31,11 @@ pub async fn why(server: Arc<NodeServer>, request: AdminRequest) -> Result<Why, 
         Problem::new(Code::BadRequest, detail)
     };
     let shard = ShardId(number.ok_or_else(unknown)?);
-    let (served_flags, missing_components) =
-        tokio::join!(serving::collect(&server, &view), missing_components::describe_nodes(&server, &view));
-    let damaged = DamagedReplicas::collect(&server, &view).await;
+    let (served_flags, damaged, missing_components) = tokio::join!(
+        serving::collect(&server, &view),
+        DamagedReplicas::collect(&server, &view),
+        missing_components::describe_nodes(&server, &view)
+    );
     let state = shard_state(&view, &served_flags, &damaged, shard);
     let explanation = server.cluster.explain_placement(shard);
     let replicas: Vec<NodeId> = view.map.replicas(shard).map(|replica| replica.node).collect();
