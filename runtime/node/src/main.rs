@@ -11,8 +11,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The number of `mi_option_purge_delay` in `mimalloc.h`, for which the crate has no constant.
 const PURGE_DELAY_OPTION: c_int = 15;
-/// How long mimalloc keeps free memory before it returns it to the kernel, in milliseconds. With its default
-/// of a second, the buffers of flushes and merges add a quarter to the peak memory of a bulk load.
+/// The delay before mimalloc returns free memory to the kernel, in milliseconds. Its default of one second
+/// adds a quarter to the peak memory of a bulk load.
 const PURGE_DELAY_MS: c_long = 10;
 
 /// Sets the purge delay, unless `MIMALLOC_PURGE_DELAY` does. No other thread may be running.

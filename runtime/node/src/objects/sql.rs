@@ -19,7 +19,8 @@ use crate::server::NodeServer;
 /// The time that a statement may wait before it starts. The owner may first have to compile SQLite.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Lists the tables and views. It omits the columns of views, because one broken view would fail the list.
+/// Lists the tables and views. It omits the columns of views and of virtual tables other than FTS5, because
+/// one broken view or missing module would fail the list.
 const LIST_TABLES: &str = "\
     SELECT name, type, CASE WHEN type = 'table' \
         OR list.name IN (SELECT name FROM sqlite_schema WHERE type = 'table' AND sql LIKE '%USING%fts5%') THEN \

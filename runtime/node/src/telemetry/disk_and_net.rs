@@ -78,7 +78,7 @@ impl Collector for DiskAndNetCollector {
         for (name, help, unit, value) in [
             ("wal_segments", "Segment files of the write-ahead log", None, wal.segments),
             ("wal_live", "WAL data that is still needed", Some(Unit::Bytes), wal.live_bytes),
-            ("state_unflushed", "Writes not yet flushed to the database", Some(Unit::Bytes), backlog.bytes),
+            ("state_unflushed", "Memory of writes not yet flushed", Some(Unit::Bytes), backlog.bytes),
             ("state_disk", "Size of the table files of shard state", Some(Unit::Bytes), store.disk_bytes),
             ("state_damaged_shards", "Shards whose state on this node is damaged", None, damaged_shards),
             ("state_cache", "Shard state in the cache", Some(Unit::Bytes), store.cache_bytes),

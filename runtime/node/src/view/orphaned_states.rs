@@ -22,7 +22,8 @@ pub(crate) fn warning(shards: &[ShardId]) -> Option<String> {
         format!(
             "the state of {} shard(s) is damaged on this node's disk, and no other node has a replica \
              ({}{suffix}). These shards are unavailable, but nothing was deleted. Put back any file that \
-             the log names, restore a backup into a new cluster, or recover the remaining data with `shardloom repair shards`",
+             the log names, restore a backup into a new cluster, or recover the remaining data with \
+             `shardloom repair shards`",
             shards.len(),
             shard_names.join(", ")
         )

@@ -30,6 +30,7 @@ pub(super) enum ErasureProgress {
 }
 
 impl ErasureProgress {
+    /// Adds [`ROWS_DELETED_HEADER`] to the reply if the erasure is complete.
     pub(super) fn report_in(self, outcome: &mut CallOutcome) {
         if let (ErasureProgress::Complete, CallOutcome::Ran { answer: Ok(reply), .. }) = (self, outcome) {
             reply.headers.push((ROWS_DELETED_HEADER.to_owned(), String::new()));

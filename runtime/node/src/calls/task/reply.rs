@@ -31,8 +31,8 @@ impl CallCompletion {
         CallCompletion { outcome, log_effect: LogEffect::Unchanged, upto: gate_position }
     }
 
-    /// Has a call routed again if it failed without effect while a read met damaged state. The router retries
-    /// until the state is repaired, the shard has moved, or the deadline has passed.
+    /// Converts an internal error without writes into a retry, after a read has found damaged state. The
+    /// router retries until the state is repaired, the shard has moved, or the deadline has passed.
     pub(super) fn retry_after_damage(&mut self) {
         let is_internal =
             matches!(&self.outcome, CallOutcome::Failed(problem) if problem.code == Code::Internal);
