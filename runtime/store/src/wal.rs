@@ -288,6 +288,13 @@ impl Wal {
         Ok(entries)
     }
 
+    /// Returns whether the payloads of the entries in `range` take more than `bytes`. Reads nothing from
+    /// disk.
+    pub fn exceeds(&self, log: LogId, range: Range<u64>, bytes: usize) -> bool {
+        let sources = self.inner.core.lock().index.find(log, range, usize::MAX);
+        sources.iter().map(|(_, source)| source.payload_bytes()).sum::<usize>() > bytes
+    }
+
     /// Returns the index of the first entry, if there is one.
     pub fn first_index(&self, log: LogId) -> Option<u64> {
         self.inner.core.lock().index.first(log)

@@ -29,7 +29,7 @@ use crate::rules::RuleSet;
 pub enum Mix {
     /// Everything.
     All,
-    /// Elections, moves, and nodes that apply late.
+    /// Elections, moves, nodes that apply late, and appends that fill the send window.
     Laggards,
     /// Crashes, and disks that are lost.
     Disks,
@@ -47,7 +47,7 @@ pub enum Mix {
     OldDisk,
     /// The same, and nobody notices. This is no promise that is kept: it shows what noticing is for.
     OldDiskUnnoticed,
-    /// Crashes, and states that are damaged on one disk of a shard at a time.
+    /// Crashes, large appends, and states that are damaged on one disk of a shard at a time.
     Damage,
 }
 

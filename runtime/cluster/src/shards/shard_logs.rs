@@ -124,6 +124,11 @@ impl ShardLogs {
         if first > last { Ok(Vec::new()) } else { self.reader.read(shard, first, last, bytes_max) }
     }
 
+    /// Returns whether the entries `first..=last` take more than `bytes`, without reading them.
+    pub(crate) fn exceeds(&self, shard: ShardId, first: Position, last: Position, bytes: usize) -> bool {
+        self.wal.exceeds(LogId::shard(shard), first.0..last.0 + 1, bytes)
+    }
+
     /// Translates the core's records into size-limited submissions to the write-ahead log, preserving their
     /// order. Submit them immediately, because the next call depends on them. Fails if the core installs a
     /// snapshot that has not arrived.

@@ -50,6 +50,8 @@ pub(super) struct Follower {
     pub(super) retries: u8,
     /// The follower lacks entries that the log no longer has, so it gets a snapshot instead.
     pub(super) needs_snapshot: bool,
+    /// The send window has no space for the next entries.
+    pub(super) is_blocked: bool,
     /// Progress of the current or most recent snapshot transfer.
     pub(super) transfer: Option<SnapshotTransfer>,
 }
@@ -66,6 +68,7 @@ impl Follower {
             sent_at: now,
             retries: 0,
             needs_snapshot: false,
+            is_blocked: false,
             transfer: None,
         }
     }
@@ -107,6 +110,7 @@ impl Follower {
     ) {
         let last = log.tail().position;
         while !self.needs_snapshot
+            && !self.is_blocked
             && self.next <= last
             && self.next.0 <= self.acked.0.max(self.initial_window_start()) + UNACKED_ENTRIES_MAX
         {

@@ -7,6 +7,7 @@ mod faults;
 mod holds;
 mod outbox;
 mod seals;
+mod send_window;
 mod stall;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use super::record::{Record, SnapshotId, WriteSeq};
 use super::timing::Time;
 
 pub use self::core::NodeCore;
+pub use self::send_window::{LARGE_APPEND_BYTES, SEND_WINDOW_BYTES, SentRange};
 pub use self::stall::Stall;
 pub use super::ranges::{AppendRange, FetchedRange, RetentionCutoff, SnapshotTransfer};
 
@@ -52,6 +54,8 @@ pub enum NodeEvent {
         /// The shard, the epoch in which the call ran, and the call's writes.
         batches: Vec<(ShardEpoch, Arc<[u8]>)>,
     },
+    /// The response to a `SendAppends` that had large ranges, or did not fit into the send window.
+    AppendsSent { to: NodeId, ranges: Vec<SentRange> },
     /// These shards have no running calls. This is the response to `Drain`.
     Drained { shards: Vec<ShardId> },
     /// A complete, verified snapshot has been received into a side tree. The core responds with a record that
@@ -122,7 +126,8 @@ pub enum NodeCommand {
     },
     /// Send a message. A message to this node is looped back.
     Send { to: NodeId, message: PeerMessage },
-    /// Read these ranges of the shard logs and send them as one `PeerMessage::Append`.
+    /// Read these ranges of the shard logs and send them as `PeerMessage::Append`, as far as
+    /// [`NodeCore::send_window_bytes`] allows.
     SendAppends { to: NodeId, ranges: Vec<AppendRange> },
     /// Read these ranges of the shard logs and send them as one `PeerMessage::Fetched`.
     SendFetched { to: NodeId, ranges: Vec<FetchedRange> },

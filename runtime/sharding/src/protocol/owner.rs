@@ -219,6 +219,20 @@ impl OwnerCore {
         }
     }
 
+    /// Stops sending entries to a follower, because those after `last_sent` did not fit into the send window.
+    pub fn block(&mut self, node: NodeId, last_sent: Position) {
+        for follower in self.followers.iter_mut().filter(|follower| follower.replica.node == node) {
+            follower.next = follower.next.min(last_sent.max(follower.acked).next());
+            follower.is_blocked = true;
+        }
+    }
+
+    pub fn unblock(&mut self, node: NodeId) {
+        for follower in self.followers.iter_mut().filter(|follower| follower.replica.node == node) {
+            follower.is_blocked = false;
+        }
+    }
+
     /// Handles a replica's reply to an append.
     pub fn handle_append_reply<R: Rules>(
         &mut self,

@@ -383,6 +383,22 @@ impl ShardCore {
         self.advance_owner(cx, out);
     }
 
+    /// Records that a follower was sent the log only up to `last_sent`. It waits for
+    /// [`Self::resume_appends`].
+    pub fn block_appends(&mut self, to: NodeId, epoch: Epoch, last_sent: Position) {
+        if let Some(owner) = self.owner.as_mut().filter(|owner| owner.epoch() == epoch) {
+            owner.block(to, last_sent);
+        }
+    }
+
+    /// Sends a follower the entries that did not fit into the send window.
+    pub fn resume_appends<R: Rules>(&mut self, cx: &StepContext<R>, to: NodeId, out: &mut Vec<ShardEffect>) {
+        if let Some(owner) = &mut self.owner {
+            owner.unblock(to);
+            owner.replicate(cx, self.replica.log(), out);
+        }
+    }
+
     /// Catches up these learners, at the leader's request.
     pub fn learn<R: Rules>(
         &mut self,

@@ -30,6 +30,15 @@ pub(crate) enum EntrySource {
     Disk(DiskLocation),
 }
 
+impl EntrySource {
+    pub(crate) fn payload_bytes(&self) -> usize {
+        match self {
+            EntrySource::Memory(payload) => payload.len(),
+            EntrySource::Disk(location) => location.bytes as usize - RECORD_HEADER_BYTES,
+        }
+    }
+}
+
 /// All logs and registers, as of the last submission.
 #[derive(Debug, Default)]
 pub(crate) struct WalIndex {
@@ -324,14 +333,12 @@ impl WalIndex {
         let range = range.start.max(entries.base() + 1)..range.end.min(entries.last() + 1);
         let (mut sources, mut bytes) = (Vec::new(), 0);
         for index in range {
-            let (entry, entry_bytes) = match (entries.cached(index), entries.location(index)) {
-                (Some(payload), _) => (EntrySource::Memory(payload.clone()), payload.len()),
-                (None, Some(RecordLocation::Disk(location))) => {
-                    (EntrySource::Disk(location), location.bytes as usize - RECORD_HEADER_BYTES)
-                }
+            let entry = match (entries.cached(index), entries.location(index)) {
+                (Some(payload), _) => EntrySource::Memory(payload.clone()),
+                (None, Some(RecordLocation::Disk(location))) => EntrySource::Disk(location),
                 _ => break,
             };
-            bytes += entry_bytes;
+            bytes += entry.payload_bytes();
             if bytes > bytes_max && !sources.is_empty() {
                 break;
             }

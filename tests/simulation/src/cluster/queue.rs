@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use shardloom_sharding::ids::{Boot, NodeId, ShardId, Term};
 use shardloom_sharding::protocol::messages::{PeerMessage, ShardEpoch};
+use shardloom_sharding::protocol::node::SentRange;
 use shardloom_sharding::protocol::record::WriteSeq;
 use shardloom_sharding::protocol::timing::Time;
 
@@ -28,6 +29,8 @@ pub(super) enum WireMessage {
 pub(super) enum ClusterEvent {
     /// A process's periodic tick.
     Tick(NodeId, Boot),
+    /// A process reports the large ranges that it has sent to a node.
+    AppendsSent(NodeId, Boot, NodeId, Vec<SentRange>),
     /// A message arrives.
     Deliver(NodeId, NodeId, WireMessage),
     /// A disk sync completes.
@@ -89,6 +92,7 @@ impl EventQueue {
             ClusterEvent::Tick(node, _)
             | ClusterEvent::Synced(node, _, _)
             | ClusterEvent::Apply(node, _)
+            | ClusterEvent::AppendsSent(node, ..)
             | ClusterEvent::Drained(node, _, _)
             | ClusterEvent::Checkpoint(node)
             | ClusterEvent::Start(node)

@@ -4,9 +4,12 @@ use shardloom_sharding::ids::{Boot, NodeId, Position, ShardId};
 use shardloom_sharding::plan::{Member, MemberStatus};
 use shardloom_sharding::protocol::leader::{LeaderCommand, LeaderEvent};
 use shardloom_sharding::protocol::messages::{PeerMessage, ShardEpoch};
-use shardloom_sharding::protocol::node::{NodeCommand, NodeEvent, RetentionCutoff};
+use shardloom_sharding::protocol::node::{
+    AppendRange, NodeCommand, NodeEvent, RetentionCutoff, SEND_WINDOW_BYTES, SentRange,
+};
 use shardloom_sharding::protocol::record::{Record, WriteSeq};
 
+use super::Mix;
 use super::control_log::{ControlWrite, LeaderDecision};
 use super::node::ServedShard;
 use super::oracle::Violation;
@@ -15,6 +18,8 @@ use super::simulation::{ClusterSimulation, MS};
 
 /// The maximum number of log entries retained for a lagging replica.
 const LOG_RETAINED_ENTRIES: u64 = 64;
+/// The share of appended ranges that are large.
+const LARGE_RANGE_PERMILLE: u64 = 20;
 
 impl ClusterSimulation {
     pub(super) fn deliver(&mut self, from: NodeId, to: NodeId, wire: WireMessage) -> Result<(), Violation> {
@@ -60,15 +65,7 @@ impl ClusterSimulation {
         match command {
             NodeCommand::Write { seq, records } => self.write(id, seq, records)?,
             NodeCommand::Send { to, message } => self.send(id, to, WireMessage::Peer(message)),
-            NodeCommand::SendAppends { to, ranges } => {
-                let mut appends = Vec::new();
-                for range in ranges {
-                    let entries =
-                        self.read_log(id, range.shard.shard, range.previous.position, range.last)?;
-                    appends.push(range.with_entries(entries));
-                }
-                self.send(id, to, WireMessage::Peer(PeerMessage::Append(appends)));
-            }
+            NodeCommand::SendAppends { to, ranges } => self.send_appends(id, to, ranges)?,
             NodeCommand::SendFetched { to, ranges } => {
                 let mut parts = Vec::new();
                 for range in ranges {
@@ -116,6 +113,32 @@ impl ClusterSimulation {
             NodeCommand::Rejected { .. } => {}
             NodeCommand::Committed { shard, position } => self.handle_committed(id, shard, position)?,
             NodeCommand::Apply { shard, upto } => self.apply_state(id, shard, upto)?,
+        }
+        Ok(())
+    }
+
+    /// Sends ranges of the log. Some are large enough to fill the send window, and are cut at a random entry.
+    fn send_appends(&mut self, id: NodeId, to: NodeId, ranges: Vec<AppendRange>) -> Result<(), Violation> {
+        let has_large_ranges = !self.faults_disabled && matches!(self.setup.mix, Mix::Laggards | Mix::Damage);
+        let (mut appends, mut reports) = (Vec::new(), Vec::new());
+        for mut range in ranges {
+            let (previous, last) = (range.previous.position, range.last);
+            if has_large_ranges && last > previous && self.random.permille(LARGE_RANGE_PERMILLE) {
+                range.last = Position(self.random.range(previous.0, last.0));
+                let bytes = if range.last > previous { SEND_WINDOW_BYTES } else { 0 };
+                reports.push(SentRange {
+                    shard: range.shard,
+                    last: range.last,
+                    bytes,
+                    is_cut: range.last < last,
+                });
+            }
+            let entries = self.read_log(id, range.shard.shard, previous, range.last)?;
+            appends.push(range.with_entries(entries));
+        }
+        self.send(id, to, WireMessage::Peer(PeerMessage::Append(appends)));
+        if !reports.is_empty() {
+            self.queue.push(self.now, ClusterEvent::AppendsSent(id, self.nodes[&id].boot, to, reports));
         }
         Ok(())
     }

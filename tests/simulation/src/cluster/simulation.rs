@@ -160,6 +160,10 @@ impl ClusterSimulation {
             ClusterEvent::Deliver(from, to, wire) => self.deliver(from, to, wire),
             ClusterEvent::Synced(id, boot, last_write) => self.synced(id, boot, last_write),
             ClusterEvent::Apply(id, boot) => self.apply(id, boot),
+            ClusterEvent::AppendsSent(id, boot, to, ranges) if self.is_running(id, boot) => {
+                self.node_step(id, NodeEvent::AppendsSent { to, ranges })
+            }
+            ClusterEvent::AppendsSent(..) => Ok(()),
             ClusterEvent::Drained(id, boot, shards) => match self.is_running(id, boot) {
                 true => self.node_step(id, NodeEvent::Drained { shards }),
                 false => Ok(()),
@@ -296,6 +300,7 @@ fn target_node(event: &ClusterEvent) -> Option<NodeId> {
         | ClusterEvent::Deliver(_, id, _)
         | ClusterEvent::Synced(id, _, _)
         | ClusterEvent::Apply(id, _)
+        | ClusterEvent::AppendsSent(id, ..)
         | ClusterEvent::Drained(id, _, _)
         | ClusterEvent::Checkpoint(id)
         | ClusterEvent::ChangeVoters(id, _)

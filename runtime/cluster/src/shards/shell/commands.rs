@@ -3,7 +3,9 @@
 use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::messages::{Append, Entry, Fetched, PeerMessage, ShardEpoch};
-use shardloom_sharding::protocol::node::{AppendRange, FetchedRange, NodeCommand, NodeEvent};
+use shardloom_sharding::protocol::node::{
+    AppendRange, FetchedRange, LARGE_APPEND_BYTES, NodeCommand, NodeEvent, SentRange,
+};
 use shardloom_sharding::protocol::record::{Record, WriteSeq};
 use shardloom_store::WriteSeq as StoreSeq;
 use shardloom_transport::TrafficClass;
@@ -112,16 +114,25 @@ impl Shell {
         }
     }
 
-    /// Sends log ranges in size-limited messages. A range that does not fit is split into self-contained
-    /// parts.
+    /// Sends log ranges in size-limited messages, as far as the send window allows. A range that does not fit
+    /// into one message is split into self-contained parts.
     fn send_appends(&mut self, recipient: NodeId, ranges: Vec<AppendRange>) -> Result<(), ClusterError> {
         let (mut appends, mut bytes) = (Vec::with_capacity(ranges.len()), 0);
+        let (mut window, mut reports) =
+            (self.parts.node.send_window_bytes(recipient), Vec::<SentRange>::new());
         for AppendRange { shard, mut previous, last, commit } in ranges {
-            loop {
+            if reports.iter().any(|report| report.is_cut && report.shard == shard) {
+                continue;
+            }
+            let is_large =
+                || self.parts.logs.exceeds(shard.shard, previous.position.next(), last, LARGE_APPEND_BYTES);
+            let (mut range_bytes, mut is_cut) = (0, window == 0 && is_large());
+            while !is_cut {
                 let remaining = MESSAGE_BYTES_MAX.saturating_sub(bytes);
                 let first = previous.position.next();
                 let entries = self.parts.logs.read_some(shard.shard, first, last, remaining)?;
                 bytes += entries_bytes(&entries);
+                range_bytes += entries_bytes(&entries);
                 let end = entries.last().map_or(previous, |entry| entry.at);
                 let is_done = entries.is_empty() || end.position >= last;
                 let entries = entries.into_iter().map(Entry::from).collect();
@@ -130,14 +141,22 @@ impl Shell {
                     self.send(recipient, PeerMessage::Append(std::mem::take(&mut appends)));
                     bytes = 0;
                 }
+                previous = end;
                 if is_done {
                     break;
                 }
-                previous = end;
+                is_cut = range_bytes >= window.max(LARGE_APPEND_BYTES);
+            }
+            if is_cut || range_bytes >= LARGE_APPEND_BYTES {
+                window = window.saturating_sub(range_bytes);
+                reports.push(SentRange { shard, last: previous.position, bytes: range_bytes, is_cut });
             }
         }
         if !appends.is_empty() {
             self.send(recipient, PeerMessage::Append(appends));
+        }
+        if !reports.is_empty() {
+            self.node_step(NodeEvent::AppendsSent { to: recipient, ranges: reports });
         }
         Ok(())
     }

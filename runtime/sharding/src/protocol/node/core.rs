@@ -20,6 +20,7 @@ use super::faults::FaultReports;
 use super::holds::Holds;
 use super::outbox::{NodeOutbox, send, send_confirms, split};
 use super::seals::SealReports;
+use super::send_window::{SendWindows, SentRange};
 use super::stall::StallDetector;
 use super::{ChangedShards, LaggingNode, NodeCommand, NodeEvent, Stall};
 
@@ -50,6 +51,7 @@ pub struct NodeCore<R: Rules = AllRules> {
     applied_proposal: Epoch,
     writes: WriteQueue,
     stalls: StallDetector,
+    windows: SendWindows,
     outbox: NodeOutbox,
     reports: PendingReports,
 }
@@ -122,6 +124,7 @@ impl<R: Rules> NodeCore<R> {
             applied_proposal: Epoch(0),
             writes: WriteQueue::default(),
             stalls: StallDetector::default(),
+            windows: SendWindows::default(),
             outbox: NodeOutbox::default(),
             reports: PendingReports::default(),
         }
@@ -152,6 +155,7 @@ impl<R: Rules> NodeCore<R> {
                     self.step_shard(now, shard, |core, cx, out| core.append_batches(cx, epoch, batches, out));
                 }
             }
+            NodeEvent::AppendsSent { to, ranges } => self.handle_sent(now, to, ranges),
             NodeEvent::Drained { shards } => {
                 let held_shards = self.reports.holds.handle_drained(&shards);
                 self.report_held(held_shards, commands);
@@ -215,6 +219,11 @@ impl<R: Rules> NodeCore<R> {
         self.shards.get(shard.index())
     }
 
+    /// Returns the bytes of large appends that may still be sent to a node.
+    pub fn send_window_bytes(&self, to: NodeId) -> usize {
+        self.windows.available_bytes(to)
+    }
+
     /// Returns the expiry time of the node's lease.
     pub fn lease_until(&self) -> Time {
         self.lease.until()
@@ -256,6 +265,28 @@ impl<R: Rules> NodeCore<R> {
             self.outbox.add_effect(shard, effect);
         }
         result
+    }
+
+    fn handle_sent(&mut self, now: Time, to: NodeId, ranges: Vec<SentRange>) {
+        for range @ SentRange { shard: ShardEpoch { shard, epoch }, last, is_cut, .. } in ranges {
+            self.windows.record_sent(to, range, now);
+            if is_cut {
+                self.step_shard(now, shard, |core, _, _| core.block_appends(to, epoch, last));
+            }
+        }
+    }
+
+    /// Resumes only one shard that has entries to send, because it may fill the window again.
+    fn resume_blocked(&mut self, now: Time) {
+        while let Some((to, shard)) = self.windows.take_unblocked() {
+            let has_sent = self.step_shard(now, shard, |core, cx, out| {
+                core.resume_appends(cx, to, out);
+                !out.is_empty()
+            });
+            if has_sent {
+                return;
+            }
+        }
     }
 
     fn handle_applied(
@@ -327,6 +358,7 @@ impl<R: Rules> NodeCore<R> {
             }
             PeerMessage::Appended { disk, replies } => {
                 self.reports.faults.record_reply(from, now);
+                self.windows.record_replies(from, &replies);
                 let from = Replica { node: from, disk };
                 for reply in replies {
                     let shard = reply.shard.shard;
@@ -413,6 +445,7 @@ impl<R: Rules> NodeCore<R> {
 
     fn tick(&mut self, now: Time, commands: &mut Vec<NodeCommand>) {
         self.renew_if_due(now, commands);
+        self.windows.tick(now, &self.timing);
         let busy: Vec<ShardId> = self.reports.busy.iter().copied().collect();
         for shard in busy {
             self.step_shard(now, shard, |core, cx, out| core.tick(cx, out));
@@ -541,6 +574,7 @@ impl<R: Rules> NodeCore<R> {
     }
 
     fn flush(&mut self, now: Time, control: &ShardControl, commands: &mut Vec<NodeCommand>) {
+        self.resume_blocked(now);
         for shard_epoch in self.outbox.take_confirms() {
             self.reports.confirms.insert(shard_epoch.shard, None);
         }
