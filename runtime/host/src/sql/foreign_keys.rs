@@ -51,6 +51,14 @@ pub(super) async fn check(
     Ok(Ok(()))
 }
 
+/// Returns whether a script may add a column whose default refers to another table. That changes no row, but
+/// makes every row a child.
+pub(super) fn may_add_references(script: &str) -> bool {
+    let is_candidate =
+        |words: BTreeSet<String>| ["add", "default", "references"].iter().all(|word| words.contains(*word));
+    script.split(';').map(words).any(is_candidate)
+}
+
 /// Returns the words of some SQL, in lowercase. SQL that names a table has all words of its name, however it
 /// is quoted.
 fn words(text: &str) -> BTreeSet<String> {

@@ -1,5 +1,7 @@
 //! Applies the migrations that an object lacks, and detects those that were edited after it applied them.
 
+use std::num::NonZeroU16;
+
 use super::call_scope::CallScope;
 use super::connection::Connection;
 use super::error::ERROR;
@@ -11,6 +13,36 @@ const READ_HISTORY: &str = "SELECT name, hash FROM _shardloom_migrations ORDER B
 const CREATE_HISTORY: &str = "CREATE TABLE IF NOT EXISTS _shardloom_migrations \
                               (number INTEGER PRIMARY KEY, name TEXT NOT NULL, hash TEXT NOT NULL)";
 const RECORD: &str = "INSERT INTO _shardloom_migrations (name, hash) VALUES (?, ?)";
+
+/// The hash of the record that locks a database. It has the number 0, so it precedes the migrations.
+const LOCK_HASH: &str = "locked";
+
+/// An operator's change to an object's record of migrations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HistoryEdit {
+    /// Records this many migrations as applied. Their records have no hash, so they match any script.
+    MarkApplied(NonZeroU16),
+    /// Makes every statement of a workload with migrations fail.
+    Lock,
+    Unlock,
+}
+
+impl HistoryEdit {
+    /// Returns a script whose last statement changes no row if the edit was already made.
+    pub fn script(self) -> String {
+        let statement = match self {
+            HistoryEdit::MarkApplied(count) => format!(
+                "WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {count}) \
+                 INSERT OR IGNORE INTO _shardloom_migrations SELECT n, 'marked as applied', '' FROM numbers"
+            ),
+            HistoryEdit::Lock => {
+                format!("INSERT OR IGNORE INTO _shardloom_migrations VALUES (0, 'lock', '{LOCK_HASH}')")
+            }
+            HistoryEdit::Unlock => "DELETE FROM _shardloom_migrations WHERE number = 0".to_owned(),
+        };
+        format!("{CREATE_HISTORY}; {statement}")
+    }
+}
 
 /// The migrations of an instance, oldest first.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -44,6 +76,13 @@ impl MigrationList {
             Ok(history) => history,
             Err(error) => return Ok(Err(error)),
         };
+        if history
+            .first()
+            .is_some_and(|row| matches!(&row[..], [_, SqlValue::Text(hash)] if hash == LOCK_HASH))
+        {
+            let message = "an operator has locked this database; `shardloom sql --unlock` releases it";
+            return Ok(Err(SqlError::new(ERROR, message)));
+        }
         for (number, (migration, row)) in (1..).zip(self.0.iter().zip(&history)) {
             if let Err(error) = migration.check_unchanged(number, row) {
                 return Ok(Err(error));
@@ -71,13 +110,14 @@ impl MigrationList {
 impl HashedMigration {
     fn check_unchanged(&self, number: usize, row: &[SqlValue]) -> Result<(), SqlError> {
         let applied = match row {
-            [_, SqlValue::Text(hash)] if *hash == self.hash => return Ok(()),
+            [_, SqlValue::Text(hash)] if *hash == self.hash || hash.is_empty() => return Ok(()),
             [SqlValue::Text(name), _] if *name != self.name => format!("{name:?}"),
             _ => "another text".to_owned(),
         };
         let message = format!(
             "migration {number} is {:?}, but this object has applied {applied} in its place: restore the \
-             applied migration, and put the change into a new one",
+             applied migration, and put the change into a new one. During development, you can instead reset \
+             the object with `shardloom erase`",
             self.name
         );
         Err(SqlError::new(ERROR, message))
@@ -102,7 +142,8 @@ impl HashedMigration {
                 "the script has a BEGIN or SAVEPOINT that it does not close",
             )));
         }
-        *may_orphan_rows |= connection.state().may_orphan_rows();
+        *may_orphan_rows |=
+            connection.state().may_orphan_rows() || foreign_keys::may_add_references(&self.script);
         let values = vec![SqlValue::Text(self.name.clone()), SqlValue::Text(self.hash.clone())];
         for statement in [Statement::new(CREATE_HISTORY), Statement { values, ..Statement::new(RECORD) }] {
             if let Err(error) = connection.run(statement, 0, scope).await? {

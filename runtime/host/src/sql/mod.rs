@@ -27,6 +27,7 @@ pub(crate) use call_scope::CallScope;
 pub(crate) use database::Database;
 pub(crate) use engine::MODULE;
 pub use engine::SqlEngine;
+pub use migrations::HistoryEdit;
 pub use parameters::Statement;
 pub use session::{SqlCall, SqlSession};
 

@@ -123,9 +123,14 @@ async fn table_rebuild_does_not_cascade() {
 
 #[tokio::test]
 async fn migration_that_orphans_rows_fails() {
-    let mut runner = SqlRunner::new(&[PARENT_AND_CHILD, "DELETE FROM projects"]).await;
-    let error = runner.call_err("ada", json!([SELECT])).await;
-    assert!(error.contains("SQLITE_CONSTRAINT_FOREIGNKEY") && error.contains("issues"), "{error}");
+    let mut runner = SqlRunner::new(&[PARENT_AND_CHILD]).await;
+    runner.call("ada", json!([SELECT])).await;
+    for script in ["DELETE FROM projects", "ALTER TABLE issues ADD origin DEFAULT 2 REFERENCES projects(id)"]
+    {
+        runner.deploy(&[PARENT_AND_CHILD, script]);
+        let error = runner.call_err("ada", json!([SELECT])).await;
+        assert!(error.contains("SQLITE_CONSTRAINT_FOREIGNKEY") && error.contains("issues"), "{error}");
+    }
 }
 
 /// An orphan from before the migration shows whether its table is checked.

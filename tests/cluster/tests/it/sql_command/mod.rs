@@ -1,6 +1,7 @@
 //! `shardloom sql`, and how `shardloom state` treats a database. The workload `w` has no SQL of its own.
 
 mod export;
+mod history;
 mod import;
 
 use std::io::Write;
@@ -68,6 +69,7 @@ fn queries_changes_and_exports_a_database() {
         export::survives_restore(cluster)?;
         export::keeps_existing_files(cluster)?;
         audit_omits_data(cluster)?;
+        history::migrates_manually(cluster)?;
         import::imports_files_of_sqlite3(cluster)
     });
 }

@@ -2,19 +2,22 @@
 
 mod export;
 mod file_header;
+mod history;
 mod import;
 mod parameters;
 mod result_table;
 
 use std::io::{self, IsTerminal, Read};
+use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use shardloom_api::Code;
 use shardloom_api::endpoint::JSON_BODY_BYTES_MAX;
 use shardloom_api::sql::{EXECUTE, SqlRequest, SqlResult};
 use shardloom_api::text::{confusable_hint, decode};
+use shardloom_host::sql::HistoryEdit;
 
 use self::parameters::Parameter;
 use crate::client::{ClientError, LONG_TIMEOUT, OutgoingRequest};
@@ -39,6 +42,7 @@ use crate::terminal;
   shardloom sql issues acme --write < repair.sql
   shardloom sql issues acme --export acme.sqlite
   shardloom sql issues acme-copy --import acme.sqlite")]
+#[command(group(ArgGroup::new("history").conflicts_with_all(["statement", "param", "timeout", "file"])))]
 pub struct Sql {
     /// Workload name.
     workload: String,
@@ -68,11 +72,26 @@ pub struct Sql {
     /// values, timers and messages.
     #[arg(long, requires = "file")]
     force: bool,
+    /// Record the workload's first COUNT migrations as applied, without running them. Use it after an import,
+    /// or after you have made a migration's changes manually.
+    #[arg(long, value_name = "COUNT", group = "history")]
+    mark_applied: Option<NonZeroU16>,
+    /// Make the workload's statements on this database fail until `--unlock`, so that you can migrate it in
+    /// several steps. Has no effect on a workload without migrations.
+    #[arg(long, group = "history")]
+    lock: bool,
+    /// Undo `--lock`.
+    #[arg(long, group = "history")]
+    unlock: bool,
 }
 
 impl Sql {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let Sql { workload, key, statement, write, param, timeout, export, import, force } = self;
+        let lock_edit = self.lock.then_some(HistoryEdit::Lock).or(self.unlock.then_some(HistoryEdit::Unlock));
+        if let Some(edit) = self.mark_applied.map(HistoryEdit::MarkApplied).or(lock_edit) {
+            return history::edit(global, &self.workload, self.key, edit);
+        }
+        let Sql { workload, key, statement, write, param, timeout, export, import, force, .. } = self;
         if let Some(path) = export {
             return export::Export { workload, key, path, may_replace: force }.run(global);
         }
