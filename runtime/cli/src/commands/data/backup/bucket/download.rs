@@ -26,7 +26,10 @@ use crate::{output, progress};
 pub(crate) fn find(bucket: &Bucket, id: Option<BackupId>) -> anyhow::Result<(BackupId, BackupIndex, Digest)> {
     let (url, ids, is_named) = (&bucket.url, index::list(bucket)?, id.is_some());
     let id = id.or(ids.last().copied()).with_context(|| {
-        format!("{url} has no complete backup; use the URL that you passed to `shardloom backup`")
+        format!(
+            "{url} has no complete backup; use the URL that you passed to `shardloom backup`, or a full ID from \
+             `shardloom backups list`"
+        )
     })?;
     let bytes = bucket.get(&index::key(id))?.with_context(|| {
         format!("{url} has no complete backup {id}; run `shardloom backups list {url}` to list the backups")

@@ -129,12 +129,17 @@ impl PruneJob {
                 last_upload
                     .is_some_and(|time| now_unix_s.saturating_sub(time) >= self.abandoned_after.seconds)
             });
+        let mut references = References::read(bucket, &deleted, &abandoned)
+            .context("nothing was deleted, because the data that is in use could not be determined")?;
         if !self.dry_run {
             bucket.delete(deleted.iter().copied().map(index::key))?;
             bucket.delete(abandoned.iter().copied().map(marker::key))?;
+            // Again, because a backup that has started meanwhile may reuse the data of a deleted one.
+            references = References::read(bucket, &deleted, &abandoned).with_context(|| {
+                let ids = Vec::from_iter(deleted.iter().map(BackupId::to_string)).join(", ");
+                format!("deleted the backups [{ids}], but not their data: run the command again")
+            })?;
         }
-        let references = References::read(bucket, &deleted, &abandoned)
-            .context("no data was deleted, because the data that is in use could not be determined")?;
         let unused: Vec<ListedObject> =
             blobs.into_iter().filter(|blob| references.is_unused(&blob.key)).collect();
         let bytes_freed = unused.iter().map(|blob| blob.bytes).sum();
