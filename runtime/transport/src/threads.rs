@@ -3,8 +3,8 @@
 //! A node has dedicated cluster threads, so that it stays responsive to its peers however busy its calls are.
 //! But a write passes through a dozen tasks, and waking another thread costs more than running most of them.
 //! So these tasks are *shared*: a task woken on a cluster thread runs there, and a task woken anywhere else
-//! runs on a call thread. After [`TAKEOVER_INTERVAL`], the cluster threads take over any tasks that the call
-//! threads have left waiting, along with the tasks that those wake.
+//! runs on a call thread. The cluster threads take over any task that the call threads have left waiting for
+//! a whole [`TAKEOVER_INTERVAL`], along with the tasks that it wakes.
 //!
 //! A shared task is one future behind a lock, polled by two tokio tasks, one on each kind of thread.
 
@@ -25,13 +25,17 @@ use tokio::task::JoinSet;
 
 use crate::class::TrafficClass;
 
-/// The longest that a shared task or a packet waits for a call thread. A heartbeat, sent every 100 ms, incurs
-/// this wait once on each node.
+/// The interval between checks for waiting shared tasks and packets. They wait for a call thread for at most
+/// twice this time. A heartbeat, sent every 100 ms, incurs this wait once on each node.
 pub(crate) const TAKEOVER_INTERVAL: Duration = Duration::from_millis(10);
 
 thread_local! {
     /// Whether this is a cluster thread.
     static IS_CLUSTER_THREAD: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(crate) fn is_cluster_thread() -> bool {
+    IS_CLUSTER_THREAD.get()
 }
 
 /// A handle to a node's cluster threads and call threads. Clones refer to the same threads.
@@ -116,12 +120,13 @@ impl NodeThreads {
         ClusterSide { task, threads: self.clone(), call_side: JoinSet::new() }
     }
 
-    /// Wakes all waiting shared tasks on the cluster threads. Must be called on a cluster thread.
+    /// Wakes the shared tasks that were already waiting at the last check on the cluster threads. Must be
+    /// called on a cluster thread.
     pub(crate) fn take_over(&self) {
         IS_CLUSTER_THREAD.set(true);
         let shared = self.0.shared.lock().unwrap_or_else(PoisonError::into_inner);
         for wakers in shared.iter().filter_map(Weak::upgrade) {
-            if wakers.is_woken.load(Ordering::SeqCst) {
+            if wakers.is_woken.load(Ordering::SeqCst) && wakers.is_overdue.swap(true, Ordering::Relaxed) {
                 wakers.cluster_side.wake();
             }
         }
@@ -133,6 +138,8 @@ impl NodeThreads {
 struct SharedWakers {
     /// Whether the task has been woken since its last poll started.
     is_woken: AtomicBool,
+    /// Whether a check has found the task waiting since the call threads last polled it.
+    is_overdue: AtomicBool,
     cluster_side: AtomicWaker,
     call_side: AtomicWaker,
     /// Whether the call threads have polled their side yet.
@@ -201,6 +208,7 @@ impl<T> SharedTask<T> {
         poll_fn(|context| {
             self.wakers.call_side.register(context.waker());
             self.wakers.has_call_side.store(true, Ordering::Relaxed);
+            self.wakers.is_overdue.store(false, Ordering::Relaxed);
             let _entered = cluster.enter();
             if self.poll() { Poll::Ready(()) } else { Poll::Pending }
         })

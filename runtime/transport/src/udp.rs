@@ -16,6 +16,8 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::runtime::{Handle, Id};
 
+use crate::threads::is_cluster_thread;
+
 /// A UDP socket that can be moved between runtimes.
 #[derive(Debug)]
 pub(crate) struct MigratingUdpSocket {
@@ -26,6 +28,8 @@ pub(crate) struct MigratingUdpSocket {
     reader: AtomicWaker,
     /// Whether to attempt the next read even without a readiness event.
     force_read: AtomicBool,
+    /// Whether a call thread has emptied the socket since the last [`MigratingUdpSocket::request_read`].
+    was_drained: AtomicBool,
     /// Whether the last send found the socket's buffer full.
     is_full: AtomicBool,
 }
@@ -39,6 +43,7 @@ impl MigratingUdpSocket {
             socket,
             reader: AtomicWaker::new(),
             force_read: AtomicBool::new(false),
+            was_drained: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
         })
     }
@@ -54,8 +59,11 @@ impl MigratingUdpSocket {
         Ok(())
     }
 
-    /// Forces a read, to pick up packets that busy threads have not noticed.
+    /// Forces a read, to pick up packets that busy threads have not noticed. Does nothing while they keep up.
     pub(crate) fn request_read(&self) {
+        if self.was_drained.swap(false, Ordering::Relaxed) {
+            return;
+        }
         self.force_read.store(true, Ordering::Relaxed);
         self.reader.wake();
     }
@@ -105,6 +113,7 @@ impl AsyncUdpSocket for MigratingUdpSocket {
                     // The socket is now empty, and the next packet raises a new readiness event.
                     if count < batch {
                         readiness.clear_ready();
+                        self.was_drained.store(!is_cluster_thread(), Ordering::Relaxed);
                     }
                     return Poll::Ready(Ok(count));
                 }
