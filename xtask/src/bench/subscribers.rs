@@ -81,7 +81,7 @@ impl SubscribersBench {
             thread::sleep(EVENT_INTERVAL * self.seconds);
             Ok(())
         })?;
-        let (node, mut caller) = (cluster.node(0), Connection::open(cluster.node(1).addresses.http)?);
+        let node = cluster.node(0);
         let pid = node.pid().context("the node is not running")?;
         let kib_before = resident_kib(pid)?;
         let subscribe = |object| {
@@ -89,6 +89,8 @@ impl SubscribersBench {
             format!("GET {path} HTTP/1.1\r\nhost: bench\r\naccept: text/event-stream\r\n\r\n")
         };
         let pool = self.connect_subscribers(node.addresses.http, subscribe, "event: state")?;
+        // Only now, because the node closes a connection whose first request takes ten seconds.
+        let mut caller = Connection::open(cluster.node(1).addresses.http)?;
         let publish =
             |object| caller.exchange(&encode_call(WORKLOAD, &format!("room-{object}"), "add", EVENT));
         let (events, under_load) = measure_calls_during(&cluster, WORKLOAD, || self.publish(&pool, publish))?;

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::subscriber_limits::SubscriberLimiter;
 
 /// Number of subscribers woken together. Calls get to run between two groups.
-const WAKE_GROUP_SIZE: usize = 16;
+const WAKE_GROUP_SIZE: usize = 48;
 /// How long the next group waits for a subscriber, which may be stuck in a write.
 const GROUP_TIMEOUT: Duration = Duration::from_millis(2);
 /// How long to wake subscribers before pausing. Without the pause, the thread would look saturated to the

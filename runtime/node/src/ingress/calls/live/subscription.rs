@@ -2,6 +2,7 @@
 //! its position in the event stream.
 
 use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -23,7 +24,8 @@ use shardloom_protocol::live::{
 };
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, Sleep, sleep, sleep_until};
+use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use crate::calls::outcome::{CallResponse, failure_problem};
 use crate::calls::request::CallKind;
@@ -221,6 +223,10 @@ pub(crate) struct Subscription {
     pending_stop: Option<ReadOutcome>,
     /// The time at which the next heartbeat is due.
     next_heartbeat: Instant,
+    /// Fires no later than the next heartbeat and the end of the authorization. It stays registered between
+    /// events, as does `drain`, because registering touches the memory of other subscribers.
+    timer: Pin<Box<Sleep>>,
+    drain: Pin<Box<WaitForCancellationFutureOwned>>,
     slot: SubscriberSlot,
 }
 
@@ -297,6 +303,8 @@ impl Subscription {
                 authorization,
                 pending_stop: None,
                 next_heartbeat,
+                timer: Box::pin(sleep_until(next_heartbeat)),
+                drain: Box::pin(slot.server.drain_token().clone().cancelled_owned()),
                 slot,
             },
             answer,
@@ -325,7 +333,8 @@ impl Subscription {
 
     /// Converts the subscription into a stream of updates.
     pub(crate) fn into_updates(self) -> impl Stream<Item = SubscriptionUpdate> + Send {
-        stream::unfold(self, async |mut subscription| {
+        // Boxed, because each update moves it.
+        stream::unfold(Box::new(self), async |mut subscription| {
             let update = subscription.next().await;
             subscription.next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
             Some((update, subscription))
@@ -372,12 +381,22 @@ impl Subscription {
                         return update;
                     }
                 }
-                None => tokio::select! {
-                    () = self.alarm.wait() => {}
-                    () = sleep_until(self.next_heartbeat.min(self.authorization.1)) => {}
-                    () = server.drain_token().cancelled() => {}
-                },
+                None => self.wait().await,
             }
+        }
+    }
+
+    /// Waits for a change to the feed, a shutdown or the timer. May return early.
+    async fn wait(&mut self) {
+        let deadline = self.next_heartbeat.min(self.authorization.1);
+        if self.timer.is_elapsed() || deadline < self.timer.deadline() {
+            self.timer.as_mut().reset(deadline);
+        }
+        tokio::select! {
+            biased;
+            () = self.alarm.wait() => {}
+            () = &mut self.timer => {}
+            () = &mut self.drain => {}
         }
     }
 
