@@ -1,14 +1,15 @@
 //! The route table, which is the only way to add a route. Each route takes its method, path and guard from
 //! its endpoint in `shardloom-api`.
 
-use std::sync::Arc;
+use std::future::ready;
+use std::sync::{Arc, LazyLock};
 
 use axum::handler::Handler;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
 use axum::middleware::from_fn_with_state;
-use axum::response::IntoResponse;
 use axum::routing::{MethodFilter, MethodRouter, any, on};
 use axum::{Json, Router};
+use bytes::Bytes;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -99,11 +100,11 @@ impl RouteTable {
     pub fn with_openapi(self) -> RouteTable {
         let operations: Vec<Operation> =
             self.operations.iter().copied().chain([OPENAPI.operation()]).collect();
-        let description = Arc::new(openapi::description(&operations, env!("CARGO_PKG_VERSION")));
-        let serve = move || {
-            let description = Arc::clone(&description);
-            async move { Json(&*description).into_response() }
-        };
+        // Built on first use and retained as text, because its tree takes several megabytes.
+        let description = Arc::new(LazyLock::new(move || {
+            Bytes::from(openapi::description(&operations, env!("CARGO_PKG_VERSION")).to_string())
+        }));
+        let serve = move || ready(([(header::CONTENT_TYPE, "application/json")], Bytes::clone(&description)));
         self.serve(&OPENAPI, serve)
     }
 
