@@ -131,8 +131,9 @@ impl Shell {
                 let remaining = MESSAGE_BYTES_MAX.saturating_sub(bytes);
                 let first = previous.position.next();
                 let entries = self.parts.logs.read_some(shard.shard, first, last, remaining)?;
-                bytes += entries_bytes(&entries);
-                range_bytes += entries_bytes(&entries);
+                let part_bytes = entries_bytes(&entries);
+                bytes += part_bytes;
+                range_bytes += part_bytes;
                 let end = entries.last().map_or(previous, |entry| entry.at);
                 let is_done = entries.is_empty() || end.position >= last;
                 let entries = entries.into_iter().map(Entry::from).collect();
