@@ -120,8 +120,8 @@ impl NodeThreads {
         ClusterSide { task, threads: self.clone(), call_side: JoinSet::new() }
     }
 
-    /// Wakes the shared tasks that were already waiting at the last check on the cluster threads. Must be
-    /// called on a cluster thread.
+    /// Takes over the shared tasks that were already waiting at the previous check. Must be called on a
+    /// cluster thread.
     pub(crate) fn take_over(&self) {
         IS_CLUSTER_THREAD.set(true);
         let shared = self.0.shared.lock().unwrap_or_else(PoisonError::into_inner);
