@@ -22,7 +22,7 @@ const LOCK_HASH: &str = "locked";
 pub enum HistoryEdit {
     /// Records this many migrations as applied. Their records have no hash, so they match any script.
     MarkApplied(NonZeroU16),
-    /// Makes every statement of a workload with migrations fail.
+    /// Makes every statement of the workload fail.
     Lock,
     Unlock,
 }
@@ -66,12 +66,9 @@ impl MigrationList {
         MigrationList(migrations.into_iter().map(hash).collect())
     }
 
-    /// Brings the connection's file up to date. After an error, the caller must drop the connection, which
-    /// undoes all of the migrations.
+    /// Brings the connection's file up to date, or fails if it is locked. After an error, the caller must drop
+    /// the connection, which undoes all of the migrations.
     pub(super) async fn apply(&self, connection: &mut Connection, scope: &CallScope<'_>) -> SqlResult<()> {
-        if self.0.is_empty() {
-            return Ok(Ok(()));
-        }
         let history = match read_history(connection, scope).await? {
             Ok(history) => history,
             Err(error) => return Ok(Err(error)),

@@ -50,3 +50,18 @@ pub(super) fn migrates_manually(cluster: &Cluster) -> Result<()> {
     ensure!(output.contains(r#"[["none","open"]]"#), "{output}");
     expect_output(sql(&["--mark-applied", "3"]), "\"acme\" has already applied the first 3 migration(s)\n")
 }
+
+pub(super) fn locks_workload_without_migrations(cluster: &Cluster) -> Result<()> {
+    cluster.deploy("sql", "unmigrated", &["--state-scope", "object"])?;
+    let sql = |flag: &str| cluster.cli(&["sql", "unmigrated", "acme", flag]);
+    let run = |statement: &str| {
+        cluster.cli(&["call", "unmigrated", "acme", "--body", &json!([statement]).to_string()])
+    };
+    run("CREATE TABLE notes(text)")?;
+    sql("--lock")?;
+    expect_error(run("INSERT INTO notes VALUES ('early')"), "locked this database")?;
+    sql("--unlock")?;
+    let output = run("SELECT count(*) FROM notes")?;
+    ensure!(output.contains("[[0]]"), "{output}");
+    Ok(())
+}

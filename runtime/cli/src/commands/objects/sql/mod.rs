@@ -77,7 +77,7 @@ pub struct Sql {
     #[arg(long, value_name = "COUNT", group = "history")]
     mark_applied: Option<NonZeroU16>,
     /// Make the workload's statements on this database fail until `--unlock`, so that you can migrate it in
-    /// several steps. Has no effect on a workload without migrations.
+    /// several steps.
     #[arg(long, group = "history")]
     lock: bool,
     /// Undo `--lock`.
