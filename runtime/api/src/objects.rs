@@ -143,6 +143,10 @@ pub struct StagedRestoreQuery {
     /// For `commit`, whether to fail with `conflict` if the object has values, timers or messages.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub if_absent: bool,
+    /// For `commit`, the `stamp` of the object's SQL database. If it is set, the restore replaces only that
+    /// database, and fails with `conflict` if it has another stamp.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub database_stamp: Option<String>,
 }
 
 /// A step of a staged restore.
@@ -250,6 +254,8 @@ pub struct DatabaseSummary {
     pub pages: u32,
     /// The size of the database as a file.
     pub bytes: u64,
+    /// A hexadecimal number that changes with every write.
+    pub stamp: String,
 }
 
 /// A request to change an object's rows.

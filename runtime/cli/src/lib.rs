@@ -24,6 +24,7 @@ mod deploy_options;
 pub mod descriptors;
 mod duration;
 mod global;
+mod local_sql;
 mod node_selector;
 mod operation_client;
 pub mod output;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Context;
 use shardloom_api::Code;
 use shardloom_api::objects::{STAGED_RESTORE, StagedRestoreQuery, StagedRestoreResult, StagedRestoreStep};
+use shardloom_protocol::objects::CommitMode;
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest, SHORT_TIMEOUT};
@@ -23,8 +24,7 @@ pub(crate) type RowSink<'a> = dyn FnMut(StateRow) -> anyhow::Result<()> + 'a;
 pub(crate) struct ObjectContents<'a> {
     pub(crate) workload: &'a str,
     pub(crate) key: &'a str,
-    /// Whether the replacement fails if the object has data when it commits.
-    pub(crate) if_absent: bool,
+    pub(crate) mode: CommitMode,
     /// The approximate number of rows, for the progress bar.
     pub(crate) row_count: usize,
     /// Passes the rows to a sink. If it fails, the object is unchanged.
@@ -113,9 +113,19 @@ impl<'a> StagedRestore<'a> {
         body: &[u8],
         timeout: Duration,
     ) -> anyhow::Result<bool> {
-        let ObjectContents { workload, key, if_absent, .. } = self.object;
-        let query =
-            StagedRestoreQuery { key: key.to_owned(), restore: self.id, step, part, ttl_ms: None, if_absent };
+        let ObjectContents { workload, key, mode, .. } = self.object;
+        let query = StagedRestoreQuery {
+            key: key.to_owned(),
+            restore: self.id,
+            step,
+            part,
+            ttl_ms: None,
+            if_absent: mode == CommitMode::IfAbsent,
+            database_stamp: match mode {
+                CommitMode::Database { stamp } => Some(format!("{stamp:032x}")),
+                CommitMode::Replace | CommitMode::IfAbsent => None,
+            },
+        };
         let request =
             OutgoingRequest::for_endpoint(&STAGED_RESTORE, workload, &query).body(body).deadline(timeout);
         let request = request.header("content-type", STAGED_RESTORE.request_content.media_type());

@@ -186,7 +186,7 @@ impl HandlerInstance {
             time_limiter: TimeLimiter::new(Duration::from_millis(limits.deadline_ms.into())),
             transaction: TransactionSlot::default(),
             buckets: Buckets::new(limits),
-            database: handler.sql.clone().map(Database::for_guest),
+            database: handler.sql.clone().map(Database::new),
             key: String::new(),
             purpose: InvocationKind::Call,
             gateway,

@@ -13,7 +13,7 @@ use crate::rows::{RowKind, erasure_marker_row};
 use crate::staged_restore::staging_area::{StagedValue, StagingArea};
 use crate::staged_restore::{RestoreMarker, RestorePhase};
 use crate::state::StateError;
-use crate::{object, timers};
+use crate::{object, sql_pages, timers};
 
 /// Receives a row's key and value.
 pub type RowSink<'a, E> = dyn FnMut(Bytes, Bytes) -> Result<(), E> + 'a;
@@ -170,7 +170,9 @@ impl<'a> ObjectExtract<'a> {
 
     /// Returns a stored row's key in the extract and whether it is staged, or `None` if it is not part of it.
     fn extract_row(&self, row: &Bytes, value: &[u8]) -> Option<(Bytes, bool)> {
-        use RestorePhase::{ClearingInbox, InstallingValues, RestoringRecords};
+        use RestorePhase::{
+            ClearingDatabase, ClearingInbox, InstallingDatabase, InstallingValues, RestoringRecords,
+        };
 
         let Some(phase) = self.switch_phase else { return Some((self.live_row(row, value)?, false)) };
         let has_old_shared_rows = matches!(phase, ClearingInbox | RestoringRecords);
@@ -182,7 +184,12 @@ impl<'a> ObjectExtract<'a> {
             return is_pending.then_some((row, true));
         }
         let row = self.live_row(row, value)?;
-        let is_new = if is_shared_row(&row) { !has_old_shared_rows } else { phase == InstallingValues };
+        let is_new = match phase {
+            ClearingDatabase => !row.starts_with(&sql_pages::key_space().key(b"")),
+            InstallingDatabase => true,
+            _ if is_shared_row(&row) => !has_old_shared_rows,
+            _ => phase == InstallingValues,
+        };
         is_new.then_some((row, false))
     }
 

@@ -14,12 +14,14 @@
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 
 use crate::call::ImportResult;
 use crate::key_layout::KeySpace;
 use crate::limits::Rejection;
+use crate::object;
 use crate::parts::UNSPLIT_BYTES_MAX;
 use crate::state::StateError;
 use crate::transaction::Transaction;
@@ -100,6 +102,12 @@ pub fn key_space() -> KeySpace {
     KeySpace::bucket(BUCKET).expect("the name is short")
 }
 
+/// Returns the range of an object's database in the workload's state.
+pub(crate) fn object_range(object_key: &str) -> Range<Bytes> {
+    let row = |key: Bytes| [object::prefix(object_key), key].concat().into();
+    row(key_space().key(b""))..row(key_space().end())
+}
+
 pub fn page_key(number: u32) -> [u8; PAGE_KEY_BYTES] {
     std::array::from_fn(|digit| b"0123456789abcdef"[(number >> (28 - 4 * digit)) as usize & 15])
 }
@@ -167,7 +175,8 @@ impl PageFile {
         let space = key_space();
         let stored = transaction.get(&space, HEAD_KEY)?.map(|row| Head::decode(&row)).transpose()?;
         let head = stored.clone().unwrap_or(Head::EMPTY);
-        let pages_max = pages_per_call_max(object_key);
+        let pages_max =
+            if transaction.is_logged { pages_per_call_max(object_key) } else { u32::MAX as usize };
         Ok(Ok(PageFile { space, stored, head, pending: BTreeMap::new(), pages_max }))
     }
 

@@ -29,6 +29,7 @@ use crate::state::{StateError, StateView, Write};
 use crate::timers::{RESTORING, Timer, TimerName};
 
 /// The phase of a restore. The variants from `ClearingInbox` to `InstallingValues` are the switch, in order.
+/// A restore of only the database has the last two variants as its switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestorePhase {
     /// The client is uploading parts.
@@ -47,6 +48,10 @@ pub enum RestorePhase {
     InstallingValues,
     /// The object is restored. The marker remains so that a repeated commit succeeds.
     Done,
+    /// The pages of the old database are being removed.
+    ClearingDatabase,
+    /// The staged pages are being moved into place.
+    InstallingDatabase,
 }
 
 impl RestorePhase {

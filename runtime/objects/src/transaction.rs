@@ -31,6 +31,8 @@ use crate::state::{StateError, StateView, Write};
 pub struct Transaction {
     pub(crate) view: Arc<dyn StateView>,
     pub(crate) limits: WriteLimits,
+    /// Whether the changes are subject to the size limit of a log entry.
+    pub(crate) is_logged: bool,
     changes: BTreeMap<Bytes, PendingChange>,
     /// The expiry times of the values that the call wrote, by key.
     expires: BTreeMap<Bytes, u64>,
@@ -85,6 +87,7 @@ impl Transaction {
         Transaction {
             view,
             limits,
+            is_logged: true,
             changes: BTreeMap::new(),
             expires: BTreeMap::new(),
             batch_bytes: 0,
@@ -101,13 +104,26 @@ impl Transaction {
         }
     }
 
+    /// Creates a transaction on a local copy of the state. Its changes may have any size, so they cannot be
+    /// logged.
+    pub fn unlimited(view: Arc<dyn StateView>) -> Transaction {
+        // Small enough that sums do not overflow.
+        let limits = WriteLimits { batch_bytes: 1 << 60, state_bytes: 1 << 62, ..WriteLimits::default() };
+        Transaction { is_logged: false, ..Transaction::new(view, limits) }
+    }
+
+    /// Returns a transaction with the same state and limits, and without changes.
+    fn without_changes(&self) -> Transaction {
+        Transaction { is_logged: self.is_logged, ..Transaction::new(Arc::clone(&self.view), self.limits) }
+    }
+
     pub fn limits(&self) -> WriteLimits {
         self.limits
     }
 
     /// Moves the transaction out, and leaves one without changes.
     pub fn take(&mut self) -> Transaction {
-        let empty = Transaction::new(Arc::clone(&self.view), self.limits);
+        let empty = self.without_changes();
         std::mem::replace(self, empty)
     }
 
@@ -115,8 +131,7 @@ impl Transaction {
     pub fn discard(&mut self) -> Result<Result<(), Rejection>, StateError> {
         self.view.reserve(0);
         // Stamps must not repeat, or a compare-and-swap from before would succeed.
-        let fresh =
-            Transaction { writes: self.writes, ..Transaction::new(Arc::clone(&self.view), self.limits) };
+        let fresh = Transaction { writes: self.writes, ..self.without_changes() };
         match std::mem::replace(self, fresh).connecting {
             Some(connecting) => self.connect_socket(&connecting.0, connecting.1),
             None => Ok(Ok(())),
@@ -268,7 +283,7 @@ impl Transaction {
         let entry_bytes = self.entry_bytes
             - previous_change.map_or(0, |change| entry_bytes(&change.value, change.kind))
             + entry_bytes(&value, kind);
-        if entry_bytes > ENTRY_BYTES_MAX {
+        if self.is_logged && entry_bytes > ENTRY_BYTES_MAX {
             let message = format!(
                 "this call's row keys, timers and messages total {entry_bytes} bytes; the limit is {}",
                 ENTRY_BYTES_MAX

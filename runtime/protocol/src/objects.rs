@@ -57,13 +57,20 @@ pub enum RestoreAction {
     /// Stages rows. Parts are numbered consecutively from 0.
     Stage { part: u32, rows: Vec<StateRow> },
     /// Replaces the object with the staged rows, provided that there are this many parts.
-    Commit {
-        parts: u32,
-        /// Whether to fail if the object has values, timers or messages.
-        if_absent: bool,
-    },
+    Commit { parts: u32, mode: CommitMode },
     /// Completes the restore if it has committed, and cancels it otherwise.
     End,
+}
+
+/// The rows that a restore replaces, and its precondition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CommitMode {
+    /// Replaces the whole object.
+    Replace,
+    /// The same, but fails if the object has values, timers or messages.
+    IfAbsent,
+    /// Replaces only the SQL database, and fails unless it has this stamp.
+    Database { stamp: u128 },
 }
 
 /// A request to read an object's rows.

@@ -9,7 +9,7 @@ use shardloom_objects::staged_restore::{
     RequestContext, RestoreMarker, handle_request, handle_timeout, next_step,
 };
 use shardloom_objects::{StateView, Write, inbox, object};
-use shardloom_protocol::objects::{RestoreAction, RestoreRequest};
+use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_protocol::shard_file::StateRow;
 
 use crate::cluster::Violation;
@@ -43,7 +43,7 @@ impl RestoreClient {
                 let row = StateRow { key: vec![0, part as u8].into(), value: version_bytes(self.id) };
                 RestoreAction::Stage { part, rows: vec![row] }
             }
-            Some(VALUES) => RestoreAction::Commit { parts: VALUES, if_absent: false },
+            Some(VALUES) => RestoreAction::Commit { parts: VALUES, mode: CommitMode::Replace },
             Some(_) => RestoreAction::End,
         }
     }

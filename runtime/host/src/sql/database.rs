@@ -8,6 +8,8 @@
 //!    left the file half-written, the connection and its buffered pages are dropped. `Database::execute` does
 //!    both.
 
+use std::mem::replace;
+
 use super::call_scope::CallScope;
 use super::connection::Connection;
 use super::error::ERROR;
@@ -22,23 +24,18 @@ const RETAINED_BYTES_MAX: u64 = 12 << 20;
 /// The SQL state of one instance.
 pub(crate) struct Database {
     engine: SqlEngine,
-    /// `None` for an operator's statements, which ignore the object's migrations and its lock.
-    migrations: Option<MigrationList>,
+    migrations: MigrationList,
     /// Created by the first statement, and absent while one runs.
     connection: Option<Box<Connection>>,
 }
 
 impl Database {
-    pub(crate) fn for_guest(engine: SqlEngine) -> Database {
-        Database { engine, migrations: Some(MigrationList::default()), connection: None }
-    }
-
-    pub(super) fn for_operator(engine: SqlEngine) -> Database {
-        Database { engine, migrations: None, connection: None }
+    pub(crate) fn new(engine: SqlEngine) -> Database {
+        Database { engine, migrations: MigrationList::default(), connection: None }
     }
 
     pub(crate) fn set_migrations(&mut self, migrations: Vec<Migration>) {
-        let previous = self.migrations.replace(MigrationList::new(migrations));
+        let previous = replace(&mut self.migrations, MigrationList::new(migrations));
         if let Some(connection) = &mut self.connection {
             connection.is_migrated &= previous == self.migrations;
         }
@@ -108,12 +105,9 @@ impl Database {
                 Err(error) => return Ok(Err(error)),
             },
         };
-        if let Some(migrations) = &self.migrations
-            && !connection.is_migrated
-            && !connection.state().is_in_transaction()
-        {
+        if !connection.is_migrated && !connection.state().is_in_transaction() {
             // Boxed because most statements do not need it.
-            if let Err(error) = Box::pin(migrations.apply(&mut connection, scope)).await? {
+            if let Err(error) = Box::pin(self.migrations.apply(&mut connection, scope)).await? {
                 return Ok(Err(error));
             }
             connection.is_migrated = true;

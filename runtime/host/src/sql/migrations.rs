@@ -4,7 +4,7 @@ use std::num::NonZeroU16;
 
 use super::call_scope::CallScope;
 use super::connection::Connection;
-use super::error::ERROR;
+use super::error::{ERROR, FULL};
 use super::sandbox::MIGRATION;
 use super::{Migration, SqlError, SqlResult, SqlValue, Statement, foreign_keys};
 use crate::digest::Digest;
@@ -13,35 +13,16 @@ const READ_HISTORY: &str = "SELECT name, hash FROM _shardloom_migrations ORDER B
 const CREATE_HISTORY: &str = "CREATE TABLE IF NOT EXISTS _shardloom_migrations \
                               (number INTEGER PRIMARY KEY, name TEXT NOT NULL, hash TEXT NOT NULL)";
 const RECORD: &str = "INSERT INTO _shardloom_migrations (name, hash) VALUES (?, ?)";
+const TOO_LARGE_ADVICE: &str = ". `shardloom sql --migrate` applies migrations that do not fit in a call";
 
-/// The hash of the record that locks a database. It has the number 0, so it precedes the migrations.
-const LOCK_HASH: &str = "locked";
-
-/// An operator's change to an object's record of migrations.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HistoryEdit {
-    /// Records this many migrations as applied. Their records have no hash, so they match any script.
-    MarkApplied(NonZeroU16),
-    /// Makes every statement of the workload fail.
-    Lock,
-    Unlock,
-}
-
-impl HistoryEdit {
-    /// Returns a script whose last statement changes no row if the edit was already made.
-    pub fn script(self) -> String {
-        let statement = match self {
-            HistoryEdit::MarkApplied(count) => format!(
-                "WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {count}) \
-                 INSERT OR IGNORE INTO _shardloom_migrations SELECT n, 'marked as applied', '' FROM numbers"
-            ),
-            HistoryEdit::Lock => {
-                format!("INSERT OR IGNORE INTO _shardloom_migrations VALUES (0, 'lock', '{LOCK_HASH}')")
-            }
-            HistoryEdit::Unlock => "DELETE FROM _shardloom_migrations WHERE number = 0".to_owned(),
-        };
-        format!("{CREATE_HISTORY}; {statement}")
-    }
+/// Returns a script that records the first `count` migrations as applied. Their records have no hash, so they
+/// match any script. The last statement changes one row per new record.
+pub fn mark_applied_script(count: NonZeroU16) -> String {
+    format!(
+        "{CREATE_HISTORY}; \
+         WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {count}) \
+         INSERT OR IGNORE INTO _shardloom_migrations SELECT n, 'marked as applied', '' FROM numbers"
+    )
 }
 
 /// The migrations of an instance, oldest first.
@@ -66,20 +47,16 @@ impl MigrationList {
         MigrationList(migrations.into_iter().map(hash).collect())
     }
 
-    /// Brings the connection's file up to date, or fails if it is locked. After an error, the caller must drop
-    /// the connection, which undoes all of the migrations.
+    /// Brings the connection's file up to date. After an error, the caller must drop the connection, which
+    /// undoes all of the migrations.
     pub(super) async fn apply(&self, connection: &mut Connection, scope: &CallScope<'_>) -> SqlResult<()> {
+        if self.0.is_empty() {
+            return Ok(Ok(()));
+        }
         let history = match read_history(connection, scope).await? {
             Ok(history) => history,
             Err(error) => return Ok(Err(error)),
         };
-        if history
-            .first()
-            .is_some_and(|row| matches!(&row[..], [_, SqlValue::Text(hash)] if hash == LOCK_HASH))
-        {
-            let message = "an operator has locked this database; `shardloom sql --unlock` releases it";
-            return Ok(Err(SqlError::new(ERROR, message)));
-        }
         for (number, (migration, row)) in (1..).zip(self.0.iter().zip(&history)) {
             if let Err(error) = migration.check_unchanged(number, row) {
                 return Ok(Err(error));
@@ -95,7 +72,8 @@ impl MigrationList {
                 result = foreign_keys::check(&scripts, connection, scope).await?;
             }
             if let Err(error) = result {
-                let message = format!("migration {:?} failed: {}", migration.name, error.message);
+                let advice = if error.code == FULL { TOO_LARGE_ADVICE } else { "" };
+                let message = format!("migration {:?} failed: {}{advice}", migration.name, error.message);
                 return Ok(Err(SqlError::new(error.code, message)));
             }
         }

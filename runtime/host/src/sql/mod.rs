@@ -27,7 +27,7 @@ pub(crate) use call_scope::CallScope;
 pub(crate) use database::Database;
 pub(crate) use engine::MODULE;
 pub use engine::SqlEngine;
-pub use migrations::HistoryEdit;
+pub use migrations::mark_applied_script;
 pub use parameters::Statement;
 pub use session::{SqlCall, SqlSession};
 

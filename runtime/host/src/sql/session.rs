@@ -34,7 +34,7 @@ pub struct SqlCall<'a> {
 
 impl SqlSession {
     pub fn new(engine: &SqlEngine, limits: &Limits, clock: Clock) -> SqlSession {
-        let (database, slot) = (Database::for_operator(engine.clone()), TransactionSlot::default());
+        let (database, slot) = (Database::new(engine.clone()), TransactionSlot::default());
         SqlSession { engine: engine.clone(), database, limits: limits.clone(), clock, slot }
     }
 

@@ -178,9 +178,13 @@ fn take_database(rows: &mut Vec<StateRow>) -> Option<DatabaseSummary> {
     rows.retain(|row| !is_database_page(&row.key));
     let head_key = sql_pages::key_space().key(sql_pages::HEAD_KEY);
     let index = rows.iter().position(|row| row.key == head_key)?;
-    let pages = Head::decode(&rows[index].value).ok()?.page_count;
+    let Head { page_count: pages, stamp, .. } = Head::decode(&rows[index].value).ok()?;
     rows.remove(index);
-    Some(DatabaseSummary { pages, bytes: u64::from(pages) * sql_pages::PAGE_BYTES as u64 })
+    Some(DatabaseSummary {
+        pages,
+        bytes: u64::from(pages) * sql_pages::PAGE_BYTES as u64,
+        stamp: format!("{stamp:032x}"),
+    })
 }
 
 /// Like [`rows`], but returns the rows as they are stored, and whether the page is full.

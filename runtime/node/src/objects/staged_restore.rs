@@ -6,7 +6,7 @@ use std::sync::Arc;
 use shardloom_api::objects::{StagedRestoreQuery, StagedRestoreResult, StagedRestoreStep};
 use shardloom_control::FormatLevel;
 use shardloom_objects::rows::STAGED_SINCE;
-use shardloom_protocol::objects::{RestoreAction, RestoreRequest};
+use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_protocol::shard_file::StateRow;
 
 use super::inspect::object_scoped_workload;
@@ -59,7 +59,18 @@ fn to_action(query: &StagedRestoreQuery, rows: Vec<StateRow>) -> Result<RestoreA
                 TTL_MS_RANGE.end()
             )),
         },
-        StagedRestoreStep::Commit => Ok(RestoreAction::Commit { parts: part()?, if_absent: query.if_absent }),
+        StagedRestoreStep::Commit => {
+            let mode = match (&query.database_stamp, query.if_absent) {
+                (None, false) => CommitMode::Replace,
+                (None, true) => CommitMode::IfAbsent,
+                (Some(stamp), false) => CommitMode::Database {
+                    stamp: u128::from_str_radix(stamp, 16)
+                        .or(Err("database_stamp must be a hexadecimal number"))?,
+                },
+                (Some(_), true) => return Err("if_absent and database_stamp cannot be combined".into()),
+            };
+            Ok(RestoreAction::Commit { parts: part()?, mode })
+        }
         StagedRestoreStep::End => Ok(RestoreAction::End),
     }
 }

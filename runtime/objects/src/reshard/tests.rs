@@ -7,7 +7,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
 use shardloom_protocol::live::{FeedEntry, SocketContext, SocketId};
-use shardloom_protocol::objects::{RestoreAction, RestoreRequest};
+use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_sharding::ids::{Epoch, NodeId, Position};
 use shardloom_sharding::key::shard_of_str;
 use shardloom_sharding::protocol::rules::AllRules;
@@ -214,7 +214,10 @@ impl Cluster {
             Step::Erase => erasure::start_writes(state, key, now).unwrap().into(),
             Step::StageRestore => return self.stage_restore(object, None),
             Step::CommitRestore(steps) => {
-                self.stage_restore(object, Some(RestoreAction::Commit { parts: 1, if_absent: false }));
+                self.stage_restore(
+                    object,
+                    Some(RestoreAction::Commit { parts: 1, mode: CommitMode::Replace }),
+                );
                 return self.run_switch(object, steps);
             }
             Step::Publish => {

@@ -5,12 +5,13 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 
 use super::{RequestContext, RestoreError, RestoreMarker, RestorePhase};
 use crate::messages::{self, DEAD_LETTER, PENDING};
 use crate::rows::{RowKind, next_key};
 use crate::state::{StateError, StateView};
-use crate::{object, parts, timers};
+use crate::{object, parts, sql_pages, timers};
 
 /// Rows per scan. The caller can yield between pages.
 const PAGE_ROWS: usize = 500;
@@ -28,22 +29,29 @@ pub struct QuotaCheck {
 }
 
 impl QuotaCheck {
-    /// Starts the check for the restore `id`. The size of `view` must exclude staged rows.
-    pub fn new(view: &dyn StateView, context: RequestContext<'_>, id: u64) -> Result<QuotaCheck, StateError> {
+    /// Starts the check for a commit. The size of `view` must exclude staged rows.
+    pub fn new(
+        view: &dyn StateView,
+        context: RequestContext<'_>,
+        request: &RestoreRequest,
+    ) -> Result<QuotaCheck, StateError> {
         let RequestContext { key, state_bytes: limit, .. } = context;
         let marker = RestoreMarker::read(view, key)?;
-        let marker = marker.filter(|marker| marker.id == id && marker.phase == RestorePhase::Staging);
+        let marker = marker.filter(|marker| marker.id == request.id && marker.phase == RestorePhase::Staging);
         let restored_bytes = marker.map_or(0, |marker| marker.metered_bytes);
         // As with a call, a state that is already over its quota may change if it does not grow.
         let missing_bytes = restored_bytes.saturating_sub(limit.saturating_sub(view.bytes()));
-        let values = object::range(key);
-        let unread = vec![
-            timers::guest_range(key),
-            messages::inbox_range(PENDING, key),
-            messages::inbox_range(DEAD_LETTER, key),
-            parts::manifest_key(&values.start)..parts::manifest_key(&values.end),
-            values,
-        ];
+        let (mut unread, values) = match request.action {
+            RestoreAction::Commit { mode: CommitMode::Database { .. }, .. } => {
+                (Vec::new(), sql_pages::object_range(key))
+            }
+            _ => {
+                let [pending, dead_letters] =
+                    [PENDING, DEAD_LETTER].map(|kind| messages::inbox_range(kind, key));
+                (vec![timers::guest_range(key), pending, dead_letters], object::range(key))
+            }
+        };
+        unread.extend([parts::manifest_key(&values.start)..parts::manifest_key(&values.end), values]);
         Ok(QuotaCheck { restored_bytes, limit, missing_bytes, unread })
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use shardloom_protocol::objects::{RestoreAction, RestoreRequest};
+use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
@@ -15,10 +15,11 @@ use crate::inbox::ROW_BYTES_MAX;
 use crate::key_layout::BUCKET_NAME_BYTES_MAX;
 use crate::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::parts::PART_BYTES;
-use crate::removal;
 use crate::rows::RowKind;
+use crate::sql_pages::{self, HEAD_KEY, Head};
 use crate::state::{StateError, StateView, Write};
 use crate::timers::Timer;
+use crate::{object, removal};
 
 /// Maximum size of a key in an extract. The longest is that of the TTL row of a value in a bucket.
 const ROW_KEY_BYTES_MAX: usize = 4 + BUCKET_NAME_BYTES_MAX + KEY_BYTES_MAX as usize;
@@ -59,6 +60,8 @@ pub enum RestoreError {
     NotInProgress,
     #[error("the object already has data, and is unchanged")]
     Exists,
+    #[error("the object's database has another stamp, and is unchanged")]
+    DatabaseChanged,
     #[error(
         "the restored object has at least {bytes} bytes, so the workload's state on its shard would exceed the \
          state_bytes limit of {limit}. The object is unchanged: raise the limit with `shardloom deploy --limit \
@@ -80,14 +83,14 @@ impl RequestPlan {
 }
 
 /// Returns the effect of a request. Before a commit, the caller must run a [`QuotaCheck`](super::QuotaCheck).
-/// It must also check `if_absent`, atomically with the commit's write.
+/// It must also check [`CommitMode::IfAbsent`], atomically with the commit's write.
 pub fn handle_request(
     rules: impl Rules,
     view: &dyn StateView,
     context: RequestContext<'_>,
     request: &RestoreRequest,
 ) -> Result<RequestPlan, RestoreError> {
-    use RestorePhase::{ClearingInbox, Discarding, Done, Staging};
+    use RestorePhase::{ClearingDatabase, ClearingInbox, Discarding, Done, Staging};
 
     let RequestContext { key, now, .. } = context;
     let current = RestoreMarker::read(view, key)?;
@@ -122,12 +125,18 @@ pub fn handle_request(
         (RestoreAction::Stage { .. }, Some(_)) => {
             Err(RestoreError::Invalid("the restore is already committed, and accepts no more parts".into()))
         }
-        (RestoreAction::Commit { parts, .. }, Some(marker)) => {
+        (RestoreAction::Commit { parts, mode }, Some(marker)) => {
             check_part_count(&marker, *parts)?;
-            Ok(RequestPlan::complete(match marker.phase {
-                Staging => RestoreMarker { phase: ClearingInbox, ..marker }.write_with_timer(key, now)?,
-                _ => Vec::new(),
-            }))
+            if marker.phase != Staging {
+                return Ok(RequestPlan::complete(Vec::new()));
+            }
+            let phase = match *mode {
+                CommitMode::Replace | CommitMode::IfAbsent => ClearingInbox,
+                CommitMode::Database { stamp } => {
+                    check_database(view, key, stamp).map(|()| ClearingDatabase)?
+                }
+            };
+            Ok(RequestPlan::complete(RestoreMarker { phase, ..marker }.write_with_timer(key, now)?))
         }
         (RestoreAction::Stage { .. } | RestoreAction::Commit { .. }, None) => {
             Err(RestoreError::NotInProgress)
@@ -162,6 +171,22 @@ fn end_writes(
     // The batch includes the first removals, because a full disk accepts only batches that free space.
     let removals = removal::next_step(view, &[StagingArea::new(key).contents()], &mut marker.cursor)?;
     Ok([removals.unwrap_or_default().writes, marker.write_with_timer(key, now)?].concat())
+}
+
+/// Fails unless the object's database has `stamp`, and all staged rows belong to a database.
+fn check_database(view: &dyn StateView, key: &str, stamp: u128) -> Result<(), RestoreError> {
+    let (area, space) = (StagingArea::new(key), sql_pages::key_space());
+    let contents = area.contents();
+    for range in [contents.start..area.row(&space.key(b"")), area.row(&space.end())..contents.end] {
+        if !view.scan_keys(&range.start, Some(&range.end), 1, 0)?.is_empty() {
+            return Err(RestoreError::Invalid("a staged row is not part of a database".into()));
+        }
+    }
+    let head = view.get(&[object::prefix(key), space.key(HEAD_KEY)].concat())?;
+    match head.map(|row| Head::decode(&row)).transpose()? {
+        Some(head) if head.stamp == stamp => Ok(()),
+        _ => Err(RestoreError::DatabaseChanged),
+    }
 }
 
 fn check_part_count(marker: &RestoreMarker, expected: u32) -> Result<(), RestoreError> {

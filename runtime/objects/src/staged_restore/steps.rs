@@ -15,7 +15,7 @@ use crate::messages::{self, DEAD_LETTER, PENDING};
 use crate::replies::restore::RecordOwner;
 use crate::rows::{RowKind, next_key};
 use crate::state::{StateError, StateView, Write};
-use crate::{object, removal, timers};
+use crate::{object, removal, sql_pages, timers};
 
 /// Approximate size of a batch, apart from one large value. Other calls on the shard wait for at most one
 /// batch.
@@ -40,8 +40,8 @@ pub struct RestoreStep {
 /// The caller must hold the lock on shared rows if [`RestorePhase::changes_shared_rows`] is true.
 pub fn next_step(view: &dyn StateView, key: &str, now: u64) -> Result<Option<RestoreStep>, StateError> {
     use RestorePhase::{
-        ClearingInbox, ClearingValues, Discarding, Done, InstallingInbox, InstallingValues, RestoringRecords,
-        Staging,
+        ClearingDatabase, ClearingInbox, ClearingValues, Discarding, Done, InstallingDatabase,
+        InstallingInbox, InstallingValues, RestoringRecords, Staging,
     };
 
     let Some(mut marker) = RestoreMarker::read(view, key)? else { return Ok(None) };
@@ -79,8 +79,12 @@ pub fn next_step(view: &dyn StateView, key: &str, now: u64) -> Result<Option<Res
                 None => (InboxUpdate::default(), InstallingValues),
             }
         }
-        InstallingValues => match install_values(view, key, &area, cursor)? {
-            Some(writes) => (update_of(writes), InstallingValues),
+        ClearingDatabase => match removal::next_step(view, &[sql_pages::object_range(key)], cursor)? {
+            Some(update) => (update, ClearingDatabase),
+            None => (InboxUpdate::default(), InstallingDatabase),
+        },
+        phase @ (InstallingValues | InstallingDatabase) => match install_values(view, key, &area, cursor)? {
+            Some(writes) => (update_of(writes), phase),
             None => (InboxUpdate::default(), Done),
         },
     };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
-use shardloom_protocol::objects::{RestoreAction, RestoreRequest};
+use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::timers::{RunOutcome, Schedule};
@@ -23,6 +23,7 @@ use crate::messages::{self, DEAD_LETTER, InboxMessage, PENDING};
 use crate::parts::{self, PART_BYTES, Parts, SplitBatch};
 use crate::replies::{HEADER, IdempotencyStatus, IdempotentCall};
 use crate::rows::{AuxiliaryKind, RowKind};
+use crate::sql_pages::{self, HEAD_KEY, Head, PAGE_BYTES};
 use crate::timers::{self, MESSAGES, with_timer_index};
 use crate::{inbox, key_layout, object};
 
@@ -155,14 +156,17 @@ impl Shard {
         id: u64,
         action: RestoreAction,
     ) -> Result<(), RestoreError> {
-        if matches!(action, RestoreAction::Commit { .. }) {
+        let request = RestoreRequest { id, action };
+        if matches!(request.action, RestoreAction::Commit { .. }) {
             let metered = self.rows.0.iter().filter(|(row, _)| !is_staging_row(row));
             let metered = MemoryState(metered.map(|(row, value)| (row.clone(), value.clone())).collect());
-            let mut check =
-                QuotaCheck::new(&MeteredView { rows: &self.rows, bytes: metered.bytes() }, context, id)?;
+            let mut check = QuotaCheck::new(
+                &MeteredView { rows: &self.rows, bytes: metered.bytes() },
+                context,
+                &request,
+            )?;
             while !check.advance(&self.rows)? {}
         }
-        let request = RestoreRequest { id, action };
         loop {
             let plan = handle_request(AllRules, &self.rows, context, &request)?;
             plan.batches.into_iter().for_each(|batch| self.write(batch));
@@ -271,12 +275,16 @@ fn observe(rows: &MemoryState, key: &str) -> Observation {
 
 /// Returns the requests that restore the object from a backup of these rows.
 fn actions(backup: &MemoryState, part_rows: usize) -> Vec<RestoreAction> {
-    let rows = extract_all(backup, KEY).into_iter().chain([shared_marker()]);
-    let rows: Vec<StateRow> = rows.map(|(key, value)| StateRow { key, value }).collect();
+    let rows = extract_all(backup, KEY).into_iter().chain([shared_marker()]).collect();
+    upload_actions(rows, part_rows, CommitMode::Replace)
+}
+
+fn upload_actions(rows: Vec<(Bytes, Bytes)>, part_rows: usize, mode: CommitMode) -> Vec<RestoreAction> {
+    let rows: Vec<StateRow> = rows.into_iter().map(|(key, value)| StateRow { key, value }).collect();
     let parts = (0..)
         .zip(rows.chunks(part_rows))
         .map(|(part, rows)| RestoreAction::Stage { part, rows: rows.into() });
-    let commit = RestoreAction::Commit { parts: rows.len().div_ceil(part_rows) as u32, if_absent: false };
+    let commit = RestoreAction::Commit { parts: rows.len().div_ceil(part_rows) as u32, mode };
     [RestoreAction::Begin { ttl_ms: TTL_MS }]
         .into_iter()
         .chain(parts)
@@ -292,10 +300,15 @@ fn shard_with(version: u8, contents: Contents) -> Shard {
 }
 
 fn check_interruptions(old: Contents, new: Contents, part_rows: usize) {
-    let (mut shard, backup) = (shard_with(1, old), shard_with(2, new).rows);
+    let backup = shard_with(2, new).rows;
+    check_requests(shard_with(1, old), &actions(&backup, part_rows), &backup);
+}
+
+/// Checks that the requests give the object its state in `result`, wherever they are interrupted.
+fn check_requests(mut shard: Shard, requests: &[RestoreAction], result: &MemoryState) {
     let (old, new, neighbour) =
-        (observe(&shard.rows, KEY), observe(&backup, KEY), observe(&shard.rows, NEIGHBOUR));
-    let (undo, requests) = (actions(&shard.rows, 700), actions(&backup, part_rows));
+        (observe(&shard.rows, KEY), observe(result, KEY), observe(&shard.rows, NEIGHBOUR));
+    let undo = actions(&shard.rows, 700);
     shard.history = Some(Vec::new());
     let (mut interruptions, mut is_committed) = (Vec::new(), false);
     for (index, action) in requests.iter().enumerate() {
@@ -377,6 +390,55 @@ fn every_phase_survives_interruption() {
     check_interruptions(contents, contents, 600);
 }
 
+/// Returns the rows of a database whose stamp is `version`.
+fn database_rows(version: u8, pages: u32) -> Vec<(Bytes, Bytes)> {
+    let (space, mut head) = (sql_pages::key_space(), Head::new(version.into()));
+    let mut page_row = |number| head.add_page(number, &[version; PAGE_BYTES]).unwrap();
+    let mut rows =
+        Vec::from_iter((1..=pages).map(|number| (space.key(&sql_pages::page_key(number)), page_row(number))));
+    rows.push((space.key(HEAD_KEY), head.encode()));
+    rows
+}
+
+fn shard_with_database(version: u8, pages: u32) -> Shard {
+    let mut shard = shard_with(1, SMALL);
+    let writes =
+        database_rows(version, pages).into_iter().map(|(key, value)| Write { key, value: Some(value) });
+    shard.write(object::scope_writes(StateScope::Object, KEY, writes.collect()));
+    shard
+}
+
+#[test]
+fn replacing_database_keeps_other_rows() {
+    for (old_pages, new_pages) in [(520, 3), (3, 140)] {
+        let requests = upload_actions(database_rows(2, new_pages), 100, CommitMode::Database { stamp: 1 });
+        check_requests(shard_with_database(1, old_pages), &requests, &shard_with_database(2, new_pages).rows);
+    }
+}
+
+#[test]
+fn rejected_database_changes_nothing() {
+    let value = |bucket| vec![(key_layout::join(bucket, b"x").unwrap(), Bytes::new())];
+    for (extra_rows, stamp, state_bytes, expected) in [
+        (Vec::new(), 7, u64::MAX, "another stamp"),
+        (value(None), 1, u64::MAX, "not part of a database"),
+        (value(Some("bucket")), 1, u64::MAX, "not part of a database"),
+        // The object's other rows are not freed, so the database cannot grow into their space.
+        (Vec::new(), 1, 1, "state_bytes"),
+    ] {
+        let mut shard = shard_with_database(1, 3);
+        let (before, context) = (observe(&shard.rows, KEY), RequestContext { state_bytes, ..CONTEXT });
+        let requests =
+            upload_actions([database_rows(2, 4), extra_rows].concat(), 100, CommitMode::Database { stamp });
+        let error =
+            requests.into_iter().try_for_each(|action| shard.request(context, 1, action)).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+        shard.run_timers();
+        assert!(observe(&shard.rows, KEY) == before, "{expected}");
+        shard.assert_clean();
+    }
+}
+
 #[test]
 fn overlapping_restores_do_not_mix() {
     let (first, second) = (actions(&shard_with(1, SMALL).rows, 4), shard_with(2, SMALL).rows);
@@ -436,9 +498,11 @@ fn largest_rows_fit_their_batches() {
     let part = rows.iter().map(|(key, value)| StateRow { key: key.clone(), value: value.clone() }).collect();
     let (mut shard, context) = (Shard::default(), RequestContext { key: &key, ..CONTEXT });
     let stage = RestoreAction::Stage { part: 0, rows: part };
-    for action in
-        [RestoreAction::Begin { ttl_ms: TTL_MS }, stage, RestoreAction::Commit { parts: 1, if_absent: false }]
-    {
+    for action in [
+        RestoreAction::Begin { ttl_ms: TTL_MS },
+        stage,
+        RestoreAction::Commit { parts: 1, mode: CommitMode::Replace },
+    ] {
         shard.request(context, 1, action).unwrap();
     }
     while let Some(step) = next_step(&shard.rows, &key, 5).unwrap() {

@@ -83,7 +83,7 @@ impl State {
                     truncate(&row.value, VALUE_CHARS_MAX),
                 ]);
             }
-            if let Some(DatabaseSummary { pages, bytes }) = response.value.database {
+            if let Some(DatabaseSummary { pages, bytes, .. }) = response.value.database {
                 let command = format!("shardloom sql {} {}", quote(&self.workload), quote(&self.key));
                 let summary = format!("SQL database, {bytes} bytes in {pages} page(s); see `{command}`");
                 table.row([sql_pages::BUCKET.to_owned(), String::new(), summary]);

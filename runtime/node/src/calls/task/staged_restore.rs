@@ -10,7 +10,7 @@ use shardloom_objects::staged_restore::{
 };
 use shardloom_objects::timers::RESTORING;
 use shardloom_protocol::call::GuestReply;
-use shardloom_protocol::objects::{RestoreAction, RestoreRequest};
+use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_sharding::protocol::rules::AllRules;
 
 use super::call::{AuthorizedCall, CallContext};
@@ -61,7 +61,7 @@ impl AuthorizedCall<'_> {
             Err(RequestFailure::Rejected(RestoreError::Invalid(reason))) => {
                 self.fail(Problem::new(Code::BadRequest, reason))
             }
-            Err(RequestFailure::Rejected(error @ RestoreError::Exists)) => {
+            Err(RequestFailure::Rejected(error @ (RestoreError::Exists | RestoreError::DatabaseChanged))) => {
                 self.fail(Problem::new(Code::Conflict, error.to_string()))
             }
             Err(RequestFailure::Rejected(error)) => self.fail(Problem::new(Code::Refused, error.to_string())),
@@ -87,7 +87,7 @@ impl AuthorizedCall<'_> {
         let is_commit = matches!(request.action, RestoreAction::Commit { .. });
         if is_commit {
             self.handle.recount_if_near_quota(self.workload).await;
-            let mut check = QuotaCheck::new(view, context, request.id).map_err(RestoreError::State)?;
+            let mut check = QuotaCheck::new(view, context, request).map_err(RestoreError::State)?;
             while !check.advance(view)? {
                 tokio::task::yield_now().await;
             }
@@ -99,7 +99,8 @@ impl AuthorizedCall<'_> {
                 self.wait_for_commit(self.handle.state.last_write_position()).await?;
                 // Only a commit changes the object, so only a commit counts as executed.
                 let mut changes = CallChanges { is_internal_write: !is_commit, ..staging_changes(writes) };
-                let if_absent = matches!(request.action, RestoreAction::Commit { if_absent: true, .. });
+                let if_absent =
+                    matches!(request.action, RestoreAction::Commit { mode: CommitMode::IfAbsent, .. });
                 if if_absent {
                     // Checked under the lock, because messages arrive outside the object's queue.
                     changes.shared = Some(Box::new(|view, _| match has_live_data(view, context.key)? {

@@ -69,8 +69,7 @@ fn queries_changes_and_exports_a_database() {
         export::survives_restore(cluster)?;
         export::keeps_existing_files(cluster)?;
         audit_omits_data(cluster)?;
-        history::migrates_manually(cluster)?;
-        history::locks_workload_without_migrations(cluster)?;
+        history::migrates_large_object(cluster)?;
         import::imports_files_of_sqlite3(cluster)
     });
 }

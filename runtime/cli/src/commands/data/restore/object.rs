@@ -4,6 +4,7 @@ use anyhow::ensure;
 use shardloom_api::Code;
 use shardloom_api::objects::{ObjectQuery, REPLACE, REPLACED_BYTES_MAX, RowPatchResult};
 use shardloom_objects::extract::{is_shared_row, shared_marker};
+use shardloom_protocol::objects::CommitMode;
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 
 use super::saved_object::SavedObject;
@@ -27,7 +28,7 @@ pub(super) fn replace(client: &Client, object: &SavedObject<'_>) -> anyhow::Resu
     let read = |sink: &mut RowSink<'_>| object.read(sink);
     match StagedRestore::begin(
         client,
-        ObjectContents { workload, key, if_absent: false, row_count, read: &read },
+        ObjectContents { workload, key, mode: CommitMode::Replace, row_count, read: &read },
     ) {
         Ok(restore) => restore.complete(),
         // The node or the cluster is below format level 10.

@@ -1,18 +1,17 @@
 //! The test host's SQL commands, which run the same SQLite as a node.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use shardloom_host::sql::{Migration, OpenTransaction, SqlCall, SqlEngine, SqlSession, SqlValue, Statement};
-use shardloom_host::{Clock, Compiler, Host, HostOptions, Limits};
+use shardloom_host::{Clock, Limits};
 use shardloom_objects::test_host::TestCall;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 
 use super::codec::{LineBuilder, LineReader};
+use crate::local_sql::load_engine;
 
 /// The wall time of a statement. It is shorter than the minute that an SDK waits for a response.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(50);
@@ -130,29 +129,4 @@ fn encode_value(value: &SqlValue) -> Vec<u8> {
         SqlValue::Text(text) => tagged(b't', text.as_bytes()),
         SqlValue::Blob(blob) => tagged(b'b', blob),
     }
-}
-
-/// Loads SQLite from the user's cache, or compiles it. Without a usable cache, each process compiles it.
-fn load_engine() -> anyhow::Result<(Runtime, SqlEngine)> {
-    let runtime = Builder::new_current_thread().enable_all().build()?;
-    let load = |directory: &Path| {
-        let host = Host::new(HostOptions::new(directory, Compiler::current_exe()?))?;
-        runtime.block_on(host.sql_engine()).context("cannot compile SQLite")
-    };
-    let engine = match lock_cache() {
-        Some((directory, _lock)) => load(&directory)?,
-        None => load(tempfile::tempdir().context("cannot create a temporary directory")?.path())?,
-    };
-    Ok((runtime, engine))
-}
-
-/// Returns the cache directory and a lock on it, so that parallel tests compile SQLite only once.
-fn lock_cache() -> Option<(PathBuf, File)> {
-    let env_path = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let cache = env_path("XDG_CACHE_HOME").or_else(|| Some(env_path("HOME")?.join(".cache")))?;
-    let directory = cache.join("shardloom").join("sqlite");
-    fs::create_dir_all(&directory).ok()?;
-    let lock = File::create(directory.join("lock")).ok()?;
-    lock.lock().ok()?;
-    Some((directory, lock))
 }

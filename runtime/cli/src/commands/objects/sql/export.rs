@@ -31,18 +31,18 @@ impl Export {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         if self.path == Path::new("-") {
             ensure!(!io::stdout().is_terminal(), "the export is binary: redirect it, or name a file");
-            let mut download = tempfile::tempfile().context("cannot create a temporary file")?;
-            self.download(global, &mut download)?;
-            io::copy(&mut download, &mut io::stdout().lock())?;
+            let mut file = tempfile::tempfile().context("cannot create a temporary file")?;
+            download(global, &self.workload, &self.key, &mut file)?;
+            io::copy(&mut file, &mut io::stdout().lock())?;
             return Ok(());
         }
         self.check_destination()?;
         let cannot_write = || format!("cannot write {}", self.path.display());
         let directory =
             self.path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
-        let mut download = tempfile::tempfile_in(directory).with_context(cannot_write)?;
-        let bytes = self.download(global, &mut download)?;
-        self.save(&mut download, directory).with_context(cannot_write)?;
+        let mut file = tempfile::tempfile_in(directory).with_context(cannot_write)?;
+        let bytes = download(global, &self.workload, &self.key, &mut file)?;
+        self.save(&mut file, directory).with_context(cannot_write)?;
         let path = self.path.display().to_string();
         global.output().print(&json!({ "file": path, "bytes": bytes }), || {
             format!("exported the database of {:?} to {path} ({bytes} bytes)", self.key)
@@ -69,24 +69,6 @@ impl Export {
         Ok(())
     }
 
-    /// Downloads the whole database, rewinds the file, and returns its size.
-    fn download(&self, global: &Global, file: &mut File) -> anyhow::Result<u64> {
-        let request =
-            OutgoingRequest::for_endpoint(&EXPORT, &self.workload, &ObjectQuery { key: self.key.clone() });
-        let (client, spinner) = (global.client()?, progress::spinner("exporting the database"));
-        let result = client.stream(request, IDLE_TIMEOUT, file);
-        spinner.finish_and_clear();
-        let reason = match result {
-            Ok(()) => match complete_size(file)? {
-                Some(bytes) => return Ok(bytes),
-                None => "the response is not a complete SQLite file".to_owned(),
-            },
-            Err(ClientError::Lost { reason, .. }) => reason,
-            Err(error) => return Err(super::explain(error, "").into()),
-        };
-        bail!("the export was interrupted, and nothing was written ({reason}); run the command again")
-    }
-
     fn save(&self, download: &mut File, directory: &Path) -> io::Result<()> {
         let mut copy =
             tempfile::Builder::new().prefix(".export-").suffix(".partial").tempfile_in(directory)?;
@@ -95,6 +77,23 @@ impl Export {
         if self.may_replace { copy.persist(&self.path) } else { copy.persist_noclobber(&self.path) }?;
         File::open(directory)?.sync_all()
     }
+}
+
+/// Downloads the whole database, rewinds the file, and returns its size.
+pub(super) fn download(global: &Global, workload: &str, key: &str, file: &mut File) -> anyhow::Result<u64> {
+    let request = OutgoingRequest::for_endpoint(&EXPORT, workload, &ObjectQuery { key: key.to_owned() });
+    let (client, spinner) = (global.client()?, progress::spinner("exporting the database"));
+    let result = client.stream(request, IDLE_TIMEOUT, file);
+    spinner.finish_and_clear();
+    let reason = match result {
+        Ok(()) => match complete_size(file)? {
+            Some(bytes) => return Ok(bytes),
+            None => "the response is not a complete SQLite file".to_owned(),
+        },
+        Err(ClientError::Lost { reason, .. }) => reason,
+        Err(error) => return Err(super::explain(error, "").into()),
+    };
+    bail!("the export was interrupted, and nothing was written ({reason}); run the command again")
 }
 
 /// Returns the size of a file that has all the pages that its header counts, and rewinds it. A proxy may drop

@@ -5,14 +5,13 @@ use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
-use bytes::Bytes;
 use serde_json::json;
 use shardloom_api::Code;
 use shardloom_api::objects::{ROWS, RowsQuery};
-use shardloom_objects::sql_pages::{self, HEAD_KEY, Head, PAGE_BYTES, Page};
-use shardloom_protocol::shard_file::StateRow;
+use shardloom_objects::sql_pages::{PAGE_BYTES, Page};
+use shardloom_protocol::objects::CommitMode;
 
-use super::file_header;
+use super::{file_header, page_rows};
 use crate::client::LONG_TIMEOUT;
 use crate::global::Global;
 use crate::staged_object::{ObjectContents, RowSink, StagedRestore, is_rejection};
@@ -42,7 +41,8 @@ impl Import {
         ensure!(*may_replace || existing.rows.is_empty() && existing.database.is_none(), conflict());
         let (read, row_count) =
             (|sink: &mut RowSink<'_>| self.read_rows(page_count, sink), page_count as usize + 1);
-        let contents = ObjectContents { workload, key, if_absent: !may_replace, row_count, read: &read };
+        let mode = if *may_replace { CommitMode::Replace } else { CommitMode::IfAbsent };
+        let contents = ObjectContents { workload, key, mode, row_count, read: &read };
         match StagedRestore::begin(&client, contents).and_then(StagedRestore::complete) {
             Err(error) if is_rejection(&error, &[Code::Conflict]) => return Err(conflict()),
             result => result.with_context(cannot_import)?,
@@ -55,26 +55,22 @@ impl Import {
 
     /// Passes the file's rows to `sink`, in key order. Fails if another program has written to the file.
     fn read_rows(&self, page_count: u32, sink: &mut RowSink<'_>) -> anyhow::Result<()> {
-        let space = sql_pages::key_space();
-        let mut send = |key: &[u8], row: Option<Bytes>| {
-            row.map_or(Ok(()), |value| sink(StateRow { key: space.key(key), value }))
-        };
         let file = File::open(&self.path)?;
         let (modified_at, mut reader) = (file.metadata()?.modified()?, BufReader::new(&file));
-        let (mut head, mut page) = (Head::new(rand::random()), [0; PAGE_BYTES]);
-        for number in 1..=page_count {
-            reader.read_exact(&mut page)?;
+        let read_page = |number, page: &mut Page| {
+            reader.read_exact(page)?;
             if number == 1 {
-                file_header::disable_wal(&mut page);
+                file_header::disable_wal(page);
             }
-            send(&sql_pages::page_key(number), head.add_page(number, &page))?;
-        }
+            Ok(())
+        };
+        page_rows::encode(page_count, read_page, sink)?;
         ensure!(
             file.metadata()?.modified()? == modified_at && count_pages(&self.path)? == page_count,
             "the file changed while it was read; {}",
             file_header::COPY_ADVICE
         );
-        send(HEAD_KEY, Some(head.encode()))
+        Ok(())
     }
 }
 

@@ -1,9 +1,11 @@
-//! `shardloom sql`: runs a statement on an object's database, or exports or imports the database.
+//! `shardloom sql`: runs a statement on an object's database, or exports, imports or migrates it.
 
 mod export;
 mod file_header;
 mod history;
 mod import;
+mod migrate;
+mod page_rows;
 mod parameters;
 mod result_table;
 
@@ -17,7 +19,6 @@ use shardloom_api::Code;
 use shardloom_api::endpoint::JSON_BODY_BYTES_MAX;
 use shardloom_api::sql::{EXECUTE, SqlRequest, SqlResult};
 use shardloom_api::text::{confusable_hint, decode};
-use shardloom_host::sql::HistoryEdit;
 
 use self::parameters::Parameter;
 use crate::client::{ClientError, LONG_TIMEOUT, OutgoingRequest};
@@ -26,7 +27,7 @@ use crate::duration::Timeout;
 use crate::global::Global;
 use crate::terminal;
 
-/// Run SQL on an object's database, or export or import it.
+/// Run SQL on an object's database, or export, import or migrate it.
 ///
 /// The statement runs on the object's owner, and sees only committed data. It is read-only unless you pass
 /// `--write`. Without a statement, the command reads one from standard input. If that is a terminal or is
@@ -41,7 +42,8 @@ use crate::terminal;
   shardloom sql issues acme 'SELECT * FROM issues WHERE author = :who' --param who=ada
   shardloom sql issues acme --write < repair.sql
   shardloom sql issues acme --export acme.sqlite
-  shardloom sql issues acme-copy --import acme.sqlite")]
+  shardloom sql issues acme-copy --import acme.sqlite
+  shardloom sql issues acme --migrate drizzle/*.sql")]
 #[command(group(ArgGroup::new("history").conflicts_with_all(["statement", "param", "timeout", "file"])))]
 pub struct Sql {
     /// Workload name.
@@ -72,24 +74,24 @@ pub struct Sql {
     /// values, timers and messages.
     #[arg(long, requires = "file")]
     force: bool,
-    /// Record the workload's first COUNT migrations as applied, without running them. Use it after an import,
-    /// or after you have made a migration's changes manually.
+    /// Record the workload's first COUNT migrations as applied, without running them. Use it after you import a
+    /// database that another tool has migrated.
     #[arg(long, value_name = "COUNT", group = "history")]
     mark_applied: Option<NonZeroU16>,
-    /// Make the workload's statements on this database fail until `--unlock`, so that you can migrate it in
-    /// several steps.
-    #[arg(long, group = "history")]
-    lock: bool,
-    /// Undo `--lock`.
-    #[arg(long, group = "history")]
-    unlock: bool,
+    /// Apply the migrations that the object lacks, without the limits of a call. Pass the files of all of the
+    /// workload's migrations, oldest first.
+    #[arg(long, value_name = "FILE", num_args = 1.., group = "history")]
+    migrate: Vec<PathBuf>,
 }
 
 impl Sql {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let lock_edit = self.lock.then_some(HistoryEdit::Lock).or(self.unlock.then_some(HistoryEdit::Unlock));
-        if let Some(edit) = self.mark_applied.map(HistoryEdit::MarkApplied).or(lock_edit) {
-            return history::edit(global, &self.workload, self.key, edit);
+        if let Some(count) = self.mark_applied {
+            return history::mark_applied(global, &self.workload, self.key, count);
+        }
+        if !self.migrate.is_empty() {
+            return migrate::Migrate { workload: self.workload, key: self.key, paths: self.migrate }
+                .run(global);
         }
         let Sql { workload, key, statement, write, param, timeout, export, import, force, .. } = self;
         if let Some(path) = export {
