@@ -9,6 +9,7 @@ use shardloom_objects::expiry::ExpiryWatermark;
 use shardloom_objects::feed;
 use shardloom_objects::limits::WriteLimits;
 use shardloom_objects::memory::MemoryState;
+use shardloom_objects::object::ObjectState;
 use shardloom_objects::queries::{QUERY_REPLY_BYTES_MAX, reply_gate, sender};
 use shardloom_objects::timers::with_timer_index;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
@@ -146,7 +147,7 @@ pub(super) fn query_view(
         return Err(ShardWriteError::Restoring);
     }
     if handle.may_have_erasures() && Erasure::new(key).is_in_progress(&*handle.view)? {
-        return Ok(Arc::new(MemoryState::default()));
+        return Ok(Arc::new(ObjectState::new(Arc::new(MemoryState::default()), key)));
     }
     let object = if scope == StateScope::Object { key } else { "" };
     let watermark = if handle.may_expire()? { ExpiryWatermark::read(&*handle.view, object)? } else { None };
