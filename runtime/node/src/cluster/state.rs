@@ -210,7 +210,7 @@ pub enum ShardWriteError {
     #[error("{0}")]
     Busy(String),
     /// The object is in the middle of the switch of a staged restore.
-    #[error("the object is being restored from a backup: retry shortly")]
+    #[error("the object is being restored, imported or migrated: retry shortly")]
     Restoring,
     /// One of the messages has no destination.
     #[error("{0}")]

@@ -38,7 +38,7 @@ pub async fn run_request(
     })?;
     let (key, kind) = (&query.key, CallKind::Restore(Arc::new(RestoreRequest { id: query.restore, action })));
     let complete = if query.step == StagedRestoreStep::Commit {
-        let action = format!("restore {key:?} in {name} from a backup or an SQLite file");
+        let action = format!("restore {key:?} in {name} from a backup, an SQLite file or a migrated copy");
         run_audited(server, authorization, action, name, key, kind).await?.body == "true"
     } else {
         run(server, name, key, kind).await? == "true"

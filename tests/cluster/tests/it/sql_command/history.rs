@@ -61,7 +61,10 @@ pub(super) fn migrates_large_object(cluster: &Cluster) -> Result<()> {
     expect_output(sql(&["--migrate", &first, &second]), &format!("applied {second}\n{done}"))?;
     expect_output(sql(&["--migrate", &first, &second]), done)?;
     expect_error(sql(&["--migrate", &second]), "Pass all")?;
-    expect_error(sql(&["--migrate", &second, &first]), "in its place")?;
+    expect_error(sql(&["--migrate", &save("10.sql", "")?, &second]), "oldest first")?;
+    expect_error(sql(&["--migrate", &first, &save("2_edited.sql", "SELECT 1")?]), "in its place")?;
+    let drop_history = save("3.sql", "DROP TABLE _shardloom_migrations")?;
+    expect_error(sql(&["--migrate", &first, &second, &drop_history]), "changes the table")?;
 
     let output = call(
         json!(["SELECT count(*), min(state), (SELECT count(*) FROM issues) FROM projects", { "get": "plan" }]),

@@ -1,11 +1,12 @@
-//! `shardloom sql --migrate`, for migrations that exceed the limits of a call. They run on a local copy of the
-//! database, which then replaces the original atomically, unless that has changed.
+//! `shardloom sql --migrate`, for migrations that exceed the limits of a call. They run on a local copy of
+//! the database, which then replaces the original atomically, unless that has changed.
 
-use std::fs;
+use std::ffi::OsStr;
 use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
+use std::{env, fs};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use serde_json::json;
@@ -25,6 +26,7 @@ use crate::client::{Client, LONG_TIMEOUT};
 use crate::global::Global;
 use crate::local_sql::load_engine;
 use crate::progress;
+use crate::shard_work::with_retry_if;
 use crate::staged_object::{ObjectContents, RowSink, StagedRestore, is_rejection};
 
 const COUNT_APPLIED: &str = "SELECT count(*) FROM _shardloom_migrations";
@@ -41,10 +43,13 @@ pub(super) struct Migrate {
 impl Migrate {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let Migrate { workload, key, paths } = &self;
+        check_order(paths)?;
         let migrations = paths.iter().map(|path| read_migration(path)).collect::<anyhow::Result<_>>()?;
         let client = global.client()?;
+        let is_unavailable = |error: &anyhow::Error| is_rejection(error, &[Code::ShardUnavailable]);
         // Read before the download, so that any write that the copy lacks changes the stamp.
-        let stamp = self.read_stamp(&client)?;
+        let stamp =
+            with_retry_if("reading the database's stamp", is_unavailable, || self.read_stamp(&client))?;
         let mut copy = self.download(global)?;
         let spinner = progress::spinner("migrating a local copy");
         let result = self.apply(&mut copy, migrations);
@@ -55,6 +60,10 @@ impl Migrate {
             "{key:?} is unchanged: it has applied {count_before} migrations, but you passed {} file(s). Pass \
              all of the workload's migrations, oldest first",
             paths.len()
+        );
+        ensure!(
+            count == paths.len(),
+            "{key:?} is unchanged: a script changes the table _shardloom_migrations"
         );
         if count > count_before {
             self.upload(&client, &copy, stamp)?;
@@ -80,7 +89,9 @@ impl Migrate {
 
     /// Returns a transaction on a copy of the database.
     fn download(&self, global: &Global) -> anyhow::Result<Transaction> {
-        let mut file = tempfile::tempfile().context("cannot create a temporary file")?;
+        let mut file = tempfile::tempfile().with_context(|| {
+            format!("cannot create a temporary file in {} (TMPDIR)", env::temp_dir().display())
+        })?;
         let bytes = export::download(global, &self.workload, &self.key, &mut file)?;
         let (mut reader, mut state) = (BufReader::new(file), MemoryState::default());
         let prefix = object::prefix(&self.key);
@@ -135,12 +146,36 @@ impl Migrate {
         match StagedRestore::begin(client, contents).and_then(StagedRestore::complete) {
             Err(error) if is_rejection(&error, &[Code::Conflict]) => Err(anyhow!(
                 "the database of {key:?} was written while its copy was migrated, so the copy was discarded. \
-                 Deploy the version with the new migration, which keeps calls from writing, and run the \
-                 command again"
+                 Run the command again. If calls keep writing, first deploy the version with the new migration"
             )),
-            result => result.context("cannot replace the database; it is safe to run the command again"),
+            result => result.with_context(|| {
+                let bytes = u64::from(file.page_count()) * PAGE_BYTES as u64;
+                format!("cannot store the migrated database ({bytes} bytes, including free pages)")
+            }),
         }
     }
+}
+
+/// Rejects numbered files that are out of order, as when a shell puts `10_b.sql` before `9_a.sql`. Records
+/// without a hash would not reveal that.
+fn check_order(paths: &[PathBuf]) -> anyhow::Result<()> {
+    let leading_number = |name: &OsStr| {
+        let name = name.to_str()?.trim_start_matches(|letter: char| !letter.is_ascii_digit());
+        name.split(|letter: char| !letter.is_ascii_digit()).next()?.parse::<u128>().ok()
+    };
+    for (earlier, later) in paths.iter().zip(&paths[1..]) {
+        if let Some((first, second)) = earlier.iter().zip(later).find(|(first, second)| first != second)
+            && let (Some(first), Some(second)) = (leading_number(first), leading_number(second))
+            && first > second
+        {
+            bail!(
+                "{} comes before {}: pass the files oldest first, for example as `$(ls -v *.sql)`",
+                earlier.display(),
+                later.display()
+            );
+        }
+    }
+    Ok(())
 }
 
 fn read_migration(path: &Path) -> anyhow::Result<Migration> {

@@ -74,8 +74,8 @@ pub struct Sql {
     /// values, timers and messages.
     #[arg(long, requires = "file")]
     force: bool,
-    /// Record the workload's first COUNT migrations as applied, without running them. Use it after you import a
-    /// database that another tool has migrated.
+    /// Record the workload's first COUNT migrations as applied, without running them. Use it after you import
+    /// a database that another tool has migrated.
     #[arg(long, value_name = "COUNT", group = "history")]
     mark_applied: Option<NonZeroU16>,
     /// Apply the migrations that the object lacks, without the limits of a call. Pass the files of all of the
