@@ -18,6 +18,6 @@ pub mod stages;
 mod thread_kind;
 
 pub use disk::read_disk;
-pub use migration::run_on_call_threads;
+pub use migration::{run_on_call_threads, stay_in_pool};
 pub use runtime::{CallRuntime, CallThreads};
 pub use socket::MigratingSocket;

@@ -12,6 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 use shardloom_objects::subscription::FeedCache;
 use shardloom_protocol::live::{EventId, FeedNotification, ObjectName, SocketId};
 use shardloom_sharding::ids::ShardId;
+use shardloom_threads::stay_in_pool;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -27,6 +28,9 @@ const GROUP_TIMEOUT: Duration = Duration::from_millis(2);
 const BUSY_TIME_MAX: Duration = Duration::from_millis(5);
 /// Length of that pause.
 const COOLDOWN: Duration = Duration::from_millis(1);
+/// A feed with this many subscribers on this node is *crowded*. One of its events would keep the single call
+/// thread busy for milliseconds, so its subscribers run in the pool.
+const CROWDED_SUBSCRIBERS_MIN: usize = 256;
 /// Maximum number of subscriber queries that are rerun concurrently. A deploy reruns all of them.
 const REQUERIES_MAX: usize = 64;
 /// The same limit for a single object, which cannot answer more queries at once.
@@ -53,6 +57,8 @@ pub struct FeedSubscribers {
     poll_queue: FeedQueue,
     /// Feeds whose subscribers are being woken.
     wake_queue: FeedQueue,
+    /// The same queue for crowded feeds.
+    crowded_wake_queue: FeedQueue,
     sockets: Mutex<HashSet<SocketId>>,
 }
 
@@ -73,6 +79,8 @@ pub struct Feed {
     is_poll_pending: AtomicBool,
     /// Number of subscribers that still have to be woken.
     pending_wakes: AtomicUsize,
+    /// Whether the feed has ever had [`CROWDED_SUBSCRIBERS_MIN`] waiting subscribers.
+    is_crowded: AtomicBool,
 }
 
 /// Held by each subscriber of a wake group until it runs. Subscribers may be on other threads than the waking
@@ -84,12 +92,20 @@ type WakeGroupGuard = mpsc::Sender<Infallible>;
 pub struct FeedWaiter(Option<oneshot::Receiver<WakeGroupGuard>>);
 
 impl FeedWaiter {
-    /// Registers the waiter, so that it is woken by any later change to the feed.
+    /// Registers the waiter, so that it is woken by any later change to the feed. If the feed is crowded, the
+    /// current task moves to the pool.
     pub fn register(&mut self, feed: &Feed) {
         if !self.0.as_mut().is_some_and(|receiver| matches!(receiver.try_recv(), Err(TryRecvError::Empty))) {
             let (sender, receiver) = oneshot::channel();
-            locked(&feed.waiting).push_back(sender);
+            let mut waiting = locked(&feed.waiting);
+            waiting.push_back(sender);
+            if waiting.len() == CROWDED_SUBSCRIBERS_MIN {
+                feed.is_crowded.store(true, Ordering::Relaxed);
+            }
             self.0 = Some(receiver);
+        }
+        if feed.is_crowded.load(Ordering::Relaxed) {
+            stay_in_pool();
         }
     }
 
@@ -177,6 +193,7 @@ impl FeedSubscribers {
             feeds: Mutex::default(),
             poll_queue: FeedQueue::default(),
             wake_queue: FeedQueue::default(),
+            crowded_wake_queue: FeedQueue::default(),
             sockets: Mutex::default(),
         }
     }
@@ -187,7 +204,7 @@ impl FeedSubscribers {
         if let Some(feed) = feeds.get(&object).and_then(Weak::upgrade) {
             return feed;
         }
-        let (waiters, chain, shard, is_poll_pending, pending_wakes) = Default::default();
+        let (waiters, chain, shard, is_poll_pending, pending_wakes, is_crowded) = Default::default();
         let requery_permits = Semaphore::new(OBJECT_REQUERIES_MAX);
         let feed = Arc::new(Feed {
             object: object.clone(),
@@ -198,6 +215,7 @@ impl FeedSubscribers {
             shard,
             is_poll_pending,
             pending_wakes,
+            is_crowded,
         });
         feeds.insert(object, Arc::downgrade(&feed));
         feed
@@ -256,24 +274,23 @@ impl FeedSubscribers {
     pub fn wake(&self, feed: &Arc<Feed>) {
         let waiters = locked(&feed.waiting);
         if !waiters.is_empty() && feed.pending_wakes.swap(waiters.len(), Ordering::SeqCst) == 0 {
-            self.wake_queue.push(feed);
+            self.wake_queue_for(feed).push(feed);
         }
     }
 
-    /// Wakes subscribers for as long as the node runs. Each group is woken only after the previous one has
-    /// run, so calls never queue behind many subscribers. A subscriber that is woken late gets several events
-    /// at once.
+    fn wake_queue_for(&self, feed: &Feed) -> &FeedQueue {
+        if feed.is_crowded.load(Ordering::Relaxed) { &self.crowded_wake_queue } else { &self.wake_queue }
+    }
+
+    /// Wakes the subscribers of feeds that are not crowded, for as long as the node runs. Must run on the
+    /// call threads.
     pub async fn run_waker(&self) {
         let mut busy_since = Instant::now();
         loop {
-            let (group, mut has_run) = mpsc::channel(1);
-            if self.wake_group(group) == 0 {
+            if !self.run_group(&self.wake_queue).await {
                 self.wake_queue.added.notified().await;
                 busy_since = Instant::now();
-                continue;
-            }
-            let _ = timeout(GROUP_TIMEOUT, has_run.recv()).await;
-            if busy_since.elapsed() < BUSY_TIME_MAX {
+            } else if busy_since.elapsed() < BUSY_TIME_MAX {
                 tokio::task::yield_now().await;
             } else {
                 sleep(COOLDOWN).await;
@@ -282,11 +299,35 @@ impl FeedSubscribers {
         }
     }
 
+    /// Wakes the subscribers of crowded feeds, for as long as the node runs. Must run in the pool, where each
+    /// such task keeps about one thread busy.
+    pub async fn run_crowded_waker(&self) {
+        loop {
+            if self.run_group(&self.crowded_wake_queue).await {
+                tokio::task::yield_now().await;
+            } else {
+                self.crowded_wake_queue.added.notified().await;
+            }
+        }
+    }
+
+    /// Wakes one group of subscribers and waits until it has run, so that calls never queue behind many
+    /// subscribers. A subscriber that is woken late gets several events at once. Returns whether any was
+    /// woken.
+    async fn run_group(&self, queue: &FeedQueue) -> bool {
+        let (group, mut has_run) = mpsc::channel(1);
+        let has_woken = self.wake_group(queue, group) > 0;
+        if has_woken {
+            let _ = timeout(GROUP_TIMEOUT, has_run.recv()).await;
+        }
+        has_woken
+    }
+
     /// Wakes one group of subscribers, taking feeds round-robin, and returns the number woken.
-    fn wake_group(&self, group: WakeGroupGuard) -> usize {
+    fn wake_group(&self, queue: &FeedQueue, group: WakeGroupGuard) -> usize {
         let mut woken = 0;
         while woken < WAKE_GROUP_SIZE
-            && let Some(feed) = self.wake_queue.pop()
+            && let Some(feed) = queue.pop()
         {
             // Lock first, because the count changes together with the queue.
             let (mut waiters, capacity) = (locked(&feed.waiting), WAKE_GROUP_SIZE - woken);
@@ -298,7 +339,7 @@ impl FeedSubscribers {
                 woken += 1;
             }
             if pending_wakes > capacity {
-                self.wake_queue.push(&feed);
+                self.wake_queue_for(&feed).push(&feed);
             }
         }
         woken

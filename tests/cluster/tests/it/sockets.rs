@@ -75,7 +75,9 @@ fn crowd_survives_owner_shutdown() {
         LiveLoad::deploy(cluster)?;
         let room = find_room(cluster, 0, "hall")?;
         let open = |index: usize| {
-            let mut socket = Socket::open(cluster.node(1 + index % 2).addresses.http, &room, "*")?;
+            // The feed becomes crowded on node 1, whose subscribers then move to the pool.
+            let node = if index.is_multiple_of(10) { 2 } else { 1 };
+            let mut socket = Socket::open(cluster.node(node).addresses.http, &room, "*")?;
             next_message(&mut socket).map(|_| socket)
         };
         let mut sockets = (0..count).map(open).collect::<Result<Vec<Socket>>>()?;

@@ -31,6 +31,11 @@ pub async fn run(server: &Arc<NodeServer>) {
     let mut tasks = JoinSet::new();
     let task_server = Arc::clone(server);
     tasks.spawn(run_on_call_threads(async move { task_server.subscriptions.run_waker().await }));
+    // The other half of the pool stays free for calls.
+    for _ in 0..server.limits.call_threads.div_ceil(2) {
+        let server = Arc::clone(server);
+        tasks.spawn(async move { server.subscriptions.run_crowded_waker().await });
+    }
     tasks.spawn(run_on_call_threads(queries::run(Arc::clone(server))));
     tasks.spawn(run_on_call_threads(feed_publisher::run(Arc::clone(server))));
     tasks.spawn(run_on_call_threads(feed_fetcher::run(Arc::clone(server))));

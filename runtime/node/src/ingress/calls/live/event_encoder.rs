@@ -12,6 +12,8 @@ use super::subscription::ClientCursor;
 
 /// Bytes of event data per chunk. It is a multiple of three, so that Base64 needs no padding in between.
 const CHUNK_BYTES: usize = 24 << 10;
+/// An estimate of the bytes of an event's ID and field names, to allocate a chunk only once.
+const FIELDS_BYTES: usize = 80;
 
 /// An iterator over the encoded chunks of some events.
 pub(super) struct EventEncoder {
@@ -30,6 +32,7 @@ impl EventEncoder {
 
     fn start_event(&mut self) -> Option<FeedEvent> {
         let (id, event) = self.events.next()?;
+        self.chunk.reserve(FIELDS_BYTES + event.topic.len() + event.data.len().min(CHUNK_BYTES));
         let _ = writeln!(self.chunk, "event: {}", event.topic);
         if let Some(id) = id {
             let _ = writeln!(self.chunk, "id: {id}");
