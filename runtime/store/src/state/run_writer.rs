@@ -150,7 +150,7 @@ impl RunWriter {
             })
         };
         let mut table = guard;
-        table.info = finish().map_err(|error| write_error(&self.store, error))?;
+        table.set_info(finish().map_err(|error| write_error(&self.store, error))?);
         let table = Arc::new(table);
         for (group, start, size) in groups {
             self.slices.entry(group).or_default().push(Slice {

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{BufMut, Bytes, BytesMut};
 use lsm_tree::table::filter::standard_bloom::Builder as BloomBuilder;
 use lsm_tree::{Cache, Checksum, InternalValue, SeqNo, Slice, Table, ValueType};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use rustix::process::{Resource, getrlimit};
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +35,8 @@ const OPEN_TABLE_BYTES: u64 = 8 << 10;
 /// The limits for [`Access::Bulk`]. They hold the inputs of one merge.
 const BULK_CACHE_BYTES: u64 = 4 << 20;
 const BULK_TABLES_MAX: u64 = 32;
+/// A block cache is emptied when it has twice the size of all tables, plus this many bytes.
+const CACHE_SLACK_BYTES: u64 = 1 << 20;
 
 /// A row or a tombstone.
 #[derive(Clone, Debug)]
@@ -96,12 +98,14 @@ pub(super) enum Access {
 struct TableCache {
     blocks: Arc<Cache>,
     open_tables: quick_cache::sync::Cache<u64, Table>,
+    tables_max: u64,
 }
 
 impl TableCache {
-    fn new(block_bytes: u64, tables_max: u64) -> TableCache {
+    fn new(block_bytes: u64, tables_max: u64) -> Arc<TableCache> {
         let blocks = Arc::new(Cache::with_capacity_bytes(block_bytes));
-        TableCache { blocks, open_tables: quick_cache::sync::Cache::new(tables_max as usize) }
+        let open_tables = quick_cache::sync::Cache::new(tables_max as usize);
+        Arc::new(TableCache { blocks, open_tables, tables_max })
     }
 }
 
@@ -109,8 +113,10 @@ impl TableCache {
 pub(super) struct TableDir {
     path: PathBuf,
     next_id: AtomicU64,
+    /// The total size of the tables that are in use.
+    file_bytes: AtomicU64,
     /// Indexed by [`Access`].
-    caches: [TableCache; 2],
+    caches: [RwLock<Arc<TableCache>>; 2],
 }
 
 impl fmt::Debug for TableDir {
@@ -142,7 +148,8 @@ impl TableDir {
             TableCache::new(cache_bytes / 8 * 5, open_tables_max(cache_bytes) - BULK_TABLES_MAX),
             TableCache::new(BULK_CACHE_BYTES, BULK_TABLES_MAX),
         ];
-        let dir = TableDir { path: path.to_owned(), next_id: AtomicU64::new(1), caches };
+        let (next_id, file_bytes) = (AtomicU64::new(1), AtomicU64::new(0));
+        let dir = TableDir { path: path.to_owned(), next_id, file_bytes, caches: caches.map(RwLock::new) };
         dir.skip_ids(existing_ids.iter().copied());
         dir
     }
@@ -165,7 +172,22 @@ impl TableDir {
     }
 
     pub(super) fn cached_bytes(&self) -> u64 {
-        self.caches.iter().map(|cache| cache.blocks.size()).sum()
+        self.caches.iter().map(|cache| cache.read().blocks.size()).sum()
+    }
+
+    /// Removes a table that is no longer used from the caches.
+    ///
+    /// `lsm-tree` cannot remove a table's blocks, so a small state that changes often would fill a cache with
+    /// them. A cache that must consist mostly of such blocks is therefore replaced.
+    fn release(&self, table: &TableInfo) {
+        let file_bytes = self.file_bytes.fetch_sub(table.file_bytes, Ordering::Relaxed) - table.file_bytes;
+        for slot in &self.caches {
+            let cache = Arc::clone(&slot.read());
+            cache.open_tables.remove(&table.id);
+            if cache.blocks.size() > 2 * file_bytes + CACHE_SLACK_BYTES {
+                *slot.write() = TableCache::new(cache.blocks.capacity(), cache.tables_max);
+            }
+        }
     }
 
     /// Deletes tables that a crash has left behind.
@@ -227,7 +249,14 @@ pub(super) struct TableFile {
 
 impl TableFile {
     pub(super) fn new(dir: &Arc<TableDir>, info: TableInfo, disposal: Disposal) -> TableFile {
+        dir.file_bytes.fetch_add(info.file_bytes, Ordering::Relaxed);
         TableFile { info, dir: Arc::clone(dir), disposal: Mutex::new(disposal) }
+    }
+
+    /// Replaces the description, once the table is completely written.
+    pub(super) fn set_info(&mut self, info: TableInfo) {
+        self.dir.file_bytes.fetch_add(info.file_bytes - self.info.file_bytes, Ordering::Relaxed);
+        self.info = info;
     }
 
     pub(super) fn path(&self) -> PathBuf {
@@ -257,7 +286,8 @@ impl TableFile {
     }
 
     fn open(self: &Arc<Self>, access: Access) -> Result<Table, ReadError> {
-        let TableCache { blocks, open_tables } = &self.dir.caches[access as usize];
+        let cache = Arc::clone(&self.dir.caches[access as usize].read());
+        let TableCache { blocks, open_tables, .. } = &*cache;
         if let Some(table) = open_tables.get(&self.info.id) {
             return Ok(table);
         }
@@ -292,7 +322,7 @@ pub(super) fn is_damage(error: &io::Error) -> bool {
 
 impl Drop for TableFile {
     fn drop(&mut self) {
-        self.dir.caches.iter().for_each(|cache| drop(cache.open_tables.remove(&self.info.id)));
+        self.dir.release(&self.info);
         let result = match *self.disposal.get_mut() {
             Disposal::Keep => return,
             Disposal::Delete => fs::remove_file(self.path()),

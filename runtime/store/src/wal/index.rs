@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
@@ -47,10 +48,14 @@ pub(crate) struct WalIndex {
     usage: BTreeMap<u32, SegmentUsage>,
     cached_bytes: usize,
     cached_payloads: usize,
-    /// The log and index of each cached entry, oldest first. May include entries that are no longer cached.
-    cached_order: VecDeque<(u64, u64)>,
+    /// The log, index and expiry time of each cached entry, oldest first. May include entries that are no
+    /// longer cached.
+    cached_order: VecDeque<(u64, u64, Instant)>,
 }
 
+/// How long a payload stays cached. This is twice the time after which a shard's entries are flushed. Later,
+/// only a lagging replica reads them.
+pub(crate) const CACHE_TTL: Duration = Duration::from_secs(20);
 /// The number of stale items tolerated in `cached_order`, beyond one for each cached entry.
 const STALE_CACHE_KEYS_MAX: usize = 4096;
 
@@ -136,7 +141,7 @@ impl WalIndex {
         if cache {
             self.cached_bytes += record.payload.len();
             self.cached_payloads += 1;
-            self.cached_order.push_back((record.key, record.index));
+            self.cached_order.push_back((record.key, record.index, Instant::now() + CACHE_TTL));
         }
         self.retain(location, record.disk_bytes());
         if is_new {
@@ -305,25 +310,27 @@ impl WalIndex {
         self.logs.iter().find_map(|(log, entries)| Some((LogId(*log), entries.first_hole()?)))
     }
 
-    /// Evicts cached payloads, oldest first, until at most `bytes_max` remain. Never evicts a payload that is
-    /// not on disk yet.
-    pub(crate) fn evict(&mut self, bytes_max: usize) {
-        while self.cached_bytes > bytes_max {
-            let Some((key, index)) = self.cached_order.pop_front() else { return };
+    /// Evicts cached payloads, oldest first, until at most `bytes_max` remain and none has expired. Never
+    /// evicts a payload that is not on disk yet.
+    pub(crate) fn evict(&mut self, bytes_max: usize, now: Instant) {
+        while let Some(&(key, index, expires_at)) = self.cached_order.front()
+            && (self.cached_bytes > bytes_max || expires_at <= now)
+        {
+            self.cached_order.pop_front();
             let Some(entries) = self.logs.get_mut(&key) else { continue };
             while let Some(bytes) = entries.evict_upto(index) {
                 self.cached_bytes -= bytes;
                 self.cached_payloads -= 1;
             }
             if entries.is_cached(index) {
-                self.cached_order.push_front((key, index));
+                self.cached_order.push_front((key, index, expires_at));
                 return;
             }
         }
         if self.cached_order.len() > self.cached_payloads * 2 + STALE_CACHE_KEYS_MAX {
             let logs = &self.logs;
             self.cached_order
-                .retain(|(key, index)| logs.get(key).is_some_and(|entries| entries.is_cached(*index)));
+                .retain(|(key, index, _)| logs.get(key).is_some_and(|entries| entries.is_cached(*index)));
         }
     }
 
@@ -428,5 +435,31 @@ impl WalIndex {
         if let Some(register) = register {
             self.release(register.location);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_written_payloads_expire() {
+        let mut index = WalIndex::default();
+        let record = |index| DiskRecord { kind: RecordKind::Append, key: 7, index, payload: "entry".into() };
+        for number in 1..=2 {
+            assert!(index.apply(&record(number), RecordLocation::Queued(number)));
+        }
+        index.mark_written(
+            &record(1),
+            RecordLocation::Queued(1),
+            DiskLocation { segment: 1, offset: 0, bytes: 64 },
+        );
+        let mut cached_at = |now| {
+            index.evict(usize::MAX, now);
+            let sources = index.find(LogId(7), 1..3, usize::MAX);
+            Vec::from_iter(sources.iter().map(|(_, source)| matches!(source, EntrySource::Memory(_))))
+        };
+        assert_eq!(cached_at(Instant::now()), [true, true]);
+        assert_eq!(cached_at(Instant::now() + CACHE_TTL), [false, true]);
     }
 }

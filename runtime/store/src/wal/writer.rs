@@ -13,6 +13,7 @@ use super::error::WalError;
 use super::format::{
     FRAME_ALIGN, FRAME_HEADER_BYTES, FRAMES_START, SegmentHeader, encode_mark, finish_batch,
 };
+use super::index::CACHE_TTL;
 use super::segment::{Segment, SegmentPreparation};
 use super::slots;
 use super::ticket::{DurabilityState, WriteSeq};
@@ -167,6 +168,9 @@ impl WalWriter {
                 return Ok(None);
             }
             state = core.sleep(state, 1, self.idle_wait_max());
+            if state.queue.is_empty() {
+                state.index.evict(core.options.cache_bytes_max, Instant::now());
+            }
         }
     }
 
@@ -178,7 +182,7 @@ impl WalWriter {
     fn idle_wait_max(&self) -> Duration {
         match &self.next {
             NextSegment::Unprepared { not_before: Some(_) } | NextSegment::Preparing(_) => DISK_FULL_RETRY,
-            _ => Duration::from_secs(3600),
+            _ => CACHE_TTL,
         }
     }
 
@@ -270,7 +274,7 @@ impl WalWriter {
         for ((record, old), new) in batch.records.iter().zip(locations) {
             state.index.mark_written(record, *old, *new);
         }
-        state.index.evict(core.options.cache_bytes_max);
+        state.index.evict(core.options.cache_bytes_max, Instant::now());
         let mut retired_segments = Vec::new();
         while let Some(oldest) =
             state.segments.first_entry().filter(|oldest| Some(*oldest.key()) < batch.floor)

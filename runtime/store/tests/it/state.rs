@@ -277,3 +277,19 @@ fn unsorted_rows_are_rejected() {
     transaction.write(2, b"a", Some("1".into())).unwrap();
     assert!(matches!(transaction.write(1, b"b", Some("2".into())), Err(DbError::Unsorted)));
 }
+
+#[test]
+fn small_state_does_not_fill_cache_with_deleted_tables() {
+    let dir = tempfile::tempdir().unwrap();
+    let space = DiskSpace::open(dir.path(), SpaceWatermarks { low_bytes: 0, high_bytes: 0 }).unwrap();
+    let store = StateStore::open(dir.path(), &space, StoreOptions::default()).unwrap();
+    let mut checked = Checked { store, groups: BTreeMap::new() };
+    // The state has 300 KB, and the rounds read 18 MB from different tables.
+    for round in 0..60 {
+        checked.write((0..KEYS).map(|number| ((0, number), Some(vec![round; 1_000].into()))).collect());
+        checked.check_all();
+        checked.settle(Duration::ZERO);
+    }
+    let cache_bytes = checked.store.stats().cache_bytes;
+    assert!(cache_bytes < 9_000_000, "{cache_bytes}");
+}
