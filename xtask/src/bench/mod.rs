@@ -11,6 +11,7 @@ mod formation;
 mod isolation;
 mod load_process;
 mod map_watcher;
+mod memory;
 mod messages;
 mod placement;
 mod probe;
@@ -62,6 +63,7 @@ enum Benchmark {
     Engines(engines::EnginesBench),
     Client(client::ClientBench),
     Scale(scale::ScaleBench),
+    Memory(memory::MemoryBench),
     Timers(timers::TimersBench),
     Messages(messages::MessagesBench),
     Followers(subscribers::SubscribersBench),
@@ -92,6 +94,7 @@ impl Bench {
             Benchmark::Engines(engines) => engines.run(),
             Benchmark::Client(client) => client.run(),
             Benchmark::Scale(scale) => scale.run(),
+            Benchmark::Memory(memory) => memory.run(),
             Benchmark::Timers(timers) => timers.run(),
             Benchmark::Messages(messages) => messages.run(),
             Benchmark::Followers(followers) => followers.run(),

@@ -9,6 +9,11 @@ pub(super) fn resident_kib(pid: u32) -> Result<u64> {
     field(pid, "status", "VmRSS:")
 }
 
+/// Returns the resident memory that no file backs, in KiB.
+pub(super) fn anonymous_kib(pid: u32) -> Result<u64> {
+    field(pid, "status", "RssAnon:")
+}
+
 /// Returns the highest resident memory since the process started, in KiB.
 pub(super) fn peak_resident_kib(pid: u32) -> Result<u64> {
     field(pid, "status", "VmHWM:")

@@ -15,7 +15,9 @@ mod system;
 pub(super) mod usage;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::Args;
@@ -89,6 +91,8 @@ impl Op {
 struct SystemStats {
     rounds: Rounds,
     usage: Vec<ResourceUsage>,
+    /// The number of calls that completed in each second.
+    calls_by_second: Vec<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,11 +123,8 @@ impl StateBench {
                 for op in &ops {
                     for system in systems.iter().filter(|system| system.supports(*op)) {
                         let key = || format!("{} {} by {clients} clients", system.name(), op.name());
-                        let (latencies, usage) = self.measure(&**system, *op, *clients).with_context(key)?;
                         let case = StateCase { op: *op, clients: *clients, system: system.name() };
-                        let stats = cases.entry(case).or_default();
-                        stats.rounds.add(latencies, self.seconds);
-                        stats.usage.push(usage);
+                        self.measure(&**system, case, cases.entry(case).or_default()).with_context(key)?;
                     }
                 }
             }
@@ -140,45 +141,58 @@ impl StateBench {
         Ok(())
     }
 
-    fn measure(
-        &self,
-        system: &dyn BenchSystem,
-        op: Op,
-        clients: usize,
-    ) -> Result<(Vec<Duration>, ResourceUsage)> {
-        let seconds = Duration::from_secs(self.seconds);
-        let mut usage_before = ResourceUsage::default();
-        let clients = (0..clients).map(|number| system.client(op, number)).collect::<Result<Vec<_>>>()?;
+    /// Runs one round of a case, and adds it to `stats`.
+    fn measure(&self, system: &dyn BenchSystem, case: StateCase, stats: &mut SystemStats) -> Result<()> {
+        let (mut usage_before, started) = (ResourceUsage::default(), OnceLock::<Instant>::new());
+        let counters = Vec::from_iter((0..self.seconds).map(|_| AtomicU64::new(0)));
         let latencies = closed_loop::run(
-            clients,
-            |client, sequence| client.call(sequence),
-            seconds,
+            (0..case.clients).map(|number| system.client(case.op, number)).collect::<Result<_>>()?,
+            |client, sequence| {
+                client.call(sequence)?;
+                let second = started.get().map(|started| started.elapsed().as_secs() as usize);
+                if let Some(counter) = second.and_then(|second| counters.get(second)) {
+                    counter.fetch_add(1, Ordering::Relaxed);
+                }
+                Ok(())
+            },
+            Duration::from_secs(self.seconds),
             || {
                 usage_before = system.usage()?;
+                started.get_or_init(Instant::now);
                 Ok(())
             },
         )?;
-        let calls = latencies.len() as f64;
         // Usage is read after the clients stop. The work that they did after the measured period is
         // negligible.
-        Ok((latencies, system.usage()?.since(&usage_before).per_call(calls)))
+        stats.usage.push(system.usage()?.since(&usage_before).per_call(latencies.len() as f64));
+        stats.rounds.add(latencies, self.seconds);
+        stats.calls_by_second.extend(counters.into_iter().map(AtomicU64::into_inner));
+        Ok(())
     }
 }
 
 impl SystemStats {
+    /// Returns the calls of the slowest second, as a percentage of the median second.
+    fn slowest_second_percent(&self) -> u64 {
+        let mut counts = self.calls_by_second.clone();
+        counts.sort_unstable();
+        counts.first().map_or(0, |slowest| 100 * slowest / counts[counts.len() / 2].max(1))
+    }
+
     fn format_line(&self, case: &StateCase, cases: &SystemResults) -> String {
         let StateCase { op, clients, system } = case;
         let base = cases
             .get(&StateCase { system: shardloom::NAME, ..*case })
             .map_or(f64::NAN, |stats| stats.rounds.rate());
         format!(
-            "{:<14} {clients:>4} clients  {system:<9} {:>8.0} /s  ({:>5.2} times as many by {})   p50 {:>7.2} ms   p99 {:>7.2} ms   {}",
+            "{:<14} {clients:>4} clients  {system:<9} {:>8.0} /s  ({:>5.2} times as many by {})   p50 {:>7.2} ms   p99 {:>7.2} ms   slowest second {:>3}%   {}",
             op.name(),
             self.rounds.rate(),
             base / self.rounds.rate(),
             shardloom::NAME,
             self.rounds.latencies.quantile_ms(0.5),
             self.rounds.latencies.quantile_ms(0.99),
+            self.slowest_second_percent(),
             ResourceUsage::median(&self.usage),
         )
     }
@@ -188,6 +202,7 @@ impl SystemStats {
         json!({ "op": op.name(), "clients": clients, "system": system, "per_second": self.rounds.rate(), "rounds": self.rounds.rates,
                 "p50_us": self.rounds.latencies.quantile_us(0.5),
                 "p99_us": self.rounds.latencies.quantile_us(0.99),
+                "calls_by_second": self.calls_by_second,
                 "spent_per_call": ResourceUsage::median(&self.usage).to_json() })
     }
 }
