@@ -27,7 +27,7 @@ use crate::duration::Timeout;
 use crate::global::Global;
 use crate::terminal;
 
-/// Run SQL on an object's database, or export, import or migrate it.
+/// Run SQL on an object's database, or export or import it.
 ///
 /// The statement runs on the object's owner, and sees only committed data. It is read-only unless you pass
 /// `--write`. Without a statement, the command reads one from standard input. If that is a terminal or is
