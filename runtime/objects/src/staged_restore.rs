@@ -29,7 +29,7 @@ use crate::state::{StateError, StateView, Write};
 use crate::timers::{RESTORING, Timer, TimerName};
 
 /// The phase of a restore. The variants from `ClearingInbox` to `InstallingValues` are the switch, in order.
-/// A restore of only the database has the last two variants as its switch.
+/// If only the database is replaced, the switch is `ClearingDatabase` and `InstallingDatabase`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestorePhase {
     /// The client is uploading parts.

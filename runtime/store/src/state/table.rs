@@ -35,7 +35,8 @@ const OPEN_TABLE_BYTES: u64 = 8 << 10;
 /// The limits for [`Access::Bulk`]. They hold the inputs of one merge.
 const BULK_CACHE_BYTES: u64 = 4 << 20;
 const BULK_TABLES_MAX: u64 = 32;
-/// A block cache is emptied when it has twice the size of all tables, plus this many bytes.
+/// The margin by which a block cache may exceed twice the size of all tables. It keeps the cache of a nearly
+/// empty store from being replaced after every compaction.
 const CACHE_SLACK_BYTES: u64 = 1 << 20;
 
 /// A row or a tombstone.
@@ -175,7 +176,7 @@ impl TableDir {
         self.caches.iter().map(|cache| cache.read().blocks.size()).sum()
     }
 
-    /// Removes a table that is no longer used from the caches.
+    /// Removes a dropped table from the caches.
     ///
     /// `lsm-tree` cannot remove a table's blocks, so a small state that changes often would fill a cache with
     /// them. A cache that must consist mostly of such blocks is therefore replaced.

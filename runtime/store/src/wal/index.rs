@@ -53,8 +53,8 @@ pub(crate) struct WalIndex {
     cached_order: VecDeque<(u64, u64, Instant)>,
 }
 
-/// How long a payload stays cached. This is twice the time after which a shard's entries are flushed. Later,
-/// only a lagging replica reads them.
+/// The lifetime of a cached payload: twice the flush interval of shard states. An older entry is usually read
+/// only for a lagging replica.
 pub(crate) const CACHE_TTL: Duration = Duration::from_secs(20);
 /// The number of stale items tolerated in `cached_order`, beyond one for each cached entry.
 const STALE_CACHE_KEYS_MAX: usize = 4096;

@@ -31,7 +31,7 @@ pub async fn run(server: &Arc<NodeServer>) {
     let mut tasks = JoinSet::new();
     let task_server = Arc::clone(server);
     tasks.spawn(run_on_call_threads(async move { task_server.subscriptions.run_waker().await }));
-    // The other half of the pool stays free for calls.
+    // Each waker keeps about one thread busy, which leaves half of the pool for other work.
     for _ in 0..server.limits.call_threads.div_ceil(2) {
         let server = Arc::clone(server);
         tasks.spawn(async move { server.subscriptions.run_crowded_waker().await });
