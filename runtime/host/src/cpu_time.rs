@@ -75,6 +75,16 @@ impl TimeLimiter {
         *self.clock.0.expired.lock()
     }
 
+    /// Returns whether the call has exceeded a limit, even if no tick has noticed that yet.
+    pub(crate) fn is_out_of_time(&self) -> bool {
+        self.expired().is_some() || self.is_past_deadline()
+    }
+
+    fn is_past_deadline(&self) -> bool {
+        let deadline = self.deadline.filter(|_| !self.clock.0.deadline_lifted.load(Ordering::Relaxed));
+        deadline.is_some_and(|deadline| Instant::now() >= deadline)
+    }
+
     /// Interrupts the call or makes it yield. Runs on the guest's thread on each tick.
     pub(crate) fn tick(&mut self) -> wasmtime::Result<UpdateDeadline> {
         let used = self.clock.usage_at_tick();
@@ -82,8 +92,7 @@ impl TimeLimiter {
             return self
                 .expire(TimeoutKind::RunTime(u32::try_from(self.run_max.as_millis()).unwrap_or(u32::MAX)));
         }
-        let deadline = self.deadline.filter(|_| !self.clock.0.deadline_lifted.load(Ordering::Relaxed));
-        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+        if self.is_past_deadline() {
             return self.expire(TimeoutKind::Deadline);
         }
         if used < SHORT_CALL_MAX {

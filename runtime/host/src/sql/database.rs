@@ -107,7 +107,8 @@ impl Database {
         };
         if !connection.is_migrated && !connection.state().is_in_transaction() {
             // Boxed because most statements do not need it.
-            if let Err(error) = Box::pin(self.migrations.apply(&mut connection, scope)).await? {
+            let backoff = &self.engine.migration_backoff;
+            if let Err(error) = Box::pin(self.migrations.apply(&mut connection, backoff, scope)).await? {
                 return Ok(Err(error));
             }
             connection.is_migrated = true;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use wasmtime::{InstancePre, Linker, Module};
 
+use super::migration_backoff::MigrationBackoff;
 use super::sandbox::{self, SandboxData};
 use crate::ticker::Ticker;
 
@@ -17,13 +18,15 @@ pub struct SqlEngine {
     pub(super) pre: InstancePre<SandboxData>,
     pub(super) ticker: Arc<Ticker>,
     pub(super) stack_bytes: u64,
+    pub(super) migration_backoff: Arc<MigrationBackoff>,
 }
 
 impl SqlEngine {
     pub(crate) fn new(module: &Module, ticker: Arc<Ticker>, stack_bytes: u64) -> wasmtime::Result<SqlEngine> {
         let mut linker = Linker::new(module.engine());
         sandbox::link(&mut linker)?;
-        Ok(SqlEngine { pre: linker.instantiate_pre(module)?, ticker, stack_bytes })
+        let migration_backoff = Arc::new(MigrationBackoff::new());
+        Ok(SqlEngine { pre: linker.instantiate_pre(module)?, ticker, stack_bytes, migration_backoff })
     }
 }
 

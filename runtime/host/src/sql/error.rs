@@ -8,6 +8,7 @@ use crate::transaction_slot::TransactionClosed;
 
 pub(super) const ERROR: u32 = 1;
 pub(super) const NOMEM: u32 = 7;
+pub(super) const INTERRUPT: u32 = 9;
 pub(super) const FULL: u32 = 13;
 pub(super) const TOOBIG: u32 = 18;
 pub(super) const CONSTRAINT_FOREIGNKEY: u32 = CONSTRAINT | 3 << 8;
@@ -53,6 +54,11 @@ impl SqlError {
             other => format!("SQLite exceeded a limit: {other}"),
         };
         SqlError::new(NOMEM, message)
+    }
+
+    /// Returns whether the statement wrote more than one call may, as opposed to exceeding the quota.
+    pub(super) fn exceeds_call_size(&self) -> bool {
+        self.code == FULL && !self.message.contains("state_bytes")
     }
 
     /// Returns whether SQLite may have failed to undo the statement's page writes.

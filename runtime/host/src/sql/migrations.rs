@@ -1,10 +1,12 @@
 //! Applies the migrations that an object lacks, and detects those that were edited after it applied them.
 
 use std::num::NonZeroU16;
+use std::time::{Duration, Instant};
 
 use super::call_scope::CallScope;
 use super::connection::Connection;
-use super::error::{ERROR, FULL};
+use super::error::{ERROR, INTERRUPT};
+use super::migration_backoff::MigrationBackoff;
 use super::sandbox::MIGRATION;
 use super::{Migration, SqlError, SqlResult, SqlValue, Statement, foreign_keys};
 use crate::digest::Digest;
@@ -14,6 +16,9 @@ const CREATE_HISTORY: &str = "CREATE TABLE IF NOT EXISTS _shardloom_migrations \
                               (number INTEGER PRIMARY KEY, name TEXT NOT NULL, hash TEXT NOT NULL)";
 const RECORD: &str = "INSERT INTO _shardloom_migrations (name, hash) VALUES (?, ?)";
 const TOO_LARGE_ADVICE: &str = ". `shardloom sql --migrate` applies migrations that do not fit in a call";
+/// The time for which migrations must have run to be blamed for a timeout, or half of `deadline_ms` if that
+/// is less. Otherwise the handler has probably used the time, or the caller allowed little.
+const TIMEOUT_BLAME_TIME: Duration = Duration::from_millis(500);
 
 /// Returns a script that records the first `count` migrations as applied. Their records have no hash, so they
 /// match any script. The last statement changes one row per new record.
@@ -49,7 +54,12 @@ impl MigrationList {
 
     /// Brings the connection's file up to date. After an error, the caller must drop the connection, which
     /// undoes all of the migrations.
-    pub(super) async fn apply(&self, connection: &mut Connection, scope: &CallScope<'_>) -> SqlResult<()> {
+    pub(super) async fn apply(
+        &self,
+        connection: &mut Connection,
+        backoff: &MigrationBackoff,
+        scope: &CallScope<'_>,
+    ) -> SqlResult<()> {
         if self.0.is_empty() {
             return Ok(Ok(()));
         }
@@ -62,23 +72,85 @@ impl MigrationList {
                 return Ok(Err(error));
             }
         }
-        let missing = self.0.get(history.len()..).unwrap_or_default();
-        let mut may_orphan_rows = false;
-        for (index, migration) in missing.iter().enumerate() {
-            let mut result = migration.run(connection, &mut may_orphan_rows, scope).await?;
-            // A later migration may repair the references of an earlier one.
-            if result.is_ok() && may_orphan_rows && index + 1 == missing.len() {
-                let scripts = Vec::from_iter(missing.iter().map(|migration| &*migration.script)).join("\n");
-                result = foreign_keys::check(&scripts, connection, scope).await?;
+        if let Some(missing @ [first, ..]) = self.0.get(history.len()..) {
+            let inputs = digest_inputs(missing, connection, scope)?;
+            let started_at = Instant::now();
+            if let Err(error) = backoff.check(&inputs, started_at) {
+                return Ok(Err(error));
             }
-            if let Err(error) = result {
-                let advice = if error.code == FULL { TOO_LARGE_ADVICE } else { "" };
-                let message = format!("migration {:?} failed: {}{advice}", migration.name, error.message);
-                return Ok(Err(SqlError::new(error.code, message)));
+            let mut attempt = Attempt { backoff, inputs, scope, started_at, current: first, error: None };
+            if let Err(error) = attempt.run(missing, connection).await? {
+                attempt.error = Some(error.clone());
+                return Ok(Err(error));
             }
         }
         connection.restart_call();
         Ok(Ok(()))
+    }
+}
+
+/// Identifies an attempt, so that a change to the database, the scripts or the limits ends its backoff.
+fn digest_inputs(
+    missing: &[HashedMigration],
+    connection: &mut Connection,
+    scope: &CallScope<'_>,
+) -> wasmtime::Result<Digest> {
+    let scripts = Vec::from_iter(missing.iter().map(|migration| (&migration.name, &migration.hash)));
+    let inputs = (scope.key, connection.sandbox.file().stamp(), scripts, scope.limits, scope.is_read_only);
+    Ok(Digest::compute(&postcard::to_allocvec(&inputs)?))
+}
+
+/// One attempt to apply the missing migrations. It records its failure when it is dropped, because a timeout
+/// may cancel it.
+struct Attempt<'a> {
+    backoff: &'a MigrationBackoff,
+    inputs: Digest,
+    scope: &'a CallScope<'a>,
+    started_at: Instant,
+    current: &'a HashedMigration,
+    error: Option<SqlError>,
+}
+
+impl<'a> Attempt<'a> {
+    async fn run(&mut self, missing: &'a [HashedMigration], connection: &mut Connection) -> SqlResult<()> {
+        let mut may_orphan_rows = false;
+        for (index, migration) in missing.iter().enumerate() {
+            self.current = migration;
+            let mut result = migration.run(connection, &mut may_orphan_rows, self.scope).await?;
+            // A later migration may repair the references of an earlier one.
+            if result.is_ok() && may_orphan_rows && index + 1 == missing.len() {
+                let scripts = Vec::from_iter(missing.iter().map(|migration| &*migration.script)).join("\n");
+                result = foreign_keys::check(&scripts, connection, self.scope).await?;
+            }
+            if let Err(error) = result {
+                let advice = if error.exceeds_call_size() { TOO_LARGE_ADVICE } else { "" };
+                let message = format!("migration {:?} failed: {}{advice}", migration.name, error.message);
+                return Ok(Err(SqlError::new(error.code, message)));
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    fn timeout_error(&self, duration: Duration) -> Option<SqlError> {
+        let deadline_ms = self.scope.limits.deadline_ms;
+        let blame_time = TIMEOUT_BLAME_TIME.min(Duration::from_millis(deadline_ms.into()) / 2);
+        (duration >= blame_time && self.scope.time_limiter.is_out_of_time()).then(|| {
+            let message = format!(
+                "migration {:?} failed: it did not finish within deadline_ms ({deadline_ms}) or the request's \
+                 timeout{TOO_LARGE_ADVICE}",
+                self.current.name
+            );
+            SqlError::new(INTERRUPT, message)
+        })
+    }
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        let duration = self.started_at.elapsed();
+        if let Some(error) = self.error.take().or_else(|| self.timeout_error(duration)) {
+            self.backoff.record(self.inputs, &error, duration, Instant::now());
+        }
     }
 }
 

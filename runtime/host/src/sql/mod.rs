@@ -6,7 +6,7 @@
 //! - `engine`: the compiled module; `sandbox`: one instance of it; `parameters` and `results`: a statement's
 //!   input and output.
 //! - `database`: the SQL state of a guest's instance; `call_scope`: its current call; `connection`: reuse
-//!   between calls; `migrations`: the history of the schema.
+//!   between calls; `migrations`: the history of the schema; `migration_backoff`: failed attempts.
 //! - `session`: access without a guest.
 
 mod call_scope;
@@ -15,6 +15,7 @@ mod database;
 mod engine;
 mod error;
 mod foreign_keys;
+mod migration_backoff;
 mod migrations;
 mod parameters;
 mod results;

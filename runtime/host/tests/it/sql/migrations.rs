@@ -1,8 +1,10 @@
 //! Migrations when versions change, and in queries.
 
 use serde_json::json;
+use shardloom_host::{CallError, InvocationKind, Limits};
 
-use super::runner::{SqlRunner, attempt};
+use super::runner::{SqlRunner, attempt, series};
+use crate::fixture::relaxed_limits;
 
 const CREATE: &str = "CREATE TABLE issues(\n  title TEXT\n);";
 const ADD_STATE: &str = "ALTER TABLE issues ADD state TEXT DEFAULT 'open'";
@@ -172,4 +174,31 @@ async fn query_migrates_in_memory() {
     runner.call("old", json!([INSERT])).await;
     runner.deploy(&[]);
     runner.assert_stored("old", SELECT, json!([["a", "open"], ["a", "open"]])).await;
+}
+
+#[tokio::test]
+async fn timeout_starts_a_backoff_until_an_input_changes() {
+    let mut runner = SqlRunner::new(&[CREATE]).await;
+    for key in ["ada", "bob"] {
+        runner.call(key, json!([INSERT])).await;
+    }
+    let endless = format!("SELECT count(*) FROM issues, {}", series(1 << 40));
+    for deadline_ms in [1000, 1001] {
+        runner.deploy(&[CREATE, &endless]);
+        runner.set_limits(Limits { deadline_ms, ..relaxed_limits() });
+        for key in ["ada", "bob"] {
+            let result = runner.invoke(key, InvocationKind::Call, &json!([SELECT]).to_string()).await;
+            assert!(matches!(result, Err(CallError::Timeout(_))), "{key}, {deadline_ms}: {result:?}");
+            let error = &runner.call(key, json!([attempt(SELECT)])).await[0];
+            let message = error["message"].as_str().unwrap();
+            assert_eq!(error["error"], "SQLITE_INTERRUPT");
+            assert!(message.contains("step-2") && message.contains("--migrate"), "{message}");
+        }
+    }
+    runner.deploy(&[CREATE]);
+    runner.call("bob", json!(["DELETE FROM issues"])).await;
+    runner.deploy(&[CREATE, &endless]);
+    runner.call("bob", json!([SELECT])).await;
+    runner.deploy(&[CREATE, ADD_STATE]);
+    runner.call("ada", json!([SELECT])).await;
 }
