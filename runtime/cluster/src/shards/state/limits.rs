@@ -91,10 +91,6 @@ pub(crate) const UNFLUSHED_ROW_BYTES: usize = 256;
 /// several may be built at once.
 pub(crate) const COPY_LOG_DISK_DIVISOR: u64 = 8;
 
-/// Timed flushes are split into parts of about this many shards. A smaller part would not justify its commit.
-pub(crate) const FLUSH_PART_SHARDS: usize = 128;
-/// The maximum number of parts per `flush_every`. Each part creates a table.
-pub(crate) const FLUSH_PARTS_MAX: u32 = 8;
 /// The minimum interval between flushes. Each costs the disk as much as a few hundred writes.
 pub(crate) const FLUSH_PAUSE: Duration = Duration::from_millis(200);
 /// The retry delay after a flush failed, or found all its shards held.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
 use shardloom_sharding::ids::{Position, ShardId};
@@ -10,13 +10,11 @@ use tokio::sync::{Notify, watch};
 
 use super::backlog::{BacklogStats, WriterQueue};
 use super::keys::StateCopy;
-use super::limits::{FLUSH_PART_SHARDS, FLUSH_PARTS_MAX, StateOptions};
+use super::limits::StateOptions;
 
 /// The lag of one shard's state behind its log.
 #[derive(Clone, Copy, Debug, Default)]
 struct ShardLag {
-    /// The time since which the shard has had entries that may be flushed.
-    flushable_since: Option<Instant>,
     /// The position up to which the log may be flushed.
     last_position: Position,
     /// The bytes logged since the last flush.
@@ -42,7 +40,7 @@ struct UnflushedInner {
     bytes: u64,
     /// The sum of all `owned_bytes` in `shards` and `flushing`.
     owned_bytes: u64,
-    /// The time of the first unflushed write or of the last timed round, whichever is later.
+    /// The time since which there have been unflushed writes.
     unflushed_since: Option<Instant>,
     hold_counts: BTreeMap<ShardId, u32>,
     /// The shards of the current round, each with its owned bytes that are not stored yet.
@@ -172,7 +170,6 @@ impl Unflushed {
         let mut inner = self.inner();
         let lag = inner.shards.entry(shard).or_default();
         lag.last_position = applied_position.max(lag.last_position);
-        lag.flushable_since.get_or_insert_with(Instant::now);
         let frees = lag.frees_upto > Position(0);
         let first = inner.start_timer();
         drop(inner);
@@ -213,14 +210,19 @@ impl Unflushed {
     /// Returns the flusher's next action.
     pub(crate) fn next_action(&self, now: Instant) -> FlushAction {
         let mut inner = self.inner();
-        let should_flush_all =
-            inner.bytes >= self.options.flush_total_bytes || inner.has_backlog_of(self.owned_flush_bytes());
-        let timed_cutoff = inner.timed_cutoff(now, self.options.flush_every);
-        let is_due = |lag: &ShardLag| {
-            should_flush_all || lag.is_large(&self.options) || lag.flushable_since <= timed_cutoff
+        let is_overdue = inner.unflushed_since.is_some_and(|since| now >= since + self.options.flush_every);
+        let should_flush_all = is_overdue
+            || inner.bytes >= self.options.flush_total_bytes
+            || inner.has_backlog_of(self.owned_flush_bytes());
+        let UnflushedInner { shards, hold_counts: held_shards, .. } = &*inner;
+        let is_due = |(shard, lag): &(&ShardId, &ShardLag)| {
+            (should_flush_all || lag.is_large(&self.options))
+                && lag.last_position > Position(0)
+                && !held_shards.contains_key(shard)
         };
-        let due: Vec<(ShardId, ShardLag)> = inner.flushable().filter(|(_, lag)| is_due(lag)).collect();
-        if timed_cutoff.is_some() {
+        let due: Vec<(ShardId, ShardLag)> =
+            shards.iter().filter(is_due).map(|(shard, lag)| (*shard, *lag)).collect();
+        if is_overdue {
             inner.unflushed_since = Some(now);
         }
         if due.is_empty() {
@@ -229,11 +231,7 @@ impl Unflushed {
             let garbage: Vec<StateCopy> = garbage.copied().collect();
             return match garbage.is_empty() {
                 true => {
-                    let step = self.options.flush_every / FLUSH_PARTS_MAX;
-                    let oldest = inner.flushable().filter_map(|(_, lag)| lag.flushable_since).min();
-                    let wake_at =
-                        oldest.map_or(now + step, |since| (since + self.options.flush_every).min(now + step));
-                    FlushAction::Wait(inner.unflushed_since.map(|_| wake_at))
+                    FlushAction::Wait(inner.unflushed_since.map(|since| since + self.options.flush_every))
                 }
                 false => FlushAction::Delete(garbage),
             };
@@ -245,13 +243,7 @@ impl Unflushed {
             if lag.frees_upto > lag.last_position {
                 inner.shards.insert(
                     *shard,
-                    ShardLag {
-                        flushable_since: None,
-                        last_position: Position(0),
-                        bytes: 0,
-                        owned_bytes: 0,
-                        ..*lag
-                    },
+                    ShardLag { last_position: Position(0), bytes: 0, owned_bytes: 0, ..*lag },
                 );
             }
         }
@@ -297,26 +289,13 @@ impl Unflushed {
 }
 
 impl UnflushedInner {
-    /// Returns the shards that have committed entries and are not held.
-    fn flushable(&self) -> impl Iterator<Item = (ShardId, ShardLag)> {
-        let shards = self.shards.iter().map(|(shard, lag)| (*shard, *lag));
-        shards.filter(|(shard, lag)| lag.last_position > Position(0) && !self.hold_counts.contains_key(shard))
-    }
-
-    /// If a timed round is due, returns the newest `flushable_since` that it includes. Many shards are
-    /// flushed in evenly spaced parts, oldest first, because one round for all would take the CPU from calls.
-    fn timed_cutoff(&self, now: Instant, flush_every: Duration) -> Option<Instant> {
-        let mut times: Vec<Instant> = self.flushable().filter_map(|(_, lag)| lag.flushable_since).collect();
-        times.sort_unstable();
-        let parts = times.len().div_ceil(FLUSH_PART_SHARDS).clamp(1, FLUSH_PARTS_MAX as usize);
-        let overdue_count = times.partition_point(|since| *since + flush_every <= now);
-        let is_part_due = parts > 1 && now >= self.unflushed_since? + flush_every / parts as u32;
-        (overdue_count > 0 || is_part_due).then(|| times[times.len().div_ceil(parts).max(overdue_count) - 1])
-    }
-
     /// Returns the owned bytes that wait only for the flusher. A backup that holds a shard has its own limit.
     fn backlog_bytes(&self) -> u64 {
-        self.flushable().map(|(_, lag)| lag.owned_bytes).chain(self.flushing.values().copied()).sum()
+        let ready = self
+            .shards
+            .iter()
+            .filter(|(shard, lag)| lag.last_position > Position(0) && !self.hold_counts.contains_key(shard));
+        ready.map(|(_, lag)| lag.owned_bytes).chain(self.flushing.values().copied()).sum()
     }
 
     fn has_backlog_of(&self, bytes: u64) -> bool {
@@ -361,6 +340,8 @@ impl Drop for FlushHold {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use futures::FutureExt;
 
     use super::*;
@@ -385,39 +366,6 @@ mod tests {
         let later = start + StateOptions::default().flush_every + Duration::from_secs(1);
         assert_eq!(unflushed.next_action(later), FlushAction::Flush(vec![(ShardId(2), Position(1))]));
         assert_eq!(unflushed.next_action(later), FlushAction::Wait(None));
-    }
-
-    /// Writes to all shards continuously for a simulated minute.
-    #[test]
-    fn timed_flushes_are_spread_and_on_time() {
-        let flush_every = StateOptions::default().flush_every;
-        for shard_count in [1, 100, 129, 300, 1024, 5000] {
-            let (unflushed, start) = (Unflushed::default(), Instant::now());
-            let (mut now, mut flushes) = (start, 0);
-            while now < start + 6 * flush_every {
-                for number in 0..shard_count {
-                    let mut inner = unflushed.inner();
-                    let lag = inner.shards.entry(ShardId(number)).or_default();
-                    lag.last_position = Position(1);
-                    let since = *lag.flushable_since.get_or_insert(now + Duration::from_nanos(number.into()));
-                    assert!(now <= since + flush_every, "a shard of {shard_count} is overdue");
-                    inner.unflushed_since.get_or_insert(now);
-                }
-                match unflushed.next_action(now) {
-                    FlushAction::Wait(wake_at) => now = wake_at.unwrap(),
-                    FlushAction::Flush(round) => {
-                        assert!(
-                            round.len() <= FLUSH_PART_SHARDS.max(shard_count as usize / 4),
-                            "{}",
-                            round.len()
-                        );
-                        flushes += round.len();
-                    }
-                    FlushAction::Delete(_) => unreachable!(),
-                }
-            }
-            assert!(flushes <= 8 * shard_count as usize, "{flushes} flushes of {shard_count} shards");
-        }
     }
 
     #[tokio::test]
