@@ -61,6 +61,7 @@ pub(super) fn migrates_large_object(cluster: &Cluster) -> Result<()> {
     expect_output(sql(&["--migrate", &first, &second]), &format!("applied {second}\n{done}"))?;
     expect_output(sql(&["--migrate", &first, &second]), done)?;
     expect_error(sql(&["--migrate", &second]), "Pass all")?;
+    expect_error(sql(&["--migrate", &first, &second, &second]), "listed twice")?;
     expect_error(sql(&["--migrate", &save("10.sql", "")?, &second]), "oldest first")?;
     expect_error(sql(&["--migrate", &first, &save("2_edited.sql", "SELECT 1")?]), "in its place")?;
     let drop_history = save("3.sql", "DROP TABLE _shardloom_migrations")?;

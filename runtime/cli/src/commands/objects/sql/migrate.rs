@@ -1,6 +1,7 @@
 //! `shardloom sql --migrate`, for migrations that exceed the limits of a call. They run on a local copy of
 //! the database, which then replaces the original atomically, unless that has changed.
 
+use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -43,6 +44,7 @@ pub(super) struct Migrate {
 impl Migrate {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let Migrate { workload, key, paths } = &self;
+        check_distinct(paths)?;
         check_order(paths)?;
         let migrations = paths.iter().map(|path| read_migration(path)).collect::<anyhow::Result<_>>()?;
         let client = global.client()?;
@@ -154,6 +156,16 @@ impl Migrate {
             }),
         }
     }
+}
+
+/// Rejects a file that is listed twice, as by overlapping globs. It would run twice.
+fn check_distinct(paths: &[PathBuf]) -> anyhow::Result<()> {
+    let mut seen = HashSet::new();
+    for path in paths {
+        let file = fs::canonicalize(path).unwrap_or_else(|_| path.clone());
+        ensure!(seen.insert(file), "{} is listed twice: pass each file once", path.display());
+    }
+    Ok(())
 }
 
 /// Rejects numbered files that are out of order, as when a shell puts `10_b.sql` before `9_a.sql`. Records
