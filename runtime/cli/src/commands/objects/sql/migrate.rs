@@ -22,6 +22,7 @@ use shardloom_objects::sql_pages::{PAGE_BYTES, PageFile};
 use shardloom_objects::transaction::Transaction;
 use shardloom_protocol::objects::CommitMode;
 
+use super::local_copy::LocalCopy;
 use super::{export, page_rows};
 use crate::client::{Client, LONG_TIMEOUT};
 use crate::global::Global;
@@ -50,8 +51,7 @@ impl Migrate {
         let client = global.client()?;
         let is_unavailable = |error: &anyhow::Error| is_rejection(error, &[Code::ShardUnavailable]);
         // Read before the download, so that any write that the copy lacks changes the stamp.
-        let stamp =
-            with_retry_if("reading the database's stamp", is_unavailable, || self.read_stamp(&client))?;
+        let stamp = with_retry_if("finding the database", is_unavailable, || self.read_stamp(&client))?;
         let mut copy = self.download(global)?;
         let spinner = progress::spinner("migrating a local copy");
         let result = self.apply(&mut copy, migrations);
@@ -105,7 +105,7 @@ impl Migrate {
                 Ok(())
             },
         )?;
-        Ok(Transaction::unlimited(Arc::new(ObjectState::new(Arc::new(state), &self.key))))
+        Ok(Transaction::unlimited(Arc::new(ObjectState::new(Arc::new(LocalCopy::new(state)), &self.key))))
     }
 
     /// Applies the missing migrations. Returns the numbers of recorded migrations before and after.

@@ -4,6 +4,7 @@ mod export;
 mod file_header;
 mod history;
 mod import;
+mod local_copy;
 mod migrate;
 mod page_rows;
 mod parameters;
