@@ -1,5 +1,8 @@
 //! Calls move between a node's single thread and its thread pool, without callers noticing.
 
+use std::thread;
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
@@ -9,10 +12,14 @@ use shardloom_harness::load::CounterLoad;
 const POOL_THREADS: u64 = 4;
 /// Enough to saturate one thread on each node.
 const CLIENTS: usize = 48;
+/// A debug build takes so long over any request that frequent scrapes keep calls in the pool. The pause must
+/// exceed the half second of low load after which calls return to the single thread.
+const SCRAPE_PAUSE: Duration = Duration::from_secs(1);
 
 fn wait_until_in_use(cluster: &Cluster, threads: u64) -> Result<()> {
     (0..cluster.size()).try_for_each(|node| {
         cluster.wait("the expected number of threads in use", READY_TIMEOUT, |cluster| {
+            thread::sleep(SCRAPE_PAUSE);
             let in_use: u64 = cluster.metric(node, "shardloom_call_threads_in_use")?;
             ensure!(in_use == threads, "node {node} uses {in_use} threads, expected {threads}");
             Ok(())
