@@ -243,7 +243,9 @@ impl StoreInner {
         result?;
         let unused = old_tables.iter().filter(|(id, _)| !new_tables.contains_key(id));
         unused.for_each(|(_, usage)| usage.table.set_disposal(Disposal::Delete));
-        *self.layout.write() = Arc::new(new);
+        let new = Arc::new(new);
+        *self.layout.write() = Arc::clone(&new);
+        self.rows.remove_replaced(old.caches(), new.caches());
         Ok(())
     }
 

@@ -27,6 +27,10 @@ pub(super) struct TableUsage {
 }
 
 impl Layout {
+    pub(super) fn caches(&self) -> impl Iterator<Item = &GroupCache> {
+        self.groups.values().map(|group| &*group.cache)
+    }
+
     /// Returns the tables in use, by ID.
     pub(super) fn tables(&self) -> BTreeMap<u64, TableUsage> {
         let mut tables = BTreeMap::new();

@@ -3,6 +3,7 @@
 //! A transaction removes its keys from the cache while it writes them, and no read adds to the group's cache
 //! until the transaction has ended. The cache therefore never holds a stale result.
 
+use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -153,6 +154,19 @@ impl RowCache {
 
     pub(super) fn insert(&self, cache: &GroupCache, row: CachedRow) {
         self.0.insert((cache.id, row.key), row.value);
+    }
+
+    /// Removes the rows of the `old` caches that are not among the `current` ones. No read can find them, but
+    /// they would otherwise remain until the cache is full.
+    pub(super) fn remove_replaced<'a>(
+        &self,
+        old: impl Iterator<Item = &'a GroupCache>,
+        current: impl Iterator<Item = &'a GroupCache>,
+    ) {
+        let current_ids: HashSet<u64> = current.map(|cache| cache.id).collect();
+        if old.map(|cache| cache.id).any(|id| !current_ids.contains(&id)) {
+            self.0.retain(|(id, _), _| current_ids.contains(id));
+        }
     }
 }
 

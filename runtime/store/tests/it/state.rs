@@ -293,3 +293,22 @@ fn small_state_does_not_fill_cache_with_deleted_tables() {
     let cache_bytes = checked.store.stats().cache_bytes;
     assert!(cache_bytes < 9_000_000, "{cache_bytes}");
 }
+
+#[test]
+fn cleared_groups_do_not_fill_row_cache() {
+    let dir = tempfile::tempdir().unwrap();
+    let space = DiskSpace::open(dir.path(), SpaceWatermarks { low_bytes: 0, high_bytes: 0 }).unwrap();
+    let store = StateStore::open(dir.path(), &space, StoreOptions::default()).unwrap();
+    let mut checked = Checked { store, groups: BTreeMap::new() };
+    // Each round caches 50 KB of absent keys, and reads almost no blocks.
+    for _ in 0..60 {
+        checked.write(Changes::from([((0, 0), Some("1".into()))]));
+        checked.check_all();
+        let mut transaction = checked.store.begin();
+        transaction.clear(0);
+        transaction.commit().unwrap();
+        checked.groups.clear();
+    }
+    let cache_bytes = checked.store.stats().cache_bytes;
+    assert!(cache_bytes < 500_000, "{cache_bytes}");
+}
