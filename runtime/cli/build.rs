@@ -82,8 +82,13 @@ fn main() -> io::Result<()> {
         // An SDK's directory is not watched as a whole, because installed packages and test runs change it. A
         // new file in it is found once an existing file changes to import it.
         for name in names(&root)?.into_iter().filter(|name| includes(name)) {
-            println!("cargo::rerun-if-changed=../../{directory}/{name}");
-            for file in files(&root, name)? {
+            let embedded_files = files(&root, name.clone())?;
+            // Python writes `__pycache__` into every package that it imports.
+            let watched = if directory == "sdk/python" { &embedded_files } else { &vec![name] };
+            for path in watched {
+                println!("cargo::rerun-if-changed=../../{directory}/{path}");
+            }
+            for file in embedded_files {
                 let path = format!("/../../{directory}/{file}");
                 let _ = writeln!(
                     source,
