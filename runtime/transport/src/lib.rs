@@ -60,6 +60,6 @@ pub use member_probe::detect_expected_member;
 pub use net::{PeerNet, TrafficStats};
 pub use options::{ClassLimits, PeerOptions};
 pub use shared_secret::{SECRET_CHARS_MIN, SharedSecret};
-pub use threads::NodeThreads;
+pub use threads::{NodeThreads, yield_shared};
 pub use token::{JoinToken, TokenError};
 pub use tunnel::Tunnel;

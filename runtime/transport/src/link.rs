@@ -22,7 +22,7 @@ use crate::error::{Delivery, TransportError};
 use crate::frame::{FrameBatch, FrameError, FrameKind, StreamType, encode_stream_header};
 use crate::options::PeerOptions;
 use crate::reader::{FrameReadError, FrameReader};
-use crate::threads::NodeThreads;
+use crate::threads::{NodeThreads, yield_shared};
 use crate::tunnel::Tunnel;
 
 /// The maximum number of frames in one write.
@@ -307,7 +307,7 @@ async fn write_queued(
         // Yield first to tasks that are about to queue more, because a write costs packets and system calls,
         // not bytes. Senders of one-way messages have already batched them.
         if !matches!(frames[0].kind, OutgoingKind::OneWay { .. }) {
-            tokio::task::yield_now().await;
+            yield_shared().await;
         }
         while frames.len() < FRAMES_PER_WRITE_MAX
             && let Ok(outgoing) = frames_rx.try_recv()

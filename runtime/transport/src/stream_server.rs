@@ -22,6 +22,7 @@ use crate::frame::{FrameBatch, FrameError, FrameHeader, FrameKind};
 use crate::handler::IncomingMessage;
 use crate::reader::{FrameReadError, FrameReader};
 use crate::server_state::ServerState;
+use crate::threads::yield_shared;
 
 /// Log filters refer to this target, so it does not follow the module path.
 const LOG_TARGET: &str = "shardloom_transport::serving";
@@ -131,7 +132,7 @@ pub(crate) async fn serve_shared(
         if stream.batch.len() > 0 {
             // Yield as the client side does, so that more replies can become ready and share the same
             // packets.
-            tokio::task::yield_now().await;
+            yield_shared().await;
         }
         while stream.batch_has_capacity()
             && let Some(handled) = stream.handlers.try_join_next()

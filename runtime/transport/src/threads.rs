@@ -32,6 +32,16 @@ pub(crate) const TAKEOVER_INTERVAL: Duration = Duration::from_millis(10);
 thread_local! {
     /// Whether this is a cluster thread.
     static IS_CLUSTER_THREAD: Cell<bool> = const { Cell::new(false) };
+    /// Whether the shared task that this thread is polling has called [`yield_shared`].
+    static HAS_YIELDED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Yields to the other ready tasks and the I/O driver. Shared tasks must use this instead of tokio's
+/// `yield_now`, which wakes a task only when its thread next runs out of work. The cluster threads would not
+/// see that the task is waiting, so a blocked call thread would stall it.
+pub async fn yield_shared() {
+    HAS_YIELDED.set(true);
+    tokio::task::yield_now().await;
 }
 
 pub(crate) fn is_cluster_thread() -> bool {
@@ -136,7 +146,7 @@ impl NodeThreads {
 /// The wakers of the two sides of a shared task.
 #[derive(Debug, Default)]
 struct SharedWakers {
-    /// Whether the task has been woken since its last poll started.
+    /// Whether the task has been woken or has yielded since its last poll started.
     is_woken: AtomicBool,
     /// Whether a check has found the task waiting since the call threads last polled it.
     is_overdue: AtomicBool,
@@ -183,6 +193,7 @@ impl<T> SharedTask<T> {
         // task was woken.
         fence(Ordering::SeqCst);
         let Ok(mut stage) = self.stage.try_lock() else { return false };
+        HAS_YIELDED.set(false);
         if let TaskStage::Running(future) = &mut *stage
             && self.wakers.is_woken.swap(false, Ordering::SeqCst)
             && let Poll::Ready(result) = future.as_mut().poll(&mut Context::from_waker(&self.waker))
@@ -194,6 +205,9 @@ impl<T> SharedTask<T> {
         fence(Ordering::SeqCst);
         if !is_finished && self.wakers.is_woken.load(Ordering::SeqCst) {
             self.waker.wake_by_ref();
+        } else if HAS_YIELDED.get() {
+            // tokio wakes the task later. Until then, it can be taken over.
+            self.wakers.is_woken.store(true, Ordering::SeqCst);
         }
         is_finished
     }

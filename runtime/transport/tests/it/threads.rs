@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 
 use bytes::Bytes;
-use shardloom_transport::TrafficClass;
+use shardloom_transport::{TrafficClass, yield_shared};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinSet, yield_now};
@@ -79,6 +79,25 @@ async fn responsive_without_call_threads() {
     exchange(&a, &b).await;
     drop(calls);
     exchange(&a, &b).await;
+}
+
+#[tokio::test]
+async fn yielded_task_leaves_blocked_call_thread() {
+    let node = TestCluster::new(1).start(1);
+    let calls = TestCallThread::attach(&node);
+    let handle = calls.0.as_ref().unwrap().handle().clone();
+    let (_release, released) = mpsc::sync_channel::<()>(0);
+    let mut tasks = JoinSet::new();
+    node.net.threads().spawn_shared(&mut tasks, async move {
+        while !is_call_thread() {
+            handle.spawn(async {}).await.unwrap();
+        }
+        handle.spawn(async move { released.recv() });
+        while is_call_thread() {
+            yield_shared().await;
+        }
+    });
+    timeout(TEST_TIMEOUT, tasks.join_all()).await.expect("the task stalled with the call thread");
 }
 
 #[tokio::test]
