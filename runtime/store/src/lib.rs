@@ -28,5 +28,6 @@ pub use db::{Db, DbError, Table};
 pub use exit::{EXIT_DAMAGED, EXIT_DISK_FAILED, EXIT_DISK_FULL, EXIT_NEWER_BUILD};
 pub use space::{DiskSpace, LogSpace, SpaceReport, SpaceWatermarks};
 pub use wal::{
-    LogId, Record, RecoveryReport, Wal, WalError, WalOptions, WalProgress, WalStats, WriteSeq, WriteTicket,
+    LogId, Record, RecoveryReport, Wal, WalError, WalOptions, WalProgress, WalStats, WriteGroup, WriteSeq,
+    WriteTicket,
 };

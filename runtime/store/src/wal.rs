@@ -13,6 +13,7 @@ mod core;
 mod entries;
 mod error;
 mod format;
+mod group;
 mod index;
 mod record;
 mod recovery;
@@ -38,6 +39,7 @@ use segment::Segment;
 use writer::WalWriter;
 
 pub use error::WalError;
+pub use group::WriteGroup;
 pub use record::{LogId, Record};
 pub use slots::FIRST_RESERVED_SLOT;
 pub use ticket::{WalProgress, WriteSeq, WriteTicket};
@@ -208,13 +210,14 @@ impl Wal {
     }
 
     async fn submit_with(&self, records: Vec<Record>, access: SpaceAccess) -> Result<WriteTicket, WalError> {
-        let core = &self.inner.core;
-        let cost = core.cost(&records)?;
-        let permit = core.queue_permits.acquire_many(cost).await.map_err(|_| core.stop_reason())?;
-        let ticket = core.enqueue(records, cost, access)?;
-        // The writer releases the permits.
-        permit.forget();
+        let ticket = self.inner.core.submit(records, access).await?;
+        self.inner.core.wake_writer();
         Ok(ticket)
+    }
+
+    /// Starts a group of submissions that share one wake-up of the writer, and so usually one sync.
+    pub fn group(&self) -> WriteGroup {
+        WriteGroup::new(self.inner.core.clone())
     }
 
     /// Returns the fatal error, if the log has failed. A failed log accepts nothing more, and the process
@@ -239,6 +242,7 @@ impl Wal {
         })?;
         let ticket = core.enqueue(records, cost, SpaceAccess::Normal)?;
         permit.forget();
+        core.wake_writer();
         Ok(ticket)
     }
 

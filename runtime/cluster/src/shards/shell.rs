@@ -4,11 +4,13 @@
 //! disk writes to the write-ahead log's queue, and the opening of shard states to blocking threads. All
 //! decisions are made in the cores, so this module is only `select!`, `step` and `match`.
 //!
-//! `commands` executes the node core's commands, `status_updates` broadcasts the leader's view, `disk_space`
-//! rejects writes that the disk cannot take, and `states` connects the shell to the shard states.
+//! `inputs` batches messages and writes, `commands` executes the node core's commands, `status_updates`
+//! broadcasts the leader's view, `disk_space` rejects writes that the disk cannot take, and `states` connects
+//! the shell to the shard states.
 
 mod commands;
 mod disk_space;
+mod inputs;
 mod machine_pause;
 mod states;
 mod status_updates;
@@ -26,11 +28,12 @@ use shardloom_sharding::protocol::leader::{
 use shardloom_sharding::protocol::messages::{DiskState, PeerMessage};
 use shardloom_sharding::protocol::node::{ChangedShards, NodeCommand, NodeCore, NodeEvent, Stall};
 use shardloom_sharding::protocol::record::WriteSeq;
-use shardloom_store::{DiskSpace, Wal, WalProgress, WriteSeq as StoreSeq};
+use shardloom_store::{DiskSpace, Wal, WalProgress, WriteGroup, WriteSeq as StoreSeq};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior};
 
+use self::inputs::{ITERATION_MESSAGES_MAX, PendingInputs};
 use crate::control_log::writer::with_timestamp;
 use crate::leadership::inputs::{LeaderDriver, LeaderUpdate};
 use crate::leadership::status::StatusCell;
@@ -39,7 +42,7 @@ use crate::raft::{AppliedEvent, Raft, SharedAppliedState, WritePause};
 use crate::shards::serving::ServingTable;
 use crate::shards::shard_logs::ShardLogs;
 use crate::shards::state::limits::ITERATION_BATCHES_MAX;
-use crate::shards::state::{StateCopy, StateLinks, Submission};
+use crate::shards::state::{StateCopy, StateLinks};
 use crate::{ClusterError, clock};
 use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{BoundLeases, Commit, Propose, Quarantine};
@@ -92,18 +95,13 @@ pub struct ShellParts {
     pub tick: std::time::Duration,
 }
 
-/// The maximum number of messages per loop iteration. Messages that arrive together share a write.
-const ITERATION_MESSAGES_MAX: usize = 64;
-
-/// The maximum number of yields to gather more input before an iteration. On a busy node, nearly all writes
-/// from a round of calls have arrived by then, and the tick must not be delayed for long.
-const GATHER_YIELDS_MAX: usize = 8;
-
 /// The protocol shell.
 pub struct Shell {
     parts: ShellParts,
     /// Writes that are not durable yet, as pairs of the store's and the core's sequence numbers.
     unsynced: VecDeque<(StoreSeq, WriteSeq)>,
+    /// The group that writes join while a batch of input is processed.
+    write_group: Option<WriteGroup>,
     /// Shards that the core is waiting on to become idle.
     draining: BTreeSet<ShardId>,
     /// Control log writes in flight.
@@ -129,6 +127,7 @@ impl Shell {
         Shell {
             parts,
             unsynced: VecDeque::new(),
+            write_group: None,
             draining: BTreeSet::new(),
             writes: JoinSet::new(),
             loopback: VecDeque::new(),
@@ -156,7 +155,7 @@ impl Shell {
             let applied = self.parts.applied.read();
             applied.control.as_ref().map_or(Epoch(0), |state| state.shards.newest_proposal())
         };
-        let (mut messages, mut batches) = (Vec::new(), Vec::new());
+        let mut inputs = PendingInputs::default();
         self.on_applied(AppliedEvent { index: 0, newest_proposal, changed: Vec::new(), replaced: true })
             .await?;
         loop {
@@ -196,11 +195,11 @@ impl Shell {
                     self.report_idle_shards();
                     self.run_commands().await?;
                 }
-                1.. = self.parts.incoming.recv_many(&mut messages, ITERATION_MESSAGES_MAX) => {
-                    self.on_inputs(&mut messages, &mut batches).await?;
+                1.. = self.parts.incoming.recv_many(&mut inputs.messages, ITERATION_MESSAGES_MAX) => {
+                    self.on_inputs(&mut inputs).await?;
                 }
-                1.. = self.parts.state.batches.recv_many(&mut batches, ITERATION_BATCHES_MAX) => {
-                    self.on_inputs(&mut messages, &mut batches).await?;
+                1.. = self.parts.state.batches.recv_many(&mut inputs.batches, ITERATION_BATCHES_MAX) => {
+                    self.on_inputs(&mut inputs).await?;
                 }
                 Some(update) = self.parts.state.events.recv() => {
                     self.on_state_event(update);
@@ -211,44 +210,6 @@ impl Shell {
                 }
             }
         }
-    }
-
-    /// Processes one batch of input from peers and calls.
-    ///
-    /// First yields to calls that are about to submit, for as long as more input arrives, because an
-    /// iteration costs one log submission and one message per peer regardless of its size. With 256 clients
-    /// this cuts the flushes per write to a third. A single caller only waits for one yield to idle tasks.
-    /// Input from peers is already batched.
-    async fn on_inputs(
-        &mut self,
-        messages: &mut Vec<ShellMessage>,
-        batches: &mut Vec<Submission>,
-    ) -> Result<(), ClusterError> {
-        let yields_max = if batches.is_empty() { 0 } else { GATHER_YIELDS_MAX };
-        for _ in 0..yields_max {
-            tokio::task::yield_now().await;
-            let count_before = messages.len() + batches.len();
-            while messages.len() < ITERATION_MESSAGES_MAX
-                && let Ok(message) = self.parts.incoming.try_recv()
-            {
-                messages.push(message);
-            }
-            while batches.len() < ITERATION_BATCHES_MAX
-                && let Ok(batch) = self.parts.state.batches.try_recv()
-            {
-                batches.push(batch);
-            }
-            if messages.len() + batches.len() == count_before {
-                break;
-            }
-        }
-        for message in messages.drain(..) {
-            self.on_incoming(message);
-        }
-        if !batches.is_empty() {
-            self.on_batches(std::mem::take(batches));
-        }
-        self.run_commands().await
     }
 
     async fn on_applied(&mut self, event: AppliedEvent) -> Result<(), ClusterError> {

@@ -135,7 +135,28 @@ impl WalCore {
         }
     }
 
-    /// Queues records for which the caller holds queue permits.
+    /// Waits for space in the queue, and queues the records. The caller must then wake the writer.
+    pub(crate) async fn submit(
+        &self,
+        records: Vec<Record>,
+        access: SpaceAccess,
+    ) -> Result<WriteTicket, WalError> {
+        let cost = self.cost(&records)?;
+        let permit = match self.queue_permits.try_acquire_many(cost) {
+            Ok(permit) => permit,
+            Err(_) => {
+                // An open group may have filled the queue while the writer sleeps.
+                self.wake_writer();
+                self.queue_permits.acquire_many(cost).await.map_err(|_| self.stop_reason())?
+            }
+        };
+        let ticket = self.enqueue(records, cost, access)?;
+        // The writer releases the permits.
+        permit.forget();
+        Ok(ticket)
+    }
+
+    /// Queues records for which the caller holds queue permits. The caller must then wake the writer.
     pub(crate) fn enqueue(
         &self,
         records: Vec<Record>,
@@ -161,12 +182,17 @@ impl WalCore {
         for record in records {
             state.queue(DiskRecord::from(record));
         }
-        let (seq, wake) = (state.submitted, state.queue.len() >= state.wake_at);
+        Ok(WriteTicket::new(state.submitted, self.progress()))
+    }
+
+    /// Wakes the writer if the records that it waits for are queued.
+    pub(crate) fn wake_writer(&self) {
+        let state = self.lock();
+        let is_due = state.queue.len() >= state.wake_at;
         drop(state);
-        if wake {
+        if is_due {
             self.wake.notify_one();
         }
-        Ok(WriteTicket::new(seq, self.progress()))
     }
 
     /// Returns the reason that the log no longer accepts submissions.

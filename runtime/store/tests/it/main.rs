@@ -13,3 +13,4 @@ mod state;
 mod state_damage;
 mod tail;
 mod wal;
+mod write_group;

@@ -77,7 +77,11 @@ impl Shell {
         for records in self.parts.logs.translate(records)? {
             // Everything that the core has accepted must be written. `disk_space` has already filtered out
             // writes that do not fit.
-            last = self.parts.wal.submit_on_reserve(records).await?.seq();
+            let ticket = match &mut self.write_group {
+                Some(group) => group.submit_on_reserve(records).await?,
+                None => self.parts.wal.submit_on_reserve(records).await?,
+            };
+            last = ticket.seq();
         }
         self.parts.logs.mark_submitted();
         self.unsynced.push_back((last, seq));
