@@ -26,8 +26,8 @@ pub(crate) fn program<S: AsRef<OsStr>>(
     name: impl AsRef<OsStr>,
     arguments: impl IntoIterator<Item = S>,
 ) -> CommandStep {
-    let mut command = Command::new(&name);
-    command.args(arguments).current_dir(artefacts::workspace());
+    let mut command = artefacts::command(&name);
+    command.args(arguments);
     CommandStep::new(command, &name.as_ref().to_string_lossy())
 }
 
@@ -83,4 +83,18 @@ pub(crate) fn build_binary(release: bool) -> Result<PathBuf> {
     }
     cargo(arguments).run()?;
     Ok(target.join(if release { "release" } else { "debug" }).join("shardloom"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn programs_do_not_inherit_package_variables() {
+        assert!(program("printenv", ["PATH"]).succeeds());
+        for name in ["CARGO_PKG_NAME", "CARGO_MANIFEST_DIR"] {
+            assert!(std::env::var_os(name).is_some(), "the test runner did not set {name}");
+            assert!(!program("printenv", [name]).succeeds(), "{name} was inherited");
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Locates the binary and the guests. The binary is rebuilt first, so that no test runs a stale one.
 
+use std::ffi::OsStr;
 use std::fs::Permissions;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
@@ -106,21 +107,26 @@ fn build(args: &[&str], name: &str) -> Result<PathBuf> {
     Ok(directory.join(name))
 }
 
-/// Returns a cargo command for the workspace root, without the package variables that a parent cargo has set.
-///
-/// Build scripts that track these variables would see a change, and their dependents would be rebuilt every
-/// time.
+/// Returns a [`command`] for the cargo that runs this program.
 pub fn cargo() -> Command {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// Returns a command for the workspace root, without the package variables that a parent cargo has set.
+///
+/// The program may run cargo. Build scripts that track these variables would then see a change, and their
+/// dependents would be rebuilt every time.
+pub fn command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_", "CARGO_PRIMARY_"];
         if prefixes.iter().any(|prefix| text.starts_with(prefix)) {
-            cargo.env_remove(&name);
+            command.env_remove(&name);
         }
     }
-    cargo.current_dir(workspace());
-    cargo
+    command.current_dir(workspace());
+    command
 }
 
 /// Returns the `target/PROFILE` directory that this program was built into.
