@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use shardloom_api::access::{JOIN_TOKEN, NewJoinToken};
 use shardloom_api::health::READYZ;
+use shardloom_api::nodes::NodeState;
 use shardloom_api::status::{STATUS, Status};
 use shardloom_api::text::{decode, trim_token};
 use shardloom_cli::client::{Client, SHORT_TIMEOUT};
@@ -166,7 +167,9 @@ impl Dev {
         }
         let status = cluster.wait("all nodes and shards to become ready", |running| {
             // Check each node directly, because a member counts as live shortly before it participates.
-            let ready = node_clients.iter().filter(|node| is_ready(node)).count();
+            // The other nodes learn of its lease shortly afterwards, and until then a deploy would skip it.
+            let is_complete = |node: &&Client| is_ready(node) && count_reachable(node) >= running;
+            let ready = node_clients.iter().filter(is_complete).count();
             let status = client.read(&STATUS).ok()?.value;
             (ready >= running && status.shards.all_served()).then_some(status)
         })?;
@@ -207,6 +210,13 @@ impl Dev {
         text.push_str(&format!("{label} {}\n", data.display()));
         text
     }
+}
+
+/// Returns the number of members that a node considers reachable, or 0 if it does not respond.
+fn count_reachable(node: &Client) -> usize {
+    let Ok(status) = node.read(&STATUS) else { return 0 };
+    let states = status.value.nodes.iter().map(|member| member.state);
+    states.filter(|state| !matches!(state, NodeState::Silent | NodeState::Pending)).count()
 }
 
 fn parse_wildcard_address(text: &str) -> Result<IpAddr, &'static str> {

@@ -194,6 +194,19 @@ fn check_exists(path: &Path) -> Result<()> {
 }
 
 #[test]
+fn all_nodes_are_live_once_started() -> Result<()> {
+    // The leader broadcasts liveness periodically, so each start has a different timing.
+    for _ in 0..4 {
+        let mut dev = DevProcess::new()?;
+        dev.start(NODES)?;
+        let nodes: Vec<Value> = serde_json::from_str(&dev.cli(&["nodes", "--json"])?)?;
+        let live = nodes.iter().filter(|node| node["state"] == "live").count();
+        ensure!(live == usize::from(NODES), "{nodes:?}");
+    }
+    Ok(())
+}
+
+#[test]
 fn removed_nodes_stay_removed_after_restart() -> Result<()> {
     let mut dev = DevProcess::new()?;
     dev.start(3)?;
