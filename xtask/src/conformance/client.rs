@@ -3,8 +3,9 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::cluster::Cluster;
-use shardloom_harness::http::Reply;
+use shardloom_harness::http::{REPLY_TIMEOUT, Reply};
 
+use super::CALL_TIMEOUT;
 use super::style::{Rejection, WorkloadStyle};
 
 pub(super) struct HandlerClient<'a> {
@@ -34,6 +35,7 @@ impl HandlerClient<'_> {
     ) -> Result<Reply> {
         let request =
             self.cluster.request(0, "POST", &self.style.path(&self.workload, key, method)).body(body);
+        let request = request.timeout(CALL_TIMEOUT + REPLY_TIMEOUT);
         headers.iter().fold(request, |request, (name, value)| request.header(name, value)).send()
     }
 

@@ -137,6 +137,8 @@ fn run_suites(guests: &BuiltGuests) -> Result<()> {
     // Use one shard, so that a scan returns everything that the suite has written.
     let mut options = ClusterOptions { shards: 1, ..ClusterOptions::new(3)? };
     options.flags.extend(["--set", "http.loopback_grants=true"].map(str::to_owned));
+    let call_timeout = format!("timings.call_default_ms={}", CALL_TIMEOUT.as_millis());
+    options.flags.extend(["--set".to_owned(), call_timeout]);
     let cluster = Cluster::start_with(options)?;
     let tables = [run_handlers(&cluster, &guests.handlers)?, classes::run(&cluster, &guests.classes)?];
     tables.iter().for_each(Table::print);
@@ -178,3 +180,7 @@ fn cases_of(style: WorkloadStyle) -> impl Iterator<Item = ConformanceCase> {
 
 /// The time that a guest's log line may take to reach a reader.
 const LOG_TIMEOUT: std::time::Duration = cluster::READY_TIMEOUT;
+
+/// The timeout of a call. Beside a compiler, a looping guest gets less than a tenth of a CPU, so it needs
+/// more than the default of 10 s to reach its CPU limit of 1 s.
+const CALL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
