@@ -1,5 +1,6 @@
 //! Format levels, which version the formats of logs, snapshots and messages. A cluster writes the formats of
-//! its active level, which is stored in the control state.
+//! its active level, which is stored in the control state. `docs/operations/upgrades.md` lists the additions
+//! of each level.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,44 +20,6 @@ pub struct FormatLevel(pub u32);
 pub const LEVEL: FormatLevel = FormatLevel(10);
 /// The oldest level that this build reads.
 pub const LEVEL_MIN: FormatLevel = FormatLevel(1);
-
-/// The features that each level introduced, starting at level 1.
-pub const LEVELS: [(FormatLevel, &str); 10] = [
-    (FormatLevel(1), "the first: nodes know nothing of levels"),
-    (
-        FormatLevel(2),
-        "the level itself, raised in the control log; rotation of certificates, quarantine, labels that owners need",
-    ),
-    (
-        FormatLevel(3),
-        "deleted state is gone from one entry on; names that are not deployed keep where requests had their keys",
-    ),
-    (
-        FormatLevel(4),
-        "restores of backups and the length of leases, in the control log; whose reply it is that is kept under an idempotency key",
-    ),
-    (
-        FormatLevel(5),
-        "events that tell when a node falls silent, and when it returns; no call writes while the keys of its workload move; workloads with a state for each key",
-    ),
-    (FormatLevel(6), "timers, and workloads whose timers stand still"),
-    (
-        FormatLevel(7),
-        "messages between keys, grants to send them to other workloads, values that expire, and values in parts",
-    ),
-    (
-        FormatLevel(8),
-        "secrets of workloads, who may call a workload and how often, tokens for calls alone; keys that responses give; the later of two decisions about a node holds",
-    ),
-    (
-        FormatLevel(9),
-        "leases wait for the entries that say who may do what; owners of shards decide whom their workloads answer; tokens for some workloads, and with an end; methods that only the host calls",
-    ),
-    (
-        FormatLevel(10),
-        "admin operations, call deadlines, snapshots over 64 MiB and their recovery from a peer, messages and idempotency records in the restore of an object, notices of erased keys, handlers that wait, and binary and large events",
-    ),
-];
 
 /// The maximum size of a value, and of one call's writes, before values could be split into parts.
 const UNDIVIDED_VALUE_BYTES_MAX: u32 = 48 << 10;
@@ -165,13 +128,6 @@ pub fn from_labels(labels: &BTreeMap<String, String>) -> FormatLevel {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn every_level_has_description() {
-        let levels: Vec<u32> = LEVELS.iter().map(|(level, _)| level.0).collect();
-        assert_eq!(levels, (1..=LEVELS.len() as u32).collect::<Vec<u32>>());
-        assert!(LEVEL_MIN <= LEVEL && LEVEL.0 as usize <= LEVELS.len());
-    }
 
     #[test]
     fn format_label_round_trips() {
