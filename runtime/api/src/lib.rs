@@ -12,6 +12,7 @@
 //! - [`endpoint`]: endpoint definitions, shared by the server and its clients.
 //! - [`openapi`]: the OpenAPI description.
 //! - [`code`], [`problem`]: errors.
+//! - [`credentials`]: the user's saved tokens, which both the server and the CLI write.
 //! - [`entry_time`]: timestamps of Raft log entries; [`calendar`]: formatting of wall-clock times.
 //! - [`string_enum`]: string-valued enums; [`text`]: decoding and escaping of untrusted text.
 //! - [`manifest`]: the body of a deploy; [`spec_fields`]: the workload spec as stored in deploys and backups.
@@ -28,6 +29,7 @@ pub mod calls;
 pub mod certificates;
 pub mod code;
 pub mod components;
+pub mod credentials;
 pub mod endpoint;
 pub mod entry_time;
 pub mod events;

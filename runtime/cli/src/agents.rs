@@ -136,7 +136,7 @@ fn speaks_tls(address: SocketAddr) -> bool {
 }
 
 /// Returns a TLS config that trusts the system CAs, or the CAs that browsers trust if the system has none.
-pub fn system_tls_config() -> TlsConfig {
+fn system_tls_config() -> TlsConfig {
     static AUTHORITIES: LazyLock<Vec<Certificate<'static>>> = LazyLock::new(|| {
         system_ca_certificates().iter().map(|der| Certificate::from_der(der).to_owned()).collect()
     });

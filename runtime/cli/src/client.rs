@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shardloom_api::Endpoint;
+use shardloom_api::credentials::Credentials;
 use shardloom_api::health::HEALTHZ;
 use shardloom_api::status::Status as ClusterStatus;
 use ureq::http::{HeaderMap, Method, Request, Response, StatusCode};
@@ -21,7 +22,6 @@ pub use crate::client_error::ClientError;
 use crate::client_error::{
     NO_NODE_HINT, can_retry_elsewhere, not_sent, parse, parse_error_response, transport_hint,
 };
-use crate::credentials::Credentials;
 use crate::plain_http::{self, PlainHttp};
 use crate::request::TokenPolicy;
 pub use crate::request::{LONG_TIMEOUT, OutgoingRequest, SHORT_TIMEOUT};

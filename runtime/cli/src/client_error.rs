@@ -4,10 +4,9 @@ use std::io;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use shardloom_api::credentials::CredentialsError;
 use shardloom_api::text::escape_line;
 use shardloom_api::{Code, Problem};
-
-use crate::credentials::CredentialsError;
 
 /// The reason that a request got no usable response.
 #[derive(Debug, thiserror::Error)]

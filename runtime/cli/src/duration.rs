@@ -103,6 +103,12 @@ impl FromStr for Age {
     }
 }
 
+impl From<Age> for Duration {
+    fn from(age: Age) -> Duration {
+        Duration::from_secs(age.seconds)
+    }
+}
+
 impl fmt::Display for Age {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.seconds % 3_600 {

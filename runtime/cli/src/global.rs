@@ -10,9 +10,9 @@ use clap::builder::TypedValueParser;
 use shardloom_api::text::trim_token;
 
 use crate::client::{Client, ClientError};
-use crate::credentials::read_token_file;
 use crate::output::Output;
 use crate::plain_http::PlainHttp;
+use crate::token_file::read_token_file;
 
 /// The URL of a node that was started without flags.
 const SERVER_DEFAULT: &str = "http://127.0.0.1:7080";

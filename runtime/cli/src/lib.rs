@@ -1,25 +1,22 @@
 //! The CLI. Commands reach a cluster only through the HTTP API in `shardloom-api`.
 //!
-//! The commands that run a node or access its disk are in `runtime/node/src/commands`. The `shardloom` binary
+//! The commands that run a node or access its disk are in `runtime/shardloom`. The `shardloom` binary
 //! includes both sets.
 //!
 //! The `commands` module has one module per command, grouped by topic. The other modules are shared helpers:
 //! - [`client`]: typed API requests; [`client_error`]: request errors, with suggested fixes.
 //! - [`output`], [`terminal`], [`progress`]: human-readable and machine-readable output.
-//! - [`credentials`]: the user's saved tokens.
 //! - [`descriptors`]: the process's limit on open files and sockets.
 
 // These macros panic if the reader has closed the pipe.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
-pub mod agents;
+mod agents;
 mod bars;
-mod bucket_url;
 pub mod client;
 pub mod client_error;
 mod commands;
 mod compiled_function;
-pub mod credentials;
 mod deploy_options;
 pub mod descriptors;
 mod duration;
@@ -42,6 +39,7 @@ mod staged_object;
 mod table;
 pub mod terminal;
 mod terms;
+mod token_file;
 mod upload;
 mod waiting;
 

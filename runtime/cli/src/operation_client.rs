@@ -8,8 +8,8 @@ use shardloom_api::Code;
 use shardloom_api::operations::{
     ABORT, Aborted, AdminOperation, Invocation, LIST, OperationList, OperationType, START, StartOperation,
 };
+use shardloom_backup::bucket_url::is_url;
 
-use crate::bucket_url::is_url;
 use crate::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT};
 use crate::global::Global;
 use crate::output;

@@ -44,7 +44,7 @@ fn is_unencrypted_remote(server: &str) -> bool {
 pub(crate) fn with_scheme(agents: &Agents, server: &str) -> String {
     let server = server.trim().trim_end_matches('/');
     if server.contains("://") || is_loopback(server) || !has_certificate(agents, server) {
-        return crate::credentials::normalize_url(server);
+        return shardloom_api::credentials::normalize_url(server);
     }
     format!("https://{server}")
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Context;
 use shardloom_api::Code;
 use shardloom_api::objects::{STAGED_RESTORE, StagedRestoreQuery, StagedRestoreResult, StagedRestoreStep};
+use shardloom_backup::files::RowSink;
 use shardloom_protocol::objects::CommitMode;
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 
@@ -16,9 +17,6 @@ use crate::{output, progress};
 pub(crate) const PART_BYTES: usize = 1 << 20;
 /// The number of rows at which a part is sent, for the same reason.
 const PART_ROWS: usize = 4_000;
-
-/// Receives rows one at a time.
-pub(crate) type RowSink<'a> = dyn FnMut(StateRow) -> anyhow::Result<()> + 'a;
 
 /// The rows that replace those of an object.
 pub(crate) struct ObjectContents<'a> {

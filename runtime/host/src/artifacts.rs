@@ -24,8 +24,8 @@ use std::time::{Duration, SystemTime};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
+use shardloom_protocol::digest::Digest;
 
-use crate::digest::Digest;
 use crate::engine::EngineKind;
 use crate::function_cache;
 use crate::world::World;

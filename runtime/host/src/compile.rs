@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use shardloom_protocol::digest::Digest;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 
 use crate::compile_child::{CompileJob, CompileOutput, CompileResponse, MESSAGE_BYTES_MAX, encode_message};
 use crate::compile_once::{self, SharedOutput};
-use crate::digest::Digest;
 use crate::function_cache::BYTES_MAX;
 use crate::options::{CompileLimits, Compiler};
 use crate::rejection::ComponentRejection;

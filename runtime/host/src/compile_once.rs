@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, Weak};
 
 use parking_lot::Mutex;
+use shardloom_protocol::digest::Digest;
 use tokio::sync::OnceCell;
 
 use crate::compile_child::CompileOutput;
-use crate::digest::Digest;
 use crate::options::{CompileLimits, Compiler};
 
 pub(crate) type SharedOutput = Arc<CompileOutput>;

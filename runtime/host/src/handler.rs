@@ -12,6 +12,7 @@ use shardloom_objects::StateView;
 use shardloom_objects::limits::WriteLimits;
 use shardloom_objects::queries::InvocationKind;
 use shardloom_objects::transaction::Transaction;
+use shardloom_protocol::digest::Digest;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Engine, Store};
 
@@ -23,7 +24,6 @@ use crate::call::{CallError, CallOutput, Failure, GuestOutcome, Reply, ReplyLimi
 use crate::call_trace::{CallTrace, SpanSink};
 use crate::clock::Clock;
 use crate::cpu_time::TimeLimiter;
-use crate::digest::Digest;
 use crate::gateway::ObjectGateway;
 use crate::guest::{Guest, InstanceInfo};
 use crate::http::{HttpExports, HttpPre};

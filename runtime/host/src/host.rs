@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use shardloom_protocol::digest::Digest;
 use tokio::sync::OnceCell;
 use wasmtime::Engine;
 use wasmtime::component::Component;
@@ -11,7 +12,6 @@ use wasmtime::component::Component;
 use crate::artifacts::{Artifacts, CodeMetadata};
 use crate::compile::{CompileError, CompileRunner};
 use crate::compile_child::CompileOutput;
-use crate::digest::Digest;
 use crate::engine::{EngineKind, fingerprint};
 use crate::handler::PreparedHandler;
 use crate::loader::{load, load_module};

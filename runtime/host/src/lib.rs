@@ -11,7 +11,7 @@
 //!
 //! Modules, in reading order:
 //! - Limits: [`options`] (per host) and [`limits`] (per workload).
-//! - Uploaded components: [`digest`], [`world`], [`rejection`], `outline` and `declared`.
+//! - Uploaded components: [`world`], [`rejection`], `outline` and `declared`.
 //! - Admission: [`host`], built on `artifacts` (disk storage), `compile`, `resident_memory`, `compile_child`,
 //!   `engine` and `loader`.
 //! - Workloads: [`handler`], [`call`] and [`stop`], plus `http`, `streams`, [`fields`], `wasi` and
@@ -26,7 +26,6 @@
 
 pub mod call;
 mod declared;
-pub mod digest;
 mod discard;
 pub mod fields;
 mod gateway;
@@ -94,7 +93,6 @@ pub use compile::CompileError;
 pub use compile_child::compile_child_main;
 pub use cpu_time::meter_cpu;
 pub use declared::{DeclarationError, DeclaredSettings};
-pub use digest::Digest;
 pub use gateway::{GuestQuery, GuestQueryError, ObjectGateway};
 pub use guest::InstanceInfo;
 pub use handler::{HandlerInstance, InstanceContext, InstantiateError, PreparedHandler};
@@ -114,6 +112,7 @@ pub use shard_function::{ShardFunction, ShardFunctionError};
 pub use shardloom_objects::queries::InvocationKind;
 pub use shardloom_objects::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 pub use shardloom_objects::{StateError, StateView, Write};
+pub use shardloom_protocol::digest::Digest;
 pub use slots::instances_max;
 pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStreamError};

@@ -4,11 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use shardloom_protocol::digest::Digest;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
 use crate::bindings::shard_function as wit;
-use crate::digest::Digest;
 use crate::limiter::StoreLimiter;
 use crate::options::HostOptions;
 use crate::pure::{self, PureComponentError, PureStore};

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use shardloom_protocol::digest::Digest;
 use shardloom_sharding::plan::WEIGHT_MAX;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
 use crate::bindings::shard_weigher_v2::shardloom::shard::load_report::WorkloadReport;
 use crate::bindings::{shard_weigher as wit, shard_weigher_v2 as wit_v2};
-use crate::digest::Digest;
 use crate::limiter::StoreLimiter;
 use crate::options::HostOptions;
 use crate::pure::{self, PureComponentError, PureStore};

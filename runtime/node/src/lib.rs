@@ -1,4 +1,4 @@
-//! The Shardloom node, which connects consensus, transport, storage and guests, and the commands that run it.
+//! The Shardloom node, which connects consensus, transport, storage and guests.
 //!
 //! This crate must never decide which node owns a shard. `shardloom-sharding` decides that, driven by
 //! `shardloom-cluster`.
@@ -8,7 +8,6 @@
 //!
 //! | part | purpose |
 //! |---|---|
-//! | [`commands`] | the `shardloom` binary: the `shardloom-cli` commands, and those that run a node |
 //! | [`node`] | startup, shutdown, background tasks and peer request handling |
 //! | [`ingress`] | HTTP: connections, routes, workload calls, the admin API, the dashboard |
 //! | [`operate`] | admin operations: deploys, versions, backups, repairs, weighers, secrets |
@@ -32,7 +31,6 @@ pub mod access;
 pub mod admission;
 pub mod calls;
 pub mod cluster;
-pub mod commands;
 pub mod config;
 pub mod guests;
 pub mod ingress;

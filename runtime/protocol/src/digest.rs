@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use sha2::{Digest as _, Sha256};
 
 /// The SHA-256 of a component: 64 hexadecimal digits in text, 32 bytes on the wire.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -14,6 +15,12 @@ pub struct Digest(pub [u8; 32]);
 #[error("{text:?} is not a SHA-256 digest; expected 64 hexadecimal digits")]
 pub struct ParseDigestError {
     text: String,
+}
+
+impl Digest {
+    pub fn compute(bytes: &[u8]) -> Digest {
+        Digest(Sha256::digest(bytes).into())
+    }
 }
 
 impl fmt::Display for Digest {
@@ -69,6 +76,12 @@ impl<'de> Deserialize<'de> for Digest {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn computes_sha256() {
+        let expected = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+        assert_eq!(Digest::compute(b"").to_string(), expected);
+    }
 
     #[test]
     fn digest_round_trips_as_hex() {

@@ -7,7 +7,7 @@
 //!   [`placement`]: where its keys are stored;
 //! - [`call`] with [`trailers`]: a forwarded call; [`batch`]: its writes;
 //! - [`peer`]: all requests between servers, with [`objects`], [`timers`], [`messages`], [`live`], [`load`],
-//!   [`sql`] and [`secret_keys`];
+//!   [`listing`], [`sql`] and [`secret_keys`];
 //! - [`shard_file`]: a shard's state in a backup; [`saved`]: the workloads in a backup;
 //! - [`waits`]: why a timer or a message has not run.
 
@@ -19,6 +19,7 @@ pub mod digest;
 pub mod envelope;
 pub mod grant;
 pub mod key_from;
+pub mod listing;
 pub mod live;
 pub mod load;
 pub mod messages;

@@ -6,6 +6,7 @@ use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::messages::MessageName;
 
 use crate::call::{Call, GuestReply};
+use crate::listing::ListRequest;
 
 /// Messages from one workload and shard to another, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,19 +63,8 @@ pub struct MessageCall {
     pub turn: MessageCommand,
 }
 
-/// A request to list the messages for a workload.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MessagesRequest {
-    pub workload: String,
-    /// Restricts the list to this key.
-    pub key: Option<String>,
-    /// Whether to list dead letters instead of pending messages.
-    pub given_up: bool,
-    /// The key and number after which to start.
-    pub after: Option<(String, u64)>,
-    /// Maximum number of results.
-    pub limit: usize,
-}
+/// A request to list a workload's messages, which are identified by number.
+pub type MessagesRequest = ListRequest<u64>;
 
 /// A result of a [`MessagesRequest`]. Results are ordered by key and number.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

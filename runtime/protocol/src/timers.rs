@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::timers::Schedule;
 
 use crate::call::Call;
+use crate::listing::ListRequest;
 
 /// An action on a timer, serialized with the calls of its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,19 +38,8 @@ pub struct TimerCall {
     pub turn: TimerCommand,
 }
 
-/// A request to list a workload's timers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TimersRequest {
-    pub workload: String,
-    /// Restricts the list to this key.
-    pub key: Option<String>,
-    /// Restricts the list to timers with dead-lettered runs.
-    pub given_up: bool,
-    /// The key and name after which to start.
-    pub after: Option<(String, String)>,
-    /// Maximum number of results.
-    pub limit: usize,
-}
+/// A request to list a workload's timers, which are identified by name.
+pub type TimersRequest = ListRequest<String>;
 
 /// A result of a [`TimersRequest`]. Results are ordered by key and name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

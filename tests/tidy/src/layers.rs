@@ -6,7 +6,7 @@ use toml::Table;
 use crate::Tree;
 
 /// Each heavy library, and the only crate that may depend on it.
-const LIBRARY_OWNERS: [(&str, &str); 13] = [
+const LIBRARY_OWNERS: [(&str, &str); 14] = [
     ("quinn", "runtime/transport"),
     ("quinn-proto", "runtime/transport"),
     ("rustls", "runtime/transport"),
@@ -17,16 +17,14 @@ const LIBRARY_OWNERS: [(&str, &str); 13] = [
     ("chitchat", "runtime/cluster"),
     ("lsm-tree", "runtime/store"),
     ("sled", "runtime/store"),
+    ("object_store", "runtime/backup"),
     ("axum", "runtime/node"),
     ("hickory-resolver", "runtime/discovery"),
     ("mdns-sd", "runtime/discovery"),
 ];
 
-/// The comparison of storage engines, which uses sled directly and is not part of the product.
-const ENGINE_COMPARISON: &str = "tests/engines";
-
 /// Each runtime crate, and the runtime crates that it may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 15] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 17] = [
     ("runtime/sharding", &[]),
     ("runtime/protocol", &["sharding"]),
     ("runtime/objects", &["sharding", "protocol"]),
@@ -39,7 +37,11 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 15] = [
     ("runtime/transport", &["sharding", "threads"]),
     ("runtime/discovery", &[]),
     ("runtime/host", &["sharding", "protocol", "objects", "crypto"]),
-    ("runtime/cli", &["sharding", "protocol", "objects", "control", "api", "crypto", "transport", "host"]),
+    ("runtime/backup", &["sharding", "protocol", "objects", "api"]),
+    (
+        "runtime/cli",
+        &["sharding", "protocol", "objects", "control", "api", "backup", "crypto", "transport", "host"],
+    ),
     ("runtime/cluster", &["sharding", "protocol", "control", "store", "threads", "transport", "discovery"]),
     (
         "runtime/node",
@@ -49,7 +51,6 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 15] = [
             "objects",
             "control",
             "api",
-            "cli",
             "page",
             "store",
             "threads",
@@ -59,12 +60,13 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 15] = [
             "cluster",
         ],
     ),
+    ("runtime/shardloom", &["protocol", "api", "threads", "transport", "host", "cluster", "cli", "node"]),
 ];
 
 /// Reports heavy libraries that are used outside their designated crate.
 pub fn misplaced_libraries(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
-    for (folder, text) in tree.manifests().filter(|(folder, _)| *folder != ENGINE_COMPARISON) {
+    for (folder, text) in tree.manifests() {
         for name in dependencies(text) {
             let owner = LIBRARY_OWNERS.iter().find(|(library, _)| belongs_to(&name, library));
             if let Some((library, owner)) = owner.filter(|(_, owner)| *owner != folder) {
@@ -104,7 +106,7 @@ fn belongs_to(name: &str, library: &str) -> bool {
     name == library || (library == "wasmtime" && name.starts_with("wasmtime-"))
 }
 
-/// Returns the package names in all dependency sections of a manifest.
+/// Returns the package names in all dependency sections of a manifest, except for the test harness.
 pub(crate) fn dependencies(manifest: &str) -> Vec<String> {
     let Ok(manifest) = manifest.parse::<Table>() else { return Vec::new() };
     let mut dependencies = Vec::new();
@@ -114,7 +116,7 @@ pub(crate) fn dependencies(manifest: &str) -> Vec<String> {
                 let name = |(key, value): (&String, &toml::Value)| {
                     value.get("package").and_then(|name| name.as_str()).unwrap_or(key).to_owned()
                 };
-                dependencies.extend(section.iter().map(name));
+                dependencies.extend(section.iter().map(name).filter(|name| name != "shardloom-harness"));
             }
         }
     };

@@ -6,9 +6,9 @@
 use std::time::{Duration, Instant};
 
 use quick_cache::sync::Cache;
+use shardloom_protocol::digest::Digest;
 
 use super::SqlError;
-use crate::digest::Digest;
 
 /// The shortest attempt that starts a backoff. Faster ones cost about as much as an ordinary call.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(20);

@@ -3,13 +3,14 @@
 use std::num::NonZeroU16;
 use std::time::{Duration, Instant};
 
+use shardloom_protocol::digest::Digest;
+
 use super::call_scope::CallScope;
 use super::connection::Connection;
 use super::error::{ERROR, INTERRUPT};
 use super::migration_backoff::MigrationBackoff;
 use super::sandbox::MIGRATION;
 use super::{Migration, SqlError, SqlResult, SqlValue, Statement, foreign_keys};
-use crate::digest::Digest;
 
 const READ_HISTORY: &str = "SELECT name, hash FROM _shardloom_migrations ORDER BY number";
 const CREATE_HISTORY: &str = "CREATE TABLE IF NOT EXISTS _shardloom_migrations \

@@ -155,9 +155,10 @@ impl GuestRuntime {
 
     /// Loads a weigher. It is not cached, since it runs rarely and on one node only.
     pub async fn weigher(&self, component: &Digest) -> Result<Weigher, GuestError> {
-        let digest = host::Digest(component.0);
-        self.load(component, ComponentRole::Weigher, AfterFailure::Retry, None, || self.host.weigher(&digest))
-            .await
+        self.load(component, ComponentRole::Weigher, AfterFailure::Retry, None, || {
+            self.host.weigher(component)
+        })
+        .await
     }
 
     async fn load_handler(
@@ -165,8 +166,8 @@ impl GuestRuntime {
         component: &Digest,
         after_failure: AfterFailure,
     ) -> Result<PreparedHandler, GuestError> {
-        let (digest, cache) = (host::Digest(component.0), Some(&self.handlers));
-        self.load(component, ComponentRole::Handler, after_failure, cache, || self.host.handler(&digest))
+        let cache = Some(&self.handlers);
+        self.load(component, ComponentRole::Handler, after_failure, cache, || self.host.handler(component))
             .await
     }
 
@@ -175,8 +176,8 @@ impl GuestRuntime {
         component: &Digest,
         after_failure: AfterFailure,
     ) -> Result<ShardFunction, GuestError> {
-        let (digest, cache) = (host::Digest(component.0), Some(&self.shard_functions));
-        let link = || self.host.shard_function(&digest);
+        let cache = Some(&self.shard_functions);
+        let link = || self.host.shard_function(component);
         self.load(component, ComponentRole::ShardFunction, after_failure, cache, link).await
     }
 
@@ -290,7 +291,7 @@ impl GuestRuntime {
 
     /// Returns a component's bytes as they were uploaded. This never waits for a compilation.
     pub async fn bytes(&self, component: &Digest) -> Result<Vec<u8>, GuestError> {
-        match self.host.component(&host::Digest(component.0)).await {
+        match self.host.component(component).await {
             Err(error) if is_missing(&error) => self.fetch(component).await.map(Vec::from),
             result => result.map_err(|error| rejected(component, &error)),
         }
@@ -307,7 +308,7 @@ impl GuestRuntime {
         let view = self.cluster.view();
         for peer in view.live_nodes().filter(|node| *node != view.this_node) {
             let Some(bytes) = self.fetch_from(peer, component).await else { continue };
-            if host::Digest::compute(&bytes).0 == component.0 {
+            if Digest::compute(&bytes) == *component {
                 return Ok(bytes);
             }
             tracing::warn!(%component, %peer, "peer sent a component with the wrong digest");

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use sha2::{Digest as _, Sha256};
+use shardloom_api::credentials::Credentials;
 use shardloom_api::text::{decode, trim_token};
-use shardloom_cli::credentials::Credentials;
 use shardloom_cluster::gossip::GossipTiming;
 use shardloom_cluster::nodes::join::JoinBackoff;
 use shardloom_cluster::raft::RaftTiming;
@@ -76,7 +76,18 @@ pub fn runtime(limits: &Limits) -> anyhow::Result<CallRuntime> {
 /// Runs a node until `shutdown` is cancelled, then hands over its shards, finishes in-flight requests and
 /// closes its logs. Fails if the node cannot start, or must stop because it can no longer uphold its
 /// guarantees.
-pub async fn run(mut config: NodeConfig, shutdown: CancellationToken) -> Result<(), anyhow::Error> {
+///
+/// The future is boxed so that its code is generated in this crate, and not in the binary's crate, which is
+/// rebuilt after every commit.
+#[inline(never)]
+pub fn run(config: NodeConfig, shutdown: CancellationToken) -> BoxFuture<'static, anyhow::Result<()>> {
+    Box::pin(run_until_shutdown(config, shutdown))
+}
+
+async fn run_until_shutdown(
+    mut config: NodeConfig,
+    shutdown: CancellationToken,
+) -> Result<(), anyhow::Error> {
     config.validate()?;
     if UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_err() {
         config.listen.fall_back_to_ipv4();

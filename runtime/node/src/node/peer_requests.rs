@@ -266,7 +266,7 @@ impl NodeServer {
     }
 
     async fn component(&self, component: Digest) -> Option<Bytes> {
-        match self.guests.host().component(&host::Digest(component.0)).await {
+        match self.guests.host().component(&component).await {
             Ok(bytes) => Some(Bytes::from(bytes)),
             Err(host::LoadError::Unknown(_)) => None,
             Err(error) => {

@@ -9,12 +9,15 @@ use bytes::Bytes;
 use shardloom_host::StateError;
 use shardloom_objects::rows::next_key;
 use shardloom_objects::waits::ShardConditions;
+use shardloom_protocol::listing::ListRequest;
 use shardloom_protocol::peer::NodePage;
 use shardloom_protocol::peer::rpc::Rpc;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
 
+use crate::calls::lookup::{check_not_restoring, lookup_workload};
 use crate::cluster::state::ShardState;
+use crate::problem::Problem;
 use crate::server::NodeServer;
 use crate::view::View;
 
@@ -50,6 +53,27 @@ pub struct MergedPage<T> {
 /// Returns the page size for the `limit` that a client requested.
 pub fn page_size(limit: Option<usize>) -> usize {
     limit.unwrap_or(PAGE_ROWS_DEFAULT).clamp(1, PAGE_ROWS_MAX)
+}
+
+/// Returns a page of timers or messages across all shards. Fails if the workload does not exist or is being
+/// restored.
+pub async fn workload_page<T, Id: Clone, R, F>(
+    server: &NodeServer,
+    view: &View,
+    subject: &str,
+    params: &ListRequest<Id>,
+    to_rpc: fn(ListRequest<Id>) -> R,
+    local: impl Fn() -> F,
+) -> Result<MergedPage<T>, Problem>
+where
+    T: PagedRow + std::fmt::Debug,
+    R: Rpc<Reply = Result<NodePage<T>, String>>,
+    F: Future<Output = Result<NodePage<T>, String>>,
+{
+    lookup_workload(view, &params.workload)?;
+    let pages = fetch_pages(server, view, subject, to_rpc(params.clone()), local).await;
+    check_not_restoring(&server.cluster.view(), &params.workload)?;
+    Ok(merge(view, pages, params.limit))
 }
 
 /// Requests a page from every live node, and omits the nodes that fail. `subject` names the rows in the log.

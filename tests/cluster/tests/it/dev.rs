@@ -194,6 +194,30 @@ fn check_exists(path: &Path) -> Result<()> {
 }
 
 #[test]
+fn prints_sign_in_link_only_for_new_token() -> Result<()> {
+    let mut dev = DevProcess::new()?;
+    dev.start(NODES)?;
+    dev.wait_for("out", "data directory:")?;
+    let output = dev.read_output("out");
+    let host = format!("shardloom.localhost:{}", dev.port);
+    let prefix = format!("sign in: http://{host}/#token=");
+    let token = output.lines().find_map(|line| line.strip_prefix(&prefix));
+    let token = token.with_context(|| format!("no sign-in link in: {output}"))?;
+
+    // Browsers resolve the link's hostname to loopback, but the system resolver may not.
+    let http = HttpClient::new();
+    let url = format!("http://127.0.0.1:{}/v1/me", dev.port);
+    let reply = http.request("GET", url).header("host", &host).token(token).send()?.ensure_ok()?;
+    ensure!(reply.json::<Value>()?["role"] == "admin", "{}", reply.text());
+    dev.stop()?;
+
+    dev.start(NODES)?;
+    dev.wait_for("out", "node-1/admin.token")?;
+    ensure!(!dev.read_output("out").contains(token), "the saved token was printed");
+    dev.stop()
+}
+
+#[test]
 fn all_nodes_are_live_once_started() -> Result<()> {
     // The leader broadcasts liveness periodically, so each start has a different timing.
     for _ in 0..4 {

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::Args;
+use shardloom_api::credentials::Credentials;
 use shardloom_api::status::STATUS;
 use shardloom_api::text::{decode, trim_token};
 
-use crate::credentials::{Credentials, TOKEN_BYTES_MAX, read_token_file};
 use crate::global::Global;
+use crate::token_file::{TOKEN_BYTES_MAX, read_token_file};
 use crate::waiting::WaitReporter;
 
 /// Save an admin token for later commands.

@@ -7,17 +7,18 @@ use indicatif::HumanBytes;
 use serde::Serialize;
 use serde_json::json;
 use shardloom_api::calendar;
+use shardloom_backup::bucket::client::Bucket;
+use shardloom_backup::bucket::index::{self, BackupIndex};
+use shardloom_backup::bucket::marker;
+use shardloom_backup::bucket::prune::PruneJob;
+use shardloom_backup::bucket_url::{BackupId, BucketUrl};
+use shardloom_backup::parallel::map_shards;
 
-use super::backup::bucket::client::Bucket;
-use super::backup::bucket::index::{self, BackupIndex};
-use super::backup::bucket::marker;
-use super::backup::bucket::prune::{ABANDONED_AFTER, PruneJob, Retention};
+use super::buckets::{self, ABANDONED_AFTER, RetentionFlags};
 use super::restore::steps::VerifiedBackup;
-use crate::bucket_url::{BackupId, BucketUrl};
 use crate::duration::Age;
 use crate::global::Global;
 use crate::output;
-use crate::shard_work::map_shards;
 use crate::table::{Align, Table};
 
 /// List, verify or prune backups.
@@ -63,7 +64,7 @@ enum BackupsAction {
         /// Location of the backups, as `s3://BUCKET/PREFIX`.
         url: String,
         #[command(flatten)]
-        retention: Retention,
+        retention: RetentionFlags,
         /// Count the backups of all clusters together. Use this to delete those of a replaced cluster.
         #[arg(long)]
         all_clusters: bool,
@@ -83,9 +84,14 @@ impl Backups {
             BackupsAction::List { url } => list(global, &open(&url)?),
             BackupsAction::Verify { location } => verify(global, &location),
             BackupsAction::Prune { url, retention, all_clusters, abandoned_after, dry_run } => {
-                let report =
-                    PruneJob { retention, all_clusters, abandoned_after, dry_run }.run(&open(&url)?)?;
-                global.output().print(&json!(report), || report.to_text())
+                let job = PruneJob {
+                    retention: retention.into(),
+                    all_clusters,
+                    abandoned_after: abandoned_after.into(),
+                    dry_run,
+                };
+                let report = buckets::prune(&open(&url)?, &job)?;
+                global.output().print(&json!(report), || buckets::format_prune_report(&report))
             }
         }
     }
@@ -94,7 +100,7 @@ impl Backups {
 fn open(url: &str) -> anyhow::Result<Bucket> {
     let url = BucketUrl::parse(url)?;
     url.ensure_prefix()?;
-    Bucket::open(&url)
+    buckets::open(&url)
 }
 
 /// A complete backup.

@@ -2,6 +2,7 @@
 
 pub(super) mod backup;
 pub(super) mod backups;
+mod buckets;
 pub(super) mod operations;
 pub(super) mod restore;
 pub(super) mod to_objects;

@@ -8,6 +8,7 @@ use clap::{Args, Parser, Subcommand};
 use shardloom_api::operations::{
     AdminOperation, LIST, OperationList, OperationState, OperationSummary, OperationType,
 };
+use shardloom_backup::bucket_url::is_url;
 
 use super::backup;
 use super::backup::conversion_plan::ConversionPlan;
@@ -15,7 +16,6 @@ use super::restore::Restore;
 use super::restore::reshard::FUNCTION_OPTION;
 use super::restore::steps::VerifiedBackup;
 use super::to_objects::ToObjects;
-use crate::bucket_url::is_url;
 use crate::client::Client;
 use crate::global::Global;
 use crate::operation_client;

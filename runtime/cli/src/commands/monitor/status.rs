@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Args;
+use shardloom_api::credentials::Credentials;
 use shardloom_api::health::READYZ;
 use shardloom_api::nodes::NodeState;
 use shardloom_api::plan::Levelling;
@@ -15,7 +16,6 @@ use crate::client::{ApiResponse, Client};
 use crate::client_error::ClientError;
 use crate::commands::access::certificates;
 use crate::commands::data::operations;
-use crate::credentials::Credentials;
 use crate::global::Global;
 use crate::progress;
 use crate::refresh::{PollResult, refresh_loop};

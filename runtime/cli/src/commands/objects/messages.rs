@@ -6,7 +6,8 @@ use shardloom_api::messages::{
     Act, CHANGE, CHANGE_MANY, LIST, ManyMessages, Message, MessageChange, MessageListQuery,
 };
 
-use super::dead_letters::{self, Page, warn_if_paused};
+use super::dead_letters::{self, warn_if_paused};
+use super::listing::{self, ListItem, Page};
 use crate::client::{Client, LONG_TIMEOUT};
 use crate::global::Global;
 use crate::prompt::{self, PromptMode};
@@ -119,29 +120,10 @@ impl Messages {
                 .is_ok_and(|page| !page.value.messages.is_empty())
         };
         global.output().print(&response.json, || {
-            let response = &response.value;
-            let mut text =
-                if response.messages.is_empty() { "no messages\n".into() } else { table(&response.messages) };
             if !self.given_up && has_dead_letters() {
                 output::print_stderr("shardloom: dead letters are not shown; list them with --dead-letters");
             }
-            if response.is_paused {
-                let workload = &self.workload;
-                text.push_str(&format!(
-                    "delivery is paused; run `shardloom resume {workload}` to resume it\n"
-                ));
-            }
-            if response.unknown_shards > 0 {
-                let count = response.unknown_shards;
-                text.push_str(&format!("{count} shard(s) are unavailable; their messages are not listed\n"));
-            }
-            if let Some(last) = response.messages.last().filter(|_| response.more) {
-                text.push_str(&format!(
-                    "there may be more results; continue with --after {:?} {}\n",
-                    last.key, last.number
-                ));
-            }
-            text
+            to_page(response.value).to_text(&self.workload)
         })
     }
 
@@ -174,7 +156,7 @@ impl Messages {
     }
 
     fn list_dead_letters(&self, client: &Client) -> anyhow::Result<Vec<Message>> {
-        dead_letters::list_all(|last: Option<&Message>| {
+        listing::list_all(|last: Option<&Message>| {
             let (after_key, after_number) = last.map(|last| (last.key.clone(), last.number)).unzip();
             let query = MessageListQuery {
                 key: self.key.clone(),
@@ -183,35 +165,56 @@ impl Messages {
                 after_number,
                 limit: None,
             };
-            let page = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?.value;
-            Ok(Page { items: page.messages, more: page.more, unknown_shards: page.unknown_shards })
+            Ok(to_page(client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?.value))
         })
     }
 }
 
-fn table(messages: &[Message]) -> String {
-    let mut table = Table::new(&[
-        ("KEY", Align::Left),
-        ("NUMBER", Align::Right),
-        ("FROM", Align::Left),
-        ("METHOD", Align::Left),
-        ("BODY", Align::Left),
-        ("WAITS FOR", Align::Left),
-        ("LAST ERROR", Align::Left),
-    ]);
-    for message in messages {
-        let sender = message.from_workload.as_ref().zip(message.from_key.as_ref());
-        table.row([
-            message.key.clone(),
-            message.number.to_string(),
-            sender.map_or_else(|| "a client".to_owned(), |(workload, key)| format!("{workload} {key}")),
-            message.method.clone(),
-            message.body.chars().take(BODY_PREVIEW_CHARS).collect(),
-            terms::waits_for(&message.waits_for.to_string()).to_owned(),
-            message.trouble.clone().unwrap_or_default(),
-        ]);
+fn to_page(list: shardloom_api::messages::Messages) -> Page<Message> {
+    Page {
+        items: list.messages,
+        more: list.more,
+        unknown_shards: list.unknown_shards,
+        is_paused: list.is_paused,
     }
-    table.to_string()
+}
+
+impl ListItem for Message {
+    const PLURAL: &str = "messages";
+    const UNAVAILABLE_NOTE: &str = "; their messages are not listed";
+
+    fn paused_note(workload: &str) -> String {
+        format!("delivery is paused; run `shardloom resume {workload}` to resume it")
+    }
+
+    fn cursor(&self) -> String {
+        format!("{:?} {}", self.key, self.number)
+    }
+
+    fn table(messages: &[Message]) -> String {
+        let mut table = Table::new(&[
+            ("KEY", Align::Left),
+            ("NUMBER", Align::Right),
+            ("FROM", Align::Left),
+            ("METHOD", Align::Left),
+            ("BODY", Align::Left),
+            ("WAITS FOR", Align::Left),
+            ("LAST ERROR", Align::Left),
+        ]);
+        for message in messages {
+            let sender = message.from_workload.as_ref().zip(message.from_key.as_ref());
+            table.row([
+                message.key.clone(),
+                message.number.to_string(),
+                sender.map_or_else(|| "a client".to_owned(), |(workload, key)| format!("{workload} {key}")),
+                message.method.clone(),
+                message.body.chars().take(BODY_PREVIEW_CHARS).collect(),
+                terms::waits_for(&message.waits_for.to_string()).to_owned(),
+                message.trouble.clone().unwrap_or_default(),
+            ]);
+        }
+        table.to_string()
+    }
 }
 
 /// The number of body characters shown in the table. `--json` has the full body.

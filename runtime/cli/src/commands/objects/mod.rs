@@ -3,6 +3,7 @@
 mod dead_letters;
 pub(super) mod erase;
 pub(super) mod list;
+mod listing;
 pub(super) mod messages;
 pub(super) mod sql;
 pub(super) mod state;

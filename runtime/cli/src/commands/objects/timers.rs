@@ -8,7 +8,8 @@ use shardloom_api::timers::{
 };
 use shardloom_api::{Code, calendar, workloads};
 
-use super::dead_letters::{self, Page, warn_if_paused};
+use super::dead_letters::{self, warn_if_paused};
+use super::listing::{self, ListItem, Page};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::global::Global;
 use crate::prompt::{self, PromptMode};
@@ -136,28 +137,7 @@ impl Timers {
             limit: Some(self.limit),
         };
         let response = global.client()?.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
-        global.output().print(&response.json, || {
-            let timers = &response.value;
-            let mut text =
-                if timers.timers.is_empty() { "no timers\n".into() } else { table(&timers.timers) };
-            if timers.is_paused {
-                text.push_str(&format!(
-                    "timers are paused; run `shardloom resume {}` to resume them\n",
-                    self.workload
-                ));
-            }
-            if timers.unknown_shards > 0 {
-                let count = timers.unknown_shards;
-                text.push_str(&format!("{count} shard(s) are unavailable, so their timers are not listed\n"));
-            }
-            if let Some(last) = timers.timers.last().filter(|_| timers.more) {
-                text.push_str(&format!(
-                    "there may be more results; continue with --after {:?} {:?}\n",
-                    last.key, last.name
-                ));
-            }
-            text
-        })
+        global.output().print(&response.json, || to_page(response.value).to_text(&self.workload))
     }
 
     fn change_all(&self, global: &Global) -> anyhow::Result<()> {
@@ -185,12 +165,11 @@ impl Timers {
     }
 
     fn list_dead_letters(&self, client: &Client) -> anyhow::Result<Vec<Timer>> {
-        dead_letters::list_all(|last: Option<&Timer>| {
+        listing::list_all(|last: Option<&Timer>| {
             let (after_key, after_name) = last.map(|last| (last.key.clone(), last.name.clone())).unzip();
             let query =
                 TimerListQuery { key: self.key.clone(), given_up: true, after_key, after_name, limit: None };
-            let page = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?.value;
-            Ok(Page { items: page.timers, more: page.more, unknown_shards: page.unknown_shards })
+            Ok(to_page(client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?.value))
         })
     }
 }
@@ -209,33 +188,55 @@ fn change_many(client: &Client, workload: &str, changes: &[TimerChange]) -> Resu
     changes.iter().map(change_one).sum()
 }
 
-fn table(timers: &[Timer]) -> String {
-    let mut table = Table::new(&[
-        ("KEY", Align::Left),
-        ("NAME", Align::Left),
-        ("DUE", Align::Left),
-        ("EVERY", Align::Right),
-        ("METHOD", Align::Left),
-        ("ATTEMPTS", Align::Right),
-        ("WAITS FOR", Align::Left),
-        ("LAST ERROR", Align::Left),
-    ]);
-    for timer in timers {
-        table.row([
-            timer.key.clone(),
-            timer.name.clone(),
-            timer.due_unix_ms.map_or_else(|| "dead letter".to_owned(), calendar::format_utc),
-            timer
-                .every_ms
-                .map(|interval_ms| format!("{} s", interval_ms as f64 / 1000.0))
-                .unwrap_or_default(),
-            timer.method.clone(),
-            timer.due_unix_ms.map(|_| timer.tries.to_string()).unwrap_or_default(),
-            terms::waits_for(&timer.waits_for.to_string()).to_owned(),
-            timer.trouble.clone().unwrap_or_default(),
-        ]);
+fn to_page(list: shardloom_api::timers::Timers) -> Page<Timer> {
+    Page {
+        items: list.timers,
+        more: list.more,
+        unknown_shards: list.unknown_shards,
+        is_paused: list.is_paused,
     }
-    table.to_string()
+}
+
+impl ListItem for Timer {
+    const PLURAL: &str = "timers";
+    const UNAVAILABLE_NOTE: &str = ", so their timers are not listed";
+
+    fn paused_note(workload: &str) -> String {
+        format!("timers are paused; run `shardloom resume {workload}` to resume them")
+    }
+
+    fn cursor(&self) -> String {
+        format!("{:?} {:?}", self.key, self.name)
+    }
+
+    fn table(timers: &[Timer]) -> String {
+        let mut table = Table::new(&[
+            ("KEY", Align::Left),
+            ("NAME", Align::Left),
+            ("DUE", Align::Left),
+            ("EVERY", Align::Right),
+            ("METHOD", Align::Left),
+            ("ATTEMPTS", Align::Right),
+            ("WAITS FOR", Align::Left),
+            ("LAST ERROR", Align::Left),
+        ]);
+        for timer in timers {
+            table.row([
+                timer.key.clone(),
+                timer.name.clone(),
+                timer.due_unix_ms.map_or_else(|| "dead letter".to_owned(), calendar::format_utc),
+                timer
+                    .every_ms
+                    .map(|interval_ms| format!("{} s", interval_ms as f64 / 1000.0))
+                    .unwrap_or_default(),
+                timer.method.clone(),
+                timer.due_unix_ms.map(|_| timer.tries.to_string()).unwrap_or_default(),
+                terms::waits_for(&timer.waits_for.to_string()).to_owned(),
+                timer.trouble.clone().unwrap_or_default(),
+            ]);
+        }
+        table.to_string()
+    }
 }
 
 impl Pause {

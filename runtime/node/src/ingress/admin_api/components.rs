@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use http_body_util::BodyExt;
 use sha2::{Digest as _, Sha256};
 use shardloom_api::components::{UploadQuery, Uploaded};
-use shardloom_host::{self as host, AdmitError, CompileError, ComponentRejection};
+use shardloom_host::{AdmitError, CompileError, ComponentRejection};
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::digest::Digest;
 use tokio::time::{Instant, timeout_at};
@@ -65,7 +65,7 @@ pub async fn upload(
         .await
         .map_err(|_| Problem::new(Code::BadRequest, "the component did not compile in time"))?
         .map_err(|error| admission_problem(&error, bytes_max))?;
-    if !known_digests.contains(&host::Digest(digest.0)) {
+    if !known_digests.contains(&digest) {
         server.cluster.record_audit(&authorization, "upload a component".into(), Some(digest), None).await;
     }
     let (sha256, world) = (digest.to_string(), admission.world.to_string());

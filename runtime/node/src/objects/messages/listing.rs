@@ -14,7 +14,6 @@ use shardloom_protocol::waits::WaitReason;
 use shardloom_sharding::ids::NodeId;
 
 use crate::access::AuthorizedAction;
-use crate::calls::lookup::{self, check_not_restoring};
 use crate::calls::request::CallKind;
 use crate::cluster::state::ShardState;
 use crate::objects::bytes_as_text::escape;
@@ -39,20 +38,15 @@ impl PagedRow for ListedMessage {
 /// workload does not exist or is being restored.
 pub async fn list(server: &NodeServer, name: &str, query: MessageListQuery) -> Result<Messages, Problem> {
     let view = server.cluster.view();
-    lookup::lookup_workload(&view, name)?;
-    let limit = paging::page_size(query.limit);
-    let start_after = query.after_key.map(|key| (key, query.after_number.unwrap_or_default()));
     let params = MessagesRequest {
         workload: name.to_owned(),
         key: query.key,
         given_up: query.given_up,
-        after: start_after,
-        limit,
+        after: query.after_key.map(|key| (key, query.after_number.unwrap_or_default())),
+        limit: paging::page_size(query.limit),
     };
     let local = || local_messages(server, &params);
-    let pages = paging::fetch_pages(server, &view, "messages", rpc::Messages(params.clone()), local).await;
-    check_not_restoring(&server.cluster.view(), name)?;
-    let page = paging::merge(&view, pages, limit);
+    let page = paging::workload_page(server, &view, "messages", &params, rpc::Messages, local).await?;
     // The previous page ended with a message for this key.
     let mut key_before = params.after.map(|(key, _)| key);
     let to_row = |(node, message): (NodeId, ListedMessage)| {

@@ -13,7 +13,6 @@ use shardloom_protocol::peer::{NodePage, rpc};
 use shardloom_protocol::timers::{ListedTimer, TimerAction, TimerCommand, TimersRequest};
 
 use crate::access::AuthorizedAction;
-use crate::calls::lookup::{self, check_not_restoring};
 use crate::calls::request::CallKind;
 use crate::cluster::builds;
 use crate::cluster::state::ShardState;
@@ -39,20 +38,15 @@ impl paging::PagedRow for ListedTimer {
 /// does not exist or is being restored.
 pub async fn list(server: &NodeServer, name: &str, query: TimerListQuery) -> Result<Timers, Problem> {
     let view = server.cluster.view();
-    lookup::lookup_workload(&view, name)?;
-    let limit = paging::page_size(query.limit);
-    let start_after = query.after_key.map(|key| (key, query.after_name.unwrap_or_default()));
     let params = TimersRequest {
         workload: name.to_owned(),
         key: query.key,
         given_up: query.given_up,
-        after: start_after,
-        limit,
+        after: query.after_key.map(|key| (key, query.after_name.unwrap_or_default())),
+        limit: paging::page_size(query.limit),
     };
     let local = || local_timers(server, &params);
-    let pages = paging::fetch_pages(server, &view, "timers", rpc::Timers(params.clone()), local).await;
-    check_not_restoring(&server.cluster.view(), name)?;
-    let page = paging::merge(&view, pages, limit);
+    let page = paging::workload_page(server, &view, "timers", &params, rpc::Timers, local).await?;
     let to_row = |(node, timer)| to_api_timer(timer, paging::conditions(server, &view, name, node));
     Ok(Timers {
         is_paused: view.paused.contains(name),

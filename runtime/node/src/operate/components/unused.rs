@@ -39,10 +39,10 @@ pub async fn remove(server: &NodeServer, retention_min: Duration) {
         return;
     }
     let digests_in_use = referenced_digests(&view);
-    for component in unused_digests.into_iter().filter(|component| !digests_in_use.contains(&component.0)) {
+    for component in unused_digests.into_iter().filter(|component| !digests_in_use.contains(component)) {
         match host.remove(&component).await {
             Ok(()) => {
-                server.guests.results().forget(&Digest(component.0));
+                server.guests.results().forget(&component);
                 tracing::info!(%component, "removed an unused component");
             }
             Err(error) => tracing::warn!(%component, %error, "failed to remove an unused component"),
@@ -52,8 +52,8 @@ pub async fn remove(server: &NodeServer, retention_min: Duration) {
 
 /// Returns the digests of running components, of rollback targets, and of the shard functions that place the
 /// state of undeployed workloads.
-fn referenced_digests(view: &View) -> BTreeSet<[u8; 32]> {
-    let undeployed_digests = view.undeployed_shard_functions.values().flatten().map(|function| function.0);
-    let deployed_digests = required_components(view).into_iter().map(|required| required.component.0);
+fn referenced_digests(view: &View) -> BTreeSet<Digest> {
+    let undeployed_digests = view.undeployed_shard_functions.values().flatten().copied();
+    let deployed_digests = required_components(view).into_iter().map(|required| required.component);
     undeployed_digests.chain(deployed_digests).collect()
 }

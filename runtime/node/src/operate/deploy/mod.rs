@@ -16,7 +16,6 @@ use shardloom_control::operations::{ChangeVersion, Note};
 use shardloom_control::{
     ControlCommand, ControlOutcome, FormatLevel, Labels, RestoreError, VersionChange, check_canary, features,
 };
-use shardloom_host as host;
 use shardloom_host::{
     AdmittedComponent, DeclaredSettings, World, imports_calendar, imports_erasure, imports_expiry,
     imports_feed, imports_messages, imports_queries, imports_timers, level_10_import, missing_imports,
@@ -340,7 +339,7 @@ async fn check_compatibility(
     spec: &WorkloadSpec,
 ) -> Result<Vec<String>, Problem> {
     let bad_request = |detail: String| Err(Problem::new(Code::BadRequest, detail));
-    let component_info = server.guests.host().admitted(&host::Digest(spec.component.0)).await;
+    let component_info = server.guests.host().admitted(&spec.component).await;
     let Ok(Some(AdmittedComponent { world, imports, .. })) = component_info else {
         return Err(Problem::new(Code::Internal, format!("component {} is missing", spec.component)));
     };

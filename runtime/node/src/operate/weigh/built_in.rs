@@ -24,7 +24,7 @@ const HYSTERESIS: f64 = 0.2;
 
 /// Returns the digest that identifies a built-in weigher in the control log.
 pub fn digest(weigher: BuiltInWeigher) -> Digest {
-    Digest(host::Digest::compute(format!("shardloom: weigher {}", weigher.name()).as_bytes()).0)
+    Digest::compute(format!("shardloom: weigher {}", weigher.name()).as_bytes())
 }
 
 /// Returns the built-in weigher with this digest, or `None` for a component's digest.

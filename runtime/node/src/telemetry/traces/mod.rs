@@ -26,9 +26,10 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, Sampler, SdkTracer, SdkTracerProvider};
 use prometheus_client::metrics::counter::Counter;
-use shardloom_cli::agents::system_tls_config;
 use shardloom_host::GuestSpan;
 use shardloom_sharding::ids::NodeId;
+use shardloom_transport::outbound::system_ca_certificates;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use self::span_queue::SpanQueue;
 use crate::config::TraceConfig;
@@ -235,12 +236,19 @@ struct ExportClient {
     is_failing: AtomicBool,
 }
 
+/// Returns the system CAs, or the CAs that browsers trust if the system has none.
+fn trusted_roots() -> RootCerts {
+    let roots =
+        Vec::from_iter(system_ca_certificates().iter().map(|der| Certificate::from_der(der).to_owned()));
+    if roots.is_empty() { RootCerts::WebPki } else { RootCerts::new_with_certs(&roots) }
+}
+
 impl Default for ExportClient {
     fn default() -> ExportClient {
         let config =
             ureq::Agent::config_builder().timeout_global(Some(EXPORT_TIMEOUT)).http_status_as_error(false);
         ExportClient {
-            agent: config.tls_config(system_tls_config()).build().into(),
+            agent: config.tls_config(TlsConfig::builder().root_certs(trusted_roots()).build()).build().into(),
             is_failing: AtomicBool::new(false),
         }
     }

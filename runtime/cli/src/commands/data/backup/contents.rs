@@ -6,11 +6,11 @@ use std::io::{self, Write};
 use anyhow::{Context, ensure};
 use sha2::{Digest as _, Sha256};
 use shardloom_api::backup::{SHARD, shard_etag};
+use shardloom_backup::dir::ShardReader;
 use shardloom_protocol::shard_file::{ShardFileHeader, StateRow};
 use shardloom_sharding::ids::Tail;
 use ureq::http::StatusCode;
 
-use super::dir::ShardReader;
 use crate::client::{Client, ClientError, OutgoingRequest};
 use crate::shard_work::{PART_IDLE_TIMEOUT, with_retry};
 

@@ -6,9 +6,8 @@ use std::path::Path;
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
+use shardloom_backup::dir::BackupDir;
 use shardloom_protocol::saved::SavedWorkload;
-
-use super::dir::BackupDir;
 
 const FILE: &str = "to-objects.json";
 

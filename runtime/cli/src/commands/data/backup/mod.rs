@@ -1,12 +1,7 @@
 //! `shardloom backup`: saves a running cluster's data to a directory or a bucket.
 
-pub(super) mod bucket;
 pub(super) mod contents;
 pub(super) mod conversion_plan;
-pub(super) mod dir;
-pub(super) mod files;
-pub(super) mod manifest;
-pub(super) mod sent_messages;
 pub(super) mod target;
 
 use std::collections::BTreeMap;
@@ -26,21 +21,23 @@ use shardloom_api::operations::{AdminOperation, COMPLETE, OperationState, Operat
 use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, Workload};
 use shardloom_api::{Code, restore, secrets, settings, weigher};
+use shardloom_backup::bucket::client::Bucket;
+use shardloom_backup::bucket::prune::{PruneJob, Retention};
+use shardloom_backup::bucket::upload::{BackupMode, BucketUpload};
+use shardloom_backup::bucket_url::BucketUrl;
+use shardloom_backup::dir::BackupDir;
+use shardloom_backup::manifest::{BackupManifest, FileEntry, ShardEntry, WorkloadEntry};
+use shardloom_backup::parallel::map_shards;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 
-use self::bucket::client::Bucket;
-use self::bucket::prune::{ABANDONED_AFTER, PruneJob, Retention};
-use self::bucket::upload::{BackupMode, BucketUpload, FULL_OPTION};
 use self::conversion_plan::ConversionPlan;
-use crate::bucket_url::BucketUrl;
+use self::target::{BackupTarget, FULL_OPTION};
+use super::buckets::{self, ABANDONED_AFTER, RetentionFlags};
 use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::global::Global;
-use crate::shard_work::{PART_IDLE_TIMEOUT, map_shards, with_retry};
+use crate::shard_work::{PART_IDLE_TIMEOUT, with_retry};
 use crate::{bars, operation_client, progress};
-use dir::BackupDir;
-use manifest::{BackupManifest, FileEntry, ShardEntry, WorkloadEntry};
-use target::BackupTarget;
 
 /// The maximum number of attempts to save all shards, if state is deleted during each one.
 const ATTEMPTS_MAX: usize = 5;
@@ -77,23 +74,25 @@ pub struct Backup {
     #[arg(long)]
     full: bool,
     #[command(flatten)]
-    retention: Retention,
+    retention: RetentionFlags,
 }
 
 impl Backup {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let retention = Retention::from(self.retention);
         let url = BucketUrl::detect(&self.destination)?;
         url.as_ref().map_or(Ok(()), BucketUrl::ensure_prefix)?;
         ensure!(
-            url.is_some() || !self.retention.is_set(),
+            url.is_some() || !retention.is_set(),
             "--keep and --keep-for apply only to backups in a bucket, such as s3://BUCKET/PREFIX"
         );
-        let (bucket, client) = (url.as_ref().map(Bucket::open).transpose()?, global.client()?);
+        let bucket = url.as_ref().map(buckets::open).transpose()?;
+        let client = global.client()?;
         // Fail before writing anything if a restore is in progress: a backup of a partial restore is useless.
         workload_metadata(&client)?;
         let mode = if self.full { BackupMode::Full } else { BackupMode::Incremental };
         match bucket {
-            Some(bucket) => write_to_bucket(global, &client, &bucket, mode, self.retention),
+            Some(bucket) => write_to_bucket(global, &client, &bucket, mode, retention),
             None => write_to_directory(global, &client, &BackupDir::create(&self.destination)?),
         }
     }
@@ -121,11 +120,12 @@ fn write_to_bucket(
     reply["bytes_sent"] = json!(bucket.traffic.sent());
     reply["bytes_received"] = json!(bucket.traffic.received());
     text += &format!("\nsent {}; {reused} shard(s) were unchanged", HumanBytes(bucket.traffic.sent()));
-    let job = PruneJob { retention, all_clusters: false, abandoned_after: ABANDONED_AFTER, dry_run: false };
-    let pruned = retention.is_set().then(|| job.run(bucket)).transpose();
+    let job =
+        PruneJob { retention, all_clusters: false, abandoned_after: ABANDONED_AFTER.into(), dry_run: false };
+    let pruned = retention.is_set().then(|| buckets::prune(bucket, &job)).transpose();
     if let Ok(Some(report)) = &pruned {
         reply["pruned"] = json!(report);
-        text += &format!("\n{}", report.to_text());
+        text += &format!("\n{}", buckets::format_prune_report(report));
     }
     global.output().print(&reply, || text)?;
     pruned.map(drop).context("the backup is complete, but pruning failed")
@@ -160,7 +160,7 @@ pub(crate) fn resume(
     path: &Path,
 ) -> anyhow::Result<()> {
     if let Some(url) = BucketUrl::detect(path)? {
-        let bucket = Bucket::open(&url)?;
+        let bucket = buckets::open(&url)?;
         let is_full = operation.options.iter().any(|option| option == FULL_OPTION);
         let mode = if is_full { BackupMode::Full } else { BackupMode::Incremental };
         operation_client::abort(client, operation.summary.id)?;

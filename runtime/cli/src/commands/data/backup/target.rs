@@ -1,15 +1,22 @@
-//! The interface through which a backup is written, and its implementation for a directory.
+//! The interface through which a backup is written, and its implementations for directories and buckets.
 
 use std::io::Write;
 use std::path::PathBuf;
 
+use anyhow::Context;
+use shardloom_backup::bucket::scratch;
+use shardloom_backup::bucket::upload::{BackupMode, BucketUpload};
+use shardloom_backup::dir::BackupDir;
+use shardloom_backup::manifest::{BackupManifest, FileEntry, ShardEntry};
+use shardloom_backup::sent_messages;
 use shardloom_protocol::digest::Digest;
 
-use super::dir::BackupDir;
-use super::manifest::{BackupManifest, FileEntry, ShardEntry};
-use super::{contents, sent_messages};
-use crate::client::Client;
+use super::contents;
+use crate::client::{Client, ClientError};
 use crate::shard_work::with_retry;
+
+/// The option that an operation records for [`BackupMode::Full`].
+pub(super) const FULL_OPTION: &str = "--full";
 
 /// The destination of a backup.
 pub(crate) trait BackupTarget: Sync {
@@ -64,5 +71,50 @@ impl BackupTarget for BackupDir {
 
     fn finish(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
         self.write_manifest(manifest)
+    }
+}
+
+impl BackupTarget for BucketUpload<'_> {
+    fn location(&self) -> PathBuf {
+        self.bucket().url.with_backup(Some(self.id())).to_string().into()
+    }
+
+    fn options(&self) -> Vec<String> {
+        Vec::from_iter((self.mode() == BackupMode::Full).then(|| FULL_OPTION.to_owned()))
+    }
+
+    fn bytes_sent(&self) -> Option<u64> {
+        Some(self.bucket().traffic.sent())
+    }
+
+    fn start_attempt(&self, generation: Digest) {
+        BucketUpload::start_attempt(self, generation);
+    }
+
+    fn save_shard(&self, client: &Client, shard: u32) -> anyhow::Result<ShardEntry> {
+        // The shard goes through a file, because the node aborts a read that waits for a slow bucket.
+        BucketUpload::save_shard(self, shard, |known_tail| {
+            with_retry(&format!("shard {shard}"), || {
+                let mut file = tempfile::tempfile().with_context(scratch::write_error)?;
+                match contents::download_if_changed(client, shard, known_tail, &mut file) {
+                    Err(error) if matches!(error.downcast_ref(), Some(ClientError::Write(_))) => {
+                        Err(error.context(scratch::write_error()))
+                    }
+                    header => Ok(header?.map(|_| file)),
+                }
+            })
+        })
+    }
+
+    fn remove_delivered(&self, shards: Vec<ShardEntry>) -> anyhow::Result<Vec<ShardEntry>> {
+        BucketUpload::remove_delivered(self, shards)
+    }
+
+    fn save_component(&self, sha256: Digest, bytes: &[u8]) -> anyhow::Result<FileEntry> {
+        BucketUpload::save_component(self, sha256, bytes)
+    }
+
+    fn finish(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
+        BucketUpload::finish(self, manifest)
     }
 }

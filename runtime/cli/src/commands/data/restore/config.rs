@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use shardloom_api::settings::{self, Setting, Value};
 use shardloom_api::weigher::{self, Choice};
+use shardloom_backup::manifest::BackupManifest;
 
 use crate::client::{Client, LONG_TIMEOUT, SHORT_TIMEOUT};
-use crate::commands::data::backup::manifest::BackupManifest;
 
 /// The setting that is chosen when a cluster is created.
 const REPLICAS: &str = "replicas";

@@ -7,6 +7,7 @@ use shardloom_api::Code;
 use shardloom_api::backup::{Kept, NAMES};
 use shardloom_api::operations::Invocation;
 use shardloom_api::restore::{self, Begin, Restores, Which};
+use shardloom_backup::parallel::map_shards;
 use shardloom_protocol::saved::SavedWorkloadState;
 
 use super::config::{RestoredConfig, restore_config};
@@ -14,7 +15,7 @@ use super::partial;
 use super::steps::{VerifiedBackup, end_restore, send_rows};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::commands::data::backup::contents::ShardSummary;
-use crate::shard_work::{is_transient, map_shards, with_retry};
+use crate::shard_work::{is_transient, with_retry};
 use crate::{operation_client, progress};
 
 /// A backup and its target cluster.

@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use shardloom_api::Code;
 use shardloom_api::objects::{ObjectQuery, REPLACE, REPLACED_BYTES_MAX, RowPatchResult};
+use shardloom_backup::files::RowSink;
 use shardloom_objects::extract::{is_shared_row, shared_marker};
 use shardloom_protocol::objects::CommitMode;
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
@@ -10,7 +11,7 @@ use shardloom_protocol::shard_file::{StateRow, encode_rows};
 use super::saved_object::SavedObject;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::output;
-use crate::staged_object::{ObjectContents, PART_BYTES, RowSink, StagedRestore, is_rejection};
+use crate::staged_object::{ObjectContents, PART_BYTES, StagedRestore, is_rejection};
 
 /// Prefix of the error with which builds of format level 9 reject messages and idempotency records.
 const LEVEL_9_REJECTION: &str = "these are not the values and timers of";

@@ -8,13 +8,13 @@ use shardloom_api::backup::{DELETIONS, Kept};
 use shardloom_api::operations::{Invocation, OperationState};
 use shardloom_api::restore::{BEGIN, Begin, SHOW};
 use shardloom_api::status::STATUS;
+use shardloom_backup::parallel::map_shards;
 use shardloom_objects::messages::sender_of_mark;
 use shardloom_protocol::saved::SavedWorkloadState;
 
 use super::steps::{RowSource, VerifiedBackup, end_restore, send_rows};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::commands::data::backup::contents::ShardSummary;
-use crate::shard_work::map_shards;
 use crate::{operation_client, output, progress};
 
 /// Restores these workloads with their rows from the backup, and returns the number of rows.

@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
 use bytes::Bytes;
+use shardloom_backup::files::RowSink;
+use shardloom_backup::manifest::ShardEntry;
+use shardloom_backup::sent_messages;
 use shardloom_objects::extract::enqueue_in_flight;
 use shardloom_objects::extract_reader::{self, ObjectExtract};
 use shardloom_objects::rows::RowKind;
 use shardloom_protocol::shard_file::StateRow;
 
 use super::reshard;
-use super::steps::{RowSink, VerifiedBackup};
+use super::steps::VerifiedBackup;
 use crate::client::Client;
-use crate::commands::data::backup::manifest::ShardEntry;
-use crate::commands::data::backup::sent_messages;
 
 /// The values, timers, messages and idempotency records of one object in a backup.
 pub(super) struct SavedObject<'a> {

@@ -7,21 +7,21 @@ use anyhow::Context;
 use shardloom_api::components::UploadQuery;
 use shardloom_api::restore::{self, ROWS, RestoredShard, Step, Which};
 use shardloom_api::secrets;
+use shardloom_backup::bucket::download::{self, DownloadedBackup};
+use shardloom_backup::bucket_url::BucketUrl;
+use shardloom_backup::dir::BackupDir;
+use shardloom_backup::files::{BackupFiles, RowSink};
+use shardloom_backup::manifest::BackupManifest;
+use shardloom_backup::parallel::map_shards;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::shard_file::encode_rows;
 
-use crate::bucket_url::BucketUrl;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
-use crate::commands::data::backup::bucket::client::Bucket;
-use crate::commands::data::backup::bucket::download::{self, DownloadedBackup};
 use crate::commands::data::backup::contents::ShardSummary;
-use crate::commands::data::backup::dir::BackupDir;
-use crate::commands::data::backup::files::BackupFiles;
-pub(crate) use crate::commands::data::backup::files::RowSink;
-use crate::commands::data::backup::manifest::BackupManifest;
+use crate::commands::data::buckets;
 use crate::progress;
-use crate::shard_work::{map_shards, with_retry};
+use crate::shard_work::with_retry;
 use crate::upload::upload_bytes;
 
 /// Size of the rows in one request, below a node's body limit.
@@ -64,9 +64,12 @@ impl VerifiedBackup {
             let (directory, manifest, digest) = BackupDir::open(location)?;
             return VerifiedBackup::verify(location.to_owned(), Box::new(directory), manifest, digest);
         };
-        let bucket = Bucket::open(&url)?;
+        let bucket = buckets::open(&url)?;
         let (id, index, digest) = download::find(&bucket, url.backup)?;
-        let (files, manifest) = DownloadedBackup::fetch(&bucket, index)?;
+        let bar = progress::download(download::total_bytes(&index));
+        let download_result = DownloadedBackup::fetch(&bucket, index, |bytes| bar.inc(bytes));
+        bar.finish_and_clear();
+        let (files, manifest) = download_result?;
         VerifiedBackup::verify(
             url.with_backup(Some(id)).to_string().into(),
             Box::new(files),
@@ -78,7 +81,7 @@ impl VerifiedBackup {
     /// Returns the digest that identifies a backup, without reading its files.
     pub(crate) fn identify(location: &Path) -> anyhow::Result<Digest> {
         Ok(match BucketUrl::detect(location)? {
-            Some(url) => download::find(&Bucket::open(&url)?, url.backup)?.2,
+            Some(url) => download::find(&buckets::open(&url)?, url.backup)?.2,
             None => BackupDir::open(location)?.2,
         })
     }

@@ -6,7 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
+use wasm_encoder::{
+    BlockType, CodeSection, ExportKind, ExportSection, Function, FunctionSection, ImportSection, MemArg,
+    MemoryType, Module, TypeSection,
+};
 use wasmparser::{FuncType, Parser, Payload, TypeRef, ValType};
 
 /// The module name of WASI 0.1 imports.
@@ -14,42 +18,73 @@ pub(super) const MODULE: &str = "wasi_snapshot_preview1";
 
 /// Returns an adapter module that exports every WASI function that `module` imports.
 pub(super) fn adapter(module: &[u8]) -> anyhow::Result<Vec<u8>> {
-    let list = |types: &[ValType]| types.iter().map(ValType::to_string).collect::<Vec<_>>().join(" ");
-    let mut text = String::from(r#"(module (import "env" "memory" (memory 0))"#);
-    for (name, signature) in wasi_imports(module)? {
-        let (params, results) = (list(signature.params()), list(signature.results()));
-        text += &format!("\n(func (export {name:?}) (param {params}) (result {results}) {})", body(name));
+    let mut imports = ImportSection::new();
+    let memory =
+        MemoryType { minimum: 0, maximum: None, memory64: false, shared: false, page_size_log2: None };
+    imports.import("env", "memory", memory);
+    let mut types = TypeSection::new();
+    let mut functions = FunctionSection::new();
+    let mut exports = ExportSection::new();
+    let mut code = CodeSection::new();
+    for (index, (name, signature)) in (0..).zip(wasi_imports(module)?) {
+        types.ty().function(encode_types(signature.params())?, encode_types(signature.results())?);
+        functions.function(index);
+        exports.export(name, ExportKind::Func, index);
+        code.function(&stub(name));
     }
-    wat::parse_str(text + ")").context("cannot create the WASI stubs")
+    let mut adapter = Module::new();
+    adapter.section(&types).section(&imports).section(&functions).section(&exports).section(&code);
+    Ok(adapter.finish())
 }
 
-/// Returns the instructions of a stub. The result is an error number, and 0 means success.
-fn body(function: &str) -> &'static str {
-    match function {
+fn encode_types(types: &[ValType]) -> anyhow::Result<Vec<wasm_encoder::ValType>> {
+    let encode = |value_type: &ValType| match value_type {
+        ValType::I32 => Ok(wasm_encoder::ValType::I32),
+        ValType::I64 => Ok(wasm_encoder::ValType::I64),
+        other => bail!("cannot create the WASI stubs: no WASI function uses the type {other}"),
+    };
+    types.iter().map(encode).collect()
+}
+
+/// Returns the stub of a WASI function. Its result is an error number, and 0 means success.
+fn stub(name: &str) -> Function {
+    const I32: MemArg = MemArg { offset: 0, align: 2, memory_index: 0 };
+    const I64: MemArg = MemArg { align: 3, ..I32 };
+    let mut function = Function::new([]);
+    let mut code = function.instructions();
+    match name {
         "args_sizes_get" | "environ_sizes_get" => {
-            "(i32.store (local.get 0) (i32.const 0)) (i32.store (local.get 1) (i32.const 0)) (i32.const 0)"
+            code.local_get(0).i32_const(0).i32_store(I32);
+            code.local_get(1).i32_const(0).i32_store(I32);
+            code.i32_const(0)
         }
-        "args_get" | "environ_get" | "sched_yield" => "(i32.const 0)",
+        "args_get" | "environ_get" | "sched_yield" => code.i32_const(0),
         // One second after the epoch, because the Go runtime rejects a time of zero.
-        "clock_time_get" => "(i64.store (local.get 2) (i64.const 1000000000)) (i32.const 0)",
-        "random_get" => "(memory.fill (local.get 0) (i32.const 90) (local.get 1)) (i32.const 0)",
+        "clock_time_get" => code.local_get(2).i64_const(1_000_000_000).i64_store(I64).i32_const(0),
+        "random_get" => code.local_get(0).i32_const(90).local_get(1).memory_fill(0).i32_const(0),
         // Reports the sum of the buffer lengths as written.
         "fd_write" => {
-            "(i32.store (local.get 3) (i32.const 0))
-             (block (loop
-               (br_if 1 (i32.eqz (local.get 2)))
-               (i32.store (local.get 3) (i32.add (i32.load (local.get 3)) (i32.load offset=4 (local.get 1))))
-               (local.set 1 (i32.add (local.get 1) (i32.const 8)))
-               (local.set 2 (i32.sub (local.get 2) (i32.const 1)))
-               (br 0)))
-             (i32.const 0)"
+            const BUFFER: u32 = 1;
+            const COUNT: u32 = 2;
+            const WRITTEN: u32 = 3;
+            code.local_get(WRITTEN).i32_const(0).i32_store(I32);
+            code.block(BlockType::Empty).loop_(BlockType::Empty);
+            code.local_get(COUNT).i32_eqz().br_if(1);
+            code.local_get(WRITTEN).local_get(WRITTEN).i32_load(I32);
+            code.local_get(BUFFER).i32_load(MemArg { offset: 4, ..I32 }).i32_add().i32_store(I32);
+            code.local_get(BUFFER).i32_const(8).i32_add().local_set(BUFFER);
+            code.local_get(COUNT).i32_const(1).i32_sub().local_set(COUNT);
+            code.br(0).end().end();
+            code.i32_const(0)
         }
         // EBADF ends the search for preopened directories.
-        "fd_prestat_get" => "(i32.const 8)",
-        "proc_exit" => "unreachable",
+        "fd_prestat_get" => code.i32_const(8),
+        "proc_exit" => code.unreachable(),
         // ENOSYS.
-        _ => "(i32.const 52)",
-    }
+        _ => code.i32_const(52),
+    };
+    code.end();
+    function
 }
 
 /// Returns the signatures by name. Go imports some functions more than once.

@@ -8,13 +8,14 @@ use anyhow::{Context, anyhow, bail, ensure};
 use serde_json::json;
 use shardloom_api::Code;
 use shardloom_api::objects::{ROWS, RowsQuery};
+use shardloom_backup::files::RowSink;
 use shardloom_objects::sql_pages::{PAGE_BYTES, Page};
 use shardloom_protocol::objects::CommitMode;
 
 use super::{file_header, page_rows};
 use crate::client::LONG_TIMEOUT;
 use crate::global::Global;
-use crate::staged_object::{ObjectContents, RowSink, StagedRestore, is_rejection};
+use crate::staged_object::{ObjectContents, StagedRestore, is_rejection};
 
 pub(super) struct Import {
     pub(super) workload: String,

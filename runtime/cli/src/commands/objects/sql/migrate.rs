@@ -14,6 +14,7 @@ use serde_json::json;
 use shardloom_api::Code;
 use shardloom_api::objects::{ROWS, RowsQuery};
 use shardloom_api::text::decode;
+use shardloom_backup::files::RowSink;
 use shardloom_host::sql::{Migration, SqlCall, SqlSession, SqlValue, Statement};
 use shardloom_host::{Clock, Limits};
 use shardloom_objects::memory::MemoryState;
@@ -29,7 +30,7 @@ use crate::global::Global;
 use crate::local_sql::load_engine;
 use crate::progress;
 use crate::shard_work::with_retry_if;
-use crate::staged_object::{ObjectContents, RowSink, StagedRestore, is_rejection};
+use crate::staged_object::{ObjectContents, StagedRestore, is_rejection};
 
 const COUNT_APPLIED: &str = "SELECT count(*) FROM _shardloom_migrations";
 /// The run time limit. It only stops a script that never ends.

@@ -1,10 +1,9 @@
 //! Converts the pages of a database into an object's rows.
 
 use bytes::Bytes;
+use shardloom_backup::files::RowSink;
 use shardloom_objects::sql_pages::{self, HEAD_KEY, Head, PAGE_BYTES, Page};
 use shardloom_protocol::shard_file::StateRow;
-
-use crate::staged_object::RowSink;
 
 /// Passes the rows of a database to `sink`, in key order. `read_page` is called with consecutive numbers from
 /// 1. The database gets a new stamp.

@@ -57,7 +57,7 @@ impl LocalFunction {
     pub(super) fn digest(&self) -> Option<Digest> {
         match self {
             LocalFunction::BuiltIn => None,
-            LocalFunction::Component(CompiledFunction { function, .. }) => Some(Digest(function.digest().0)),
+            LocalFunction::Component(CompiledFunction { function, .. }) => Some(*function.digest()),
         }
     }
 

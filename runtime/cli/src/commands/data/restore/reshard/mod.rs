@@ -12,6 +12,9 @@ use anyhow::{Context, bail, ensure};
 use sha2::{Digest as _, Sha256};
 use shardloom_api::status::STATUS;
 use shardloom_api::workloads::LIST;
+use shardloom_backup::files::RowSink;
+use shardloom_backup::parallel::map_shards;
+use shardloom_backup::sent_messages;
 use shardloom_objects::limits::WriteLimits;
 use shardloom_objects::reshard::{
     FullestShard, KeyMovement, ReshardPlan, SplitSummary, Splitter, merge_shard,
@@ -23,11 +26,9 @@ use shardloom_sharding::canary;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::map::ShardMap;
 
-use super::steps::{RowSink, VerifiedBackup};
+use super::steps::VerifiedBackup;
 use crate::client::Client;
 use crate::commands::data::backup::contents::ShardSummary;
-use crate::commands::data::backup::sent_messages;
-use crate::shard_work::map_shards;
 use crate::{output, progress};
 use functions::ShardFunctions;
 pub(crate) use functions::{FUNCTION_OPTION, FunctionOverride};

@@ -10,9 +10,8 @@ use std::os::unix::fs::FileExt;
 
 use anyhow::Context;
 use bytes::{Buf, Bytes};
+use shardloom_backup::files::RowSink;
 use shardloom_protocol::shard_file::{StateRow, decode_rows, encode_rows};
-
-use crate::commands::data::restore::steps::RowSink;
 
 /// Bytes of rows that are buffered for all shards together. With 1,024 shards, a chunk has about 16 KiB.
 const BUFFERED_BYTES_MAX: usize = 16 << 20;

@@ -6,13 +6,12 @@
 //! SDK.
 
 use anyhow::{Context, ensure};
-use wasm_encoder::{Encode, Module, RawSection, SectionId};
+use wasm_encoder::{
+    BlockType, CodeSection, Encode, Function, MemArg, Module, RawSection, SectionId, TypeSection, ValType,
+};
 use wasmparser::{DataKind, Operator, Parser, Payload, TypeRef};
 
-/// The function's source. `ROOM` is a placeholder for the address of the SDK's variable.
-const FUNCTION: &str = include_str!("realloc.wat");
-
-/// The bytes at the start of that variable.
+/// The bytes at the start of the SDK's arena variable, `memory` in `internal/abi`.
 const MARKER: &[u8] = b"shardloom memory";
 
 /// Returns `module` with `cabi_realloc` added.
@@ -22,9 +21,12 @@ pub(super) fn add(module: &[u8]) -> anyhow::Result<Vec<u8>> {
         "the module does not use the Shardloom SDK; register a function with shardloom/shard, shardloom/web, \
          shardloom/shardfunction or shardloom/weigher",
     )?;
-    let function = wat::parse_str(FUNCTION.replace("ROOM", &arena_address.to_string()))?;
-    let function_type = section(&function, SectionId::Type)?;
-    let function_code = section(&function, SectionId::Code)?;
+    let mut types = TypeSection::new();
+    types.ty().function([ValType::I32; 4], [ValType::I32]);
+    let mut code = CodeSection::new();
+    code.function(&realloc(arena_address.cast_signed()));
+    let function_type = section_contents(&types)?;
+    let function_code = section_contents(&code)?;
     let mut export = vec![1];
     "cabi_realloc".encode(&mut export);
     export.push(0);
@@ -36,10 +38,10 @@ pub(super) fn add(module: &[u8]) -> anyhow::Result<Vec<u8>> {
     for payload in Parser::new(0).parse_all(module) {
         let Some((id, range)) = payload?.as_section() else { continue };
         let addition = [
-            (SectionId::Type, function_type),
+            (SectionId::Type, &function_type),
             (SectionId::Function, &declared),
             (SectionId::Export, &export),
-            (SectionId::Code, function_code),
+            (SectionId::Code, &function_code),
         ];
         let addition = addition.into_iter().find(|(section, _)| *section as u8 == id);
         let data = &module[range];
@@ -51,6 +53,63 @@ pub(super) fn add(module: &[u8]) -> anyhow::Result<Vec<u8>> {
         };
     }
     Ok(new_module.finish())
+}
+
+/// Returns a bump allocator for the current chunk of the arena variable at the address `arena`.
+fn realloc(arena: i32) -> Function {
+    const PAGE_BYTES: i32 = 1 << 16;
+    const WORD: MemArg = MemArg { offset: 0, align: 2, memory_index: 0 };
+    // The arena's fields. Each is an 8-byte address whose upper half is 0. The first two point to the Go
+    // runtime's variables for the end of its own memory and the end of all memory.
+    const GO_END: MemArg = MemArg { offset: 16, ..WORD };
+    const MEMORY_END: MemArg = MemArg { offset: 24, ..WORD };
+    const CHUNK_FREE: MemArg = MemArg { offset: 32, ..WORD };
+    const CHUNK_END: MemArg = MemArg { offset: 40, ..WORD };
+    const CHUNK_START: MemArg = MemArg { offset: 48, ..WORD };
+    // Four parameters and two locals.
+    const OLD: u32 = 0;
+    const OLD_LEN: u32 = 1;
+    const ALIGN: u32 = 2;
+    const LEN: u32 = 3;
+    const NEW: u32 = 4;
+    const END: u32 = 5;
+
+    let mut function = Function::new([(2, ValType::I32)]);
+    let mut code = function.instructions();
+    // Round the first free address up to the alignment.
+    code.i32_const(arena).i32_load(CHUNK_FREE).local_get(ALIGN).i32_const(1).i32_sub().i32_add();
+    code.i32_const(0).local_get(ALIGN).i32_sub().i32_and().local_set(NEW);
+
+    // If the allocation does not fit, start a chunk at the end of Go's memory, as if Go had allocated it.
+    // Its size is that of the allocation plus that of the previous chunk, rounded up to pages.
+    code.local_get(NEW).local_get(LEN).i32_add().i32_const(arena).i32_load(CHUNK_END).i32_gt_u();
+    code.if_(BlockType::Empty);
+    code.i32_const(arena).i32_load(GO_END).i32_load(WORD).local_set(NEW);
+    code.local_get(NEW).local_get(LEN).i32_const(PAGE_BYTES - 1).i32_add();
+    code.i32_const(arena).i32_load(CHUNK_END).i32_const(arena).i32_load(CHUNK_START).i32_sub().i32_add();
+    code.i32_const(-PAGE_BYTES).i32_and().i32_add().local_set(END);
+
+    // Grow the memory if the new chunk ends beyond it, and trap if that fails.
+    code.local_get(END).i32_const(arena).i32_load(MEMORY_END).i32_load(WORD).i32_gt_u();
+    code.if_(BlockType::Empty);
+    code.i32_const(-1).local_get(END).i32_const(arena).i32_load(MEMORY_END).i32_load(WORD).i32_sub();
+    code.i32_const(16).i32_shr_u().memory_grow(0).i32_eq();
+    code.if_(BlockType::Empty).unreachable().end();
+    code.i32_const(arena).i32_load(MEMORY_END).local_get(END).i32_store(WORD);
+    code.end();
+
+    // Record the new chunk.
+    code.i32_const(arena).i32_load(GO_END).local_get(END).i32_store(WORD);
+    code.i32_const(arena).local_get(NEW).i32_store(CHUNK_START);
+    code.i32_const(arena).local_get(END).i32_store(CHUNK_END);
+    code.end();
+
+    // Allocate, and copy as much of the old contents as fits.
+    code.i32_const(arena).local_get(NEW).local_get(LEN).i32_add().i32_store(CHUNK_FREE);
+    code.local_get(NEW).local_get(OLD);
+    code.local_get(OLD_LEN).local_get(LEN).local_get(OLD_LEN).local_get(LEN).i32_lt_u().select();
+    code.memory_copy(0, 0).local_get(NEW).end();
+    function
 }
 
 /// The facts about a module that are needed to add a function.
@@ -95,16 +154,13 @@ impl ModuleInfo {
     }
 }
 
-/// Returns the contents of a module's section.
-fn section(module: &[u8], section_id: SectionId) -> anyhow::Result<&[u8]> {
-    for payload in Parser::new(0).parse_all(module) {
-        if let Some((id, range)) = payload?.as_section()
-            && id == section_id as u8
-        {
-            return Ok(&module[range]);
-        }
-    }
-    anyhow::bail!("the module has no {section_id:?} section")
+/// Encodes a section without its length prefix.
+fn section_contents(section: &impl Encode) -> anyhow::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    section.encode(&mut bytes);
+    let mut reader = wasmparser::BinaryReader::new(&bytes, 0);
+    let length = reader.read_var_u32()?;
+    Ok(reader.read_bytes(length as usize)?.to_vec())
 }
 
 /// Concatenates the entries of two sections of the same kind. Each section starts with its entry count.

@@ -1,0 +1,113 @@
+//! The index of a backup: its manifest, and the blobs that hold each shard and component.
+
+use anyhow::{Context, ensure};
+use serde::{Deserialize, Serialize};
+use shardloom_protocol::digest::Digest;
+
+use super::blob::{self, Blob};
+use super::client::Bucket;
+use crate::bucket_url::BackupId;
+use crate::manifest::{self, BackupManifest};
+
+const DIRECTORY: &str = "backups";
+/// The format that this version writes, and the newest that it reads.
+pub(super) const FORMAT: u32 = 1;
+
+#[derive(Serialize, Deserialize)]
+pub struct BackupIndex {
+    pub(super) format: u32,
+    /// Identifies the cluster and its history of deletions and restores. While it stays the same, a shard's
+    /// log position determines its rows.
+    pub(super) generation: Digest,
+    /// The entry of a shard has the size of its rows and the digest of its [`ShardLayout`].
+    pub manifest: BackupManifest,
+    pub(super) components: Vec<Blob>,
+    pub(super) shards: Vec<ShardLayout>,
+}
+
+/// The blobs of a shard.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct ShardLayout {
+    /// All rows except outgoing messages, in order.
+    pub(super) segments: Vec<Segment>,
+    /// A copy of the rows that are delivery marks, for filtering the messages of other shards.
+    pub(super) marks: Option<Blob>,
+    /// The outgoing messages that were in flight. `None` if the shard had no outgoing messages at all.
+    pub(super) messages: Option<Vec<Blob>>,
+}
+
+/// Consecutive rows of a shard.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Segment {
+    /// The digest of the encoded rows, after applying `patch`.
+    pub(super) sha256: Digest,
+    /// The rows, or an earlier version of them if there is a patch.
+    pub(super) base: Blob,
+    /// A hash of each row of `base`, so that a patch can be computed without downloading it.
+    pub(super) hashes: Option<Blob>,
+    pub(super) patch: Option<Blob>,
+    /// The hashes of a few keys, by which the next backup recognizes the segment.
+    pub(super) samples: Vec<u32>,
+}
+
+impl ShardLayout {
+    pub(super) fn digest(&self) -> anyhow::Result<Digest> {
+        Ok(blob::digest(&serde_json::to_vec(self)?))
+    }
+
+    /// Returns the blobs that a restore reads.
+    pub(super) fn row_blobs(&self) -> impl Iterator<Item = &Blob> {
+        let segments =
+            self.segments.iter().flat_map(|segment| [&segment.base].into_iter().chain(&segment.patch));
+        segments.chain(self.messages.iter().flatten())
+    }
+
+    pub(super) fn blobs(&self) -> impl Iterator<Item = &Blob> {
+        self.row_blobs().chain(self.segments.iter().flat_map(|segment| &segment.hashes)).chain(&self.marks)
+    }
+}
+
+pub(super) fn key(id: BackupId) -> String {
+    format!("{DIRECTORY}/{id}.json")
+}
+
+/// Lists the complete backups, oldest first.
+pub fn list(bucket: &Bucket) -> anyhow::Result<Vec<BackupId>> {
+    bucket.list_ids(DIRECTORY)
+}
+
+impl BackupIndex {
+    /// Downloads an index. Returns `None` if the backup does not exist or is incomplete.
+    pub fn fetch(bucket: &Bucket, id: BackupId) -> anyhow::Result<Option<BackupIndex>> {
+        bucket.get(&key(id))?.map(|bytes| BackupIndex::parse(bucket, id, &bytes)).transpose()
+    }
+
+    pub(super) fn parse(bucket: &Bucket, id: BackupId, bytes: &[u8]) -> anyhow::Result<BackupIndex> {
+        let parse = || {
+            manifest::check_format(bytes, FORMAT)?;
+            let index: BackupIndex = serde_json::from_slice(bytes)?;
+            index.manifest.validate()?;
+            ensure!(index.shards.len() == index.manifest.shards.len(), "a shard is missing");
+            for (layout, entry) in index.shards.iter().zip(&index.manifest.shards) {
+                ensure!(
+                    layout.digest()? == entry.file.sha256,
+                    "the entry of shard {} is corrupt",
+                    entry.shard
+                );
+            }
+            Ok(index)
+        };
+        parse().with_context(|| format!("cannot read {}/{}", bucket.url, key(id)))
+    }
+
+    pub(super) fn blobs(&self) -> impl Iterator<Item = &Blob> {
+        self.shards.iter().flat_map(ShardLayout::blobs).chain(&self.components)
+    }
+
+    /// Returns the size of the blobs that backup `id` uploaded for this index.
+    pub fn bytes_added_by(&self, id: BackupId) -> u64 {
+        let added: std::collections::BTreeSet<&Blob> =
+            self.blobs().filter(|blob| blob.backup == id).collect();
+        added.iter().map(|blob| blob.bytes).sum()
+    }
+}

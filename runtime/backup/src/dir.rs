@@ -1,0 +1,375 @@
+//! The layout of a backup directory, and how it is written and verified.
+//!
+//! ```text
+//! manifest.json              contents and source cluster; written last, so it marks a complete backup
+//! components/SHA256.wasm     each component used by a workload
+//! shards/00042.state         the state of shard 42, in the `shardloom_protocol::shard_file` format
+//! ```
+//!
+//! State and configuration contain workload secrets, so only the owner can read the directory.
+
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow, bail, ensure};
+use sha2::{Digest as _, Sha256};
+use shardloom_protocol::digest::Digest;
+use shardloom_protocol::shard_file::{ShardFileDecoder, ShardFileHeader, ShardFilePart, StateRow};
+
+use crate::bucket_url::is_url;
+use crate::files::{BackupFiles, RowSink};
+use crate::manifest::{BackupManifest, FORMAT, FileEntry, ShardEntry, check_format};
+
+const MANIFEST: &str = "manifest.json";
+const MANIFEST_UNFINISHED: &str = "manifest.json.unfinished";
+/// The read buffer size.
+const READ_BYTES: usize = 64 << 10;
+/// Owner-only access to directories.
+const DIRECTORY_MODE: u32 = 0o700;
+/// Owner-only access to files.
+const FILE_MODE: u32 = 0o600;
+
+#[derive(Debug)]
+pub struct BackupDir {
+    path: PathBuf,
+    /// Held while a command writes the backup.
+    lock: Option<File>,
+}
+
+impl BackupDir {
+    /// Creates the directory for a new backup. Fails if it exists and is not empty.
+    pub fn create(path: &Path) -> anyhow::Result<BackupDir> {
+        let display_path = path.display();
+        ensure!(!is_url(path), "{display_path} is a URL, but this command needs a local directory");
+        DirBuilder::new()
+            .recursive(true)
+            .mode(DIRECTORY_MODE)
+            .create(path)
+            .with_context(|| display_path.to_string())?;
+        let directory = BackupDir::lock(path)?;
+        ensure!(
+            !directory.is_unfinished(),
+            "{display_path} is not empty: it contains an incomplete backup. Use a new directory, or resume the \
+             backup if `shardloom operations` lists it as running"
+        );
+        let is_empty = fs::read_dir(path).with_context(|| display_path.to_string())?.next().is_none();
+        ensure!(is_empty, "{display_path} is not empty; use a new directory for each backup");
+        for part in ["shards", "components"] {
+            let mut builder = DirBuilder::new();
+            let create_result = builder.recursive(true).mode(DIRECTORY_MODE).create(path.join(part));
+            create_result.with_context(|| display_path.to_string())?;
+        }
+        // An existing directory may belong to another user, or be on a file system without permissions. Its
+        // contents are protected either way.
+        let _ = fs::set_permissions(path, Permissions::from_mode(DIRECTORY_MODE));
+        Ok(directory)
+    }
+
+    /// Returns the path as the user specified it.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Locks an existing directory for writing. Fails if another command is writing to it.
+    pub fn lock(path: &Path) -> anyhow::Result<BackupDir> {
+        let lock = File::open(path).with_context(|| path.display().to_string())?;
+        // Other errors mean that the file system has no locks.
+        let is_locked = matches!(lock.try_lock(), Err(TryLockError::WouldBlock));
+        ensure!(!is_locked, "another command is writing to {}", path.display());
+        Ok(BackupDir { path: path.to_owned(), lock: Some(lock) })
+    }
+
+    /// Returns whether a backup was started here and not finished.
+    pub fn is_unfinished(&self) -> bool {
+        self.path.join("shards").is_dir() && !self.path.join(MANIFEST).exists()
+    }
+
+    /// Removes the empty subdirectories that [`BackupDir::create`] made, so that the path can be used again.
+    pub fn discard(self) {
+        for part in ["shards", "components"] {
+            let _ = fs::remove_dir(self.path.join(part));
+        }
+    }
+
+    /// Opens a backup and returns its manifest and the manifest's digest, which identifies the backup. Fails
+    /// if the backup is incomplete or has a newer format.
+    pub fn open(path: &Path) -> anyhow::Result<(BackupDir, BackupManifest, Digest)> {
+        ensure!(
+            path.is_dir(),
+            "{} is not a readable directory; specify a directory written by `shardloom backup`",
+            path.display()
+        );
+        let manifest = path.join(MANIFEST);
+        let mut bytes = Vec::new();
+        match File::open(&manifest) {
+            // There is no size limit: every backup that was written must be readable.
+            Ok(mut file) => file.read_to_end(&mut bytes)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => bail!(
+                "{} has no {MANIFEST}: it is not a backup, or the backup was interrupted; create a \
+                 new backup",
+                path.display()
+            ),
+            Err(error) => return Err(error).with_context(|| manifest.display().to_string()),
+        };
+        let read_error = || format!("cannot read {}", manifest.display());
+        check_format(&bytes, FORMAT).map_err(|error| anyhow!("{}: {error}", read_error()))?;
+        let parsed_manifest: BackupManifest = serde_json::from_slice(&bytes).with_context(read_error)?;
+        parsed_manifest.validate().with_context(read_error)?;
+        Ok((
+            BackupDir { path: path.to_owned(), lock: None },
+            parsed_manifest,
+            Digest(Sha256::digest(&bytes).into()),
+        ))
+    }
+
+    /// Returns the relative path of a shard's file.
+    pub fn shard_file(shard: u32) -> String {
+        format!("shards/{shard:05}.state")
+    }
+
+    /// Returns the relative path of a component's file.
+    pub fn component_file(component: &Digest) -> String {
+        format!("components/{component}.wasm")
+    }
+
+    /// Opens a file of the backup. Rejects paths outside the directory.
+    fn read(&self, file: &str) -> anyhow::Result<File> {
+        let is_inside =
+            Path::new(file).components().all(|part| matches!(part, std::path::Component::Normal(_)));
+        ensure!(is_inside, "invalid path {file:?}: files must be inside the backup directory");
+        File::open(self.path.join(file)).with_context(|| file.to_owned())
+    }
+
+    /// Writes a file with `fill` and syncs it. Replaces any file left by an earlier attempt.
+    pub fn write<T>(
+        &self,
+        file: String,
+        fill: impl FnOnce(&mut HashingWriter<File>) -> anyhow::Result<T>,
+    ) -> anyhow::Result<(FileEntry, T)> {
+        let mut writer = HashingWriter::new(create(&self.path.join(&file)).with_context(|| file.clone())?);
+        let fill_output = fill(&mut writer)?;
+        writer.inner.sync_all().with_context(|| file.clone())?;
+        let (bytes, sha256) = writer.finalize();
+        Ok((FileEntry { file, bytes, sha256 }, fill_output))
+    }
+
+    /// Replaces the file `to` with the file `from`.
+    pub fn rename(&self, from: &str, to: &str) -> anyhow::Result<()> {
+        fs::rename(self.path.join(from), self.path.join(to)).with_context(|| to.to_owned())
+    }
+
+    /// Removes a partially written file, if it exists.
+    pub fn remove(&self, file: &str) -> anyhow::Result<()> {
+        match fs::remove_file(self.path.join(file)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(error).with_context(|| file.to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Writes the manifest, which completes the backup.
+    pub fn write_manifest(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
+        for part in ["shards", "components"] {
+            File::open(self.path.join(part))?.sync_all()?;
+        }
+        let unfinished_path = self.path.join(MANIFEST_UNFINISHED);
+        let mut file = create(&unfinished_path)?;
+        serde_json::to_writer_pretty(&mut file, manifest)?;
+        file.sync_all()?;
+        fs::rename(unfinished_path, self.path.join(MANIFEST))?;
+        File::open(&self.path)?.sync_all()?;
+        Ok(())
+    }
+
+    /// Verifies a file's size and checksum.
+    pub fn check(&self, entry: &FileEntry) -> anyhow::Result<()> {
+        let mut writer = HashingWriter::new(io::sink());
+        io::copy(&mut self.read(&entry.file)?, &mut writer).with_context(|| entry.file.clone())?;
+        let is_intact = writer.finalize() == (entry.bytes, entry.sha256);
+        ensure!(
+            is_intact,
+            "{} is corrupt or truncated: its size or checksum does not match the manifest",
+            entry.file
+        );
+        Ok(())
+    }
+}
+
+impl BackupFiles for BackupDir {
+    fn rows(&self, entry: &ShardEntry, sink: &mut RowSink<'_>) -> anyhow::Result<()> {
+        let file = self.read(&entry.file.file)?;
+        let (header, rows) = ShardReader::read_file(file, sink).with_context(|| entry.file.file.clone())?;
+        let actual = (header.shard.0, header.tail.stamp.0, header.tail.position.0, rows);
+        let is_intact = actual == (entry.shard, entry.stamp, entry.position, entry.rows);
+        ensure!(is_intact, "the header or row count of {} does not match the manifest", entry.file.file);
+        Ok(())
+    }
+
+    fn check_shard(&self, entry: &ShardEntry) -> anyhow::Result<()> {
+        self.check(&entry.file)
+    }
+
+    fn component(&self, entry: &FileEntry) -> anyhow::Result<Vec<u8>> {
+        self.check(entry)?;
+        let mut bytes = Vec::new();
+        self.read(&entry.file)?.read_to_end(&mut bytes).with_context(|| entry.file.clone())?;
+        Ok(bytes)
+    }
+}
+
+/// Creates or truncates a file.
+fn create(path: &Path) -> io::Result<File> {
+    OpenOptions::new().write(true).create(true).truncate(true).mode(FILE_MODE).open(path)
+}
+
+impl Drop for BackupDir {
+    fn drop(&mut self) {
+        // A starting child process shares the descriptor, so closing it may not release the lock.
+        if let Some(lock) = &self.lock {
+            let _ = lock.unlock();
+        }
+    }
+}
+
+/// An incremental parser for a shard's state.
+#[derive(Default)]
+pub struct ShardReader {
+    decoder: ShardFileDecoder,
+    header: Option<ShardFileHeader>,
+    rows: u64,
+}
+
+impl ShardReader {
+    /// Parses a whole file and passes its rows to `on_row`. Returns the header and the row count.
+    pub fn read_file(
+        mut file: impl Read,
+        mut on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
+    ) -> anyhow::Result<(ShardFileHeader, u64)> {
+        let (mut reader, mut buffer) = (ShardReader::default(), vec![0; READ_BYTES]);
+        loop {
+            match file.read(&mut buffer)? {
+                0 => return reader.finish(),
+                count => reader.feed(&buffer[..count], &mut on_row)?,
+            }
+        }
+    }
+
+    /// Parses the next chunk and passes its rows to `on_row`.
+    pub fn feed(
+        &mut self,
+        bytes: &[u8],
+        mut on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        self.decoder.feed(bytes);
+        while let Some(part) = self.decoder.next_part()? {
+            match part {
+                ShardFilePart::Header(header) => self.header = Some(header),
+                ShardFilePart::Row(row) => on_row(row)?,
+                ShardFilePart::End(rows) => self.rows = rows,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the header and the row count. Fails if the data is truncated.
+    pub fn finish(self) -> anyhow::Result<(ShardFileHeader, u64)> {
+        match self.header {
+            Some(header) if self.decoder.is_complete() => Ok((header, self.rows)),
+            _ => bail!("the shard data is truncated"),
+        }
+    }
+}
+
+/// A writer that computes the size and SHA-256 digest of its output.
+pub struct HashingWriter<W> {
+    inner: W,
+    bytes: u64,
+    hash: Sha256,
+}
+
+impl<W: Write> HashingWriter<W> {
+    fn new(inner: W) -> HashingWriter<W> {
+        HashingWriter { inner, bytes: 0, hash: Sha256::new() }
+    }
+
+    fn finalize(self) -> (u64, Digest) {
+        (self.bytes, Digest(self.hash.finalize().into()))
+    }
+}
+
+impl<W: Write> Write for HashingWriter<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let count = self.inner.write(bytes)?;
+        self.hash.update(&bytes[..count]);
+        self.bytes += count as u64;
+        Ok(count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn manifest_completes_backup_and_prevents_reuse() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let path = temp_dir.path().join("backup");
+        let open_error = BackupDir::open(&path).unwrap_err().to_string();
+        assert!(open_error.contains("not a readable directory"), "{open_error}");
+        let directory = BackupDir::create(&path).unwrap();
+        let error = BackupDir::open(&path).unwrap_err().to_string();
+        assert!(error.contains("interrupted"), "{error}");
+        directory.write_manifest(&BackupManifest::new("c".into(), 0, 1)).unwrap();
+        let (_, manifest, name) = BackupDir::open(&path).unwrap();
+        assert_eq!((manifest.cluster.as_str(), manifest.shard_count), ("c", 0));
+        assert_eq!(BackupDir::open(&path).unwrap().2, name);
+        let error = BackupDir::create(&path).unwrap_err().to_string();
+        assert!(error.contains("another command is writing"), "{error}");
+        drop(directory);
+        let error = BackupDir::create(&path).unwrap_err().to_string();
+        assert!(error.contains("is not empty"), "{error}");
+    }
+
+    #[test]
+    fn detects_modified_file() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let directory = BackupDir::create(temp_dir.path()).unwrap();
+        let fill = |file: &mut HashingWriter<File>| Ok(file.write_all(b"state")?);
+        let (entry, ()) = directory.write(BackupDir::shard_file(7), fill).unwrap();
+        assert_eq!((entry.file.as_str(), entry.bytes), ("shards/00007.state", 5));
+        directory.check(&entry).unwrap();
+        fs::write(temp_dir.path().join(&entry.file), b"stale").unwrap();
+        assert!(directory.check(&entry).is_err());
+        assert!(directory.read("../secret").is_err());
+    }
+
+    #[test]
+    fn restricts_permissions_of_existing_directory() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        fs::set_permissions(temp_dir.path(), Permissions::from_mode(0o755)).unwrap();
+        let directory = BackupDir::create(temp_dir.path()).unwrap();
+        directory.write(BackupDir::shard_file(0), |_| Ok(())).unwrap();
+        directory.write_manifest(&BackupManifest::new("c".into(), 0, 1)).unwrap();
+        let mode =
+            |path: &str| fs::metadata(temp_dir.path().join(path)).unwrap().permissions().mode() & 0o777;
+        assert_eq!(["", "shards", "components"].map(mode), [DIRECTORY_MODE; 3]);
+        assert_eq!(["shards/00000.state", MANIFEST].map(mode), [FILE_MODE; 2]);
+    }
+
+    #[test]
+    fn rejects_newer_format() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let directory = BackupDir::create(temp_dir.path()).unwrap();
+        let manifest = BackupManifest { format: FORMAT + 1, ..BackupManifest::new("c".into(), 0, 1) };
+        directory.write_manifest(&manifest).unwrap();
+        let error = BackupDir::open(temp_dir.path()).unwrap_err().to_string();
+        assert!(error.contains("newer"), "{error}");
+    }
+}

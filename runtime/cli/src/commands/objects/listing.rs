@@ -1,0 +1,63 @@
+//! Paginated lists, shared by `shardloom timers` and `shardloom messages`.
+
+use anyhow::ensure;
+
+use crate::client::ClientError;
+
+/// A timer or a message.
+pub(super) trait ListItem: Sized {
+    const PLURAL: &str;
+    /// The end of the note that starts with "N shard(s) are unavailable".
+    const UNAVAILABLE_NOTE: &str;
+
+    fn paused_note(workload: &str) -> String;
+
+    /// Returns the arguments of `--after` that continue after this item.
+    fn cursor(&self) -> String;
+
+    fn table(items: &[Self]) -> String;
+}
+
+/// One page of timers or messages.
+pub(super) struct Page<T> {
+    pub(super) items: Vec<T>,
+    pub(super) more: bool,
+    pub(super) unknown_shards: usize,
+    pub(super) is_paused: bool,
+}
+
+impl<T: ListItem> Page<T> {
+    pub(super) fn to_text(&self, workload: &str) -> String {
+        let mut text =
+            if self.items.is_empty() { format!("no {}\n", T::PLURAL) } else { T::table(&self.items) };
+        if self.is_paused {
+            text += &format!("{}\n", T::paused_note(workload));
+        }
+        if self.unknown_shards > 0 {
+            text += &format!("{} shard(s) are unavailable{}\n", self.unknown_shards, T::UNAVAILABLE_NOTE);
+        }
+        if let Some(last) = self.items.last().filter(|_| self.more) {
+            text += &format!("there may be more results; continue with --after {}\n", last.cursor());
+        }
+        text
+    }
+}
+
+/// Collects all pages. `fetch_after` receives the last item so far. Fails if any shard is unavailable.
+pub(super) fn list_all<T>(
+    fetch_after: impl Fn(Option<&T>) -> Result<Page<T>, ClientError>,
+) -> anyhow::Result<Vec<T>> {
+    let mut all_items = Vec::new();
+    loop {
+        let Page { items, more, unknown_shards, .. } = fetch_after(all_items.last())?;
+        ensure!(
+            unknown_shards == 0,
+            "{unknown_shards} shard(s) are unavailable, so nothing was changed; try again"
+        );
+        let is_last = !more || items.is_empty();
+        all_items.extend(items);
+        if is_last {
+            return Ok(all_items);
+        }
+    }
+}
